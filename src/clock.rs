@@ -41,6 +41,12 @@ impl Clock {
     }
 }
 
+/// Returns the time since the machine was started, in nanoseconds. It never jumps, and goes on while the machine sleeps.
+pub fn now_ns() -> u64 {
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
+}
+
 /// Returns an interval whose ticks are aligned with all others of the same period, so that a thread with many of them
 /// wakes up once for all. Missed ticks are skipped.
 pub fn ticks(period: Duration) -> tokio::time::Interval {

@@ -15,18 +15,22 @@
 //! | R5 | A copy counts for a change only while it is in step. | [`PartitionCopy::is_in_step`] |
 //! | R6 | Who hears of a higher term leads no more. | [`PartitionCopy::promise`], [`PartitionCopy::follow`] |
 //! | R7 | A copy that differs is made equal to the leader's, and does not count until it is whole. | [`PartitionCopy::fill`] |
+//! | R8 | A leader answers reads alone only while a majority gives it a lease. | [`leased_until`] |
+//! | R9 | A node promises nothing to others while its lease lasts. | [`Lender::may_promise`] |
 //! | R11 | A copy that may lack what it acknowledged gives no promise that counts. | [`PartitionCopy::set_short`], [`choose`] |
 //! | R12 | While a partition moves, majorities of both sets of replicas are needed. | [`Sets`] |
 //!
-//! `model.rs` checks these rules in every order of events, within bounds, and in long random runs; and that it finds what
+//! `model.rs` checks all but the leases in every order of events, within bounds, and in long random runs; and that it finds what
 //! goes wrong when one of them is broken.
 
 mod choice;
 mod copy;
+mod lease;
 #[cfg(test)]
 mod model;
 mod term;
 
 pub use choice::{Choice, NodeSet, Sets, choose};
 pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
+pub use lease::{Grant, LEASE_NS, Lender, leased_until};
 pub use term::{Position, Term};

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
@@ -11,7 +11,7 @@ use coterie_protocol::{Epoch, NodeId};
 use tokio::sync::Notify;
 
 use super::hearing::Hearing;
-use super::ordered::{Lacking, Lease};
+use super::ordered::{Fitness, Health, Lacking, Lease};
 use crate::cluster::transport::Link;
 use crate::wal::LogOffset;
 
@@ -66,8 +66,7 @@ pub struct Peer {
     pub lacks: Lacking,
     /// Its lease.
     pub lease: Lease,
-    /// How slowly it reaches a majority, in microseconds.
-    slowness: AtomicU32,
+    health: Mutex<Health>,
     hearing: Mutex<Hearing>,
     /// Told when it has fallen out of reach.
     lost: Notify,
@@ -142,7 +141,7 @@ impl Peer {
             rests: AtomicBool::new(true),
             lacks: Lacking::default(),
             lease: Lease::default(),
-            slowness: AtomicU32::new(0),
+            health: Mutex::default(),
             hearing: Mutex::default(),
             lost: Notify::new(),
             changed: Notify::new(),
@@ -258,14 +257,28 @@ impl Peer {
         self.index == 0 || self.link.load().as_ref().is_some_and(is_heard)
     }
 
-    /// How slowly it reaches a majority of the nodes, in microseconds.
+    /// How slowly it reaches a majority of the nodes, in microseconds; the maximum if it is not to lead.
     pub fn slowness(&self) -> u32 {
-        self.slowness.load(Ordering::Relaxed)
+        let health = self.health();
+        match health.fitness {
+            Fitness::Fit => health.round_trip_us,
+            Fitness::Leaving => u32::MAX,
+        }
     }
 
-    /// Sets how slowly it reaches a majority.
-    pub fn set_slowness(&self, micros: u32) {
-        self.slowness.store(micros, Ordering::Relaxed);
+    /// Returns its latest report on itself.
+    pub fn health(&self) -> Health {
+        *self.health.lock()
+    }
+
+    /// Notes its report on itself.
+    pub fn set_health(&self, health: Health) {
+        *self.health.lock() = health;
+    }
+
+    /// Whether it can be left to hand its partitions over by itself.
+    pub fn is_reliable(&self) -> bool {
+        !self.is_fickle()
     }
 
     /// How long it may take until the frame has come that arrives from it: see [`Link::arriving`].

@@ -41,6 +41,13 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
             "merging_partitions",
             Value::count(node.engine.store().merging_partitions()),
         ),
+        Field::new(
+            "led_partitions",
+            Value::count(
+                node.replication()
+                    .map_or(0, |it| it.ordered.leaders.led().count() as u64),
+            ),
+        ),
         Field::new("repaired_keys", Value::count(repaired)),
         Field::new("expire_cycle_cpu_milliseconds", Value::count(expiry_ms)),
         count("evicted_keys", &statistics.evicted_keys),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::sync::watch;
 
-use super::votes::now_ns;
+use crate::clock::now_ns;
 use crate::cluster::replication::peers::Peer;
 use crate::lock::Mutex;
 use crate::order::{Sets, Term};
@@ -70,7 +70,7 @@ struct Place {
     settled: Mutex<VecDeque<(Term, LogOffset)>>,
 }
 
-/// The lease that this node has to answer reads of a partition: see `votes`.
+/// The lease that this node has to answer reads of a partition: see `leases`.
 #[derive(Default)]
 struct PlaceLease {
     /// The term it is for.
@@ -264,14 +264,10 @@ impl Leaders {
         claimed_at.is_some_and(|claimed_at| claimed_at.elapsed() < CLAIMED_FOR)
     }
 
-    /// Returns a bitmap of the partitions that this node leads.
-    pub(super) fn led(&self) -> Vec<u8> {
-        let mut led = vec![0; self.places.len().div_ceil(8)];
-        for (index, place) in self.places.iter().enumerate() {
-            let leads = place.started_after.load(Ordering::Acquire) > 0;
-            led[index / 8] |= u8::from(leads) << (index % 8);
-        }
-        led
+    /// Returns the partitions that this node leads.
+    pub fn led(&self) -> impl Iterator<Item = PartitionId> {
+        let all = (0..self.places.len() as u16).map(PartitionId);
+        all.filter(|partition| self.leads(*partition))
     }
 
     /// This node has asked another one to lead.

@@ -5,7 +5,9 @@
 //! | module | its one job |
 //! | --- | --- |
 //! | `leaders` | who leads each partition, as far as this node knows |
-//! | `votes` | what this node has promised to others, and leases |
+//! | `votes` | answers candidates and leaders, and gives promises |
+//! | `leases` | asks for leases, gives them, and counts them |
+//! | `health` | which nodes are fit to lead |
 //! | `elections` | finds a leader for partitions without one |
 //! | `lacking` | in which partitions a peer does not count |
 //! | `modes` | databases that change over between one order and merging |
@@ -16,8 +18,10 @@
 
 mod elections;
 mod follow;
+mod health;
 mod lacking;
 mod leaders;
+mod leases;
 mod modes;
 mod moves;
 mod send;
@@ -31,27 +35,31 @@ use tokio::time::Instant;
 
 use elections::Elections;
 pub use elections::run as run_elections;
+pub use health::{Fitness, Health};
 pub use lacking::{Lacking, Partitions};
 pub use leaders::{Leader, Leaders};
+pub use leases::{Lease, renew as renew_leases};
 pub use modes::run as run_modes;
 pub use send::run as send_log;
-pub use votes::{Lease, now_ns, renew as renew_leases};
 
 use super::Replication;
 use super::barrier::{Condition, Quorum};
 use super::peers::Peer;
+pub use crate::clock::now_ns;
 use crate::cluster::transport::{CallId, Inbound};
 use crate::order::Term;
 use crate::wal::LogOffset;
 use follow::Followers;
-use votes::Votes;
+use health::Symptoms;
+use leases::Leases;
 
 /// State of a node's ordered partitions, besides their copies.
 pub struct Ordered {
     /// The leader of each partition.
     pub leaders: Leaders,
     elections: Elections,
-    votes: Votes,
+    leases: Leases,
+    symptoms: Symptoms,
     followers: Followers,
 }
 
@@ -60,7 +68,8 @@ impl Ordered {
         Ordered {
             leaders: Leaders::new(partitions),
             elections: Elections::default(),
-            votes: Votes::default(),
+            leases: Leases::default(),
+            symptoms: Symptoms::default(),
             followers: Followers::default(),
         }
     }

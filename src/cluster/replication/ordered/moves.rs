@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_protocol::{Epoch, PartitionId};
@@ -172,8 +173,11 @@ impl Replication {
     /// Has others lead all partitions of this node, before it stops. Waits until they do, but not for long.
     pub async fn hand_over_all(self: &Arc<Self>) {
         // Others must not give them back.
-        self.ordered.votes.stop();
-        self.ask_for_leases();
+        self.ordered
+            .symptoms
+            .is_stopping
+            .store(true, Ordering::Release);
+        self.ordered.leases.wanted.notify_one();
         let routes = self.routes();
         let mut given: BTreeMap<NodeSet, Vec<PartitionId>> = BTreeMap::new();
         for (partition, route) in routes.partitions() {

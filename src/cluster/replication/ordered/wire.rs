@@ -19,8 +19,9 @@
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
+use super::health::Health;
 use crate::cluster::replication::wire::{Malformed, Reader, put_bytes};
-use crate::order::{Position, Standing, Term};
+use crate::order::{Grant, Position, Standing, Term};
 use crate::wal::LogOffset;
 
 /// A partition, and the term that its leader has given up; 0 if it has given up none.
@@ -60,17 +61,6 @@ pub enum Ask {
         epoch: Epoch,
         /// Partitions, the terms in which the asker leads them, and the databases as a set.
         databases: Vec<(PartitionId, u64, Vec<u8>)>,
-    },
-    /// "Do you still follow me?" The answer is a lease.
-    Renew {
-        /// When it was asked, by the asker's clock.
-        asked: u64,
-        /// Number of promises that the asker knows of.
-        known: u64,
-        /// Bitmap of the partitions that the asker leads.
-        led: Vec<u8>,
-        /// How slowly the asker reaches a majority, in microseconds.
-        slowness: u32,
     },
 }
 
@@ -115,15 +105,20 @@ impl Claim {
     }
 }
 
-/// A lease.
+/// A message about leases.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Renewed {
-    /// When it was asked for.
-    pub asked: u64,
-    /// Number of promises that the node has given so far.
-    pub promises: u64,
-    /// Unless that number was known: bitmap of the partitions in which the asker is followed.
-    pub loyal: Option<Vec<u8>>,
+pub enum Renewal {
+    /// "Do you still follow me in these partitions?"
+    Asked(Grant, Health),
+    /// "I do in these."
+    Granted(Grant),
+}
+
+impl Renewal {
+    /// Returns it as a datagram, which begins with [`LEASE`].
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(self, LEASE.to_vec()).expect("a vector takes everything")
+    }
 }
 
 /// First bytes of datagrams about leases. Leases are asked for by datagrams because on a link they would wait behind large
@@ -135,8 +130,7 @@ pub const LEASE: &[u8; 8] = b"\0\0LEASE\0";
 pub enum Answer {
     /// To `Standing` and `Promise`: for each partition.
     Standings(Vec<Told>),
-    /// To `Renew`.
-    Renewed(Renewed),
+
     /// To `Close`: whether they are closed.
     Closed(bool),
     /// To the others.

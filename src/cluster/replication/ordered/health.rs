@@ -1,0 +1,115 @@
+//! Judges which nodes are fit to lead (R13). Only progress depends on that, never correctness.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use coterie_protocol::PartitionId;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::cluster::replication::Replication;
+use crate::cluster::replication::peers::{OWN, Peer};
+use crate::lock::Mutex;
+
+/// The shortest round trip of this time counts, since pings wait behind large frames.
+const WINDOW: Duration = Duration::from_secs(1);
+/// A log with less room than this takes no writes.
+const ROOM_BYTES: usize = 64 << 10;
+
+/// A node's own report, which comes with each of its requests for a lease.
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+pub struct Health {
+    /// How long it takes to reach a majority of the nodes, in microseconds.
+    pub round_trip_us: u32,
+    /// Whether it can lead.
+    pub fitness: Fitness,
+}
+
+/// Whether a node can lead.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Fitness {
+    /// It can.
+    #[default]
+    Fit,
+    /// It hands its partitions over: it is about to stop, or reaches no majority.
+    Leaving,
+}
+
+/// Observations of this node about itself.
+#[derive(Default)]
+pub(super) struct Symptoms {
+    /// When the present window began, and its shortest round trip so far.
+    window: Mutex<Option<(Instant, u32)>>,
+    /// Whether the node is about to stop.
+    pub is_stopping: AtomicBool,
+}
+
+impl Replication {
+    /// Finds out how this node is.
+    pub(super) fn examine(&self) -> Health {
+        let (own, symptoms) = (self.peers.own(), &self.ordered.symptoms);
+        let (mut health, round_trip) = (own.health(), self.round_trip_to_majority());
+        if let Some(time) = round_trip {
+            let mut window = symptoms.window.lock();
+            let (since, shortest) = window.get_or_insert((Instant::now(), time));
+            *shortest = time.min(*shortest);
+            if since.elapsed() >= WINDOW {
+                health.round_trip_us = *shortest;
+                *window = None;
+            }
+        }
+        let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
+        health.fitness = match is_leaving || self.engine.log().room(ROOM_BYTES).is_err() {
+            true => Fitness::Leaving,
+            false => Fitness::Fit,
+        };
+        own.set_health(health);
+        health
+    }
+
+    /// Returns how long it takes to reach a majority of the members, in microseconds; `None` if too few are heard steadily.
+    fn round_trip_to_majority(&self) -> Option<u32> {
+        let peers = self.peers.all();
+        let heard = peers
+            .iter()
+            .filter(|peer| peer.is_live() && !peer.is_fickle());
+        let time = |peer: &Arc<Peer>| {
+            peer.link()
+                .map_or(0, |link| link.status().round_trip.as_micros() as u32)
+        };
+        let mut times: Vec<u32> = heard.map(time).collect();
+        times.sort_unstable();
+        times.get(self.routes().topology.members.len() / 2).copied()
+    }
+
+    /// Returns whether this node takes a peer for the leader of a partition, or would: it is heard, and it is reliable or
+    /// the others can't do without it.
+    pub(super) fn supports(&self, partition: PartitionId, peer: &Peer) -> bool {
+        peer.index == 0
+            || peer.may_lead() && (peer.is_reliable() || !self.can_do_without(partition, peer))
+    }
+
+    fn can_do_without(&self, partition: PartitionId, peer: &Peer) -> bool {
+        let peers = self.peers.all();
+        let others = peers
+            .iter()
+            .filter(|it| it.index != peer.index && it.may_lead() && it.is_reliable());
+        let others = others.fold(0, |all, other| all | other.bit());
+        let counts = || {
+            let own = self.engine.copy_of(partition).standing();
+            own.filling.is_none() && !own.is_short
+        };
+        self.routes().route(partition).sets().have_majority(others) && counts()
+    }
+
+    /// Returns whether this node gives leases to the leader of some partitions. Datagrams get through a lossy path on which
+    /// connections stand still, and changes with them.
+    pub(super) fn lends_to(&self, peer: &Peer, led: impl Iterator<Item = PartitionId>) -> bool {
+        let routes = self.routes();
+        let mut shared = led.filter(|partition| routes.route(*partition).sets().all() & OWN != 0);
+        // All or none: what a lease is for can't become less before it ends.
+        peer.may_lead()
+            && (peer.is_reliable() || shared.any(|partition| self.supports(partition, peer)))
+    }
+}
