@@ -5,14 +5,17 @@ use coterie_protocol::{Request, RespVersion};
 use super::acl;
 use super::error::{CommandError, CommandResult};
 use super::execute::Batch;
+use super::routing::MOVING;
 use super::scripts;
 use super::spec::{CommandSpec, Flags};
 use super::table::Command;
 use super::transactions;
+use crate::cluster::replication::ordered::ROOM_BYTES;
 use crate::commands::session::Session;
 use crate::node::Node;
 use crate::node::cluster_view::REMOVED;
 use crate::store::effect::Effect;
+use crate::wal::NoRoom;
 
 /// Checks whether the session may execute a command now. Looks only at the session and the node's state, not at data.
 pub(super) fn admit(
@@ -85,6 +88,9 @@ pub(super) fn check_resources(
             ));
         }
     }
+    if session.origin.forwarded && is_for_next_leader(node, session, spec, request) {
+        return Err(MOVING);
+    }
     if spec.flags.contains(Flags::WRITE) {
         let bytes = record_bytes(request);
         node.engine
@@ -93,6 +99,27 @@ pub(super) fn check_resources(
             .map_err(|error| CommandError::NoRoom(error, bytes))?;
     }
     Ok(())
+}
+
+/// Returns whether another node can soon execute a request for which the log has no room here.
+fn is_for_next_leader(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> bool {
+    if session.request.operation.is_none()
+        || !matches!(
+            node.engine
+                .log()
+                .room(record_bytes(request).max(ROOM_BYTES)),
+            Err(NoRoom::Failed(_))
+        )
+    {
+        return false;
+    }
+    let place = node.replication().zip(spec.keys.of(request).next());
+    place.is_some_and(|(it, key)| it.is_dispensable(node.engine.store().partition_of(key)))
 }
 
 /// Returns an upper bound of a command's log record in bytes, if its effects contain nothing but its arguments.

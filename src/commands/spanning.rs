@@ -33,6 +33,7 @@ use crate::node::cluster_view::own_share;
 use crate::node::outstanding::Outstanding;
 use crate::store::effect::Effect;
 use crate::store::{Databases, Half};
+use crate::wal::NoRoom;
 
 /// Maximum number of attempts to execute a part whose node has failed: its partitions may have no leader for a while.
 const TRIES: usize = 30;
@@ -614,7 +615,10 @@ async fn clear(
     }
     .partition_write(partition)?;
     let bytes = Effect::encoded_bytes_max(64, 64);
-    while node.engine.log().room(bytes).is_err() {
+    while let Err(reason) = node.engine.log().room(bytes) {
+        if reason != NoRoom::Preparing {
+            return Err(CommandError::NoRoom(reason, bytes));
+        }
         node.engine.log().wait_for_room(bytes).await;
     }
     outstanding.hold(&guard);

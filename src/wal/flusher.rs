@@ -64,7 +64,11 @@ impl Flusher {
     /// Writes and syncs until the log is closed or a sync fails.
     pub(crate) fn run(mut self) {
         while let Some(batch) = self.next_batch() {
-            if let Err(error) = self.work(batch) {
+            let bytes = batch.taken.chunks.iter().map(|chunk| chunk.bytes.len());
+            self.shared.pace.lock().begin(bytes.sum(), Instant::now());
+            let done = self.work(batch);
+            self.shared.pace.lock().end(Instant::now());
+            if let Err(error) = done {
                 self.shared.stop(&error);
                 // Records that a full disk leaves unwritten at the end were never acknowledged: `Log::close` reports
                 // them.

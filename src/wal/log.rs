@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::lock::{Condvar, Mutex, place};
 use tokio::sync::{Notify, watch};
@@ -17,6 +17,7 @@ use super::files::Files;
 use super::flusher::Flusher;
 use super::offset::LogOffset;
 use super::options::{Durability, SyncFailureHook};
+use super::pace::Pace;
 use super::preparer::{Preparer, capacity_for};
 use super::record::{Class, Draft, MAX_PAYLOAD, RecordHeader};
 use super::retention::Retention;
@@ -98,6 +99,7 @@ pub(crate) struct Shared {
     pub(crate) growth_is_news: AtomicBool,
     pub(crate) on_sync_failure: Mutex<SyncFailureHook>,
     statistics: Mutex<SyncStatistics>,
+    pub(crate) pace: Mutex<Pace>,
     durable: watch::Sender<LogOffset>,
     progress: watch::Sender<u64>,
     /// Wakes threads in [`Log::wait_until_durable`].
@@ -155,6 +157,7 @@ impl Shared {
             growth_is_news: AtomicBool::new(false),
             on_sync_failure: Mutex::new(parts.on_sync_failure),
             statistics: Mutex::default(),
+            pace: Mutex::default(),
             durable: watch::Sender::new(end),
             progress: watch::Sender::new(0),
             advanced: Condvar::default(),
@@ -471,6 +474,11 @@ impl Log {
     #[cfg(test)]
     pub(crate) fn tail_end(&self) -> LogOffset {
         self.shared.tail.lock().end()
+    }
+
+    /// Returns whether a write or a sync takes unusually long, or did so lately.
+    pub fn is_slow(&self) -> bool {
+        self.shared.pace.lock().is_slow(Instant::now())
     }
 
     /// Returns the current state of the log.

@@ -21,6 +21,7 @@ mod log;
 mod offset;
 mod open;
 mod options;
+mod pace;
 mod preparer;
 pub(crate) mod priority;
 mod record;

@@ -261,8 +261,8 @@ impl Peer {
     pub fn slowness(&self) -> u32 {
         let health = self.health();
         match health.fitness {
-            Fitness::Fit => health.round_trip_us,
-            Fitness::Leaving => u32::MAX,
+            Fitness::Fit | Fitness::Slow => health.round_trip_us,
+            Fitness::Leaving | Fitness::Unable => u32::MAX,
         }
     }
 
@@ -278,7 +278,7 @@ impl Peer {
 
     /// Whether it can be left to hand its partitions over by itself.
     pub fn is_reliable(&self) -> bool {
-        !self.is_fickle()
+        !self.is_fickle() && self.health().fitness != Fitness::Unable
     }
 
     /// How long it may take until the frame has come that arrives from it: see [`Link::arriving`].

@@ -31,6 +31,9 @@ const NEAR_BEHIND: Duration = Duration::from_millis(100);
 /// How long replicas may take to answer.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 
+/// How long other replicas may take to tell what they have, once a majority has.
+const STRAGGLERS_WITHIN: Duration = Duration::from_millis(20);
+
 /// Partitions that another node has asked this one to lead.
 #[derive(Default)]
 pub(super) struct Elections {
@@ -201,12 +204,16 @@ impl Replication {
             self.tell(node, &ask);
         }
         if !terms.is_empty() {
-            self.collect_promises(&terms).await;
+            self.collect_promises(&terms, claims).await;
         }
     }
 
-    /// Collects promises for terms, and begins those that a majority has promised.
-    async fn collect_promises(self: &Arc<Self>, terms: &[(PartitionId, Term, Term)]) {
+    /// Collects promises for terms, and begins those that a majority has promised. `earlier` has what replicas told before.
+    async fn collect_promises(
+        self: &Arc<Self>,
+        terms: &[(PartitionId, Term, Term)],
+        mut earlier: Claims,
+    ) {
         let mut synced = LogOffset::ZERO;
         let mut claims = Claims::new();
         for &(partition, term, released) in terms {
@@ -236,8 +243,10 @@ impl Replication {
         let mut count = 0;
         for (partition, term, _) in terms {
             let told = claims.entry(partition).or_default();
-            if let Choice::Best(OWN, last) =
-                choose(&routes.route(partition).sets(), &standings(told))
+            let choice = choose(&routes.route(partition).sets(), &standings(told));
+            // The start also brings what those replicas lack whose promises are still under way.
+            told.extend(earlier.remove(&partition).unwrap_or_default());
+            if let Choice::Best(OWN, last) = choice
                 && let Some(end) = self.begin_term((partition, term), last, &behind(told))
             {
                 count += 1;
@@ -375,11 +384,10 @@ impl Replication {
             held.any(|id| self.supports(*id, peer))
         });
         self.ask_these(&fit, partitions, ask, claims).await;
-        let is_open = |id: &PartitionId| {
-            let told = claims.get(id).map(|told| standings(told));
-            choose(&routes.route(*id).sets(), &told.unwrap_or_default()) == Choice::Wait
-        };
-        let open: Vec<bool> = partitions.iter().map(is_open).collect();
+        let open: Vec<bool> = partitions
+            .iter()
+            .map(|id| self.is_open(*id, claims))
+            .collect();
         if !others.is_empty() && open.contains(&true) {
             let mut more = Claims::new();
             self.ask_these(&others, partitions, ask, &mut more).await;
@@ -390,6 +398,16 @@ impl Replication {
         }
     }
 
+    /// Returns whether more replicas of a partition have to answer.
+    fn is_open(&self, partition: PartitionId, claims: &Claims) -> bool {
+        let told = claims.get(&partition).map(|told| standings(told));
+        choose(
+            &self.routes().route(partition).sets(),
+            &told.unwrap_or_default(),
+        ) == Choice::Wait
+    }
+
+    /// Asks peers, and adds what they tell. One with a slow disk holds up no term that the others suffice for.
     async fn ask_these(
         &self,
         peers: &[&Arc<Peer>],
@@ -404,13 +422,11 @@ impl Replication {
         for peer in peers {
             if let Some(link) = peer.link() {
                 let (bit, answer) = (peer.bit(), link.call(Service::Order, &body));
-                asked.spawn(async move {
-                    let answer = tokio::time::timeout(ANSWERED_WITHIN, answer).await;
-                    (bit, answer.ok().and_then(Result::ok))
-                });
+                asked.spawn(async move { (bit, answer.await.ok()) });
             }
         }
-        while let Some(answer) = asked.join_next().await {
+        let mut deadline = Instant::now() + ANSWERED_WITHIN;
+        while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, asked.join_next()).await {
             let Ok((bit, Some(body))) = answer else {
                 continue;
             };
@@ -421,6 +437,12 @@ impl Replication {
             for (partition, claim) in partitions.iter().zip(told) {
                 let claims = claims.entry(*partition).or_default();
                 claims.extend(claim.map(|claim| (bit, claim)));
+            }
+            if !partitions.iter().any(|id| self.is_open(*id, claims)) {
+                if let Ask::Promise { .. } = ask {
+                    return;
+                }
+                deadline = deadline.min(Instant::now() + STRAGGLERS_WITHIN);
             }
         }
     }

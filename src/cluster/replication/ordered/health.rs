@@ -10,12 +10,16 @@ use tokio::time::Instant;
 
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
+use crate::cluster::transport::sending_time;
 use crate::lock::Mutex;
+use crate::wal::NoRoom;
 
 /// The shortest round trip of this time counts, since pings wait behind large frames.
 const WINDOW: Duration = Duration::from_secs(1);
 /// A log with less room than this takes no writes.
-const ROOM_BYTES: usize = 64 << 10;
+pub const ROOM_BYTES: usize = 64 << 10;
+/// How long the log may take to make room, besides the time for large values.
+const ROOM_WITHIN: Duration = Duration::from_millis(250);
 
 /// A node's own report, which comes with each of its requests for a lease.
 #[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
@@ -32,8 +36,12 @@ pub enum Fitness {
     /// It can.
     #[default]
     Fit,
+    /// It goes on with its partitions, but is given no others: a new term would wait for its disk.
+    Slow,
     /// It hands its partitions over: it is about to stop, or reaches no majority.
     Leaving,
+    /// Its log takes no writes, or too slowly. Others take its partitions, since it may not be able to hand them over.
+    Unable,
 }
 
 /// Observations of this node about itself.
@@ -41,6 +49,8 @@ pub enum Fitness {
 pub(super) struct Symptoms {
     /// When the present window began, and its shortest round trip so far.
     window: Mutex<Option<(Instant, u32)>>,
+    /// Since when the log has been making room.
+    cramped_since: Mutex<Option<Instant>>,
     /// Whether the node is about to stop.
     pub is_stopping: AtomicBool,
 }
@@ -60,12 +70,35 @@ impl Replication {
             }
         }
         let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
-        health.fitness = match is_leaving || self.engine.log().room(ROOM_BYTES).is_err() {
-            true => Fitness::Leaving,
-            false => Fitness::Fit,
+        let is_slow = self.engine.log().is_slow();
+        health.fitness = if self.lacks_room() || is_slow && self.has_synced() {
+            Fitness::Unable
+        } else if is_leaving {
+            Fitness::Leaving
+        } else if is_slow {
+            Fitness::Slow
+        } else {
+            Fitness::Fit
         };
         own.set_health(health);
         health
+    }
+
+    /// Returns whether the log has no room, and won't have any in a moment.
+    fn lacks_room(&self) -> bool {
+        let room = self.engine.log().room(ROOM_BYTES);
+        let limit = ROOM_WITHIN + sending_time(self.peers.under_way());
+        let mut since = self.ordered.symptoms.cramped_since.lock();
+        if room == Err(NoRoom::Preparing) {
+            return since.get_or_insert_with(Instant::now).elapsed() > limit;
+        }
+        *since = None;
+        room.is_err()
+    }
+
+    /// Returns whether the other replicas of a partition can go on without this node.
+    pub fn is_dispensable(&self, partition: PartitionId) -> bool {
+        self.can_do_without(partition, &self.peers.own())
     }
 
     /// Returns how long it takes to reach a majority of the members, in microseconds; `None` if too few are heard steadily.

@@ -12,6 +12,7 @@ use std::time::Duration;
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
+use super::Fitness;
 use super::elections::vacancies;
 use super::wire::Ask;
 use crate::cluster::replication::Quorum;
@@ -95,6 +96,7 @@ impl Replication {
                 peer.index == 0
                     || !was_given
                         && peer.is_steady()
+                        && peer.health().fitness == Fitness::Fit
                         && !peer.lacks.has(partition)
                         && peer.ordered.acknowledged() >= before
                         && peer.ordered.under_way() < NEAR_BYTES
