@@ -1,6 +1,6 @@
 //! Wall-clock time that tests and simulations can replace.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -16,13 +16,66 @@ pub enum Clock {
     Offset(i64),
     /// A time in milliseconds that stands still until it is set.
     Manual(Arc<AtomicU64>),
+    /// System time, which does not follow a jump away from the time of other nodes.
+    Steady(Arc<Steady>),
+}
+
+/// For how long a clock goes on from the last time that another node agreed with, in microseconds. A node whose clock has
+/// jumped is refused by the others, and leads nothing any more by then.
+const AGREED_FOR_US: u64 = 10_000_000;
+/// A smaller step of the system's clock is no jump.
+const JUMP_US: u64 = 100_000;
+
+/// State of [`Clock::Steady`]. Time in a partition never goes back, so one write of a leader whose clock has jumped ahead
+/// would expire its locks, and then nothing for as long as the jump.
+#[derive(Debug, Default)]
+pub struct Steady {
+    /// Shift of the system time, for tests.
+    pub offset_ms: AtomicI64,
+    /// Unix time at which the machine started, by the last time that was agreed with, in microseconds.
+    booted_us: AtomicU64,
+    /// Until when that counts, since the machine started; 0 if no node has ever agreed.
+    agreed_until_us: AtomicU64,
+}
+
+impl Steady {
+    fn system_micros(&self) -> u64 {
+        Clock::Offset(self.offset_ms.load(Ordering::Relaxed)).now_micros()
+    }
+
+    fn now_micros(&self) -> u64 {
+        let (system, until) = (
+            self.system_micros(),
+            self.agreed_until_us.load(Ordering::Acquire),
+        );
+        if until == 0 {
+            return system;
+        }
+        let uptime = now_ns() / 1000;
+        let expected = self.booted_us.load(Ordering::Relaxed) + uptime;
+        match uptime < until && system.abs_diff(expected) > JUMP_US {
+            true => expected,
+            false => system,
+        }
+    }
+
+    fn agree(&self, checked_ms: u64) {
+        let (uptime, system) = (now_ns() / 1000, self.system_micros());
+        // Otherwise the clock has jumped since it was checked, or the process stood still.
+        if system.abs_diff(checked_ms * 1000) < JUMP_US / 10 {
+            self.booted_us
+                .store(system.saturating_sub(uptime), Ordering::Relaxed);
+            self.agreed_until_us
+                .store(uptime + AGREED_FOR_US, Ordering::Release);
+        }
+    }
 }
 
 impl Clock {
     /// Milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         match self {
-            Clock::System | Clock::Offset(_) => self.now_micros() / 1000,
+            Clock::System | Clock::Offset(_) | Clock::Steady(_) => self.now_micros() / 1000,
             Clock::Manual(now) => now.load(Ordering::Relaxed),
         }
     }
@@ -37,6 +90,22 @@ impl Clock {
                 .now_micros()
                 .saturating_add_signed(offset_ms.saturating_mul(1000)),
             Clock::Manual(now) => now.load(Ordering::Relaxed) * 1000,
+            Clock::Steady(steady) => steady.now_micros(),
+        }
+    }
+
+    /// Returns the time to compare with other nodes, jumps included, in milliseconds.
+    pub fn unchecked_ms(&self) -> u64 {
+        match self {
+            Clock::Steady(steady) => steady.system_micros() / 1000,
+            other => other.now_ms(),
+        }
+    }
+
+    /// Notes that another node agrees with this reading of [`Clock::unchecked_ms`].
+    pub fn agree(&self, checked_ms: u64) {
+        if let Clock::Steady(steady) = self {
+            steady.agree(checked_ms);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::Partitions;
 use tokio::task::JoinSet;
 
-use crate::clock::Clock;
+use crate::clock::{Clock, Steady};
 use crate::commands;
 pub use crate::config::log_durability;
 use crate::config::{Config, descriptors, redis_files};
@@ -83,11 +83,9 @@ impl Running {
                 "cut the end of the log: a record there was never completely written"
             );
         }
-        let clock = match config.debug_clock_offset_ms {
-            0 => Clock::System,
-            offset => Clock::Offset(offset),
-        };
-        let node = Node::new(engine, config, clock, known);
+        let clock = Steady::default();
+        clock.offset_ms.store(config.debug_clock_offset_ms, Relaxed);
+        let node = Node::new(engine, config, Clock::Steady(clock.into()), known);
         let loaded = &node.statistics.loaded_keys;
         loaded.store(summary.checkpoint_entries, Relaxed);
         commands::load_users(&node).map_err(NodeError::Users)?;

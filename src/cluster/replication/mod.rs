@@ -56,6 +56,7 @@ use crate::cluster::transport::{CallId, Inbound, Service, Transport};
 use crate::config::Config;
 use crate::engine::Engine;
 use crate::lasting::lasting;
+use crate::store::Half;
 use crate::wal::Durability;
 use receive::Receivers;
 
@@ -190,8 +191,9 @@ impl Replication {
             let store = self.engine.store();
             for partition in store.ids() {
                 let mut partition = store.lock(partition);
-                for half in partition.halves() {
-                    partition.show(half);
+                // Where changes have one order, the leader decides about time (R14).
+                if !partition.merged().is_empty() {
+                    partition.show(Half::Merging);
                     partition.clock().observe(Version::new(life_ms, 0));
                 }
             }

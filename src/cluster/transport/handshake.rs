@@ -192,7 +192,7 @@ impl Line<'_> {
             challenge: &challenge,
         };
         let key = shared.options.key();
-        let sent_ms = shared.options.clock.now_ms();
+        let sent_ms = shared.options.clock.unchecked_ms();
         let me = shared.introduction(purpose);
         self.say(Kind::Proof, &transcript.introduce(Side::Dialler, &me, &key))
             .await?;
@@ -245,7 +245,7 @@ impl Line<'_> {
             nonce: rand::random(),
         }
         .encode();
-        let sent_ms = shared.options.clock.now_ms();
+        let sent_ms = shared.options.clock.unchecked_ms();
         self.say(Kind::Challenge, &challenge).await?;
         let body = self.hear(Kind::Proof).await?;
         let transcript = Transcript {
@@ -338,7 +338,7 @@ fn examine(shared: &Shared, who: &Introduction, sent_ms: u64, side: Side) -> Res
             ),
         ));
     }
-    let offset = clock_offset_ms(sent_ms, options.clock.now_ms(), who.clock_ms);
+    let offset = clock_offset_ms(sent_ms, options.clock.unchecked_ms(), who.clock_ms);
     check_clock(shared, who.node, offset)?;
     Ok(offset)
 }

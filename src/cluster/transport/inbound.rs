@@ -215,7 +215,7 @@ impl Inbound {
     }
 
     fn pong(&self, shared: &Shared, ping: u64) {
-        let now = shared.options.clock.now_ms().to_le_bytes();
+        let now = shared.options.clock.unchecked_ms().to_le_bytes();
         self.output.push_control(Kind::Pong, ping, &now);
     }
 

@@ -125,7 +125,7 @@ impl Shared {
             node: self.options.node,
             life: self.life,
             partitions: self.options.partitions.count(),
-            clock_ms: self.options.clock.now_ms(),
+            clock_ms: self.options.clock.unchecked_ms(),
             address: self.advertised,
         }
     }

@@ -215,11 +215,13 @@ impl LinkSession {
             )));
         };
         self.round_trip_us.store(round_trip, Relaxed);
-        let now_ms = shared.options.clock.now_ms();
+        let now_ms = shared.options.clock.unchecked_ms();
         let sent_ms = now_ms.saturating_sub(round_trip.div_ceil(1000));
         let offset = clock_offset_ms(sent_ms, now_ms, u64::from_le_bytes(theirs_ms));
         self.clock_offset_ms.store(offset, Relaxed);
-        check_clock(shared, self.peer.who.node, offset).map_err(Ended::Refusing)
+        check_clock(shared, self.peer.who.node, offset).map_err(Ended::Refusing)?;
+        shared.options.clock.agree(now_ms);
+        Ok(())
     }
 }
 

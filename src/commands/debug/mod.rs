@@ -5,6 +5,7 @@ mod populate;
 mod protocol;
 
 use std::future::ready;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_protocol::text::{parse_f64, parse_i64};
@@ -16,6 +17,7 @@ use super::error::CommandError;
 use super::help::{help, wrong_subcommand};
 use super::spec::{CommandSpec, Docs, Flags, Handler, Locks, Secrets};
 use super::value::encoding_name;
+use crate::clock::Clock;
 use crate::config::DebugCommand;
 use crate::engine::{Scope, Transaction};
 use crate::node::Node;
@@ -73,6 +75,7 @@ fn debug(call: &mut Control<'_, '_>) -> Outcome {
         (b"protocol", 3) => protocol::protocol(call),
         (b"error", 3) => Err(error(call)),
         (b"cluster-digest", 2 | 3) => cluster_digest(call),
+        (b"clock-offset", 3) => clock_offset(call),
         (b"log", 3) => log(call),
         // `POPULATE` runs transactions of its own, one after the other.
         (b"populate", 3..=5) if call.transaction.is_some() => Err(CommandError::line(
@@ -94,6 +97,20 @@ fn answer(resp: RespVersion, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Deferr
 
 fn ok(resp: RespVersion) -> Deferred {
     answer(resp, |reply| reply.ok())
+}
+
+/// `DEBUG CLOCK-OFFSET`: lets the system's clock jump, as this node sees it.
+fn clock_offset(call: &mut Control<'_, '_>) -> Outcome {
+    const DAY_MS: u64 = 86_400_000;
+    let offset_ms = parse_i64(call.request.arg(2)).filter(|ms| ms.unsigned_abs() <= DAY_MS);
+    let Clock::Steady(clock) = call.node.clock() else {
+        return Err(CommandError::line("ERR This node's clock can't be set"));
+    };
+    clock.offset_ms.store(
+        offset_ms.ok_or(CommandError::NotInteger)?,
+        Ordering::Relaxed,
+    );
+    Ok(ok(call.session.origin.resp))
 }
 
 /// `DEBUG SLEEP`: delays only this connection. An invalid number counts as 0, as in Redis.
@@ -250,6 +267,8 @@ fn write_help(reply: &mut ReplyWriter<'_>) {
         reply,
         "DEBUG",
         &[
+            "CLOCK-OFFSET <milliseconds>",
+            "    Shift the system time that this node sees, by a day at most.",
             "CLUSTER-DIGEST [<partition>]",
             "    A checksum of what this node replicates, or of one partition: the same on its replicas.",
             "DIGEST",
