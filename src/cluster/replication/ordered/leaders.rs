@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -54,9 +55,9 @@ struct Place {
     lease: PlaceLease,
     /// When this node began to lead: leases that were asked for earlier are not for this term.
     began_ns: AtomicU64,
-    /// Where the log was before the term began, if this node leads.
-    started_after: AtomicU64,
-    /// Where its start ends.
+    /// Whether this node leads in that term.
+    leads: AtomicBool,
+    /// Where the term's start ends, if so.
     started_at: AtomicU64,
     /// Whether this node has given the partition up, and waits until what it did is committed.
     is_releasing: AtomicBool,
@@ -111,6 +112,8 @@ impl PlaceLease {
 /// See the module.
 pub struct Leaders {
     places: Box<[Place]>,
+    /// Where the log was before the first term of this process.
+    first_start: OnceLock<LogOffset>,
     changed: watch::Sender<u64>,
 }
 
@@ -118,6 +121,7 @@ impl Leaders {
     pub(super) fn new(partitions: usize) -> Self {
         Leaders {
             places: (0..partitions).map(|_| Place::default()).collect(),
+            first_start: OnceLock::new(),
             changed: watch::Sender::new(0),
         }
     }
@@ -157,12 +161,10 @@ impl Leaders {
         self.place(partition).began_ns.load(Ordering::Acquire)
     }
 
-    /// Returns from where on others need the own log, if this node leads any partition.
+    /// Returns from where on others need the own log, if this process has ever led. A later offset could lie within a term, of
+    /// which a copy would take in the rest and count as whole.
     pub(super) fn needed_from(&self) -> Option<LogOffset> {
-        let places = self.places.iter();
-        let started = places.map(|place| place.started_after.load(Ordering::Acquire));
-        let first = started.filter(|started| *started > 0).min();
-        first.map(LogOffset::from_u64)
+        self.first_start.get().copied()
     }
 
     /// This node begins to lead: its log is here before that.
@@ -171,9 +173,8 @@ impl Leaders {
         *place.sets.lock() = Some(sets);
         place.is_ready.store(false, Ordering::Release);
         place.began_ns.store(now_ns(), Ordering::Release);
-        place
-            .started_after
-            .store(log.to_u64().max(1), Ordering::Release);
+        self.first_start.get_or_init(|| log);
+        place.leads.store(true, Ordering::Release);
         place.term.store(term.to_bits(), Ordering::Release);
     }
 
@@ -203,7 +204,7 @@ impl Leaders {
 
     /// Returns whether this node leads a partition, whether or not it may answer for it.
     pub(super) fn leads(&self, partition: PartitionId) -> bool {
-        self.place(partition).started_after.load(Ordering::Acquire) > 0
+        self.place(partition).leads.load(Ordering::Acquire)
     }
 
     /// This node gives a partition up. Acknowledgements still count until [`Leaders::released`].
@@ -249,7 +250,7 @@ impl Leaders {
     pub(super) fn lost(&self, partition: PartitionId) {
         let place = self.place(partition);
         place.is_ready.store(false, Ordering::Release);
-        place.started_after.store(0, Ordering::Release);
+        place.leads.store(false, Ordering::Release);
         self.tell();
     }
 
