@@ -58,7 +58,7 @@ pub async fn conclude(
     let forwarded = forwards.map(|forward| request_bytes(forward.request.request()));
     let bytes = outstanding.record_bytes + forwarded.sum::<usize>();
     let deadline = origin.deadline;
-    let deadline = deadline.unwrap_or_else(|| Instant::now() + time_limit(node, bytes));
+    let mut deadline = deadline.unwrap_or_else(|| Instant::now() + time_limit(node, bytes));
     let mut edits = Vec::new();
     if !outstanding.reads.is_empty() {
         let reads = std::mem::take(&mut outstanding.reads).into_iter();
@@ -72,7 +72,7 @@ pub async fn conclude(
         let at = forward.at;
         let withheld = forward.withheld;
         let reply = match forward.half {
-            Half::Ordered => leading::complete(node, origin, forward, deadline).await,
+            Half::Ordered => leading::complete(node, origin, forward, &mut deadline).await,
             Half::Merging => complete(node, origin, forward, deadline).await,
         };
         if !withheld {

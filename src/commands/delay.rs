@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use coterie_protocol::PartitionId;
+
 use crate::node::Node;
 
 /// Pause before a request is tried again whose partition is moving.
@@ -20,8 +22,10 @@ pub enum Delay {
     EarlierReplies,
     /// The partition is moving to a replica that is not connected yet.
     Moving,
-    /// The partition has no leader.
+    /// The partition's leader can't take the request at the moment.
     Leader,
+    /// This partition has no leader.
+    Election(PartitionId),
 }
 
 impl Delay {
@@ -33,6 +37,11 @@ impl Delay {
             // The caller completes them.
             Delay::EarlierReplies => {}
             Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
+            Delay::Election(partition) => {
+                if let Some(it) = node.replication() {
+                    it.ordered.leaders.news_of(partition, LEADER_PAUSE).await;
+                }
+            }
             Delay::Leader => tokio::time::sleep(LEADER_PAUSE).await,
         }
     }

@@ -79,7 +79,9 @@ pub(super) fn route(
                 return Err(not_led(&session.origin));
             }
             session.request.waits += 1;
-            return Ok(Routed::Later(Delay::Leader));
+            let key = spec.keys.of(request).next().unwrap_or_default();
+            let partition = node.engine.store().partition_of(key);
+            return Ok(Routed::Later(Delay::Election(partition)));
         }
         Err(_) if session.request.waits < WAITS_MAX && is_moving(node, routes, spec, request) => {
             session.request.waits += 1;
@@ -122,7 +124,7 @@ fn may_wait(
     let key = spec.keys.of(request).next().unwrap_or_default();
     let partition = replication.engine.store().partition_of(key);
     let sets = routes.route(partition).sets();
-    let has_majority = sets.have_majority(replication.peers.connected(sets.all()));
+    let has_majority = sets.have_majority(replication.peers.in_reach(sets.all()));
     let lacking_for = replication
         .ordered
         .leaders

@@ -45,7 +45,7 @@ pub enum CommandError {
     /// The partition has no leader that this node knows, or another one by now. The command is retried; clients see this error
     /// only if no leader is found in time.
     #[error(
-        "NOREPLICAS Not enough good replicas: no majority of the replicas of this key can be reached."
+        "CLUSTERDOWN No majority of the replicas of this key can be reached. Nothing was done."
     )]
     NotLed,
     /// A script was stopped before its end, with this whole line. All changes of its unit must be undone.

@@ -8,6 +8,7 @@ use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter, RespVersion};
 use tokio::time::Instant;
 
 use super::conclude::{READ_FAILED, WRITE_UNKNOWN};
+use super::delay::Delay;
 use super::error::CommandError;
 use super::perform::perform;
 use super::routing::{Levels, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way};
@@ -24,16 +25,17 @@ use crate::order::{NodeSet, Term};
 use crate::store::Half;
 use crate::wal::LogOffset;
 
-/// Prefix of a reply after which nothing was done, nor will be: too few replicas can be reached.
-const REFUSED: &[u8] = b"-NOREPLICAS";
+/// Prefixes of replies after which nothing was done, nor will be: too few replicas can be reached.
+const REFUSED: [&[u8]; 2] = [b"-CLUSTERDOWN", b"-NOREPLICAS"];
 /// Prefix of a reply after which a write may have been executed.
 pub(super) const UNKNOWN: &[u8] = b"-NOQUORUM";
 /// Prefixes of replies after which another node, or the same one later, has to execute a request.
-const TRIED_IN_VAIN: [&[u8]; 3] = [b"-TRYAGAIN", REFUSED, UNKNOWN];
-/// Minimum time for a request whose leader was lost: another one has to be found first.
-const REPLACED_WITHIN: Duration = Duration::from_secs(1);
-/// Pause before a request is executed again.
-const RETRY_AFTER: Duration = Duration::from_millis(10);
+const TRIED_IN_VAIN: [&[u8]; 4] = [b"-TRYAGAIN", REFUSED[0], REFUSED[1], UNKNOWN];
+/// Additional time for a request whose leader was lost: another one has to be found first. With the default time limit, its
+/// client has an answer within a second.
+const REPLACED_WITHIN: Duration = Duration::from_millis(500);
+/// Interval at which a forwarded request checks whether its leader is still there.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 impl Router<'_> {
     /// Routes a command on an ordered partition.
@@ -64,7 +66,12 @@ impl Router<'_> {
                 let level = consistency.write.unwrap_or(policy.write_quorum);
                 let write = deciding(route, (!reads).then_some(level));
                 if !reads && !are_available(&write, self.replication) {
-                    return Err(NO_REPLICAS);
+                    let has_majority = are_available(&deciding(route, None), self.replication);
+                    return Err(if has_majority {
+                        NO_REPLICAS
+                    } else {
+                        CommandError::NotLed
+                    });
                 }
                 Ok(Way::Here(
                     partition,
@@ -103,7 +110,12 @@ fn may_succeed(node: &Node, origin: &Origin, request: &OwnedRequest) -> bool {
         let routes = replication.routes();
         let policy = routes.policy(origin.database);
         let level = origin.consistency.write.unwrap_or(policy.write_quorum);
-        are_available(&deciding(routes.route(partition), Some(level)), replication)
+        let (route, in_reach) = (
+            routes.route(partition),
+            replication.peers.in_reach(NodeSet::MAX),
+        );
+        route.sets().have_majority(in_reach)
+            && are_available(&deciding(route, Some(level)), replication)
     })
 }
 
@@ -187,12 +199,13 @@ pub(super) async fn confirm_reads(
 }
 
 /// Waits for the reply to a request that the leader executes. If that one is lost, or leads no more, has another execute it:
-/// exactly once, since the record of a write notes by which request it was made.
+/// exactly once, since the record of a write notes by which request it was made. If that succeeds, the `deadline`
+/// moves, for the later requests of the pipeline.
 pub(super) async fn complete(
     node: &Arc<Node>,
     origin: &Origin,
     mut forward: Forward,
-    deadline: Instant,
+    deadline: &mut Instant,
 ) -> Vec<u8> {
     let partition = forward.subject.partition;
     let term = || {
@@ -200,14 +213,14 @@ pub(super) async fn complete(
             .map(|it| it.ordered.leaders.term(partition))
     };
     // Requests of one pipeline that were sent together are all late at the same time.
-    let mut next_look = forward.sent_at + RETRY_AFTER;
+    let mut next_look = forward.sent_at + LOOK_EVERY;
     let answer = loop {
         tokio::select! {
             biased;
             answer = &mut forward.answer => break answer.ok(),
             () = tokio::time::sleep_until(next_look) => {
-                next_look = Instant::now() + RETRY_AFTER;
-                let is_late = Instant::now() >= deadline + forward.peer.arriving();
+                next_look = Instant::now() + LOOK_EVERY;
+                let is_late = Instant::now() >= *deadline + forward.peer.arriving();
                 // A node that is silent for a moment answers as soon as it can. Asked again, it might have lost a large reply.
                 if is_late || forward.peer.is_out_of_reach() || term() != forward.sent_in {
                     break None;
@@ -231,10 +244,12 @@ pub(super) async fn complete(
     if !is_in_vain(&reply) || origin.tries > 0 {
         return reply;
     }
-    let deadline = deadline.max(Instant::now() + REPLACED_WITHIN);
+
     let request = (&forward.request, forward.operation.clone());
-    let last = execute_again(node, origin, request, deadline).await;
-    if forward.writes && is_in_vain(&last) && reply.starts_with(UNKNOWN) {
+    let last = execute_again(node, origin, request, *deadline + REPLACED_WITHIN).await;
+    if !is_in_vain(&last) {
+        *deadline = (*deadline).max(Instant::now());
+    } else if forward.writes && reply.starts_with(UNKNOWN) {
         return error(origin.resp, WRITE_UNKNOWN);
     }
     last
@@ -308,10 +323,14 @@ async fn execute_again(
         }
         // It may have been executed, and would be once more.
         let is_over = unknown.is_some() && operation.is_some() && is_merged(node, origin, request);
-        let is_refused = reply.starts_with(REFUSED) && !may_succeed(node, origin, request);
+        let is_refused = REFUSED.iter().any(|code| reply.starts_with(code))
+            && !may_succeed(node, origin, request);
         if is_refused || origin.forwarded || is_over {
             return unknown.unwrap_or(reply);
         }
-        tokio::time::sleep(RETRY_AFTER).await;
+        partition_of(node, request)
+            .map_or(Delay::Leader, Delay::Election)
+            .over(node)
+            .await;
     }
 }

@@ -40,7 +40,8 @@ const TRIES: usize = 30;
 /// Pause before such a part is tried on another node.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Reply to a part that no node has answered.
-const NOT_ANSWERED: &[u8] = b"NOREPLICAS Not enough good replicas to read.";
+const NOT_ANSWERED: &[u8] =
+    b"CLUSTERDOWN Not enough replicas can be reached to answer for all keys.";
 
 /// Forwards a request to another node. The future returns the encoded reply.
 pub fn forward(
@@ -234,13 +235,7 @@ fn put_in_order(parts: &[(Vec<usize>, Vec<u8>)], resp: RespVersion) -> Vec<u8> {
 fn doubt(replies: &[Vec<u8>], resp: RespVersion) -> Option<Vec<u8>> {
     let is_error = |reply: &&Vec<u8>| reply.starts_with(b"-");
     let failed = replies.iter().filter(is_error).count();
-    // A part without a reply may have been executed, although its error speaks of reading.
-    let unknown = replies.iter().any(|reply| {
-        reply.starts_with(b"-NOQUORUM")
-            || reply
-                .get(1..)
-                .is_some_and(|line| line.starts_with(NOT_ANSWERED))
-    });
+    let unknown = replies.iter().any(|reply| reply.starts_with(b"-NOQUORUM"));
     let is_partial = failed > 0 && failed < replies.len();
     (unknown || is_partial).then(|| {
         let mut out = Vec::new();

@@ -109,7 +109,7 @@ fn a_minority_refuses_before_it_does_anything() {
             format!("GET {key}"),
         ] {
             let reply = client.run(&line);
-            assert!(reply.is_error("NOREPLICAS"), "{line}: {reply}");
+            assert!(reply.is_error("CLUSTERDOWN"), "{line}: {reply}");
         }
     }
     // The majority still has every old value.
@@ -146,13 +146,13 @@ fn a_connection_chooses_its_level() {
     cluster.wait_until_seen_down(1);
     for line in ["SET key other", "GET key"] {
         let reply = client.run(line);
-        assert!(reply.is_error("NOREPLICAS"), "{line}: {reply}");
+        assert!(reply.is_error("CLUSTERDOWN"), "{line}: {reply}");
     }
     is_ok(&mut client, "COTERIE.CONSISTENCY READ one WRITE one");
     assert_eq!(client.run("GET key").text(), "majority");
     // A write takes a majority, whatever the connection asks for.
     let reply = client.run("SET key one");
-    assert!(reply.is_error("NOREPLICAS"), "{reply}");
+    assert!(reply.is_error("CLUSTERDOWN"), "{reply}");
     cluster.restart(1);
     cluster.restart(2);
     cluster.wait_until_settled(3);

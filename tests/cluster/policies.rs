@@ -54,7 +54,7 @@ fn a_sloppy_database_goes_on_with_one_node_of_three() {
     for (n, key) in keys().enumerate() {
         for line in [format!("SET {key} after"), format!("GET {key}")] {
             let reply = strict.run(&line);
-            assert!(reply.is_error("NOREPLICAS"), "{line}: {reply}");
+            assert!(reply.is_error("CLUSTERDOWN"), "{line}: {reply}");
         }
         assert_eq!(sloppy.run(&format!("GET {key}")).text(), "before");
         is_ok(&mut sloppy, &format!("SET {key} {n}"));
@@ -169,7 +169,9 @@ fn without_hints_no_acknowledged_write_is_lost_by_cuts() {
             if reply.is_ok() {
                 acknowledged.push((key, turn, there));
             } else {
-                let refused = reply.is_error("NOREPLICAS") || reply.is_error("NOQUORUM");
+                let refused = ["CLUSTERDOWN", "NOQUORUM"]
+                    .iter()
+                    .any(|code| reply.is_error(code));
                 assert!(refused, "{reply}");
             }
         }

@@ -191,7 +191,7 @@ impl Client {
             });
         };
         match &reply {
-            Ok(Reply::Error(text)) if text.starts_with(b"NOREPLICAS") => {}
+            Ok(Reply::Error(text)) if text.starts_with(b"CLUSTERDOWN") => {}
             Ok(Reply::Error(_)) | Err(_) if writes => note(value, None),
             Ok(Reply::Error(_)) | Err(_) => {}
             Ok(_) if writes => note(value, end),

@@ -50,7 +50,7 @@ fn the_status_tells_what_can_be_read_and_written() {
     let failing = status(&cluster, 1, 2);
     assert!(failing.contains("256 of 256 partitions fail"), "{failing}");
     assert!(failing.contains("no quorum"), "{failing}");
-    assert!(cluster.client(1).run("GET k").is_error("NOREPLICAS"));
+    assert!(cluster.client(1).run("GET k").is_error("CLUSTERDOWN"));
     assert_eq!(info(&cluster, 1, "cluster_state"), "fail");
     assert_eq!(info(&cluster, 1, "cluster_slots_fail"), "16384");
     let partitions = cluster.operate(1, &["cluster", "partitions"]);

@@ -459,6 +459,11 @@ impl Peers {
         self.those_of(set, Peer::is_connected)
     }
 
+    /// Those of a set that are connected, and have not been silent for so long that they lead no more.
+    pub fn in_reach(&self, set: NodeSet) -> NodeSet {
+        self.those_of(set, |peer| peer.is_connected() && !peer.is_out_of_reach())
+    }
+
     /// The most bytes of records that are under way to a node that is there: others wait behind them.
     pub fn under_way(&self) -> usize {
         let all = self.all.load();

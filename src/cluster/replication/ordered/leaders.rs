@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use coterie_protocol::{Epoch, PartitionId};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::clock::now_ns;
 use crate::cluster::replication::peers::Peer;
@@ -53,6 +53,8 @@ struct Place {
     /// Whether this node leads in that term, and a majority has its start.
     is_ready: AtomicBool,
     lease: PlaceLease,
+    /// Told when the partition may have another leader, or one that is ready.
+    changed: Notify,
     /// When this node began to lead: leases that were asked for earlier are not for this term.
     began_ns: AtomicU64,
     /// Whether this node leads in that term.
@@ -199,7 +201,7 @@ impl Leaders {
         self.place(partition)
             .is_ready
             .store(true, Ordering::Release);
-        self.tell();
+        self.tell(partition);
     }
 
     /// Returns whether this node leads a partition, whether or not it may answer for it.
@@ -213,7 +215,7 @@ impl Leaders {
         place.is_refused.store(false, Ordering::Release);
         place.is_releasing.store(true, Ordering::Release);
         place.is_ready.store(false, Ordering::Release);
-        self.tell();
+        self.tell(partition);
     }
 
     pub(super) fn is_releasing(&self, partition: PartitionId) -> bool {
@@ -239,6 +241,7 @@ impl Leaders {
     pub(super) fn agreed(&self, partition: PartitionId, epoch: Epoch) {
         let agreed = &self.place(partition).agreed;
         agreed.fetch_max(epoch.0, Ordering::AcqRel);
+        self.tell(partition);
     }
 
     /// Returns whether the replicas of an epoch, or a later one, have committed the start of a term.
@@ -251,7 +254,7 @@ impl Leaders {
         let place = self.place(partition);
         place.is_ready.store(false, Ordering::Release);
         place.leads.store(false, Ordering::Release);
-        self.tell();
+        self.tell(partition);
     }
 
     /// The leader of a partition claims it, or there may be a new one soon.
@@ -316,7 +319,7 @@ impl Leaders {
         settled.push_front((term, end));
         settled.truncate(SETTLED_MAX);
         drop(settled);
-        self.tell();
+        self.tell(partition);
     }
 
     pub(super) fn is_settled(&self, partition: PartitionId, term: Term, end: LogOffset) -> bool {
@@ -330,7 +333,13 @@ impl Leaders {
         }
     }
 
-    fn tell(&self) {
+    /// Waits until there is news of a partition's leader, but not for longer than a limit.
+    pub async fn news_of(&self, partition: PartitionId, limit: Duration) {
+        let _ = tokio::time::timeout(limit, self.place(partition).changed.notified()).await;
+    }
+
+    fn tell(&self, partition: PartitionId) {
+        self.place(partition).changed.notify_waiters();
         self.changed.send_modify(|count| *count += 1);
     }
 
