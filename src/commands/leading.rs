@@ -303,9 +303,18 @@ async fn execute_again(
     deadline: Instant,
 ) -> Vec<u8> {
     // Each attempt must be known as the same one.
-    let operation = operation.or_else(|| new_operation(node, origin, request));
+    let mut operation = operation;
     let mut unknown = None;
     loop {
+        if !is_merged(node, origin, request) {
+            operation = operation.or_else(|| new_operation(node, origin, request));
+        } else if operation
+            .take()
+            .is_some_and(|it| it.is_given_up() || unknown.is_some() || origin.forwarded)
+        {
+            // It may have been executed, and would be once more.
+            return error(origin.resp, WRITE_UNKNOWN);
+        }
         if Instant::now() >= deadline {
             return unknown.unwrap_or_else(|| error(origin.resp, READ_FAILED));
         }
@@ -321,11 +330,10 @@ async fn execute_again(
         if reply.starts_with(UNKNOWN) {
             unknown.get_or_insert_with(|| reply.clone());
         }
-        // It may have been executed, and would be once more.
-        let is_over = unknown.is_some() && operation.is_some() && is_merged(node, origin, request);
+
         let is_refused = REFUSED.iter().any(|code| reply.starts_with(code))
             && !may_succeed(node, origin, request);
-        if is_refused || origin.forwarded || is_over {
+        if is_refused || origin.forwarded {
             return unknown.unwrap_or(reply);
         }
         partition_of(node, request)

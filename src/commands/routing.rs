@@ -118,6 +118,8 @@ impl Router<'_> {
             && !spec.flags.contains(Flags::BEFORE_WRITE);
         let way = if self.half(partition) == Half::Ordered {
             self.route_led(partition, reads)
+        } else if self.is_meant_for_leader() {
+            Err(MOVING)
         } else if reads {
             self.route_read(partition)
         } else {
@@ -175,6 +177,14 @@ impl Router<'_> {
             Some(peer) => Err(self.moved(slot, peer)),
             None => Err(NO_REPLICAS_TO_READ),
         }
+    }
+
+    /// Returns whether another node sent the request before the database began to merge. That node may have given it up, and
+    /// replicas that merge can't tell.
+    fn is_meant_for_leader(&self) -> bool {
+        self.session.origin.forwarded
+            && self.session.request.operation.is_some()
+            && self.policy().merges()
     }
 
     /// Returns how the session's database is kept in a partition.
