@@ -91,7 +91,8 @@ pub async fn conclude(
     apply(edits, out);
 }
 
-fn error(resp: RespVersion, line: &[u8]) -> Vec<u8> {
+/// Returns an encoded error.
+pub(super) fn error(resp: RespVersion, line: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     ReplyWriter::new(&mut out, resp).error(line);
     out

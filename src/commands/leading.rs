@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter, RespVersion};
+use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::time::Instant;
 
-use super::conclude::{READ_FAILED, WRITE_UNKNOWN};
+use super::conclude::{READ_FAILED, WRITE_UNKNOWN, error};
 use super::delay::Delay;
 use super::error::CommandError;
 use super::perform::perform;
@@ -168,12 +168,6 @@ pub(super) async fn are_settled(replication: &Replication, all: &[Led], deadline
     true
 }
 
-fn error(resp: RespVersion, line: &[u8]) -> Vec<u8> {
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, resp).error(line);
-    out
-}
-
 /// Makes sure that this node led when it read. Reads for which it did not are executed again.
 pub(super) async fn confirm_reads(
     node: &Arc<Node>,
@@ -270,7 +264,8 @@ pub(super) fn new_operation(
         .begin_operation(partition, origin.database)
 }
 
-fn partition_of(node: &Node, request: &OwnedRequest) -> Option<PartitionId> {
+/// Returns the partition of the first key of a request.
+pub(super) fn partition_of(node: &Node, request: &OwnedRequest) -> Option<PartitionId> {
     let spec = table::find(request.request()).ok()?.spec;
     let key = spec.keys.of(request.request()).next()?;
     Some(node.engine.store().partition_of(key))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::lock::Mutex;
 use bytes::Bytes;
-use coterie_protocol::{NodeId, OwnedRequest, PartitionId, ReplyWriter, RespVersion};
+use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, ReplyWriter, RespVersion};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::acl;
 use super::blocking::{Answer, Places, Verb};
-use super::conclude::conclude;
+use super::conclude::{WRITE_UNKNOWN, conclude, error};
 use super::perform::execute_once_ready;
 use super::spanning;
 use super::spec::{Flags, Handler};
@@ -22,7 +22,7 @@ use super::table;
 use super::time_limit::request_bytes;
 use crate::cluster::replication::wire;
 use crate::cluster::replication::wire::ExecuteHead;
-use crate::cluster::transport::{CallId, Inbound, sending_time};
+use crate::cluster::transport::{CallId, Inbound, Service, sending_time};
 use crate::commands::session::{Consistency, Origin, Session};
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -138,6 +138,11 @@ async fn run(node: Arc<Node>, mut requests: mpsc::Receiver<Forwarded>, places: A
                 });
                 continue;
             }
+            Some((Verb::Pass, actor, inner)) => {
+                let body = wire::execution(&head, inner.request().iter());
+                pass_on(&node, actor, &body, (from, call));
+                continue;
+            }
             Some((Verb::Leave, id, _)) => {
                 places.leave(id);
                 from.reply(call, &[]);
@@ -187,6 +192,26 @@ async fn run(node: Arc<Node>, mut requests: mpsc::Receiver<Forwarded>, places: A
         };
         comparing.reads.extend(read);
     }
+}
+
+/// Sends a request on to the node with an actor, and the answer back.
+fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, CallId)) {
+    let peer = node
+        .replication()
+        .and_then(|it| it.peer_of(Actor(actor.try_into().ok()?)));
+    let called = peer.and_then(|peer| Some((peer.link()?.call(Service::Execute, body), peer)));
+    let Some((answer, peer)) = called else {
+        return from.reply(call, &Answer::Gone.encode());
+    };
+    tokio::spawn(async move {
+        let answer = tokio::select! {
+            biased;
+            answer = answer => answer.ok(),
+            () = peer.lost() => None,
+        };
+        let unknown = || error(RespVersion::Resp2, WRITE_UNKNOWN).into();
+        from.reply(call, &answer.unwrap_or_else(unknown));
+    });
 }
 
 fn is_lost(node: &Node, id: NodeId) -> bool {

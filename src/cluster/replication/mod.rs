@@ -448,6 +448,8 @@ impl Replication {
         if up {
             peer.lease.forget();
             peer.set_back_at(self.engine.log().appended());
+        } else {
+            self.doubt(&peer);
         }
         peer.notify();
         // When it is up again, too: what the peer did meanwhile is not here yet.

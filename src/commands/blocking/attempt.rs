@@ -80,7 +80,9 @@ fn try_once(
         return Ok(Err(Delay::Pause(until_ms)));
     }
     check_resources(node, session, spec, request, batch)?;
-    let routed = route(node, session, spec, request, batch)?;
+    // Routing has waited for a leader already, as long as that makes sense.
+    let routed = route(node, session, spec, request, batch)
+        .inspect_err(|_| session.request.refusals = REFUSALS_MAX)?;
     if !matches!(routed, Routed::Later(_)) {
         session.request.routed();
     }

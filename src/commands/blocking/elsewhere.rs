@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::{Epoch, OwnedRequest, Request};
+use coterie_protocol::{Actor, Epoch, OwnedRequest, Request};
 use tokio::time::{Instant, timeout_at};
 
 use super::error;
@@ -15,7 +15,7 @@ use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
 use crate::commands::call::Deferred;
 use crate::commands::conclude::{READ_FAILED, RETRY_AFTER, TRIES_MAX, TRY_AGAIN, WRITE_UNKNOWN};
-use crate::commands::leading::{UNKNOWN, told_last};
+use crate::commands::leading::{UNKNOWN, partition_of, told_last};
 use crate::commands::routing::Way;
 use crate::commands::session::Session;
 use crate::commands::spanning;
@@ -24,6 +24,7 @@ use crate::commands::table;
 use crate::commands::time_limit::{answer_within, request_bytes, time_limit};
 use crate::node::Node;
 use crate::node::blocked::{Interest, Waiting};
+use crate::store::Half;
 use crate::store::Kind;
 
 /// Time beyond [`AWAIT_MAX`] after which a node that has not answered is considered lost.
@@ -71,6 +72,8 @@ impl Absence {
 struct Place<'p> {
     parked: &'p Parked,
     peer: &'p Arc<Peer>,
+    /// The leader, if the peer only passes requests on to it.
+    beyond: Option<Actor>,
     epoch: Epoch,
     /// Number of the place; 0 for none.
     id: u64,
@@ -83,7 +86,10 @@ impl Place<'_> {
         operation: Option<&Operation>,
     ) -> BoxFuture<'static, Result<Bytes, CallError>> {
         let Parked { node, origin, .. } = self.parked;
-        let request = verb.request(self.id, &self.parked.request());
+        let mut request = verb.request(self.id, &self.parked.request());
+        if let Some(leader) = self.beyond {
+            request = Verb::Pass.request(leader.0.into(), &request);
+        }
         // Only requests that execute something can be too old.
         let sent_ms = if verb == Verb::Try { node.now_ms() } else { 0 };
         let session = Session::of(origin.clone());
@@ -115,6 +121,7 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
         parked,
         peer,
         epoch,
+        beyond: leader_beyond(parked, peer),
         id: 0,
     };
     loop {
@@ -148,6 +155,15 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
             }
         }
     }
+}
+
+/// Returns the leader that executes the request, if it is not the peer.
+fn leader_beyond(parked: &Parked, peer: &Peer) -> Option<Actor> {
+    let replication = parked.node.replication()?;
+    let partition = partition_of(&parked.node, &parked.request())?;
+    let is_ordered = replication.half_of(partition, parked.origin.database) == Half::Ordered;
+    (is_ordered && !replication.is_leader(partition, peer))
+        .then(|| replication.ordered.leaders.term(partition).leader())
 }
 
 /// Returns whether this node still executes the request.
@@ -206,7 +222,11 @@ async fn try_there(place: &mut Place<'_>) -> Tried {
         return Tried::Parked(timeout);
     }
     place.id = 0;
-    if reply.starts_with(TRY_AGAIN) && !parked.is_tired(LEADER_TRIES_MAX) {
+    // A node that is cut off knows of no majority, but this one may.
+    let is_passing = reply.starts_with(TRY_AGAIN) || reply.starts_with(b"-CLUSTERDOWN");
+    if Answer::read(&reply) == Some(Answer::Gone)
+        || is_passing && !parked.is_tired(LEADER_TRIES_MAX)
+    {
         tokio::time::sleep(RETRY_AFTER).await;
         return Tried::Lost;
     }

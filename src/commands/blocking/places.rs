@@ -4,6 +4,8 @@
 //! place (0 for a new one). `TRY` executes the client's request, which follows. `AWAIT` is answered when the place has
 //! its turn, or after a moment in any case. `LEAVE` gives the place up. Answers other than replies to the client are
 //! errors that no command returns: `-PARKED number milliseconds` (0 for no limit), `-TURN`, `-PATIENCE`, `-GONE`.
+//!
+//! A node that can't reach the leader sends these through another one (R15), behind `PASS` and the leader's actor.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,9 +42,12 @@ pub enum Verb {
     Await,
     /// Give the place up.
     Leave,
+    /// Pass a request on to the node with this actor, and its answer back.
+    Pass,
 }
 
-const VERBS: [(Verb, &[u8]); 3] = [
+const VERBS: [(Verb, &[u8]); 4] = [
+    (Verb::Pass, b"\0PASS"),
     (Verb::Try, b"\0TRY"),
     (Verb::Await, b"\0AWAIT"),
     (Verb::Leave, b"\0LEAVE"),
@@ -58,7 +63,7 @@ impl Verb {
             digits.format(place).as_bytes(),
         ];
         let request = request.request();
-        if self == Verb::Try {
+        if matches!(self, Verb::Try | Verb::Pass) {
             words.extend(request.iter());
         }
         OwnedRequest::new(&words)

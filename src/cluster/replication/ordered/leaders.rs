@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use crate::clock::now_ns;
 use crate::cluster::replication::peers::Peer;
 use crate::lock::Mutex;
-use crate::order::{Sets, Term};
+use crate::order::{NodeSet, Sets, Term};
 use crate::wal::LogOffset;
 
 /// How long another node may take to lead partitions that it was given.
@@ -46,8 +46,8 @@ struct Place {
     term: AtomicU64,
     /// When the partition was claimed by its leader, or got another one.
     claimed_at: Mutex<Option<Instant>>,
-    /// When this node asked another one to lead.
-    given_at: Mutex<Option<Instant>>,
+    /// When this node asked another one to lead, and which.
+    given: Mutex<Option<(Instant, NodeSet)>>,
     /// When requests first and last found that no majority of replicas can be reached.
     lacked_at: Mutex<Option<(Instant, Instant)>>,
     /// Whether this node leads in that term, and a majority has its start.
@@ -275,20 +275,27 @@ impl Leaders {
     }
 
     /// This node has asked another one to lead.
-    pub(super) fn give(&self, partition: PartitionId) {
-        *self.place(partition).given_at.lock() = Some(Instant::now());
+    pub(super) fn give(&self, partition: PartitionId, to: NodeSet) {
+        *self.place(partition).given.lock() = Some((Instant::now(), to));
+    }
+
+    /// The connection to a node has ended: it may have restarted, and then knows nothing of what it led or was asked to.
+    pub(super) fn doubt(&self, partition: PartitionId, node: NodeSet, is_leader: bool) {
+        let place = self.place(partition);
+        place.given.lock().take_if(|(_, to)| *to == node);
+        place.claimed_at.lock().take_if(|_| is_leader);
     }
 
     /// Returns whether another node was asked to lead lately. If this one leads again, the other could not.
     pub(super) fn was_given(&self, partition: PartitionId) -> bool {
-        let given_at = *self.place(partition).given_at.lock();
-        given_at.is_some_and(|given_at| given_at.elapsed() < GIVEN_AGAIN_AFTER)
+        let given = *self.place(partition).given.lock();
+        given.is_some_and(|(at, _)| at.elapsed() < GIVEN_AGAIN_AFTER)
     }
 
     /// Returns whether another node was asked to lead, and may still do so.
     pub(super) fn is_given(&self, partition: PartitionId) -> bool {
-        let given_at = *self.place(partition).given_at.lock();
-        given_at.is_some_and(|given_at| given_at.elapsed() < TAKEN_WITHIN)
+        let given = *self.place(partition).given.lock();
+        given.is_some_and(|(at, _)| at.elapsed() < TAKEN_WITHIN)
     }
 
     /// Notes whether a partition lacks a majority of its replicas. Returns for how long it has, as far as requests have noticed.

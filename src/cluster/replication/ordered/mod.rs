@@ -84,7 +84,7 @@ impl Ordered {
 
 impl Replication {
     /// Returns the peer with an actor, which may be this node.
-    pub(super) fn peer_of(&self, actor: Actor) -> Option<Arc<Peer>> {
+    pub fn peer_of(&self, actor: Actor) -> Option<Arc<Peer>> {
         let routes = self.routes();
         let mut members = routes.topology.members.iter();
         let (id, _) = members.find(|(_, member)| member.actor == actor)?;
@@ -185,6 +185,20 @@ impl Replication {
                 tracing::warn!(peer = %from.node(), %error, "bad request about leaders");
                 from.close();
             }
+        }
+    }
+
+    /// Stops waiting for a peer whose connection has ended to lead anything.
+    pub(super) fn doubt(&self, peer: &Peer) {
+        let actor = self
+            .routes()
+            .topology
+            .members
+            .get(&peer.id)
+            .map(|member| member.actor);
+        for partition in self.engine.store().ids() {
+            let is_leader = Some(self.engine.store().promised(partition).0.leader()) == actor;
+            self.ordered.leaders.doubt(partition, peer.bit(), is_leader);
         }
     }
 

@@ -149,7 +149,7 @@ impl Replication {
             let is_there = self.waiters.wait(&barrier, deadline).await.is_ok()
                 && self.engine.store().promised(partition).0 == term;
             if is_there && to != OWN {
-                leaders.give(partition);
+                leaders.give(partition, to);
             }
             if leaders.released(partition) && is_there {
                 leaders.settle(partition, term, end);
