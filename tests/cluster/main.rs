@@ -8,6 +8,7 @@ mod exact;
 mod faults;
 mod fields;
 mod guarantees;
+mod histories;
 mod intruders;
 mod joins;
 mod large_values;

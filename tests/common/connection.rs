@@ -100,8 +100,15 @@ impl Connection {
 
     /// Sends a command line (`redis-cli` quoting) and reads its reply.
     pub fn run(&mut self, line: &str) -> Reply {
-        let words = split_line(line).expect("a well-formed command line");
-        self.call(&words)
+        self.try_run(line).expect("a reply")
+    }
+
+    /// As [`run`](Self::run).
+    ///
+    /// # Errors
+    /// The server hung up, or sent nothing for too long.
+    pub fn try_run(&mut self, line: &str) -> io::Result<Reply> {
+        self.try_call(&split_line(line).expect("a well-formed command line"))
     }
 
     /// Sends a command and reads its reply.

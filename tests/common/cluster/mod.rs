@@ -19,6 +19,7 @@ use crate::common::wait::DEADLINE;
 
 mod observe;
 mod setup;
+mod sickness;
 
 pub use setup::{Link, Setup};
 
@@ -232,7 +233,9 @@ impl Cluster {
             .expect("the log");
         // The kernel ends the node when the thread that started it ends, however that happens.
         let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "--", &Program::Subject.path()]);
+        command.args(["--pdeathsig", "KILL", "--"]);
+        // A limit on the size of files then acts like a full disk.
+        command.args(["env", "--ignore-signal=XFSZ", &Program::Subject.path()]);
         command.args(["--port", &node.address.port().to_string()]);
         command.args(["--cluster-port", &node.cluster_port.to_string()]);
         command.args(["--bind", &node.address.ip().to_string()]);
@@ -418,9 +421,11 @@ impl Cluster {
     }
 
     fn signal(&self, index: usize, signal: Signal) {
-        let child = self.nodes[index].child.as_ref().expect("it runs");
-        let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-        kill_process(pid.expect("a process id"), signal).expect("the process is ours");
+        kill_process(self.pid(index), signal).expect("the process is ours");
+    }
+
+    fn pid(&self, index: usize) -> Pid {
+        Pid::from_child(self.nodes[index].child.as_ref().expect("it runs"))
     }
 
     /// Starts a stopped node again, with its data, and waits until it answers.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -57,15 +58,26 @@ impl Cluster {
 
     /// Waits until the replicas of all partitions merge some database, or none.
     pub fn wait_until_merging(&self, merges: bool) {
-        let wanted = if merges { "256" } else { "0" };
+        let wanted = if merges { PARTITIONS } else { 0 };
+        self.wait_for_statistic("merging_partitions", wanted..=wanted);
+    }
+
+    /// Waits until each running node leads its share of the partitions.
+    pub fn wait_until_all_lead(&self) {
+        let share = PARTITIONS / self.running().len();
+        self.wait_for_statistic("led_partitions", share..=share + 1);
+    }
+
+    fn wait_for_statistic(&self, name: &str, wanted: RangeInclusive<usize>) {
         for index in self.running() {
             self.eventually(|| {
                 let stats = self.client(index).run("INFO stats").text();
-                let mut lines = stats.lines();
-                let found = lines.find_map(|line| line.strip_prefix("merging_partitions:"));
-                match found.map(str::trim) {
-                    Some(found) if found == wanted => Ok(()),
-                    other => Err(format!("node {index} merges {other:?} partitions")),
+                let number = |line: &str| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok();
+                match stats.lines().find_map(number) {
+                    Some(found) if wanted.contains(&found) => Ok(()),
+                    other => Err(format!(
+                        "node {index}: {name} is {other:?}, not in {wanted:?}"
+                    )),
                 }
             });
         }
