@@ -10,7 +10,7 @@ use super::scripts;
 use super::spec::{CommandSpec, Flags};
 use super::table::Command;
 use super::transactions;
-use crate::cluster::replication::ordered::ROOM_BYTES;
+
 use crate::commands::session::Session;
 use crate::node::Node;
 use crate::node::cluster_view::REMOVED;
@@ -108,14 +108,10 @@ fn is_for_next_leader(
     spec: &CommandSpec,
     request: Request<'_>,
 ) -> bool {
-    if session.request.operation.is_none()
-        || !matches!(
-            node.engine
-                .log()
-                .room(record_bytes(request).max(ROOM_BYTES)),
-            Err(NoRoom::Failed(_))
-        )
-    {
+    let log = node.engine.log();
+    let is_full =
+        !log.can_grow() || matches!(log.room(record_bytes(request)), Err(NoRoom::Failed(_)));
+    if !is_full || session.request.operation.is_none() {
         return false;
     }
     let place = node.replication().zip(spec.keys.of(request).next());

@@ -100,6 +100,8 @@ pub(crate) struct Shared {
     pub(crate) on_sync_failure: Mutex<SyncFailureHook>,
     statistics: Mutex<SyncStatistics>,
     pub(crate) pace: Mutex<Pace>,
+    /// See [`Log::can_grow`].
+    pub(crate) can_grow: AtomicBool,
     durable: watch::Sender<LogOffset>,
     progress: watch::Sender<u64>,
     /// Wakes threads in [`Log::wait_until_durable`].
@@ -158,6 +160,7 @@ impl Shared {
             on_sync_failure: Mutex::new(parts.on_sync_failure),
             statistics: Mutex::default(),
             pace: Mutex::default(),
+            can_grow: AtomicBool::new(true),
             durable: watch::Sender::new(end),
             progress: watch::Sender::new(0),
             advanced: Condvar::default(),
@@ -474,6 +477,11 @@ impl Log {
     #[cfg(test)]
     pub(crate) fn tail_end(&self) -> LogOffset {
         self.shared.tail.lock().end()
+    }
+
+    /// Returns whether the next segment could be prepared. If not, the room that is left runs out.
+    pub fn can_grow(&self) -> bool {
+        self.shared.can_grow.load(Ordering::Relaxed)
     }
 
     /// Returns whether a write or a sync takes unusually long, or did so lately.

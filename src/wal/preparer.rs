@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::lock::MutexGuard;
@@ -89,7 +90,11 @@ impl Preparer {
     pub(crate) fn run(mut self) {
         crate::wal::priority::give_way();
         while let Some(job) = self.next() {
-            match self.prepare(job) {
+            let prepared = self.prepare(job);
+            self.shared
+                .can_grow
+                .store(prepared.is_ok() || !job.urgent, Ordering::Relaxed);
+            match prepared {
                 Ok(()) => {
                     self.pause = FIRST_PAUSE;
                     self.short_since = None;

@@ -17,7 +17,7 @@ use crate::wal::NoRoom;
 /// The shortest round trip of this time counts, since pings wait behind large frames.
 const WINDOW: Duration = Duration::from_secs(1);
 /// A log with less room than this takes no writes.
-pub const ROOM_BYTES: usize = 64 << 10;
+const ROOM_BYTES: usize = 64 << 10;
 /// How long the log may take to make room, besides the time for large values.
 const ROOM_WITHIN: Duration = Duration::from_millis(250);
 
@@ -71,7 +71,8 @@ impl Replication {
         }
         let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
         let is_slow = self.engine.log().is_slow();
-        health.fitness = if self.lacks_room() || is_slow && self.has_synced() {
+        let is_full = self.lacks_room() || !self.engine.log().can_grow();
+        health.fitness = if is_full || is_slow && self.has_synced() {
             Fitness::Unable
         } else if is_leaving {
             Fitness::Leaving

@@ -315,6 +315,7 @@ impl Leaders {
             .term
             .fetch_max(term.to_bits(), Ordering::AcqRel);
         if before < term.to_bits() {
+            *self.place(partition).given.lock() = None;
             self.claim(partition);
             self.lost(partition);
         }
