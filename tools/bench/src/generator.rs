@@ -343,6 +343,7 @@ impl Generator {
         }
         let since = self.now();
         let connection = &mut self.connections[id];
+        workload.turn_to(id);
         for _ in 0..pipeline {
             let Some(expected) = workload.next(&mut connection.out) else {
                 self.exhausted = true;

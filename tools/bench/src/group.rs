@@ -1,6 +1,9 @@
 //! Servers that hold the same data: the nodes of a Coterie cluster, or a Redis master and replicas.
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
+
+use coterie_protocol::Slot;
 
 use crate::{
     control::{Control, PATIENCE, POLL},
@@ -55,6 +58,25 @@ impl Group {
             Product::Redis => &self.servers[..1],
         };
         used.iter().map(Server::port).collect()
+    }
+
+    /// Returns for each entrance those of the first `keys` keys that its server is the master of.
+    pub fn shares(&self, keys: u32) -> Result<Vec<Vec<u32>>> {
+        if self.entrances().len() == 1 {
+            return Ok(vec![(0..keys).collect()]);
+        }
+        let share = |server: &Server| {
+            let nodes = server.control()?.text(&[b"CLUSTER", b"NODES"])?;
+            let own = nodes.lines().filter(|line| line.contains("myself"));
+            let ranges = own.flat_map(|line| line.split(' ')).filter_map(|word| {
+                let (first, last) = word.split_once('-')?;
+                Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
+            });
+            let slots: HashSet<u16> = ranges.flatten().collect();
+            let is_own = |key: &u32| slots.contains(&Slot::of(&key_name((*key).into())).number());
+            Ok((0..keys).filter(is_own).collect())
+        };
+        self.servers.iter().map(share).collect()
     }
 
     /// Processor time of all servers.

@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::{
@@ -307,6 +308,11 @@ impl Server {
     /// Kills the server (SIGKILL). [`Launcher::start_again`] starts it again.
     pub fn kill(&mut self) {
         self.process.kill();
+    }
+
+    /// Sends a signal to the server.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        kill_process(Pid::from_child(&self.process.0), signal).context("signalling a server")
     }
 
     /// Returns the total size of all files in the server's directory, in bytes.

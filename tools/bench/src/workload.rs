@@ -54,6 +54,9 @@ pub trait Workload {
     /// Appends the next request to `out`, and returns its expected reply. `None`, with nothing
     /// appended, when there are no more.
     fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected>;
+
+    /// Tells on which connection the next batch of requests is sent.
+    fn turn_to(&mut self, _connection: usize) {}
 }
 
 /// A prebuilt request in which only the key's digits change.
@@ -164,6 +167,37 @@ impl Workload for Random {
     fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected> {
         self.template.write(out, self.rng.below(self.keys));
         Some(self.expected)
+    }
+}
+
+/// Like [`Random`], but sends each key to the server that it belongs to, as cluster clients do.
+pub struct Routed {
+    random: Random,
+    /// Keys of each server, in the order in which connections take turns.
+    shares: Vec<Vec<u32>>,
+    server: usize,
+}
+
+impl Routed {
+    pub fn new(random: Random, shares: Vec<Vec<u32>>) -> Self {
+        Self {
+            random,
+            shares,
+            server: 0,
+        }
+    }
+}
+
+impl Workload for Routed {
+    fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected> {
+        let share = &self.shares[self.server];
+        let key = share.get(self.random.rng.below(share.len() as u64) as usize)?;
+        self.random.template.write(out, (*key).into());
+        Some(self.random.expected)
+    }
+
+    fn turn_to(&mut self, connection: usize) {
+        self.server = connection % self.shares.len();
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
     report::{Metric, OTHER_CPU, Sample, compared},
     server::{Contender, Durability, Product},
     sockets::Traffic,
-    workload::{Expected, Mix, Random, Sequence, Template, Wait, Workload},
+    workload::{Expected, Mix, Random, Routed, Sequence, Template, Wait, Workload},
 };
 
 const METRICS: &[Metric] = &[
@@ -36,27 +36,37 @@ type Command = &'static [&'static [u8]];
 enum Commands {
     Get,
     Set,
+    /// GETs and SETs that are sent to the leaders of their keys.
+    GetAtLeader,
+    SetAtLeader,
     /// SETs, with a WAIT for one replica after each group of this many.
     SetWait(usize),
 }
 
 impl Commands {
-    fn workload(self) -> Box<dyn Workload> {
-        match self {
+    fn workload(self, group: &Group) -> Result<Box<dyn Workload>> {
+        let routed = |random| {
+            group
+                .shares(KEYS as u32)
+                .map(|shares| Box::new(Routed::new(random, shares)))
+        };
+        Ok(match self {
+            Commands::GetAtLeader => routed(Random::get(KEYS, VALUE))?,
+            Commands::SetAtLeader => routed(Random::set(KEYS, VALUE))?,
             Commands::Get => Box::new(Random::get(KEYS, VALUE)),
             Commands::Set => Box::new(Random::set(KEYS, VALUE)),
             Commands::SetWait(every) => {
                 let set = Random::new(Template::set(VALUE), KEYS, Expected::Unconfirmed);
                 Box::new(Mix::new(every as u32, set, Wait::after(every as u64)))
             }
-        }
+        })
     }
 
     /// Returns the number of requests in a pipeline of this many operations.
     fn requests(self, operations: usize) -> usize {
         match self {
-            Commands::Get | Commands::Set => operations,
             Commands::SetWait(every) => operations + operations / every,
+            _ => operations,
         }
     }
 }
@@ -129,17 +139,23 @@ impl Side {
 
 pub fn entries() -> Vec<Entry> {
     const PIPELINES: [usize; 2] = [1, 30];
-    const NAMES: [[&str; 2]; 4] = [
+    const NAMES: [[&str; 2]; 6] = [
+        ["cluster-set-leader-p1", "cluster-set-leader-p30"],
+        ["cluster-get-leader-p1", "cluster-get-leader-p30"],
         ["cluster-set-p1", "cluster-set-p30"],
         ["cluster-set-one-p1", "cluster-set-one-p30"],
         ["cluster-get-one-p1", "cluster-get-one-p30"],
         ["cluster-get-majority-p1", "cluster-get-majority-p30"],
     ];
     let mut entries = Vec::new();
-    for (names, sides) in NAMES
-        .into_iter()
-        .zip([majority, one, get_one, get_majority])
-    {
+    for (names, sides) in NAMES.into_iter().zip([
+        set_at_leader,
+        get_at_leader,
+        majority,
+        one,
+        get_one,
+        get_majority,
+    ]) {
         for (name, pipeline) in names.into_iter().zip(PIPELINES) {
             entries.push(entry(name, pipeline, sides));
         }
@@ -176,6 +192,26 @@ fn majority(settings: &Settings, pipeline: usize) -> Vec<Side> {
     let subject = Side::cluster(settings, Commands::Set, None, "write majority");
     sides.push(subject);
     sides
+}
+
+/// The same from clients that know the leaders, as those of Redis know the master.
+fn set_at_leader(settings: &Settings, pipeline: usize) -> Vec<Side> {
+    let mut sides = majority(settings, pipeline);
+    sides.pop();
+    sides.push(Side::cluster(
+        settings,
+        Commands::SetAtLeader,
+        None,
+        "at the leader",
+    ));
+    sides
+}
+
+fn get_at_leader(settings: &Settings, _: usize) -> Vec<Side> {
+    vec![
+        Side::single(settings, Commands::GetAtLeader),
+        Side::cluster(settings, Commands::GetAtLeader, None, "at the leader"),
+    ]
 }
 
 /// Writes that are answered before any other server has them.
@@ -250,7 +286,7 @@ impl Case for Cluster {
             unreachable!("every side has its servers since the case was prepared")
         };
         let mut generator = Generator::connect_to(&group.entrances(), CONNECTIONS, side.greeting)?;
-        let mut workload = side.commands.workload();
+        let mut workload = side.commands.workload(group)?;
         let pipeline = side.commands.requests(self.pipeline);
         let pacing = Pacing::Closed { pipeline };
         let seconds = Duration::from_secs_f64(settings.seconds);

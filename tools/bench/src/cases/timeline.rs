@@ -1,4 +1,4 @@
-//! Three nodes under a steady load, while one of them is killed and restarted.
+//! Three nodes under a steady load, while one of them is killed, stopped or frozen, and comes back.
 
 use std::{
     fs,
@@ -6,6 +6,8 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
+
+use rustix::process::Signal;
 
 use crate::{
     cases::{Case, Entry, Settings},
@@ -35,6 +37,7 @@ const METRICS: &[Metric] = &[
     hint("errors, killed node", 0),
     hint("lost increments", 0),
     hint("answers after s", 2),
+    hint("longest stall from the return on, ms", 1),
     OTHER_CPU,
 ];
 const NODES: usize = 3;
@@ -45,24 +48,29 @@ const KEYS: u64 = 10_000;
 const VALUE: usize = 64;
 const COUNTERS: u64 = 100;
 
+/// The cases: their names, what happens to a node, and the signal for that.
+const OUTAGES: [(&str, &str, Signal); 3] = [
+    ("timeline", "killed", Signal::KILL),
+    ("timeline-stop", "stopped", Signal::TERM),
+    ("timeline-freeze", "frozen", Signal::STOP),
+];
+
 pub fn entries() -> Vec<Entry> {
-    let description = format!(
-        "GET, SET, INCR and HSET at a fixed rate on {NODES} nodes, {CLIENTS} clients each, six times as \
-         long as other runs; one node is killed (-9) after a quarter of that and started again after a half"
-    );
-    vec![Entry::new("timeline", description, |settings| Kill {
-        contender: Contender {
-            product: settings.subject,
-            durability: Durability::Everysec,
-        },
-    })]
+    let entries = OUTAGES.map(|(name, fate, signal)| {
+        let description = format!(
+            "GET, SET, INCR and HSET at a fixed rate on {NODES} nodes, {CLIENTS} clients each, six times as \
+             long as other runs; one node is {fate} after a quarter of that and comes back after a half"
+        );
+Entry::new(name, description, move |settings| Outage { contender: Contender { product: settings.subject, durability: Durability::Everysec }, signal }) });
+    entries.into()
 }
 
-struct Kill {
+struct Outage {
     contender: Contender,
+    signal: Signal,
 }
 
-impl Case for Kill {
+impl Case for Outage {
     fn metrics(&self) -> &'static [Metric] {
         METRICS
     }
@@ -85,7 +93,7 @@ impl Case for Kill {
             counters: COUNTERS,
         };
         let (mut seen, (marks, other_percent)) = run(&plan, |start| {
-            kill_and_return(settings, &mut group, start, plan.length)
+            lose_and_return(settings, &mut group, self.signal, start, plan.length)
         })?;
         group.wait_until_complete()?;
 
@@ -95,7 +103,9 @@ impl Case for Kill {
         let living = seen.into_iter().fold(Seen::default(), Seen::and);
         tell(&living, &victim);
         let timeline = Timeline::new(living.answers, victim.answers, marks, plan.length);
-        if let Some(path) = &settings.picture {
+        if let Some(path) = &settings.picture
+            && self.signal == Signal::KILL
+        {
             draw(&timeline, &self.contender, settings, path)?;
         }
         let lost = (acknowledged as f64 - counted as f64).max(0.0);
@@ -110,11 +120,12 @@ fn fill(group: &Group) -> Result<()> {
     group.settle(VALUE)
 }
 
-/// Kills a node and starts it again. Returns the times of both, and how much other processes
+/// Signals a node and brings it back. Returns the times of both, and how much other processes
 /// disturbed the machine before that.
-fn kill_and_return(
+fn lose_and_return(
     settings: &Settings,
     group: &mut Group,
+    signal: Signal,
     start: Instant,
     length: Duration,
 ) -> Result<(Marks, f64)> {
@@ -122,10 +133,16 @@ fn kill_and_return(
     sleep_until(start + length / 4)?;
     let other_percent = others.percent();
     let killed = start.elapsed();
-    group.server_mut(VICTIM).kill();
+    let victim = group.server_mut(VICTIM);
+    victim.signal(signal)?;
     sleep_until(start + length / 2)?;
     let started = start.elapsed();
-    settings.launcher.start_again(group.server_mut(VICTIM))?;
+    if signal == Signal::STOP {
+        victim.signal(Signal::CONT)?;
+    } else {
+        victim.kill();
+        settings.launcher.start_again(victim)?;
+    }
     sleep_until(start + length)?;
     let marks = Marks {
         killed,
@@ -204,6 +221,7 @@ fn figures(timeline: &Timeline, length: Duration, lost: f64, other_percent: f64)
         marks
             .served
             .map_or(f64::NAN, |at| (at - marks.started).as_secs_f64()),
+        longest(timeline.living_between(marks.started, length)),
         other_percent,
     ]
 }
