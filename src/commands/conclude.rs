@@ -65,15 +65,24 @@ pub async fn conclude(
         let (led, merged): (Vec<_>, Vec<_>) = reads.partition(|read| read.term.is_some());
         edits = leading::confirm_reads(node, replication, origin, led, deadline).await;
         if !merged.is_empty() {
-            verify(node, replication, origin, merged, deadline, &mut edits).await;
+            Box::pin(verify(
+                node,
+                replication,
+                origin,
+                merged,
+                deadline,
+                &mut edits,
+            ))
+            .await;
         }
     }
-    for forward in std::mem::take(&mut outstanding.forwards) {
+    edits.reserve(outstanding.forwards.len());
+    for mut forward in std::mem::take(&mut outstanding.forwards) {
         let at = forward.at;
         let withheld = forward.withheld;
         let reply = match forward.half {
-            Half::Ordered => leading::complete(node, origin, forward, &mut deadline).await,
-            Half::Merging => complete(node, origin, forward, deadline).await,
+            Half::Ordered => leading::complete(node, origin, &mut forward, &mut deadline).await,
+            Half::Merging => Box::pin(complete(node, origin, forward, deadline)).await,
         };
         if !withheld {
             edits.push((at..at, reply));

@@ -67,6 +67,10 @@ pub(super) fn route(
             return Ok(Routed::Here(None));
         }
     }
+    if let Some(here) = read_as_leader(replication, routes, session, spec, request) {
+        session.outstanding.hold(guard);
+        return Ok(Routed::Here(Some(here)));
+    }
     let router = Router {
         node,
         replication,
@@ -101,8 +105,12 @@ pub(super) fn route(
         writes,
         node: executor,
     };
-    let subject = subject_of(spec, request, partition);
-    if session.outstanding.conflicts(&subject, step) {
+    let may_conflict = executor != 0 || session.outstanding.orders_commands();
+    if may_conflict
+        && session
+            .outstanding
+            .conflicts(&subject_of(spec, request, partition), step)
+    {
         return Ok(Routed::Later(Delay::EarlierReplies));
     }
     session.outstanding.hold(guard);
@@ -110,6 +118,42 @@ pub(super) fn route(
         Way::Here(partition, levels) => Routed::Here(Some((partition, levels))),
         way => Routed::Elsewhere(way),
     })
+}
+
+/// Fast path for the most common request: a read of one key at the default level, in a partition that this node leads.
+#[inline]
+fn read_as_leader(
+    replication: &Replication,
+    routes: &Routes,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Option<(PartitionId, Levels)> {
+    let (store, origin) = (replication.engine.store(), &session.origin);
+    let is_usual = spec.flags.contains(Flags::READONLY)
+        && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && !spec.locks.is_all()
+        && !session.outstanding.orders_commands()
+        && !store.is_merging()
+        && !origin.consistency.local_reads
+        && origin
+            .consistency
+            .read
+            .unwrap_or_else(|| routes.policy(origin.database).read_quorum)
+            == topology::Quorum::Majority;
+    let partition = store.partition_of(request.get(spec.keys.single().filter(|_| is_usual)?)?);
+    let term = replication.ordered.leaders.term(partition);
+    let leads = replication.ordered.leaders.is_ready(partition)
+        && Some(term.leader()) == replication.actor();
+    let write = routes.route(partition).majorities().into();
+    leads.then_some((
+        partition,
+        Levels {
+            write,
+            read: None,
+            term: Some(term),
+        },
+    ))
 }
 
 /// Returns whether a request can wait for a leader.

@@ -52,19 +52,22 @@ pub struct Batch {
     pub(super) seen: Vec<ReadKey>,
     /// The term in which this node has to make sure that it led when the last command read.
     pub(super) unsure: Option<Term>,
+    /// In a cluster: when it began, by the clock of leases. All its requests were received before.
+    pub(super) began_ns: u64,
 }
 
 impl Batch {
     /// Begins a batch.
     pub fn begin(node: &Node) -> Self {
         let config = node.config.load_full();
-        let replication = node.replication();
+        let replication = node.replication().filter(|it| it.is_clustered());
         Batch {
             moment: node.moment(&config),
             config,
             ticks: node.ticks.raw(),
             tally: Tally::default(),
-            routes: replication.filter(|r| r.is_clustered()).map(|r| r.enter()),
+            routes: replication.map(|it| it.enter()),
+            began_ns: replication.map_or(u64::MAX, |_| crate::clock::now_ns()),
             seen: Vec::new(),
             unsure: None,
         }
@@ -193,7 +196,11 @@ pub fn execute(
         }
     }
     debug_assert!(batch.ticks == began || spec.flags.contains(Flags::ADMIN));
-    if let Some((partition, _)) = here {
+    let is_open =
+        batch.unsure.is_some() || !batch.seen.is_empty() || !session.outstanding.barrier.is_empty();
+    if let Some((partition, _)) = here
+        && is_open
+    {
         let subject = subject_of(spec, request, partition);
         note_outstanding(session, batch, subject, request, start..out.len());
     }

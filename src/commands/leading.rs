@@ -15,13 +15,13 @@ use super::routing::{Levels, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way};
 use super::session::{Origin, Session};
 use super::spec::Flags;
 use super::table;
-use crate::cluster::replication::ordered::{Leader, now_ns};
+use crate::cluster::replication::ordered::Leader;
 use crate::cluster::replication::routes::{self, Route, WriteQuorums};
-use crate::cluster::replication::{Operation, Quorum, Replication};
+use crate::cluster::replication::{Operation, Replication};
 use crate::cluster::topology;
 use crate::node::Node;
 use crate::node::outstanding::{Forward, Led, Outstanding, Read};
-use crate::order::{NodeSet, Term};
+use crate::order::NodeSet;
 use crate::store::Half;
 use crate::wal::LogOffset;
 
@@ -90,12 +90,15 @@ impl Router<'_> {
 
 /// Returns who has to have a change before it is answered: majorities, and as many as its level asks for.
 fn deciding(route: &Route, level: Option<topology::Quorum>) -> WriteQuorums {
-    let sets = route.sets();
-    let quorums = sets.majorities().map(|(members, majority)| {
-        let asked = level.map_or(0, |level| level.of(members.count_ones() as usize) as u8);
-        Quorum::strict(members, majority.max(asked))
-    });
-    quorums.collect()
+    let mut quorums = WriteQuorums::from_slice(route.majorities());
+    if let Some(level) = level.filter(|level| *level != topology::Quorum::Majority) {
+        for quorum in &mut quorums {
+            quorum.need = quorum
+                .need
+                .max(level.of(quorum.members.count_ones() as usize) as u8);
+        }
+    }
+    quorums
 }
 
 fn are_available(quorums: &WriteQuorums, replication: &Replication) -> bool {
@@ -125,43 +128,62 @@ impl Router<'_> {
     }
 }
 
-/// Makes a reply wait until what its transaction has changed is committed, or else what it has seen of the partition. Returns
-/// the term in which this node has to make sure that it led before the reply is sent; `None` if that is sure.
+/// Makes a reply wait until what its transaction has changed is committed, or else what it has seen of the partition.
 pub(super) fn await_commit(
     replication: &Replication,
     outstanding: &mut Outstanding,
     (partition, levels): (PartitionId, &Levels),
     synced: bool,
     (record, seen): (Option<LogOffset>, Option<LogOffset>),
-) -> Option<Term> {
-    let term = levels.term?;
-    if let Some(end) = record.or(seen) {
-        let mut is_open = record.is_some();
-        for quorum in &levels.write {
-            let quorum = quorum.synced(synced);
-            if is_open || !replication.is_committed(quorum, end, partition) {
-                outstanding.barrier.add_ordered(quorum, end, partition);
-                is_open = true;
-            }
+) {
+    let (Some(term), Some(end)) = (levels.term, record.or(seen)) else {
+        return;
+    };
+    let quorums = levels.write.iter().map(|quorum| quorum.synced(synced));
+    if record.is_none() {
+        let leaders = &replication.ordered.leaders;
+        if !synced && leaders.was_committed(partition, end) {
+            return;
         }
-        if is_open {
-            outstanding.led.push(Led {
-                partition,
-                term,
-                end,
-            });
+        // A replica that follows another leader acknowledges without taking in, but ends this term first.
+        if quorums
+            .clone()
+            .all(|quorum| replication.is_committed(quorum, end, partition))
+            && leaders.is_settled(partition, term, end)
+        {
+            return leaders.committed(partition, end);
         }
     }
-    let leaders = &replication.ordered.leaders;
-    let is_sure = record.is_some() || leaders.has_lease(partition, term, now_ns());
-    (!is_sure).then_some(term)
+    quorums.for_each(|quorum| outstanding.barrier.add_ordered(quorum, end, partition));
+    outstanding.led.push(Led {
+        partition,
+        term,
+        end,
+    });
+}
+
+/// Returns whether nothing stands against sending replies that wait only for commits.
+pub(super) fn is_committed(replication: &Replication, outstanding: &Outstanding) -> bool {
+    let is_settled = |led: &Led| {
+        replication
+            .ordered
+            .leaders
+            .is_settled(led.partition, led.term, led.end)
+    };
+    let mut conditions = outstanding.barrier.conditions().iter();
+    conditions.all(|condition| replication.waiters.is_met(condition))
+        && outstanding.led.iter().all(is_settled)
 }
 
 /// Returns whether this node led long enough that acknowledgements of its changes count.
 pub(super) async fn are_settled(replication: &Replication, all: &[Led], deadline: Instant) -> bool {
     for led in all {
         let change = (led.partition, led.term, led.end);
-        if !replication.is_settled(change, deadline).await {
+        let is_known = replication
+            .ordered
+            .leaders
+            .is_settled(led.partition, led.term, led.end);
+        if !is_known && !replication.is_settled(change, deadline).await {
             return false;
         }
     }
@@ -185,7 +207,7 @@ pub(super) async fn confirm_reads(
         };
         if !is_sure {
             let request = (&read.request, read.operation);
-            let reply = execute_again(node, origin, request, deadline).await;
+            let reply = Box::pin(execute_again(node, origin, request, deadline)).await;
             edits.push((read.reply, reply));
         }
     }
@@ -198,7 +220,7 @@ pub(super) async fn confirm_reads(
 pub(super) async fn complete(
     node: &Arc<Node>,
     origin: &Origin,
-    mut forward: Forward,
+    forward: &mut Forward,
     deadline: &mut Instant,
 ) -> Vec<u8> {
     let partition = forward.subject.partition;
@@ -240,7 +262,13 @@ pub(super) async fn complete(
     }
 
     let request = (&forward.request, forward.operation.clone());
-    let last = execute_again(node, origin, request, *deadline + REPLACED_WITHIN).await;
+    let last = Box::pin(execute_again(
+        node,
+        origin,
+        request,
+        *deadline + REPLACED_WITHIN,
+    ))
+    .await;
     if !is_in_vain(&last) {
         *deadline = (*deadline).max(Instant::now());
     } else if forward.writes && reply.starts_with(UNKNOWN) {

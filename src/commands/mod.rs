@@ -41,6 +41,7 @@ mod pubsub;
 mod record;
 mod redaction;
 mod remote;
+mod replies;
 pub mod report;
 mod routing;
 mod run;

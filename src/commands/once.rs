@@ -1,6 +1,7 @@
 //! Executes a request on an ordered partition exactly once, also if it is sent again because its reply was lost.
 
 use coterie_protocol::DatabaseId;
+use smallvec::SmallVec;
 
 use super::error::CommandError;
 use super::routing::Levels;
@@ -22,7 +23,7 @@ pub(super) struct Once {
     operation: Operation,
     /// Requests that may still arrive, and must not be executed then. This one is among them if it was sent before.
     given_up: Vec<u64>,
-    key: Vec<u8>,
+    key: SmallVec<[u8; 48]>,
 }
 
 impl Once {
@@ -37,7 +38,7 @@ impl Once {
         Some(Once {
             given_up: operation.all_given_up(),
             operation,
-            key: keys.next()?.to_vec(),
+            key: keys.next()?.into(),
         })
     }
 

@@ -1,21 +1,26 @@
 //! Executes requests that other nodes forward, for each node in the order in which it sends them.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::lock::Mutex;
+use crate::lock::{Mutex, place};
 use bytes::Bytes;
-use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, ReplyWriter, RespVersion};
+use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
 
 use super::acl;
 use super::blocking::{Answer, Places, Verb};
-use super::conclude::{WRITE_UNKNOWN, conclude, error};
+use super::conclude::{WRITE_UNKNOWN, error};
+use super::error::{CommandError, CommandResult};
 use super::perform::execute_once_ready;
+use super::record::Pending;
+use super::replies::{Replies, Reply};
 use super::spanning;
 use super::spec::{Flags, Handler};
 use super::table;
@@ -33,7 +38,7 @@ const WRITE_AGE_MS_MAX: u64 = 1000;
 /// Time limit for learning the epoch whose routes a request was sent by.
 const LEARNT_WITHIN: Duration = Duration::from_millis(500);
 /// Reply to a write that is too old. Nothing was done.
-const TOO_LATE: &[u8] = b"TRYAGAIN The request came too late";
+const TOO_LATE: CommandError = CommandError::line("TRYAGAIN The request came too late");
 /// Maximum number of requests of one node that wait to be executed. Beyond it, the node is disconnected.
 const QUEUED_REQUESTS_MAX: usize = 65_536;
 
@@ -88,47 +93,85 @@ fn may_take_long(request: &OwnedRequest) -> bool {
     command.is_ok_and(|it| matches!(it.spec.handler, Handler::Script(_) | Handler::Unit(_)))
 }
 
-async fn run(node: Arc<Node>, mut requests: mpsc::Receiver<Forwarded>, places: Arc<Places>) {
-    let mut client = None;
-    let mut comparing = Comparing::default();
-    while let Some(Forwarded { from, call, body }) = requests.recv().await {
-        let client = client.get_or_insert_with(|| {
-            let address = from.address().to_string();
-            let id = node.clients.next_id();
-            Arc::new(Client::new(
-                id,
-                address.clone(),
-                address,
-                true,
-                -1,
-                node.now_ms(),
-            ))
-        });
-        let Ok((head, arguments)) = wire::read_execution(&body) else {
-            tracing::warn!(peer = %from.node(), "disconnected a node that forwarded a malformed request");
-            from.close();
-            continue;
-        };
-        if let Some(replication) = node.replication()
-            && !replication.has_reached(head.epoch)
-        {
-            // With older routes, this request would be refused. If the new ones arrived right after that, the client's
-            // next request would be executed all the same, out of order.
-            let reached = replication.reached(head.epoch);
-            let _ = timeout(LEARNT_WITHIN, reached).await;
-        }
-        let mut session = session_of(&node, client.clone(), &head);
-        session.request.is_relayed = wire::may_be_passed_on(&body);
-        let mut request = OwnedRequest::new(&arguments);
-        let mut place = None;
-        match Verb::read(&request) {
-            None => {}
-            Some((Verb::Try, id, inner)) => {
-                place = Some(id);
-                request = inner;
+async fn run(node: Arc<Node>, requests: mpsc::Receiver<Forwarded>, places: Arc<Places>) {
+    let replies = Mutex::default();
+    let executor = Executor {
+        node: &node,
+        places,
+        replies: &replies,
+        comparing: Comparing::default(),
+        payload: Vec::new(),
+    };
+    let mut executing = pin!(executor.run(requests));
+    // Replies don't wait for whatever the executor waits for.
+    poll_fn(|context| {
+        let done = executing.as_mut().poll(context);
+        replies.lock().flush(&node);
+        done
+    })
+    .await;
+}
+
+/// Executes the requests of one node.
+struct Executor<'e> {
+    node: &'e Arc<Node>,
+    places: Arc<Places>,
+    replies: &'e Mutex<Replies, { place::TURN }>,
+    comparing: Comparing,
+    /// Scratch space that its sessions take over from each other.
+    payload: Vec<u8>,
+}
+
+impl Executor<'_> {
+    async fn run(mut self, mut requests: mpsc::Receiver<Forwarded>) {
+        let (node, mut client) = (self.node, None);
+        while let Some(Forwarded { from, call, body }) = requests.recv().await {
+            let client = client.get_or_insert_with(|| client_of(node, &from));
+            let Ok((head, arguments)) = wire::read_execution(&body) else {
+                tracing::warn!(peer = %from.node(), "disconnected a node that forwarded a malformed request");
+                from.close();
+                continue;
+            };
+            if let Some(replication) = node.replication()
+                && !replication.has_reached(head.epoch)
+            {
+                // With older routes, this request would be refused. If the new ones arrived right after that, the client's
+                // next request would be executed all the same, out of order.
+                let reached = replication.reached(head.epoch);
+                let _ = timeout(LEARNT_WITHIN, reached).await;
             }
-            Some((Verb::Await, id, _)) => {
-                let (places, node) = (places.clone(), node.clone());
+            let to = (from, call);
+            let Some((place, request)) = self.unwrap(&head, OwnedRequest::new(&arguments), &to)
+            else {
+                continue;
+            };
+            let mut session = session_of(node, client.clone(), &head);
+            session.request.is_relayed = wire::may_be_passed_on(&body);
+            match admit(node, &mut session, &head, &request) {
+                Ok(()) => self.execute(&mut session, place, request, to).await,
+                Err(refusal) => {
+                    to.0.reply(to.1, &error(session.origin.resp, &refusal.to_line()))
+                }
+            }
+        }
+    }
+
+    /// Answers a request about a place in the queues. Returns the client's request instead if there is one to execute, with
+    /// its place if it may block.
+    fn unwrap(
+        &self,
+        head: &ExecuteHead,
+        request: OwnedRequest,
+        to: &(Arc<Inbound>, CallId),
+    ) -> Option<(Option<u64>, OwnedRequest)> {
+        let Some((verb, id, inner)) = Verb::read(&request) else {
+            return Some((None, request));
+        };
+        let (from, call) = to.clone();
+        match verb {
+            Verb::Try => return Some((Some(id), inner)),
+            Verb::Await => {
+                let (places, node) = (self.places.clone(), self.node.clone());
                 tokio::spawn(async move {
                     let answer = places.wait(id).await;
                     from.reply(call, &answer.encode());
@@ -136,61 +179,118 @@ async fn run(node: Arc<Node>, mut requests: mpsc::Receiver<Forwarded>, places: A
                         places.watch_turn(id, || is_lost(&node, from.node())).await;
                     }
                 });
-                continue;
             }
-            Some((Verb::Pass, actor, inner)) => {
-                let body = wire::execution(&head, inner.request().iter());
-                pass_on(&node, actor, &body, (from, call));
-                continue;
-            }
-            Some((Verb::Leave, id, _)) => {
-                places.leave(id);
+            Verb::Pass => pass_on(
+                self.node,
+                id,
+                &wire::execution(head, inner.request().iter()),
+                (from, call),
+            ),
+            Verb::Leave => {
+                self.places.leave(id);
                 from.reply(call, &[]);
-                continue;
             }
         }
-        if !head.rights.is_empty() {
-            match acl::account_of_rights(&node, &head.rights) {
-                Ok(account) => session.origin.user = Some(account),
-                Err(error) => {
-                    refuse(&from, call, &session, error.to_line());
-                    continue;
-                }
-            }
-        }
-        let age_ms = node.now_ms().saturating_sub(head.sent_ms);
-        // The time limit of the origin allows for the time that sending takes.
-        let bytes = request_bytes(request.request());
-        let sending_ms = sending_time(bytes).as_millis() as u64;
-        if head.sent_ms > 0 && age_ms > WRITE_AGE_MS_MAX + sending_ms && writes(&request) {
-            refuse(&from, call, &session, TOO_LATE);
-            continue;
-        }
-        comparing.wait_for(&node, &request).await;
-        let read = match place {
+        None
+    }
+
+    /// Executes a request before the next one begins. While its reply waits for anything, later requests go on.
+    async fn execute(
+        &mut self,
+        session: &mut Session,
+        place: Option<u64>,
+        request: OwnedRequest,
+        to: (Arc<Inbound>, CallId),
+    ) {
+        let node = self.node;
+        self.comparing.wait_for(node, &request).await;
+        let mut out = Vec::new();
+        session.payload = std::mem::take(&mut self.payload);
+        let pending = match place {
+            Some(place) => match Box::pin(
+                self.places
+                    .execute(node, session, place, &request, &mut out),
+            )
+            .await
+            {
+                Some(answer) => return to.0.reply(to.1, &answer.encode()),
+                None => None,
+            },
             None if may_take_long(&request) => {
-                let (node, runtime) = (node.clone(), Handle::current());
-                let executed = tokio::task::spawn_blocking(move || {
-                    let executed = execute_one(&node, session, request, (from, call));
-                    runtime.block_on(executed)
-                });
-                // One that panicked has no reply.
-                executed.await.ok().flatten()
-            }
-            None => execute_one(&node, session, request, (from, call)).await,
-            Some(place) => {
-                let mut out = Vec::new();
-                let executed = places.execute(&node, &mut session, place, &request, &mut out);
-                match executed.await {
-                    Some(answer) => {
-                        from.reply(call, &answer.encode());
-                        None
-                    }
-                    None => reply(&node, session, out, (from, call)),
+                match Box::pin(execute_aside(node, session, request, &mut out)).await {
+                    Ok(pending) => pending,
+                    // One that panicked has no reply.
+                    Err(_) => return,
                 }
             }
+            None => execute_once_ready(node, session, &request, &mut out).await,
         };
-        comparing.reads.extend(read);
+        self.payload = std::mem::take(&mut session.payload);
+        if let Some(pending) = pending {
+            let node = node.clone();
+            tokio::spawn(async move { to.0.reply(to.1, &pending.wait(&node).await) });
+            return;
+        }
+        let outstanding = std::mem::take(&mut session.outstanding);
+        let read = outstanding.reads.first().map(|read| read.subject.partition);
+        let reply = Reply {
+            out,
+            outstanding,
+            origin: session.origin.clone(),
+            to,
+        };
+        let task = self.replies.lock().add(node, reply);
+        self.comparing.reads.extend(read.zip(task));
+    }
+}
+
+/// Executes a request on another thread than that of the links.
+async fn execute_aside(
+    node: &Arc<Node>,
+    session: &mut Session,
+    request: OwnedRequest,
+    out: &mut Vec<u8>,
+) -> Result<Option<Pending>, JoinError> {
+    let (node, runtime) = (node.clone(), Handle::current());
+    let mut lent = std::mem::replace(session, Session::of(session.origin.clone()));
+    let executed = tokio::task::spawn_blocking(move || {
+        let mut out = Vec::new();
+        let pending = runtime.block_on(execute_once_ready(&node, &mut lent, &request, &mut out));
+        (lent, out, pending)
+    });
+    let pending;
+    (*session, *out, pending) = executed.await?;
+    Ok(pending)
+}
+
+fn client_of(node: &Node, from: &Inbound) -> Arc<Client> {
+    let (id, address) = (node.clients.next_id(), from.address().to_string());
+    Arc::new(Client::new(
+        id,
+        address.clone(),
+        address,
+        true,
+        -1,
+        node.now_ms(),
+    ))
+}
+
+/// Gives a session the rights of its client's user, and checks that its request is not too old.
+fn admit(
+    node: &Node,
+    session: &mut Session,
+    head: &ExecuteHead,
+    request: &OwnedRequest,
+) -> CommandResult {
+    if !head.rights.is_empty() {
+        session.origin.user = Some(acl::account_of_rights(node, &head.rights)?);
+    }
+    let age_ms = node.now_ms().saturating_sub(head.sent_ms);
+    // The time limit of the origin allows for the time that sending takes.
+    let sending_ms = sending_time(request_bytes(request.request())).as_millis() as u64;
+    match head.sent_ms > 0 && age_ms > WRITE_AGE_MS_MAX + sending_ms && writes(request) {
+        true => Err(TOO_LATE),
+        false => Ok(()),
     }
 }
 
@@ -217,12 +317,6 @@ fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, Ca
 fn is_lost(node: &Node, id: NodeId) -> bool {
     let peer = node.replication().and_then(|it| it.peers.find(id));
     peer.is_none_or(|peer| !peer.may_lead())
-}
-
-fn refuse(from: &Inbound, call: CallId, session: &Session, line: impl AsRef<[u8]>) {
-    let mut out = Vec::new();
-    ReplyWriter::new(&mut out, session.origin.resp).error(line);
-    from.reply(call, &out);
 }
 
 /// Creates the session of a request from the settings that its origin sent.
@@ -282,45 +376,4 @@ impl Comparing {
             let _ = read.await;
         }
     }
-}
-
-/// Executes a request before the next one begins. While its reply waits for anything, later requests go on. Returns a
-/// read that is still being compared.
-async fn execute_one(
-    node: &Arc<Node>,
-    mut session: Session,
-    request: OwnedRequest,
-    (from, call): (Arc<Inbound>, CallId),
-) -> Option<(PartitionId, JoinHandle<()>)> {
-    let mut out = Vec::new();
-    if let Some(pending) = execute_once_ready(node, &mut session, &request, &mut out).await {
-        let node = node.clone();
-        tokio::spawn(async move {
-            let reply = pending.wait(&node).await;
-            from.reply(call, &reply);
-        });
-        return None;
-    }
-    reply(node, session, out, (from, call))
-}
-
-/// Sends the reply to an executed request once its conditions are met. Returns a read that is still being compared.
-fn reply(
-    node: &Arc<Node>,
-    mut session: Session,
-    mut out: Vec<u8>,
-    (from, call): (Arc<Inbound>, CallId),
-) -> Option<(PartitionId, JoinHandle<()>)> {
-    let outstanding = std::mem::take(&mut session.outstanding);
-    if outstanding.is_empty() {
-        from.reply(call, &out);
-        return None;
-    }
-    let read = outstanding.reads.first().map(|read| read.subject.partition);
-    let (node, origin) = (node.clone(), session.origin.clone());
-    let concluding = tokio::spawn(async move {
-        conclude(outstanding, &node, &origin, &mut out).await;
-        from.reply(call, &out);
-    });
-    read.map(|partition| (partition, concluding))
 }

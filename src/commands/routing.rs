@@ -6,6 +6,7 @@ use coterie_protocol::{PartitionId, Request, Slot};
 
 use super::error::{CommandError, CommandResult};
 use super::spec::{CommandSpec, Flags, Handler, Parts};
+use crate::cluster::replication::peers::OWN;
 use crate::cluster::replication::routes::{self, Routes, WriteQuorums};
 use crate::cluster::replication::{Peer, Quorum, Replication};
 use crate::cluster::topology::Policy;
@@ -189,6 +190,10 @@ impl Router<'_> {
 
     /// Returns how the session's database is kept in a partition.
     fn half(&self, partition: PartitionId) -> Half {
+        let is_held = self.routes.route(partition).all_holders() & OWN != 0;
+        if is_held && !self.node.engine.store().is_merging() {
+            return Half::Ordered;
+        }
         self.replication
             .half_of(partition, self.session.origin.database)
     }

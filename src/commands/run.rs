@@ -290,8 +290,17 @@ pub(super) fn await_record(
         && let Some(replication) = node.replication()
     {
         let here = (*partition, levels);
-        let unsure = await_commit(replication, outstanding, here, synced, (record, seen));
-        batch.unsure = unsure;
+        await_commit(replication, outstanding, here, synced, (record, seen));
+        // The request came before the batch began, and no other node had led by then (R8).
+        let is_leased = |term| {
+            replication
+                .ordered
+                .leaders
+                .has_lease(*partition, term, batch.began_ns)
+        };
+        batch.unsure = levels
+            .term
+            .filter(|term| record.is_none() && !is_leased(*term));
         return;
     }
     let levels = here.map(|(_, levels)| levels);

@@ -26,6 +26,7 @@ mod watch;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use crate::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
@@ -99,6 +100,8 @@ pub struct Engine {
     checkpoints: Checkpoints,
     marks: replicated::Marks,
     waited_keys: Arc<WaitedKeys>,
+    /// See [`Engine::set_everywhere`].
+    everywhere: AtomicU64,
     watch: Watch,
     /// Settings of LFU counters for changes from other nodes; `None` if the eviction policy does not use them.
     lfu: Mutex<Option<LfuSettings>>,

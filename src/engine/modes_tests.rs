@@ -115,7 +115,13 @@ impl Node {
         match record.kind {
             EFFECTS => {
                 let change = (record.version, partition, record.database);
-                let followed = engine.follow(from, record.end, change, &record.payload, None);
+                let followed = engine.follow(
+                    from,
+                    (record.end, LogOffset::ZERO),
+                    change,
+                    &record.payload,
+                    None,
+                );
                 followed.expect("effects");
             }
             START => {

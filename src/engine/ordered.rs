@@ -15,6 +15,7 @@
 //! All of them have a version of their own, so that recovery knows which of them a checkpoint has.
 
 use std::borrow::Cow;
+use std::sync::atomic::Ordering;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
@@ -209,6 +210,16 @@ impl Engine {
         }
     }
 
+    /// Notes that all other nodes have followed the log up to there.
+    pub fn set_everywhere(&self, offset: LogOffset) {
+        self.everywhere.store(offset.to_u64(), Ordering::Relaxed);
+    }
+
+    /// Returns up to where all other nodes have followed the log.
+    pub fn everywhere(&self) -> LogOffset {
+        LogOffset::from_u64(self.everywhere.load(Ordering::Relaxed))
+    }
+
     /// Returns what is known of the copy of a partition.
     pub fn copy_of(&self, partition: PartitionId) -> PartitionCopy {
         self.store
@@ -346,11 +357,11 @@ impl Engine {
 
     /// Takes in a change of the leader, whose record ends there in its log. Returns the end of the record in the own log;
     /// `None` if the copy is not in step, or has the change already. For a copy that is being filled in a term, `filling` tells
-    /// which keys it has.
+    /// which keys it has. All replicas have the leader's log up to `everywhere`.
     pub fn follow(
         &self,
         from: Actor,
-        end: LogOffset,
+        (end, everywhere): (LogOffset, LogOffset),
         (version, partition, database): (Version, PartitionId, DatabaseId),
         effects: &[u8],
         filling: Option<(Term, IsThere<'_>)>,
@@ -371,7 +382,7 @@ impl Engine {
         };
         let version = self.apply_effects(&mut guard, (version, database), &effects);
         if let (None, Some(before)) = (filling, before) {
-            guard.keep_change(before, (end, version, database), &effects);
+            guard.keep_change(before, (end, version, database), &effects, everywhere);
         }
         let mut payload = Vec::with_capacity(effects.len() + 16);
         encode_actor(from, &mut payload);
@@ -557,7 +568,12 @@ impl Engine {
                 copy.wrote(end);
                 before
             });
-            guard.keep_change(before, (end, version, DatabaseId::DEFAULT), &[]);
+            guard.keep_change(
+                before,
+                (end, version, DatabaseId::DEFAULT),
+                &[],
+                self.everywhere(),
+            );
         }
         guard.version().millis()
     }

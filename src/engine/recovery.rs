@@ -163,6 +163,7 @@ pub(super) fn open(
         store,
         log: log.into(),
         waited_keys: Arc::default(),
+        everywhere: Default::default(),
         reclaimer: Reclaimer::start()?,
         eviction: Pool::new(options.partitions.count()),
         checkpoints,

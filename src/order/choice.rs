@@ -1,7 +1,5 @@
 //! Which replica goes on when a partition has no leader.
 
-use smallvec::SmallVec;
-
 use super::{Position, Standing};
 
 /// A set of nodes, of which each is a bit.
@@ -9,23 +7,22 @@ pub type NodeSet = u128;
 
 /// The replicas of a partition: one set, or two while it moves, of which each needs a majority (R12).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Sets(SmallVec<[NodeSet; 2]>);
+pub struct Sets([NodeSet; 2]);
 
 impl Sets {
     /// Returns the sets of a partition with these replicas, which moves to others if there is a second set.
     pub fn new(replicas: NodeSet, others: Option<NodeSet>) -> Sets {
-        let others = others.filter(|others| *others != replicas);
-        Sets(std::iter::once(replicas).chain(others).collect())
+        Sets([replicas, others.unwrap_or(replicas)])
     }
 
     /// Returns all replicas.
     pub fn all(&self) -> NodeSet {
-        self.0.iter().fold(0, |all, set| all | set)
+        self.0[0] | self.0[1]
     }
 
     /// Returns each set, and how many of it are a majority.
     pub fn majorities(&self) -> impl Iterator<Item = (NodeSet, u8)> {
-        let sets = self.0.iter();
+        let sets = self.0[..1 + usize::from(self.0[0] != self.0[1])].iter();
         sets.map(|set| (*set, (set.count_ones() / 2 + 1) as u8))
     }
 

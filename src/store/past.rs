@@ -10,6 +10,8 @@ use crate::wal::LogOffset;
 
 /// Maximum size of the changes that are kept of a partition, in bytes.
 const BYTES_MAX: usize = 64 * 1024;
+/// Memory that each queue keeps while it is empty, in bytes.
+const SPARE_BYTES: usize = 4096;
 /// Memory of a change besides its effects, in bytes.
 const CHANGE_BYTES: usize = size_of::<Kept>();
 
@@ -63,11 +65,8 @@ impl Past {
         if is_large {
             return;
         }
-        while self.bytes() + size > BYTES_MAX
-            && let Some(first) = self.changes.pop_front()
-        {
-            self.effects.drain(..first.bytes);
-            self.from.end = first.end;
+        while self.bytes() + size > BYTES_MAX {
+            self.forget_first();
         }
         self.effects.extend(effects);
         self.changes.push_back(Kept {
@@ -76,6 +75,31 @@ impl Past {
             database,
             bytes: effects.len(),
         });
+    }
+
+    /// Forgets the changes that end at an offset or before.
+    pub fn forget_until(&mut self, offset: LogOffset) {
+        while self
+            .changes
+            .front()
+            .is_some_and(|first| first.end <= offset)
+        {
+            self.forget_first();
+        }
+        if self.changes.is_empty() {
+            // Starts again at the front, which is in the processor's cache.
+            self.changes.clear();
+            self.effects.clear();
+            self.changes.shrink_to(SPARE_BYTES / CHANGE_BYTES);
+            self.effects.shrink_to(SPARE_BYTES);
+        }
+    }
+
+    fn forget_first(&mut self) {
+        if let Some(first) = self.changes.pop_front() {
+            self.effects.drain(..first.bytes);
+            self.from.end = first.end;
+        }
     }
 
     fn bytes(&self) -> usize {
@@ -134,6 +158,16 @@ mod tests {
 
     fn ends(changes: &[PastChange]) -> Vec<u64> {
         changes.iter().map(|change| change.end.to_u64()).collect()
+    }
+
+    #[test]
+    fn changes_that_all_replicas_have_are_forgotten() {
+        let mut past = Past::default();
+        push(&mut past, at(1, 10), 20, b"a");
+        push(&mut past, at(1, 20), 30, b"b");
+        past.forget_until(LogOffset::from_u64(25));
+        assert_eq!(past.between(at(1, 20), at(1, 30))[0].effects, b"b");
+        assert!(past.between(at(1, 10), at(1, 30)).is_empty());
     }
 
     #[test]

@@ -158,6 +158,13 @@ impl Barrier {
         self.add_condition(quorum, offset, partitions);
     }
 
+    /// Waits also for these conditions.
+    pub fn add_all(&mut self, conditions: &[Condition]) {
+        for it in conditions {
+            self.add_condition(it.quorum, it.offset, it.partitions);
+        }
+    }
+
     /// Records that are merged and those that have one order reach a peer by different streams, so they share no condition.
     fn add_condition(&mut self, quorum: Quorum, offset: LogOffset, partitions: Partitions) {
         let same = |condition: &&mut Condition| {

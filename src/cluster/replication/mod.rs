@@ -390,6 +390,7 @@ impl Replication {
         self.teach(&before);
         self.adjust_log();
         self.epoch.send_replace(epoch);
+        self.ordered.look();
         // A node that lost its data comes back as another, at the same address: the old one is not to be dialled.
         let is_succeeded = |member: &Member| {
             let mut members = topology.members.values();
@@ -456,6 +457,7 @@ impl Replication {
         tracing::trace!(peer = %id, up, "link changed");
         self.set_behind_with(&peer);
         // Who counts as live has changed.
+        self.peers.look();
         self.waiters.marks_moved();
         self.ordered.look();
     }

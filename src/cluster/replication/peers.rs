@@ -2,12 +2,12 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
 use arc_swap::{ArcSwap, ArcSwapOption};
-use coterie_protocol::{Epoch, NodeId};
+use coterie_protocol::{Actor, Epoch, NodeId};
 use tokio::sync::Notify;
 
 use super::hearing::Hearing;
@@ -39,6 +39,8 @@ pub struct Peer {
     pub id: NodeId,
     /// Its bit in a [`NodeSet`]. Never reused while the process lives.
     pub index: usize,
+    /// Its latest actor; 0 before it has one.
+    actor: AtomicU16,
     /// Its log has all of this node's records that concern it up to here.
     acknowledged: AtomicU64,
     link: ArcSwapOption<Link>,
@@ -127,6 +129,7 @@ impl Peer {
         Peer {
             id,
             index,
+            actor: AtomicU16::new(0),
             acknowledged: AtomicU64::new(0),
             link: ArcSwapOption::empty(),
             gaps: AtomicU64::new(0),
@@ -176,6 +179,15 @@ impl Peer {
         let _ = self
             .fence
             .compare_exchange(epoch.0, 0, Ordering::AcqRel, Ordering::Relaxed);
+    }
+
+    /// Returns the actor under which it leads.
+    pub fn actor(&self) -> Actor {
+        Actor(self.actor.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_actor(&self, actor: Actor) {
+        self.actor.store(actor.0, Ordering::Relaxed);
     }
 
     /// Its bit.
@@ -403,6 +415,8 @@ impl Peer {
 pub struct Peers {
     all: ArcSwap<Vec<Arc<Peer>>>,
     adding: Mutex<()>,
+    /// Those of the first 64 that were live at the last look, so that requests need not ask each link.
+    were_live: AtomicU64,
 }
 
 impl Peers {
@@ -411,6 +425,7 @@ impl Peers {
         Peers {
             all: ArcSwap::from_pointee(vec![Arc::new(Peer::new(own, 0))]),
             adding: Mutex::new(()),
+            were_live: AtomicU64::new(0),
         }
     }
 
@@ -452,6 +467,20 @@ impl Peers {
         grown.push(peer.clone());
         self.all.store(Arc::new(grown));
         Some(peer)
+    }
+
+    /// Notes which of them are heard. To be called now and then, and when a link has changed.
+    pub fn look(&self) {
+        let live = self.those_of(NodeSet::MAX, |peer| {
+            peer.is_live() && !peer.is_out_of_reach()
+        });
+        self.were_live.store(live as u64, Ordering::Relaxed);
+    }
+
+    /// Returns `true` only if all of a set were live at the last look.
+    #[inline]
+    pub fn were_live(&self, set: NodeSet) -> bool {
+        set & !NodeSet::from(self.were_live.load(Ordering::Relaxed)) == 0
     }
 
     /// Those of a set that are connected.

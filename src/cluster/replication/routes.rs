@@ -41,8 +41,10 @@ pub struct Route {
     full: Replicas,
     /// While it moves: the other set that every write must reach too.
     other: Option<Replicas>,
-    /// Whether both sets have a say in what is committed in order.
-    is_joint: bool,
+    sets: Sets,
+    /// A majority of each of these sets.
+    majorities: WriteQuorums,
+    holders: NodeSet,
     /// The epoch in which this changed last, as far as this node has seen.
     pub changed: Epoch,
 }
@@ -54,6 +56,9 @@ impl Routes {
         let find = |ids: &[NodeId]| -> Option<Replicas> {
             ids.iter().map(|id| peers.get_or_add(*id)).collect()
         };
+        for (id, member) in &topology.members {
+            peers.get_or_add(*id)?.set_actor(member.actor);
+        }
         let mut partitions = Vec::with_capacity(topology.placements.len());
         for (index, placement) in topology.placements.iter().enumerate() {
             let same = before.filter(|before| before.topology.placements[index] == *placement);
@@ -68,10 +73,19 @@ impl Routes {
                 _ => (old, None),
             };
             let change = placement.change.as_ref();
+            let is_joint = change.is_some_and(|change| change.step == Step::WriteBothReadNew);
+            let others = other.as_deref().map(bits);
+            let sets = Sets::new(bits(&full), others.filter(|_| is_joint));
+            let majorities = sets
+                .majorities()
+                .map(|(set, need)| Quorum::strict(set, need))
+                .collect();
             partitions.push(Route {
+                holders: bits(&full) | others.unwrap_or(0),
                 full,
                 other,
-                is_joint: change.is_some_and(|change| change.step == Step::WriteBothReadNew),
+                sets,
+                majorities,
                 changed: same.map_or(epoch, |before| before.partitions[index].changed),
             });
         }
@@ -196,7 +210,7 @@ impl Route {
 
     /// All who have, or will have, the partition for some database.
     pub fn all_holders(&self) -> NodeSet {
-        bits(&self.full) | self.other.as_deref().map_or(0, bits)
+        self.holders
     }
 
     /// Whether this node is one of those who have everything.
@@ -207,8 +221,12 @@ impl Route {
     /// Returns the replicas that decide about an ordered partition. New ones learn first, and have a say when they are
     /// complete (R12).
     pub fn sets(&self) -> Sets {
-        let other = self.other.as_deref().filter(|_| self.is_joint);
-        Sets::new(bits(&self.full), other.map(bits))
+        self.sets.clone()
+    }
+
+    /// Returns the quorums that commit a change of an ordered partition (R5).
+    pub fn majorities(&self) -> &[Quorum] {
+        &self.majorities
     }
 
     /// Returns the first replica that is fit to lead: live, and not much slower than others.
@@ -266,5 +284,6 @@ impl Route {
 
 /// Whether enough of a quorum's nodes are connected. One that is only slow makes nobody fail.
 pub fn is_available(quorum: &Quorum, peers: &Peers) -> bool {
-    peers.connected(quorum.members).count_ones() >= u32::from(quorum.needed(peers))
+    peers.were_live(quorum.members) && quorum.members.count_ones() >= quorum.need.into()
+        || peers.connected(quorum.members).count_ones() >= u32::from(quorum.needed(peers))
 }

@@ -150,7 +150,7 @@ impl Transaction<'_> {
             });
             if partition != MANY {
                 let change = (offset, self.version, self.record_database);
-                guard.keep_change(before, change, self.payload);
+                guard.keep_change(before, change, self.payload, self.engine.everywhere());
             }
         }
         self.give_payload_back();

@@ -47,15 +47,17 @@ impl Partition {
         result
     }
 
-    /// Keeps a change that came after this position, for replicas that may lack it.
+    /// Keeps a change that came after this position, for replicas that may lack it. None lacks those up to `everywhere`.
     pub fn keep_change(
         &mut self,
         before: Position,
         change: (LogOffset, Version, DatabaseId),
         effects: &[u8],
+        everywhere: LogOffset,
     ) {
         self.is_time_untold = false;
         if let Some(ordered) = &mut self.ordered {
+            ordered.past.forget_until(everywhere);
             ordered.past.push(before, change, effects);
         }
     }

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 
 use super::wire::{Answer, Ask, Claim, Told, Vacancy};
 use crate::clock;
-use crate::cluster::replication::barrier::Barrier;
+
+use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
-use crate::cluster::replication::{Quorum, Replication};
 use crate::cluster::transport::Service;
 use crate::lock::Mutex;
 use crate::order::{Choice, NodeSet, Position, Standing, Term, choose};
@@ -26,6 +26,9 @@ use crate::wal::LogOffset;
 
 /// How often it is looked whether a partition has no leader.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// Number of looks without anything to do after which they become rare, until a node is lost or its health changes.
+const CALM_AFTER: u32 = 30;
+const CALM_LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A replica that has what the log had so long ago is not far behind.
 const NEAR_BEHIND: Duration = Duration::from_millis(100);
 /// How long replicas may take to answer.
@@ -78,11 +81,14 @@ impl Elections {
 /// Looks for partitions without a leader as long as the process lives.
 pub async fn run(replication: Arc<Replication>) {
     replication.joined().await;
-    let mut timer = clock::ticks(LOOK_EVERY);
+    let (mut often, mut seldom) = (clock::ticks(LOOK_EVERY), clock::ticks(CALM_LOOK_EVERY));
+    let mut looks_left = CALM_AFTER;
     loop {
         tokio::select! {
-            _ = timer.tick() => {}
-            () = replication.ordered.elections.wake.notified() => {}
+            biased;
+            () = replication.ordered.elections.wake.notified() => looks_left = CALM_AFTER,
+            _ = often.tick(), if looks_left > 0 => looks_left -= 1,
+            _ = seldom.tick(), if looks_left == 0 => {}
         }
         replication.hand_over().await;
         let advised = std::mem::take(&mut *replication.ordered.elections.advised.lock());
@@ -92,6 +98,9 @@ pub async fn run(replication: Arc<Replication>) {
         // Nobody has to be waited for where the leader has given up.
         replication.campaign(released).await;
         let vacant = replication.vacant().into_iter();
+        if vacant.len() > 0 {
+            looks_left = CALM_AFTER;
+        }
         let vacant = vacant.map(|partition| (partition, Term::ZERO));
         replication
             .campaign(others.into_iter().chain(vacant).collect())
@@ -295,10 +304,7 @@ impl Replication {
         term: Term,
         (before, end): (Position, LogOffset),
     ) {
-        let mut barrier = Barrier::default();
-        for quorum in self.routes().route(partition).sets().majorities() {
-            barrier.add_ordered(Quorum::strict(quorum.0, quorum.1), end, partition);
-        }
+        let barrier = self.commit_of(partition, end);
         let is_led = || self.engine.store().promised(partition) == (term, true);
         while is_led() {
             let deadline = Instant::now() + ANSWERED_WITHIN;

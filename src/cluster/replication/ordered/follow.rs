@@ -63,6 +63,7 @@ impl Replication {
                 current: None,
                 filled: HashMap::new(),
                 taken: Vec::new(),
+                everywhere: LogOffset::ZERO,
             };
             tokio::spawn(follower.run(messages));
             sender
@@ -91,6 +92,8 @@ struct Follower {
     /// Copies that are being filled, and up to where they are.
     filled: HashMap<PartitionId, (Term, (DatabaseId, u64))>,
     taken: Vec<Taken>,
+    /// Up to where all nodes have the log, as its sender has told last.
+    everywhere: LogOffset,
 }
 
 fn news_of(partition: PartitionId, copy: &PartitionCopy) -> News {
@@ -170,8 +173,16 @@ impl Follower {
         }
         let own_sync = replication.durability() == Durability::Always;
         let (mut news, mut local) = (Vec::new(), Local::default());
-        for item in batch {
+        self.everywhere = about.everywhere;
+        let mut items = batch.peekable();
+        while let Some(item) = items.next() {
             let item = item?;
+            if let Some(Ok(Item::Change {
+                database, effects, ..
+            })) = items.peek()
+            {
+                engine.prefetch(*database, effects);
+            }
             if engine.log().room(body.len()).is_err() {
                 // Room may take as long as the disk is full.
                 self.acknowledge().await;
@@ -294,8 +305,13 @@ impl Follower {
                 let change = (version, partition, database);
                 if let Some(&(term, filled)) = self.filled.get(&partition) {
                     let is_there = |place| place < filled;
-                    let logged =
-                        engine.follow(actor, end, change, effects, Some((term, &is_there)));
+                    let logged = engine.follow(
+                        actor,
+                        (end, self.everywhere),
+                        change,
+                        effects,
+                        Some((term, &is_there)),
+                    );
                     let logged = logged.map_err(|_| Malformed)?;
                     if logged.is_none() {
                         // Another leader fills it by now.
@@ -304,12 +320,12 @@ impl Follower {
                     }
                     return Ok(logged);
                 }
-                let logged = engine.follow(actor, end, change, effects, None);
+                let logged = engine.follow(actor, (end, self.everywhere), change, effects, None);
                 let logged = logged.map_err(|_| Malformed)?;
-                let copy = engine.copy_of(partition);
                 // An earlier leader must know that the copy goes on without its changes.
-                let follows = copy.is_in_step() && copy.promised().leader() == actor;
-                if logged.is_none() && !follows {
+                let follows =
+                    |copy: PartitionCopy| copy.is_in_step() && copy.promised().leader() == actor;
+                if logged.is_none() && !follows(engine.copy_of(partition)) {
                     tell(partition);
                 }
                 Ok(logged)

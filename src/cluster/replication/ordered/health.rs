@@ -81,6 +81,9 @@ impl Replication {
         } else {
             Fitness::Fit
         };
+        if own.health().fitness != health.fitness {
+            self.ordered.look();
+        }
         own.set_health(health);
         health
     }

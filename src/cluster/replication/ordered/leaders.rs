@@ -53,6 +53,8 @@ struct Place {
     /// Whether this node leads in that term, and a majority has its start.
     is_ready: AtomicBool,
     lease: PlaceLease,
+    /// End of a change of this node that a majority is known to have.
+    committed: AtomicU64,
     /// Told when the partition may have another leader, or one that is ready.
     changed: Notify,
     /// When this node began to lead: leases that were asked for earlier are not for this term.
@@ -147,6 +149,19 @@ impl Leaders {
     #[inline]
     pub fn has_lease(&self, partition: PartitionId, term: Term, now_ns: u64) -> bool {
         self.place(partition).lease.is_valid(term, now_ns)
+    }
+
+    /// Returns whether a change of this node is known to be committed.
+    #[inline]
+    pub fn was_committed(&self, partition: PartitionId, end: LogOffset) -> bool {
+        self.place(partition).committed.load(Ordering::Relaxed) == end.to_u64()
+    }
+
+    /// Notes that a change of this node is committed, for the reads that follow.
+    pub fn committed(&self, partition: PartitionId, end: LogOffset) {
+        self.place(partition)
+            .committed
+            .store(end.to_u64(), Ordering::Relaxed);
     }
 
     pub(super) fn set_lease(&self, partition: PartitionId, term: Term, until_ns: u64) {
@@ -330,7 +345,9 @@ impl Leaders {
         self.tell(partition);
     }
 
-    pub(super) fn is_settled(&self, partition: PartitionId, term: Term, end: LogOffset) -> bool {
+    /// Returns whether acknowledgements of a change are known to count: its term goes on, or ended after its commit.
+    #[inline]
+    pub fn is_settled(&self, partition: PartitionId, term: Term, end: LogOffset) -> bool {
         let place = self.place(partition);
         let is_current =
             place.term.load(Ordering::Acquire) == term.to_bits() && self.is_ready(partition);

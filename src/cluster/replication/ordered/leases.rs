@@ -19,9 +19,9 @@ use crate::order::{Grant, LEASE_NS, Lender, Term, leased_until};
 /// How long after its last lease a leader gives up, in nanoseconds.
 const UNHEARD_NS: u64 = 200_000_000;
 /// Interval at which leases are renewed.
-const RENEW_EVERY: Duration = Duration::from_millis(15);
+const RENEW_EVERY: Duration = Duration::from_millis(20);
 /// Number of these intervals after which a node that leads nothing tells of its health.
-const SELDOM_TICKS: u64 = 10;
+const SELDOM_TICKS: u64 = 5;
 
 /// See the module.
 pub(super) struct Leases {
@@ -65,7 +65,12 @@ pub async fn renew(replication: Arc<Replication>) {
             () = replication.ordered.leases.wanted.notified() => true,
         };
         let leads = replication.ordered.leaders.led().next().is_some();
-        if leads || is_wanted || tick.is_multiple_of(SELDOM_TICKS) {
+        let is_due = is_wanted || tick.is_multiple_of(SELDOM_TICKS);
+        if is_due {
+            // The only replica of a partition gets no answer that would have its lease counted.
+            replication.count_leases();
+        }
+        if leads || is_due {
             replication.ask_for_leases();
             replication.give_up_unheard();
         }
@@ -79,7 +84,7 @@ impl Replication {
         let message = Renewal::Asked(Grant { asked, partitions }, self.examine()).encode();
         for peer in self.peers.all().iter().skip(1) {
             let sent = self.transport.send_datagram(peer.id, &message);
-            let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > LEASE_NS / 2;
+            let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > LEASE_NS * 3 / 4;
             if (sent.is_err() || is_late)
                 && let Some(link) = peer.link()
             {
@@ -98,6 +103,9 @@ impl Replication {
         };
         match postcard::from_bytes(payload) {
             Ok(Renewal::Asked(wanted, health)) => {
+                if peer.health().fitness != health.fitness {
+                    self.ordered.look();
+                }
                 peer.set_health(health);
                 let Some(grant) = self.lend(&peer, member.actor, &wanted) else {
                     return;
@@ -190,7 +198,6 @@ impl Replication {
 
     /// Gives up partitions for which this node gets no lease: others may hear it, but it does not hear them.
     fn give_up_unheard(&self) {
-        self.count_leases();
         let (leaders, now) = (&self.ordered.leaders, now_ns());
         let round_trip = u64::from(self.peers.own().health().round_trip_us) * 1000;
         for partition in leaders.led() {

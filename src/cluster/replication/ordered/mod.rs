@@ -43,7 +43,7 @@ pub use modes::run as run_modes;
 pub use send::run as send_log;
 
 use super::Replication;
-use super::barrier::{Condition, Quorum};
+use super::barrier::{Barrier, Condition, Quorum};
 use super::peers::Peer;
 pub use crate::clock::now_ns;
 use crate::cluster::transport::{CallId, Inbound};
@@ -85,13 +85,12 @@ impl Ordered {
 impl Replication {
     /// Returns the peer with an actor, which may be this node.
     pub fn peer_of(&self, actor: Actor) -> Option<Arc<Peer>> {
-        let routes = self.routes();
-        let mut members = routes.topology.members.iter();
-        let (id, _) = members.find(|(_, member)| member.actor == actor)?;
-        self.peers.find(*id)
+        let peers = self.peers.load();
+        peers.iter().find(|peer| peer.actor() == actor).cloned()
     }
 
     /// Returns who leads a partition.
+    #[inline]
     pub fn leader(&self, partition: PartitionId) -> Leader {
         let term = self.ordered.leaders.term(partition);
         if term == Term::ZERO {
@@ -104,6 +103,7 @@ impl Replication {
             };
         }
         match self.peer_of(term.leader()) {
+            Some(peer) if self.peers.were_live(peer.bit()) => Leader::Peer(peer),
             Some(peer) if peer.is_out_of_reach() => self
                 .relay(partition, &peer)
                 .map_or(Leader::Nobody, Leader::Peer),
@@ -136,9 +136,16 @@ impl Replication {
 
     /// Returns whether a node leads a partition, as far as this one knows.
     pub fn is_leader(&self, partition: PartitionId, peer: &Peer) -> bool {
-        let leader = self.ordered.leaders.term(partition).leader();
-        self.peer_of(leader)
-            .is_some_and(|leader| leader.index == peer.index)
+        self.ordered.leaders.term(partition).leader() == peer.actor()
+    }
+
+    /// Returns the condition under which a change of this node is committed.
+    fn commit_of(&self, partition: PartitionId, end: LogOffset) -> Barrier {
+        let mut barrier = Barrier::default();
+        for quorum in self.routes().route(partition).majorities() {
+            barrier.add_ordered(*quorum, end, partition);
+        }
+        barrier
     }
 
     /// Returns whether a change of this node is committed.
@@ -190,14 +197,8 @@ impl Replication {
 
     /// Stops waiting for a peer whose connection has ended to lead anything.
     pub(super) fn doubt(&self, peer: &Peer) {
-        let actor = self
-            .routes()
-            .topology
-            .members
-            .get(&peer.id)
-            .map(|member| member.actor);
         for partition in self.engine.store().ids() {
-            let is_leader = Some(self.engine.store().promised(partition).0.leader()) == actor;
+            let is_leader = self.engine.store().promised(partition).0.leader() == peer.actor();
             self.ordered.leaders.doubt(partition, peer.bit(), is_leader);
         }
     }

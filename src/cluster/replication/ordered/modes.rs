@@ -21,7 +21,7 @@ use crate::order::{NodeSet, Term};
 use crate::store::{Databases, Half};
 
 /// How often it is looked whether a database has to change over.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const LOOK_EVERY: Duration = Duration::from_millis(40);
 /// Number of these intervals after which replicas are told again which databases take writes.
 const TELL_TICKS: u64 = 20;
 /// How long replicas may take to close databases, and to be compared then: their clients wait.
@@ -141,10 +141,7 @@ impl Replication {
             if self.engine.modes_in(due.partition).1.is_empty() {
                 continue;
             }
-            let mut barrier = Barrier::default();
-            for (members, need) in self.routes().route(due.partition).sets().majorities() {
-                barrier.add_ordered(Quorum::strict(members, need), end, due.partition);
-            }
+            let barrier = self.commit_of(due.partition, end);
             // If it is not committed yet, this is tried again.
             if self.waiters.wait(&barrier, deadline).await.is_ok() {
                 self.engine.change_over(due.partition, due.term, due.merged);

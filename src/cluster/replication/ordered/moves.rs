@@ -16,7 +16,7 @@ use super::Fitness;
 use super::elections::vacancies;
 use super::wire::Ask;
 use crate::cluster::replication::Quorum;
-use crate::cluster::replication::barrier::Barrier;
+
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::routes::Route;
 use crate::cluster::replication::{Replication, Routes};
@@ -39,7 +39,7 @@ impl Replication {
 
     /// Returns whether this node has a copy of a partition, or is to have one.
     pub fn holds(&self, partition: PartitionId) -> bool {
-        self.routes().route(partition).all_holders() & OWN != 0
+        self.in_force.load().routes.route(partition).all_holders() & OWN != 0
     }
 
     /// Fills the copies of replicas that are new since earlier routes.
@@ -139,11 +139,7 @@ impl Replication {
         let deadline = Instant::now() + FOLLOWED_WITHIN;
         let (mut next, mut kept) = (Vec::new(), Vec::new());
         for (partition, term) in given {
-            let mut barrier = Barrier::default();
-            let sets = self.routes().route(partition).sets();
-            for (members, need) in sets.majorities() {
-                barrier.add_ordered(Quorum::strict(members, need), end, partition);
-            }
+            let mut barrier = self.commit_of(partition, end);
             barrier.add_ordered(Quorum::strict(to, 1), end, partition);
             // Once another leads, what is acknowledged here need not have been taken in.
             let is_there = self.waiters.wait(&barrier, deadline).await.is_ok()

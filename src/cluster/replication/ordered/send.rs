@@ -258,6 +258,7 @@ impl Sending<'_> {
         mut about: About,
     ) -> Result<(), Ended> {
         about.gap = std::mem::take(&mut self.gap);
+        about.everywhere = self.replication.engine.everywhere();
         wire::end_batch(end, about, &mut body);
         loop {
             match self.link.send(Service::Changes, &body) {
@@ -372,6 +373,17 @@ impl Replication {
                 peer.ordered.answered();
                 if is_news {
                     self.waiters.marks_moved();
+                    let (routes, peers) = (self.routes(), self.peers.load());
+                    let members = peers
+                        .iter()
+                        .skip(1)
+                        .filter(|peer| routes.topology.members.contains_key(&peer.id));
+                    self.engine.set_everywhere(
+                        members
+                            .map(|peer| peer.ordered.acknowledged())
+                            .min()
+                            .unwrap_or(offset),
+                    );
                 }
                 peer.notify();
             }

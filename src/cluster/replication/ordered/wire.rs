@@ -5,7 +5,7 @@
 //!
 //! | part | content |
 //! | --- | --- |
-//! | head | epoch `u64`, actor `u16`, offset `u64` up to which the batch brings the receiver, flags `u8`: 1 synced, 2 gap |
+//! | head | epoch `u64`, actor `u16`, offset `u64` up to which the batch brings the receiver, flags `u8` (1 synced, 2 gap, 4 caught up), tag 6, offset `u64` that all nodes have |
 //! | change, tag 0 | end `u64`, version `u64`, partition `u16`, database `u16`, effects as `u32` and bytes |
 //! | start, tag 1 | end `u64`, partition `u16`, body as `u32` and bytes |
 //! | filling begins, tag 2 | partition `u16`, term `u64` |
@@ -192,17 +192,23 @@ pub enum Item<'a> {
     },
 }
 
+/// Tag of the last field of a batch's head. Versions without that field refuse it as an unknown item.
+const EVERYWHERE: u8 = 6;
+
 /// Begins a batch. [`end_batch`] completes its head.
 pub fn begin_batch(epoch: Epoch, actor: Actor, out: &mut Vec<u8>) {
     out.extend_from_slice(&epoch.0.to_le_bytes());
     out.extend_from_slice(&actor.0.to_le_bytes());
     out.extend_from_slice(&[0; 9]);
+    out.push(EVERYWHERE);
+    out.extend_from_slice(&[0; 8]);
 }
 
 /// Sets up to where a batch brings the receiver, and what is told of it.
 pub fn end_batch(end: LogOffset, about: About, out: &mut [u8]) {
     out[10..18].copy_from_slice(&end.to_u64().to_le_bytes());
     out[18] = u8::from(about.synced) | u8::from(about.gap) << 1 | u8::from(about.caught_up) << 2;
+    out[20..28].copy_from_slice(&about.everywhere.to_u64().to_le_bytes());
 }
 
 /// Properties of a batch.
@@ -214,6 +220,8 @@ pub struct About {
     pub gap: bool,
     /// The receiver has everything now that was sent to it over earlier connections.
     pub caught_up: bool,
+    /// All nodes have the sender's log up to here.
+    pub everywhere: LogOffset,
 }
 
 impl Item<'_> {
@@ -305,6 +313,9 @@ impl<'a> Batch<'a> {
         let mut items = Reader::new(body);
         let (epoch, actor, end) = (Epoch(items.u64()?), Actor(items.u16()?), items.offset()?);
         let flags = items.u8()?;
+        if items.u8()? != EVERYWHERE {
+            return Err(Malformed);
+        }
         Ok(Batch {
             epoch,
             actor,
@@ -313,6 +324,7 @@ impl<'a> Batch<'a> {
                 synced: flags & 1 != 0,
                 gap: flags & 2 != 0,
                 caught_up: flags & 4 != 0,
+                everywhere: items.offset()?,
             },
             items,
         })

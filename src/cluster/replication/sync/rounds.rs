@@ -71,7 +71,9 @@ pub async fn watch_silence(replication: Arc<Replication>) {
                 is_fewer |= !is_live;
             }
         }
+        replication.peers.look();
         if is_fewer {
+            replication.ordered.look();
             replication.waiters.marks_moved();
         }
         replication.waiters.expire(tokio::time::Instant::now());
