@@ -129,7 +129,7 @@ impl Operations {
         }
     }
 
-    /// Appends all recorded operations as effects.
+    /// Appends all recorded operations as effects, and which ones are forgotten.
     pub fn encode_all(&self, out: &mut Vec<u8>) {
         let mut last = DatabaseId::DEFAULT;
         for (id, found) in &self.all {
@@ -143,6 +143,22 @@ impl Operations {
                 settled: self.floor(id.origin),
                 kind: OperationKind::default(),
                 reply: &found.reply,
+            };
+            effect.encode(out);
+        }
+        // An origin may have no operation left that tells its floor. One below the floor does, and is not recorded itself.
+        // Its key only has to be of this partition.
+        let keys = self.all.values().map(|found| &found.key);
+        let Some(key) = keys.min_by_key(|key| key.len()) else {
+            return;
+        };
+        for (&origin, &settled) in self.forgotten.iter().filter(|(_, floor)| **floor > 0) {
+            let effect = Effect::Operation {
+                key,
+                id: OperationId { origin, number: 0 },
+                settled,
+                kind: OperationKind::default(),
+                reply: &[],
             };
             effect.encode(out);
         }
