@@ -53,7 +53,8 @@ pub const EFFECTS: u8 = 1;
 /// Kind of the first record of a log: its payload is the number of partitions and [`FORMAT`], little-endian `u16`s.
 pub const LAYOUT: u8 = 2;
 
-/// Format of records and checkpoints. Other formats are refused.
+/// Format of records and checkpoints. Other formats are refused. Additions that leave older data readable raise
+/// [`wal::FORMAT_VERSION`] instead.
 pub const FORMAT: u16 = 4;
 
 /// Partition number in records whose effects belong to several partitions.

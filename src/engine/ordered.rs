@@ -27,7 +27,7 @@ use super::{EFFECTS, Engine};
 use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
 use crate::store::effect::{Effect, Effects, MalformedEffect, encode_actor, encode_database};
 use crate::store::{AccessClock, Partition, PartitionGuard, PastChange};
-use crate::wal::{LogOffset, RecordHeader};
+use crate::wal::{LogOffset, Loss, RecordHeader};
 
 /// Kind of a record with a change of another node.
 pub const FOLLOWED: u8 = 6;
@@ -166,14 +166,16 @@ pub struct Piece {
 
 impl Engine {
     /// Makes every partition an ordered one, with the data that is there. If the node comes back to its cluster, an earlier
-    /// version has written what is no ordered one yet: replicas merge that until the leader changes it over.
+    /// version has written what is no ordered one yet: replicas merge that until the leader changes it over. Or a repair has
+    /// given up all that was known of the copy.
     pub fn set_ordered(&self, is_back: bool) {
+        let is_repaired = is_back && self.log.loss() == Some(Loss::Repair);
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() {
                 continue;
             }
-            if is_back {
+            if is_back && !is_repaired {
                 guard.merge_all_if_untold();
             }
             // Not the same history as that of a copy that has always been empty.
@@ -187,6 +189,9 @@ impl Engine {
             let position = Position::new(Term::ZERO, end);
             let copy = PartitionCopy::restored(Term::ZERO, position, State::Apart, false);
             guard.change_copy(|own| *own = copy);
+            if is_repaired {
+                guard.change_copy(PartitionCopy::set_damaged);
+            }
             if !guard.merged().is_empty() {
                 let modes = Modes {
                     is_good: true,
@@ -318,27 +323,27 @@ impl Engine {
     }
 
     /// Records that changes may be missing that were acknowledged (R11).
-    pub(super) fn set_short(&self) {
+    pub(super) fn set_short(&self, loss: Loss) {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() {
-                guard.change_copy(PartitionCopy::set_short);
+                guard.change_copy(match loss {
+                    Loss::Reboot => PartitionCopy::set_short,
+                    Loss::Repair => PartitionCopy::set_damaged,
+                });
                 self.log_copy(&mut guard);
             }
         }
     }
 
-    /// Records that a leader has sent everything again that it had sent before this node was there again.
-    pub fn caught_up_with(&self, leader: Actor) {
-        for id in self.store.ids() {
-            let mut guard = self.store.lock(id);
-            let is_short = |copy: &PartitionCopy| {
-                copy.is_short() && copy.is_in_step() && copy.promised().leader() == leader
-            };
-            if guard.copy().is_some_and(is_short) {
-                guard.change_copy(PartitionCopy::caught_up);
-                self.log_copy(&mut guard);
-            }
+    /// Records that the leader of a term, which goes on, has sent everything again that this node may have lost (R11).
+    pub fn caught_up(&self, partition: PartitionId, term: Term) {
+        let mut guard = self.store.lock(partition);
+        let is_short =
+            |copy: &PartitionCopy| copy.is_short() && copy.is_in_step() && copy.promised() == term;
+        if guard.copy().is_some_and(is_short) {
+            guard.change_copy(PartitionCopy::caught_up);
+            self.log_copy(&mut guard);
         }
     }
 

@@ -76,10 +76,16 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         self.tell_time(&mut guard);
         let joined = guard.change_copy(|copy| {
-            copy.follow(Start {
+            let was_short = copy.is_short();
+            let joined = copy.follow(Start {
                 position: Position::new(start.term, end),
                 history: &start.history(),
-            })
+            });
+            // The start may come for the second time, before changes that the copy has lost: see `caught_up`.
+            if was_short {
+                copy.set_short();
+            }
+            joined
         });
         let joined = joined.map_err(NotJoined::Outdated)?;
         let lacking = match joined {

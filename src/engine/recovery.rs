@@ -26,7 +26,7 @@ use crate::store::access::LfuSettings;
 use crate::store::effect::{Effect, MalformedEffect, Stamped, split_actor};
 use crate::store::{AccessClock, Half, PartitionGuard, PastChange, Store};
 use crate::wal::checkpoint::{Checkpoint, CheckpointError};
-use crate::wal::{Log, LogOffset, OpenError, Record, RecordHeader, Recovery};
+use crate::wal::{Log, LogOffset, Loss, OpenError, Record, RecordHeader, Recovery};
 
 /// Why a data directory can't be opened.
 #[derive(Debug, thiserror::Error)]
@@ -151,7 +151,6 @@ pub(super) fn open(
         records: recovery.record_count(),
         torn_tail: recovery.torn_tail().map(ToString::to_string),
     };
-    let is_after_reboot = recovery.is_after_reboot();
     // While a recovery lives, old segments are not recycled.
     drop(recovery);
     let expected = Arc::new(Expected::new(store.account()));
@@ -172,8 +171,12 @@ pub(super) fn open(
         lfu: crate::lock::Mutex::new(lfu),
         segment_bytes,
     };
-    if is_after_reboot {
-        engine.set_short();
+    if let Some(loss) = engine.log.loss() {
+        engine.set_short(loss);
+        // A repair may have left no trace of copies. Its note stays until the node knows whether it is one of several.
+        if loss == Loss::Reboot {
+            engine.log.settle_loss();
+        }
     }
     Ok((engine, summary))
 }

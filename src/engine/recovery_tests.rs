@@ -1,6 +1,7 @@
 //! Random histories with checkpoints in between: recovery restores the exact state.
 
 mod checkpoints;
+mod copies;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -268,6 +268,16 @@ impl PartitionCopy {
         self.is_short = true;
     }
 
+    /// Records that a repair has cut the log (R11). A checkpoint may have parts of the changes that are gone, so the copy equals
+    /// no other, and has to be filled. It gets an odd position just before its own: no record ends there.
+    pub fn set_damaged(&mut self) {
+        self.set_short();
+        self.miss();
+        if let Some(before) = self.position.end.to_u64().checked_sub(1) {
+            self.position.end = LogOffset::from_u64(before | 1);
+        }
+    }
+
     /// Records that the leader has sent everything again that may have been lost.
     pub fn caught_up(&mut self) {
         if self.is_in_step() {

@@ -95,6 +95,7 @@ impl Running {
         }
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let cluster = cluster::start(&node)?;
+        settle_repair(&node.engine);
         let server = Server::start(&node)?;
         let mut running = Running {
             node,
@@ -154,6 +155,16 @@ impl Running {
             Some(reason) => Err(std::io::Error::other(reason)),
             None => Ok(()),
         }
+    }
+}
+
+/// Tells of a repair before this start, and drops its note: all copies know by now that they are short (R11).
+fn settle_repair(engine: &Engine) {
+    if engine.log().loss() == Some(wal::Loss::Repair) {
+        tracing::warn!(
+            "the data directory was repaired: what it lacks comes from other replicas, if there are any"
+        );
+        engine.log().settle_loss();
     }
 }
 

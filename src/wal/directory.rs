@@ -5,6 +5,8 @@
 //! | `LOCK`                      | locked (`flock`) by the owner, holds its process id         |
 //! | `FORMAT`                    | text: format version and log id                             |
 //! | `BOOT`                      | id of the machine's boot in which the log was last opened   |
+//! | `REACHED`                   | how far the log went (`reached.rs`)                         |
+//! | `LOSS`                      | why records may be missing (`loss.rs`)                      |
 //! | `segment-<20 digits>.log`   | the segments                                                |
 //! | `free-<20 digits>.log`      | old segments to recycle                                     |
 //! | `prepare.tmp`               | a segment that is being prepared                            |
@@ -98,7 +100,7 @@ fn owner(file: &mut fs::File) -> Option<u32> {
     text.trim().parse().ok()
 }
 
-fn read_text(path: &Path) -> std::io::Result<Option<String>> {
+pub(crate) fn read_text(path: &Path) -> std::io::Result<Option<String>> {
     let mut bytes = Vec::new();
     match fs::File::open(path) {
         Ok(file) => file.take(TEXT_LIMIT).read_to_end(&mut bytes)?,
@@ -109,7 +111,12 @@ fn read_text(path: &Path) -> std::io::Result<Option<String>> {
 }
 
 /// Replaces a small file atomically and durably.
-fn replace(files: &dyn Files, directory: &Path, name: &str, text: &str) -> Result<(), OpenError> {
+pub(crate) fn replace(
+    files: &dyn Files,
+    directory: &Path,
+    name: &str,
+    text: &str,
+) -> Result<(), OpenError> {
     let temporary = directory.join(format!("{name}.tmp"));
     let path = directory.join(name);
     let write = || {
@@ -120,6 +127,17 @@ fn replace(files: &dyn Files, directory: &Path, name: &str, text: &str) -> Resul
         files.sync_directory(directory)
     };
     write().map_err(OpenError::io("writing", &path))
+}
+
+/// Removes a small file durably, if it is there.
+pub(crate) fn remove(files: &dyn Files, directory: &Path, name: &str) -> Result<(), OpenError> {
+    let path = directory.join(name);
+    match files.remove(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed
+            .and_then(|()| files.sync_directory(directory))
+            .map_err(OpenError::io("removing", &path)),
+    }
 }
 
 /// Returns the log id from `FORMAT`; `None` if there is no such file.
@@ -152,12 +170,16 @@ pub(crate) fn read_format(directory: &Path) -> Result<Option<u128>, OpenError> {
     id.map(Some).ok_or_else(|| damaged("has no log id"))
 }
 
+/// Writes `FORMAT` with this program's version, unless it says that already.
 pub(crate) fn write_format(
     files: &dyn Files,
     directory: &Path,
     log_id: u128,
 ) -> Result<(), OpenError> {
     let text = format!("{FORMAT_TITLE}\nversion {FORMAT_VERSION}\nid {log_id:032x}\n");
+    if read_text(&directory.join(FORMAT_NAME)).is_ok_and(|old| old.as_ref() == Some(&text)) {
+        return Ok(());
+    }
     replace(files, directory, FORMAT_NAME, &text)
 }
 

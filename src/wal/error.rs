@@ -66,7 +66,7 @@ pub enum OpenError {
     /// A segment that replay needs is missing.
     #[error(
         "segment {segment} is missing in {}, but replay from {start} needs it; put the file back, or \
-         start from a checkpoint that doesn't need it",
+         a checkpoint that doesn't need it, or give up everything from there with `coterie-ctl wal repair DIR`",
         directory.display()
     )]
     MissingSegment {
@@ -76,6 +76,20 @@ pub enum OpenError {
         start: LogOffset,
         /// The directory of the log.
         directory: PathBuf,
+    },
+    /// The log ends before a place that it had reached.
+    #[error(
+        "the log in {} is damaged: it ends at {end}, but had reached {reached}. A segment was cut off, \
+         overwritten or removed; restore it, or give up what is missing with `coterie-ctl wal repair DIR`",
+        directory.display()
+    )]
+    Truncated {
+        /// The directory of the log.
+        directory: PathBuf,
+        /// End of its valid records.
+        end: LogOffset,
+        /// End of the records that it had.
+        reached: LogOffset,
     },
     /// An invalid record is followed by valid ones: the log is damaged in the middle.
     #[error(

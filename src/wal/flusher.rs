@@ -188,7 +188,13 @@ impl Flusher {
         }
         if batch.sync {
             self.sync()?;
+        }
+        self.shared
+            .reached
+            .note_flushed(batch.taken.target, batch.sync);
+        if batch.sync {
             self.shared.marks.set_durable(batch.taken.target);
+            self.shared.drop_settled_loss();
         }
         self.settle(batch);
         Ok(())

@@ -6,6 +6,7 @@ use super::directory::{self, DirectoryLock};
 use super::error::OpenError;
 use super::files::SystemFiles;
 use super::offset::LogOffset;
+use super::reached;
 use super::record;
 use super::recovery::{Lease, Request, SegmentReader, TornTail};
 use super::segment::SegmentHeader;
@@ -37,6 +38,8 @@ pub struct Inspection {
 /// If the directory holds no log or can't be read. Damaged records are reported in [`Inspection::end`] instead.
 pub fn inspect(directory: &Path, start: LogOffset) -> Result<Inspection, OpenError> {
     let in_use = DirectoryLock::is_held(directory)?;
+    // This is read before the segments, since a log in use grows.
+    let reached = reached::read(directory, rebooted(directory))?;
     let listing = directory::list(&SystemFiles, directory)?;
     let log_id = match directory::read_format(directory)? {
         Some(id) => id,
@@ -61,6 +64,7 @@ pub fn inspect(directory: &Path, start: LogOffset) -> Result<Inspection, OpenErr
         seed: record::seed(log_id),
         start,
         rebooted: rebooted(directory),
+        reached,
         lease: Lease::new(()),
     };
     let (segments, end) = request.analyse(&listing.segments);

@@ -15,10 +15,12 @@ use super::directory::DirectoryLock;
 use super::error::NoRoom;
 use super::files::Files;
 use super::flusher::Flusher;
+use super::loss::Loss;
 use super::offset::LogOffset;
 use super::options::{Durability, SyncFailureHook};
 use super::pace::Pace;
 use super::preparer::{Preparer, capacity_for};
+use super::reached::Reached;
 use super::record::{Class, Draft, MAX_PAYLOAD, RecordHeader};
 use super::retention::Retention;
 use super::segment::{free_name, segment_name};
@@ -80,6 +82,11 @@ pub(crate) struct Shared {
     pub(crate) checked_from: LogOffset,
     /// End of the log when it was opened.
     pub(crate) started_at: LogOffset,
+    /// See [`Log::loss`].
+    pub(crate) loss: Option<Loss>,
+    /// See [`Log::settle_loss`].
+    pub(crate) loss_settled_at: Mutex<Option<LogOffset>>,
+    pub(crate) reached: Arc<Reached>,
     pub(crate) marks: Marks,
     pub(crate) tail: Mutex<Tail>,
     /// Wakes the flusher when there is something to write or sync.
@@ -120,6 +127,8 @@ pub(crate) struct Parts {
     pub(crate) takes_space: bool,
     pub(crate) checked_from: LogOffset,
     pub(crate) tail: Tail,
+    pub(crate) reached: Arc<Reached>,
+    pub(crate) loss: Option<Loss>,
     pub(crate) durability: Durability,
     pub(crate) catalog: Catalog,
     pub(crate) on_sync_failure: SyncFailureHook,
@@ -146,6 +155,9 @@ impl Shared {
             takes_space: parts.takes_space,
             checked_from: parts.checked_from,
             started_at: end,
+            loss: parts.loss,
+            loss_settled_at: Mutex::default(),
+            reached: parts.reached,
             marks,
             tail: Mutex::new(tail),
             flush: Condvar::default(),

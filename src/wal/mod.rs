@@ -4,7 +4,7 @@
 //!
 //! - Acknowledged records survive `kill -9` at any [`Durability`], and a power loss with [`Durability::Always`].
 //! - A record torn by a crash is cut and reported ([`TornTail`]). A bad record before good ones is an
-//!   error ([`OpenError::Corrupt`]), never dropped.
+//!   error ([`OpenError::Corrupt`]), never dropped. So is a log that has lost its end ([`OpenError::Truncated`]).
 //! - A full disk is reported by [`Log::room`] before anything is changed, and the log goes on when there is space
 //!   again. A failed write or sync stops the process ([`Options::on_sync_failure`]).
 //!
@@ -18,12 +18,14 @@ mod files;
 mod flusher;
 mod inspect;
 mod log;
+mod loss;
 mod offset;
 mod open;
 mod options;
 mod pace;
 mod preparer;
 pub(crate) mod priority;
+mod reached;
 mod record;
 mod recovery;
 mod repair;
@@ -42,14 +44,16 @@ pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
 pub use inspect::{Inspection, inspect};
 pub use log::{Log, LogStatus};
+pub use loss::Loss;
 pub use offset::{LogOffset, ParseLogOffsetError};
 pub use options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options, SyncFailureHook};
 pub use record::{MAX_PAYLOAD, Record, RecordHeader};
 pub use recovery::{Recovery, SegmentReader, TornTail};
-pub use repair::{RepairStep, repair};
+pub use repair::{RepairError, RepairStep, repair};
 pub use retention::Hold;
 pub use space::{KeptFree, Space};
 pub use tail_reader::{TailError, TailReader};
 
-/// The version of the format that this program writes, and the newest that it reads.
-pub const FORMAT_VERSION: u32 = 1;
+/// The version of the format that this program writes, and the newest that it reads. It stands for the whole
+/// directory, which gets it when it is opened: raise it whenever an older program would misread anything there.
+pub const FORMAT_VERSION: u32 = 2;

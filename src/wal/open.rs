@@ -7,8 +7,10 @@ use super::directory::{self, DirectoryLock, Listing};
 use super::error::OpenError;
 use super::files::{File, Files, fill_with_zeros};
 use super::log::{Catalog, Log, Parts};
+use super::loss::Loss;
 use super::offset::LogOffset;
 use super::options::{MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options};
+use super::reached::{self, Reached};
 use super::record;
 use super::recovery::{End, Lease, Recovery, Request};
 use super::segment::{
@@ -65,11 +67,8 @@ impl Log {
             seed,
         }
         .run(&listing, start)?;
-        if let Some(boot) = &options.boot
-            && directory::read_boot(&directory).as_ref() != Some(boot)
-        {
-            directory::write_boot(&*files, &directory, boot)?;
-        }
+        let reached = Arc::new(Reached::open(&*files, &directory, recovery.recovery.end)?);
+        let loss = take_over(&options, log_id)?;
         let margin = MARGIN_BYTES.min(segment_bytes / 8) & !7;
         let takes_space = files.takes_space_again(
             &directory.join(directory::FORMAT_NAME),
@@ -93,6 +92,7 @@ impl Log {
             recovery.end,
             current.map(Arc::new),
             spare.map(Arc::new),
+            reached.clone(),
         );
         let free = free_segments(&*files, &listing, segment_bytes, options.recycled_segments);
         let catalog = Catalog {
@@ -110,6 +110,8 @@ impl Log {
             takes_space,
             checked_from: start,
             tail,
+            reached,
+            loss,
             durability: options.durability,
             catalog,
             on_sync_failure: options.on_sync_failure,
@@ -118,6 +120,23 @@ impl Log {
             .map_err(OpenError::io("starting the threads of", &directory))?;
         Ok((log, recovery))
     }
+}
+
+/// Marks a directory with this program's format and this boot of the machine. Returns why records may be missing.
+fn take_over(options: &Options, log_id: u128) -> Result<Option<Loss>, OpenError> {
+    let (files, directory) = (&*options.files, &options.directory);
+    directory::write_format(files, directory, log_id)?;
+    let mut loss = Loss::read(directory)?;
+    // The note comes first: once the boot is written, nothing else tells of the reboot.
+    if loss.is_none() && directory::rebooted(directory, options.boot.as_deref()) {
+        loss.insert(Loss::Reboot).write(files, directory)?;
+    }
+    if let Some(boot) = &options.boot
+        && directory::read_boot(directory).as_ref() != Some(boot)
+    {
+        directory::write_boot(files, directory, boot)?;
+    }
+    Ok(loss)
 }
 
 /// Returns the id of the log in the directory. Creates the `FORMAT` file with a new id if there is no log yet.
@@ -194,7 +213,9 @@ struct Opened {
 
 impl Opening<'_> {
     fn run(self, listing: &Listing, start: LogOffset) -> Result<Opened, OpenError> {
-        let (readers, end) = if listing.segments.is_empty() && start == LogOffset::ZERO {
+        let reached = reached::read(self.directory, self.rebooted)?;
+        let is_new = listing.segments.is_empty() && start.max(reached) == LogOffset::ZERO;
+        let (readers, end) = if is_new {
             let offset = LogOffset::new(1, SEGMENT_HEADER_BYTES);
             (
                 Vec::new(),
@@ -212,6 +233,7 @@ impl Opening<'_> {
                 seed: self.seed,
                 start,
                 rebooted: self.rebooted,
+                reached,
                 lease: self.lease.clone(),
             };
             let (readers, end) = request.analyse(&listing.segments);
@@ -235,7 +257,6 @@ impl Opening<'_> {
             segments: readers,
             end: end.offset,
             torn_tail: end.torn_tail,
-            rebooted: self.rebooted,
         };
         Ok(Opened {
             recovery,

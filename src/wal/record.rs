@@ -150,13 +150,12 @@ impl<'a> Draft<'a> {
 
     /// Creates a record of the log itself, without a payload.
     pub(crate) fn internal(seed: u32, class: Class, version: u64) -> Draft<'static> {
-        let header = RecordHeader {
-            version: Version::from_bits(version),
-            partition: PartitionId(0),
-            database: DatabaseId(0),
-            kind: 0,
-        };
-        Draft::new(seed, class, header, &[])
+        Draft::new(seed, class, internal_header(version), &[])
+    }
+
+    /// Creates a record that only takes up space: a sync mark that proves nothing.
+    pub(crate) fn filler(seed: u32, payload: &'a [u8]) -> Self {
+        Draft::new(seed, Class::SyncMark, internal_header(0), payload)
     }
 
     /// Returns the size of the record in bytes, padding included.
@@ -175,6 +174,15 @@ impl<'a> Draft<'a> {
         self.checksum.update(&self.header[8..16]);
         self.header[4..8].copy_from_slice(&self.checksum.finalize().to_le_bytes());
         self.header
+    }
+}
+
+fn internal_header(version: u64) -> RecordHeader {
+    RecordHeader {
+        version: Version::from_bits(version),
+        partition: PartitionId(0),
+        database: DatabaseId(0),
+        kind: 0,
     }
 }
 

@@ -6,6 +6,8 @@
 //! written but not yet synced may be there or not in any combination. Sync marks tell how far the log had been synced.
 //! If none of them covers the bad place, the records lost there were never durable; then the log is cut there, and
 //! [`TornTail::later_records`] is the number of valid records after it.
+//!
+//! An end before what the log is known to have reached (`reached.rs`) is damage, too (`OpenError::Truncated`).
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -129,15 +131,9 @@ pub struct Recovery {
     pub(crate) segments: Vec<SegmentReader>,
     pub(crate) end: LogOffset,
     pub(crate) torn_tail: Option<TornTail>,
-    pub(crate) rebooted: bool,
 }
 
 impl Recovery {
-    /// Returns whether the machine was rebooted since the log was last opened: then records may be missing that were not synced.
-    pub fn is_after_reboot(&self) -> bool {
-        self.rebooted
-    }
-
     /// The segments, oldest first. Several threads can read them at the same time.
     pub fn segments(&self) -> &[SegmentReader] {
         &self.segments
@@ -189,6 +185,8 @@ pub(crate) struct Request<'a> {
     pub(crate) start: LogOffset,
     /// Whether the machine was rebooted since the log was last opened.
     pub(crate) rebooted: bool,
+    /// Offset that the log is known to have reached.
+    pub(crate) reached: LogOffset,
     pub(crate) lease: Lease,
 }
 
@@ -227,10 +225,22 @@ impl Request<'_> {
         match sources {
             Ok(sources) => {
                 let scans = self.scan_all(&sources);
-                self.conclude(sources, scans)
+                let (readers, end) = self.conclude(sources, scans);
+                (readers, end.and_then(|end| self.check_reached(end)))
             }
             Err(error) => (Vec::new(), Err(error)),
         }
+    }
+
+    fn check_reached(&self, end: End) -> Result<End, OpenError> {
+        if end.offset >= self.reached {
+            return Ok(end);
+        }
+        Err(OpenError::Truncated {
+            directory: self.directory.to_owned(),
+            end: end.offset,
+            reached: self.reached,
+        })
     }
 
     fn source(&self, number: u32, path: &Path) -> Result<Source, OpenError> {

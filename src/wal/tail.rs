@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::offset::LogOffset;
+use super::reached::Reached;
 use super::record::{Class, Draft};
 use super::segment::{SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment};
 
@@ -162,6 +163,7 @@ pub(crate) struct Tail {
     /// The next segment, if prepared.
     pub(crate) spare: Option<Arc<Segment>>,
     mapped: bool,
+    reached: Arc<Reached>,
     pub(crate) pending: VecDeque<Chunk>,
     /// Chunks that are being written now; they stay readable meanwhile.
     pub(crate) writing: Vec<Arc<Chunk>>,
@@ -199,6 +201,7 @@ impl Tail {
         end: LogOffset,
         file: Option<Arc<Segment>>,
         spare: Option<Arc<Segment>>,
+        reached: Arc<Reached>,
     ) -> Self {
         Self {
             seed,
@@ -211,6 +214,7 @@ impl Tail {
             file,
             spare,
             mapped: false,
+            reached,
             pending: VecDeque::new(),
             writing: Vec::new(),
             pending_bytes: 0,
@@ -244,6 +248,9 @@ impl Tail {
     pub(crate) fn append(&mut self, draft: Draft<'_>, marks: &Marks) -> LogOffset {
         self.append_any(draft, marks);
         let end = self.end();
+        if self.mapped {
+            self.reached.note_mapped(end);
+        }
         marks.appended.store(end.to_u64(), Ordering::Release);
         end
     }
@@ -415,6 +422,7 @@ impl Tail {
             }
             self.pending_bytes = 0;
             self.mapped = true;
+            self.reached.note_mapped(marks.appended());
             marks.set_stored(LogOffset::MAX);
         }
         ready

@@ -4,6 +4,7 @@
 mod common;
 
 mod blocking;
+mod damage;
 mod exact;
 mod faults;
 mod fields;

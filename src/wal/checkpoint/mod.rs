@@ -41,6 +41,9 @@ pub const MAX_BLOCK_BYTES: usize = 1 << 31;
 /// The largest metadata: 16 MiB.
 pub const MAX_METADATA_BYTES: usize = 16 << 20;
 
+/// What an operator can do about a damaged checkpoint.
+const REMEDY: &str = "Restore the file, or give it up with `coterie-ctl wal repair DIR`";
+
 /// Error from writing or reading a checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
@@ -70,9 +73,7 @@ pub enum CheckpointError {
     },
     /// The file is damaged.
     #[error(
-        "{} is damaged: {reason}. Nothing was dropped. Restore the file; or move it away, which \
-         loads the checkpoint before it if there is one, and works only if the log still reaches back \
-         to that (`coterie-ctl wal check DIR` tells)",
+        "{} is damaged: {reason}. Nothing was dropped. {REMEDY}",
         path.display()
     )]
     Corrupt {
@@ -86,7 +87,7 @@ pub enum CheckpointError {
     Misuse(&'static str),
     /// A block of a partition is damaged.
     #[error(
-        "{} is damaged: a block of partition {} at byte {position} has a wrong checksum",
+        "{} is damaged: a block of partition {} at byte {position} has a wrong checksum. {REMEDY}",
         path.display(), partition.0
     )]
     CorruptBlock {

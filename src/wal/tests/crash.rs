@@ -78,6 +78,8 @@ fn versions(recovery: &Recovery) -> Vec<u64> {
 
 /// Opens the log, expects the first `count` records, and that appending afterwards works.
 fn expect_records(directory: &Path, count: u64) -> Option<TornTail> {
+    // A crash that tears a record comes before its end is noted.
+    fs::remove_file(directory.join("REACHED")).unwrap();
     let (log, recovery) = Log::open(options(directory, Durability::Os), START).unwrap();
     assert_eq!(versions(&recovery), (0..count).collect::<Vec<_>>());
     let torn = recovery.torn_tail().cloned();
@@ -326,4 +328,64 @@ fn recycled_segments_resurrect_nothing() {
         fs::read(segment(directory.path(), number)).is_ok_and(|bytes| bytes[32] == 1)
     });
     assert!(recycled.count() > 0);
+}
+
+#[test]
+fn a_lost_end_is_refused_unless_a_reboot_explains_it() {
+    for (durability, boot, is_refused) in [
+        (Durability::Os, "first", true),
+        (Durability::Os, "second", false),
+        (Durability::Always, "first", true),
+        (Durability::Always, "second", true),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut options = booted(directory.path(), "first");
+        options.durability = durability;
+        let (log, _) = Log::open(options, START).unwrap();
+        let kept = append(&log, 0, b"kept");
+        acknowledged(&log, append(&log, 1, b"lost"));
+        let copy = snapshot(directory.path());
+        let path = segment(copy.path(), 1);
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[kept.position() as usize..].fill(0);
+        fs::write(&path, bytes).unwrap();
+        match Log::open(booted(copy.path(), boot), START) {
+            Err(OpenError::Truncated { end, .. }) if is_refused => assert_eq!(end, kept),
+            Ok((log, _)) if !is_refused => assert_eq!(log.loss(), Some(Loss::Reboot)),
+            other => panic!("{durability:?}, {boot}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn every_start_is_told_of_a_loss_until_it_is_settled() {
+    let (directory, _) = long_log();
+    let open = |boot| Log::open(booted(directory.path(), boot), START).unwrap().0;
+    open("first").settle_loss();
+    assert_eq!(open("first").loss(), None);
+    assert_eq!(open("second").loss(), Some(Loss::Reboot));
+    assert_eq!(open("second").loss(), Some(Loss::Reboot));
+    fs::remove_file(segment(directory.path(), 2)).unwrap();
+    repair(directory.path()).unwrap();
+    assert_eq!(open("second").loss(), Some(Loss::Repair));
+    assert_eq!(open("third").loss(), Some(Loss::Repair));
+    open("third").settle_loss();
+    assert_eq!(open("third").loss(), None);
+}
+
+#[test]
+fn a_log_that_lost_the_segment_of_its_checkpoint_can_be_followed_after_a_repair() {
+    let (directory, ends) = long_log();
+    let (directory, start) = (directory.path(), ends[100]);
+    let writer = checkpoint::CheckpointWriter::create(directory, 1, start, b"").unwrap();
+    writer.finish().unwrap();
+    fs::remove_file(segment(directory, 1)).unwrap();
+    assert_eq!(
+        repair(directory).unwrap().pop(),
+        Some(RepairStep::Ended(start))
+    );
+    assert_eq!(repair(directory).unwrap(), []);
+    let (log, _) = Log::open(options(directory, Durability::Os), start).unwrap();
+    let end = append(&log, 0, b"next");
+    assert_eq!(log.tail(log.oldest()).unwrap().read(|_| true).unwrap(), end);
 }

@@ -179,14 +179,14 @@ fn a_newer_format_is_refused() {
     drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
     let path = directory.path().join("FORMAT");
     let format = fs::read_to_string(&path).unwrap();
-    fs::write(&path, format.replace("version 1", "version 2\nnew: things")).unwrap();
+    fs::write(&path, format.replace("version 2", "version 3\nnew: things")).unwrap();
     let error = Log::open(options(directory.path(), Durability::Os), START).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 2,
-                supported: 1,
+                found: 3,
+                supported: 2,
                 ..
             }
         ),
@@ -200,6 +200,17 @@ fn a_newer_format_is_refused() {
     assert!(matches!(error, OpenError::NotALog { .. }), "{error}");
     fs::write(&path, format).unwrap();
     Log::open(options(directory.path(), Durability::Os), START).unwrap();
+}
+
+#[test]
+fn an_older_format_is_raised_so_that_its_program_refuses_the_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
+    let path = directory.path().join("FORMAT");
+    let format = fs::read_to_string(&path).unwrap();
+    fs::write(&path, format!("coterie log\nversion 1\nid {:032x}\n", 7)).unwrap();
+    drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
+    assert_eq!(fs::read_to_string(&path).unwrap(), format);
 }
 
 #[test]

@@ -434,6 +434,15 @@ impl Cluster {
         self.expect_ready(index);
     }
 
+    /// As [`restart`](Self::restart).
+    ///
+    /// # Errors
+    /// The last lines of the log of a node that exited instead of answering.
+    pub fn try_restart(&mut self, index: usize) -> Result<(), String> {
+        self.spawn(index, Self::first);
+        self.wait_until_ready(index)
+    }
+
     /// Starts a stopped node again without its data, as a new node that joins the others.
     pub fn restart_empty(&mut self, index: usize) {
         self.nodes[index].lives += 1;

@@ -210,8 +210,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs `coterie-ctl` on the host of a node, connected to that node's client address.
-    pub fn ctl(&self, index: usize, words: &[&str]) -> Output {
+    /// Returns a command that runs `coterie-ctl`.
+    pub fn ctl_command() -> Command {
         let program = std::env::var_os("COTERIE_TEST_CTL").map_or_else(
             || PathBuf::from(env!("CARGO_BIN_EXE_coterie")).with_file_name("coterie-ctl"),
             PathBuf::from,
@@ -221,7 +221,12 @@ impl Cluster {
             "{} isn't there: cargo build --workspace makes it",
             program.display()
         );
-        let mut command = Command::new(program);
+        Command::new(program)
+    }
+
+    /// Runs `coterie-ctl` on the host of a node, connected to that node's client address.
+    pub fn ctl(&self, index: usize, words: &[&str]) -> Output {
+        let mut command = Self::ctl_command();
         command.args(words);
         command.args(["--address", &self.address(index).to_string()]);
         command.stdin(Stdio::null());

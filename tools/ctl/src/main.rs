@@ -41,6 +41,8 @@ enum Error {
     #[error(transparent)]
     Checkpoint(#[from] coterie::wal::checkpoint::CheckpointError),
     #[error(transparent)]
+    Repair(#[from] coterie::wal::RepairError),
+    #[error(transparent)]
     Client(#[from] client::ClientError),
     #[error(transparent)]
     Local(#[from] local::LocalError),

@@ -61,6 +61,7 @@ impl Replication {
             let follower = Follower {
                 replication: self.clone(),
                 current: None,
+                is_caught_up: false,
                 filled: HashMap::new(),
                 taken: Vec::new(),
                 everywhere: LogOffset::ZERO,
@@ -89,6 +90,8 @@ struct Follower {
     replication: Arc<Replication>,
     /// The connection that the log comes on. Batches of one before may still arrive after the question that began it.
     current: Option<Arc<Inbound>>,
+    /// Whether it has brought everything that earlier connections may have brought.
+    is_caught_up: bool,
     /// Copies that are being filled, and up to where they are.
     filled: HashMap<PartitionId, (Term, (DatabaseId, u64))>,
     taken: Vec<Taken>,
@@ -154,6 +157,7 @@ impl Follower {
             }
         }
         self.filled.clear();
+        self.is_caught_up = false;
         let position = engine.received(Half::Ordered, actor);
         from.reply(call, &wire::acknowledgement(position, &news));
         self.current = Some(from);
@@ -208,9 +212,7 @@ impl Follower {
             };
             *mark = (*mark).max(logged);
         }
-        if about.caught_up {
-            engine.caught_up_with(actor);
-        }
+        self.is_caught_up |= about.caught_up;
         let is_safe = local.is_reached(engine.log());
         self.taken.push(Taken {
             from: from.clone(),
@@ -288,6 +290,9 @@ impl Follower {
                 }
                 if joined.is_ok() {
                     replication.ordered.leaders.heard(partition, start.term);
+                }
+                if self.is_caught_up {
+                    engine.caught_up(partition, start.term);
                 }
                 if joined != Ok(crate::order::Joined::Known) {
                     self.filled.remove(&partition);
@@ -370,6 +375,7 @@ impl Follower {
                 logged.transpose().map_err(|_| Malformed)
             }
             Item::Filled(_, position) => {
+                engine.caught_up(partition, position.term);
                 if self.filled.remove(&partition).is_some()
                     && !engine.end_filling(partition, position)
                     && engine.copy_of(partition).promised() == position.term

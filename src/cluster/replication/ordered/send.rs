@@ -5,7 +5,7 @@
 //! under the lock of its partition, and sent behind all records that were there by then. So the peer sees each key at one
 //! moment, and every later change of it after that.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,13 +54,14 @@ impl From<CallError> for Ended {
 
 /// Follows the log for a peer, for as long as the process lives.
 pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
+    let mut first_told = HashMap::new();
     loop {
         let changed = peer.ordered.changed();
         match peer.link().filter(|link| link.is_up()) {
             None => changed.await,
             Some(link) => {
                 replication.tell_leading(&peer);
-                let Err(ended) = open(&replication, &peer, link).await;
+                let Err(ended) = open(&replication, &peer, link, &mut first_told).await;
                 tracing::debug!(peer = %peer.id, reason = %ended, "log stream ended");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
@@ -72,15 +73,24 @@ async fn open(
     replication: &Arc<Replication>,
     peer: &Arc<Peer>,
     link: Arc<Link>,
+    first_told: &mut HashMap<Actor, LogOffset>,
 ) -> Result<std::convert::Infallible, Ended> {
     let Some(actor) = replication.actor() else {
         peer.ordered.changed().await;
         return Err(Ended::Link);
     };
     let answer = link.call(Service::Changes, &actor.0.to_le_bytes()).await?;
-    let (followed, news) = wire::read_acknowledgement(&answer)?;
+    let (mut followed, news) = wire::read_acknowledgement(&answer)?;
     let log = replication.engine.log();
-    // If this node has lost the end of its log, the peer knows more of it, and new records have the same places.
+    // What the peer tells first, it has from earlier runs of this node.
+    let earlier = *first_told.entry(actor).or_insert(followed);
+    if log.started_at() < followed && followed <= earlier {
+        // This node has lost the end of its log, and new records have the same places: the peer may have none of them. With
+        // another actor, it can tell again.
+        followed = log.started_at();
+        replication.log_lost.notify_one();
+    }
+    // Batches whose acknowledgements were lost are sent again.
     let followed = followed.min(log.started_at().max(peer.ordered.acknowledged()));
     let needed = || replication.ordered.leaders.needed_from();
     let from = followed.max(needed().unwrap_or_else(|| log.appended()));
@@ -240,10 +250,22 @@ impl Sending<'_> {
         Ok(())
     }
 
+    /// Tells the peer that it has all that earlier connections have brought, and in which terms. Only a term that goes on
+    /// makes a short copy whole (R11): the log may have been skipped for others, and has nothing of their successors.
     async fn tell_caught_up(&mut self, end: LogOffset) -> Result<(), Ended> {
         self.sent_before = None;
         let mut body = Vec::new();
         wire::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
+        let filling = self.filling.as_ref().map(|filling| filling.partition);
+        for (partition, route) in self.replication.routes().partitions() {
+            let (term, leads) = self.replication.engine.store().promised(partition);
+            let is_sent = route.all_holders() & self.peer.bit() != 0
+                && self.replication.ordered.leaders.started_at(partition) <= end;
+            // For a copy that is being filled, this would say that the last piece is in.
+            if leads && is_sent && filling != Some(partition) {
+                Item::Filled(partition, Position::new(term, end)).put(&mut body);
+            }
+        }
         let about = About {
             caught_up: true,
             ..About::default()
@@ -275,32 +297,34 @@ impl Sending<'_> {
 
     /// Reads the next piece of a copy that the peer lacks, unless much is under way.
     fn read_piece(&mut self) {
-        if self.piece.is_some() || self.in_flight_bytes > PIECES_BYTES {
-            return;
+        // Partitions that this node leads no more are passed over at once: nothing would wake an idle stream for the next.
+        while self.piece.is_none() && self.in_flight_bytes <= PIECES_BYTES {
+            let Some(filling) = self.filling.take().or_else(|| self.next_filling()) else {
+                return;
+            };
+            let engine = &self.replication.engine;
+            self.piece = engine.next_piece(filling.partition, filling.term, filling.next);
+            self.filling = self.piece.is_some().then_some(filling);
         }
-        let engine = &self.replication.engine;
-        if self.filling.is_none() {
-            let lacking = self.peer.lacks.first();
-            self.filling = lacking.and_then(|partition| {
-                let copy = engine.copy_of(partition);
-                copy.leads().then(|| Filling {
+    }
+
+    /// Returns the next copy to fill; `None` if there is none, or its partition is being handed over.
+    fn next_filling(&self) -> Option<Filling> {
+        loop {
+            let partition = self.peer.lacks.first()?;
+            let copy = self.replication.engine.copy_of(partition);
+            if copy.leads() {
+                return Some(Filling {
                     partition,
                     term: copy.promised(),
                     next: (DatabaseId(0), 0),
-                })
-            });
-            if let (Some(partition), None) = (lacking, &self.filling)
-                && !self.replication.ordered.leaders.is_releasing(partition)
-            {
-                // Another node leads it by now.
-                self.peer.lacks.remove(partition);
+                });
             }
-        }
-        if let Some(filling) = &self.filling {
-            self.piece = engine.next_piece(filling.partition, filling.term, filling.next);
-            if self.piece.is_none() {
-                self.filling = None;
+            if self.replication.ordered.leaders.is_releasing(partition) {
+                return None;
             }
+            // Another node leads it by now.
+            self.peer.lacks.remove(partition);
         }
     }
 

@@ -17,14 +17,23 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let directory = &arguments.directory;
+    let is_sound = report(&arguments.directory, output)?;
+    Ok(if is_sound {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+/// Prints what a directory has. Returns whether all of it is sound.
+pub fn report(directory: &Path, output: &mut dyn Write) -> Result<bool, Error> {
     let mut problems = 0;
     let start = checkpoints(directory, output, &mut problems)?;
     let inspection = inspect(directory, start)?;
     log(&inspection, start, output, &mut problems)?;
     if problems == 0 {
         writeln!(output, "no damage found")?;
-        return Ok(ExitCode::SUCCESS);
+        return Ok(true);
     }
     if inspection.in_use {
         writeln!(
@@ -33,7 +42,7 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
         )?;
     }
     writeln!(output, "damaged: {problems}")?;
-    Ok(ExitCode::FAILURE)
+    Ok(false)
 }
 
 /// Verifies the checkpoints. Returns the offset where replay starts after the newest undamaged one.

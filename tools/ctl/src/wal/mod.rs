@@ -20,7 +20,7 @@ pub enum Command {
     Check(check::Arguments),
     /// Prints the records of the log, one a line
     Dump(dump::Arguments),
-    /// Cuts a damaged log at its first bad record, and keeps what it cuts in .removed files
+    /// Gives up what is damaged, and keeps it in .removed files; a cluster sends the data again
     Repair(repair::Arguments),
 }
 

@@ -1,13 +1,17 @@
-//! `coterie-ctl wal repair`: cuts off the damaged end of a log.
+//! `coterie-ctl wal repair`: gives up the damaged parts of a data directory.
 
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use coterie::wal::{inspect, repair};
+use coterie::wal::{RepairStep, repair};
 
-use super::replay_start;
+use super::check::report;
 use crate::Error;
+
+/// What becomes of data that a repair gives up.
+const AFTERWARDS: &str = "a node of a cluster gets its data from the other replicas when it starts. Data without \
+                          other replicas is lost: restore a backup if there is one";
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -21,31 +25,26 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let directory = &arguments.directory;
-    let start = replay_start(directory)?;
     if arguments.yes {
-        let steps = repair(directory, start)?;
+        let steps = repair(directory)?;
         for step in &steps {
             writeln!(output, "{step}")?;
         }
-        if steps.is_empty() {
-            writeln!(output, "the log needs no repair")?;
+        match steps.last() {
+            None => writeln!(output, "the log needs no repair")?,
+            Some(RepairStep::Ended(_)) => writeln!(output, "{AFTERWARDS}")?,
+            Some(_) => {}
         }
         return Ok(ExitCode::SUCCESS);
     }
-    match inspect(directory, start)?.end {
-        Ok(end) => {
-            writeln!(output, "the log needs no repair; it ends at {end}")?;
-            Ok(ExitCode::SUCCESS)
-        }
-        Err(error) => {
-            writeln!(output, "{error}")?;
-            writeln!(
-                output,
-                "with --yes, the log is cut at the first bad record; everything from there on is \
-                 moved to files that end in .removed. In a cluster, replacing this node's data \
-                 from its peers loses less"
-            )?;
-            Ok(ExitCode::FAILURE)
-        }
+    if report(directory, output)? {
+        writeln!(output, "the log needs no repair")?;
+        return Ok(ExitCode::SUCCESS);
     }
+    writeln!(
+        output,
+        "with --yes, a damaged checkpoint and the log from its first bad or missing record on are moved to \
+         files that end in .removed. Without the checkpoint, that may be ALL data of this node\n{AFTERWARDS}"
+    )?;
+    Ok(ExitCode::FAILURE)
 }

@@ -1,0 +1,126 @@
+//! What a copy of an ordered partition knows after a restart: that it is short, and which requests were executed.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use coterie_protocol::{Actor, DatabaseId};
+
+use super::{START_MS, moment, open, wait_for_room};
+use crate::engine::replicated_world::{Command, make};
+use crate::engine::{Engine, Scope, StartBody};
+use crate::order::{Position, Term};
+use crate::store::Known;
+use crate::store::effect::{Effect, OperationId, OperationKind};
+use crate::wal::LogOffset;
+
+const KEY: &[u8] = b"key";
+const LEADER: Actor = Actor(1);
+const TERM: Term = Term::ZERO.next(LEADER);
+
+fn replica(directory: &Path, actor: Actor) -> Arc<Engine> {
+    let engine = open(directory);
+    engine.store().set_actor(actor);
+    engine.set_ordered(false);
+    engine
+}
+
+fn request(origin: u16, number: u64) -> OperationId {
+    OperationId {
+        origin: Actor(origin),
+        number,
+    }
+}
+
+/// Leads, and executes one request of an origin, then so many of another that the first is forgotten.
+fn execute_requests(leader: &Engine) {
+    let partition = leader.store().partition_of(KEY);
+    leader.promise(partition, TERM).unwrap();
+    leader.lead(partition, TERM, Position::ZERO, &[]).unwrap();
+    let (reply, mut payload) = (vec![b'r'; 12_000], Vec::new());
+    let others = (1..=100).map(|number| request(3, number));
+    for id in std::iter::once(request(2, 7)).chain(others) {
+        wait_for_room(leader, 2 * reply.len());
+        let mut transaction = leader.begin(Scope::Key(KEY), moment(START_MS), &mut payload);
+        make(&mut transaction, KEY, &Command::Set(1, 5, None), START_MS);
+        let effect = Effect::Operation {
+            key: KEY,
+            id,
+            settled: 0,
+            kind: OperationKind::default(),
+            reply: &reply,
+        };
+        transaction.note_operation(DatabaseId::DEFAULT, &effect);
+        transaction.commit();
+    }
+    expect_requests(leader);
+}
+
+fn expect_requests(engine: &Engine) {
+    let partition = engine.store().lock(engine.store().partition_of(KEY));
+    assert!(matches!(
+        partition.operation(request(3, 100)),
+        Known::Done(Some(_))
+    ));
+    assert_eq!(partition.operation(request(2, 7)), Known::Forgotten);
+    assert_eq!(partition.operation(request(2, 8)), Known::Unknown);
+}
+
+#[test]
+fn a_checkpoint_knows_which_requests_were_executed() {
+    let directory = tempfile::tempdir().unwrap();
+    let leader = replica(directory.path(), LEADER);
+    execute_requests(&leader);
+    leader
+        .checkpoint(leader.checkpoints().claim().unwrap())
+        .unwrap();
+    drop(leader);
+    expect_requests(&open(directory.path()));
+}
+
+#[test]
+fn a_filled_copy_knows_which_requests_were_executed() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let leader = replica(directories[0].path(), LEADER);
+    let copy = replica(directories[1].path(), Actor(2));
+    execute_requests(&leader);
+    let partition = leader.store().partition_of(KEY);
+    let last = (DatabaseId(super::DATABASES - 1), 0);
+    let piece = leader.next_piece(partition, TERM, last).unwrap();
+    let requests = piece.operations.unwrap();
+    copy.begin_filling(partition, TERM).unwrap();
+    wait_for_room(&copy, requests.len());
+    let change = (piece.version, partition, DatabaseId::DEFAULT);
+    copy.follow(
+        LEADER,
+        piece.position.end,
+        change,
+        &requests,
+        Some((TERM, &|_| true)),
+    )
+    .unwrap();
+    assert!(copy.end_filling(partition, piece.position));
+    expect_requests(&copy);
+    drop(copy);
+    expect_requests(&open(directories[1].path()));
+}
+
+#[test]
+fn a_start_that_is_sent_again_leaves_a_copy_short() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(replica(directory.path(), Actor(2)));
+    std::fs::write(directory.path().join("BOOT"), "another\n").unwrap();
+    let copy = replica(directory.path(), Actor(2));
+    let partition = copy.store().partition_of(KEY);
+    let start = StartBody {
+        term: TERM,
+        after: Position::ZERO,
+        past: Vec::new(),
+        from: LogOffset::ZERO,
+    };
+    copy.join_term(partition, &start, LogOffset::new(1, 800))
+        .unwrap();
+    copy.caught_up(partition, TERM.next(LEADER));
+    assert!(copy.copy_of(partition).is_short());
+    copy.caught_up(partition, TERM);
+    assert!(!copy.copy_of(partition).is_short());
+}
