@@ -10,6 +10,7 @@ use super::error::CommandError;
 use super::execute::Batch;
 use super::routing::{Levels, Router, Way, not_led};
 use super::spec::{Categories, CommandSpec, Flags, Handler};
+use crate::cluster::replication::routes::WriteQuorums;
 use crate::cluster::replication::{Replication, Routes};
 use crate::cluster::topology;
 use crate::commands::session::Session;
@@ -145,7 +146,7 @@ fn read_as_leader(
     let term = replication.ordered.leaders.term(partition);
     let leads = replication.ordered.leaders.is_ready(partition)
         && Some(term.leader()) == replication.actor();
-    let write = routes.route(partition).majorities().into();
+    let write = WriteQuorums::from_slice(routes.route(partition).majorities());
     leads.then_some((
         partition,
         Levels {

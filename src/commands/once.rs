@@ -12,7 +12,7 @@ use crate::store::Known;
 use crate::store::effect::{Effect, OperationId, OperationKind};
 
 /// Maximum size of a reply that is recorded, in bytes. A larger one is lost with its executor.
-const REPLY_BYTES_MAX: usize = 16 * 1024;
+const REPLY_BYTES_MAX: usize = 256 * 1024;
 /// Reply when a write was executed but its reply was not recorded, or when that is no longer known.
 const UNKNOWN: CommandError = CommandError::line(
     "NOQUORUM The node that executed the write has failed, and its reply is lost. The write may have taken effect.",
@@ -38,7 +38,7 @@ impl Once {
         Some(Once {
             given_up: operation.all_given_up(),
             operation,
-            key: keys.next()?.into(),
+            key: SmallVec::from_slice(keys.next()?),
         })
     }
 

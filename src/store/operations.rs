@@ -5,16 +5,19 @@
 //! and its reply are kept together, here under the lock of the partition, and the origin of an operation tells which of
 //! its operations can be forgotten.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
+use smallvec::SmallVec;
 
 use crate::store::effect::{Effect, OperationId, OperationKind, encode_database};
 
 /// Maximum memory for the operations of a partition, in bytes. Operations in progress hardly ever need more.
-const BYTES_MAX: usize = 1 << 20;
+const BYTES_MAX: usize = 4 << 20;
 /// Memory of an operation besides its key and reply, in bytes.
-const ENTRY_BYTES: usize = 96;
+const ENTRY_BYTES: usize = size_of::<Operation>();
+/// Number of operations for which an origin without any keeps memory.
+const SPARE_ENTRIES: usize = 16;
 
 /// What this node knows of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,10 +31,11 @@ pub enum Known {
 }
 
 struct Operation {
+    number: u64,
     database: DatabaseId,
-    key: Box<[u8]>,
     version: Version,
-    reply: Box<[u8]>,
+    key: SmallVec<[u8; 24]>,
+    reply: SmallVec<[u8; 16]>,
 }
 
 impl Operation {
@@ -40,28 +44,61 @@ impl Operation {
     }
 }
 
+/// The operations of one node's clients.
+struct Origin {
+    actor: Actor,
+    /// The number below which they are forgotten.
+    floor: u64,
+    /// By number, in which order they nearly always come.
+    kept: VecDeque<Operation>,
+}
+
+impl Origin {
+    fn place_of(&self, number: u64) -> Result<usize, usize> {
+        self.kept
+            .binary_search_by_key(&number, |found| found.number)
+    }
+
+    /// Forgets the operations below a number. Returns their bytes.
+    fn forget_before(&mut self, number: u64) -> usize {
+        self.floor = self.floor.max(number);
+        let count = self.kept.partition_point(|found| found.number < number);
+        let bytes = self.kept.drain(..count).map(|found| found.bytes()).sum();
+        if self.kept.is_empty() {
+            self.kept.shrink_to(SPARE_ENTRIES);
+        }
+        bytes
+    }
+}
+
 /// Table of recent operations.
 #[derive(Default)]
 pub(super) struct Operations {
-    all: BTreeMap<OperationId, Operation>,
+    origins: Vec<Origin>,
     bytes: usize,
-    /// For each origin, the number below which its operations are forgotten.
-    forgotten: BTreeMap<Actor, u64>,
 }
 
 impl Operations {
     /// Returns what is known of an operation.
     pub fn find(&self, id: OperationId) -> Known {
-        match self.all.get(&id) {
-            Some(found) if found.reply.is_empty() => Known::Done(None),
-            Some(found) => Known::Done(Some(found.reply.clone())),
-            None if id.number < self.floor(id.origin) => Known::Forgotten,
-            None => Known::Unknown,
+        let Some(origin) = self.origins.iter().find(|it| it.actor == id.origin) else {
+            return Known::Unknown;
+        };
+        match origin
+            .place_of(id.number)
+            .map(|at| &origin.kept[at].reply[..])
+        {
+            Ok([]) => Known::Done(None),
+            Ok(reply) => Known::Done(Some(reply.into())),
+            Err(_) if id.number < origin.floor => Known::Forgotten,
+            Err(_) => Known::Unknown,
         }
     }
 
-    fn floor(&self, origin: Actor) -> u64 {
-        self.forgotten.get(&origin).copied().unwrap_or(0)
+    fn all(&self) -> impl Iterator<Item = (&Origin, &Operation)> {
+        self.origins
+            .iter()
+            .flat_map(|origin| origin.kept.iter().map(move |found| (origin, found)))
     }
 
     /// Records an operation that was executed at `version`. Effects other than [`Effect::Operation`] are ignored.
@@ -76,39 +113,33 @@ impl Operations {
         else {
             return;
         };
-        self.forget_before(id.origin, settled);
-        if id.number < self.floor(id.origin) {
+        let known = self.origins.iter().position(|it| it.actor == id.origin);
+        let index = known.unwrap_or_else(|| {
+            self.origins.push(Origin {
+                actor: id.origin,
+                floor: 0,
+                kept: VecDeque::new(),
+            });
+            self.origins.len() - 1
+        });
+        let origin = &mut self.origins[index];
+        self.bytes -= origin.forget_before(settled);
+        if id.number < origin.floor {
             return;
         }
         let operation = Operation {
+            number: id.number,
             database,
-            key: key.into(),
             version,
-            reply: reply.into(),
+            key: SmallVec::from_slice(key),
+            reply: SmallVec::from_slice(reply),
         };
         self.bytes += operation.bytes();
-        if let Some(old) = self.all.insert(id, operation) {
-            self.bytes -= old.bytes();
+        match origin.place_of(id.number) {
+            Ok(at) => self.bytes -= std::mem::replace(&mut origin.kept[at], operation).bytes(),
+            Err(at) => origin.kept.insert(at, operation),
         }
         self.make_room();
-    }
-
-    fn forget_before(&mut self, origin: Actor, number: u64) {
-        let floor = self.forgotten.entry(origin).or_insert(0);
-        if number <= *floor {
-            return;
-        }
-        *floor = number;
-        let id = |number| OperationId { origin, number };
-        while let Some((&first, _)) = self.all.range(id(0)..id(number)).next() {
-            self.remove(first);
-        }
-    }
-
-    fn remove(&mut self, id: OperationId) {
-        if let Some(old) = self.all.remove(&id) {
-            self.bytes -= old.bytes();
-        }
     }
 
     /// Forgets the older half if the operations take too much memory. Origins that ask for those get
@@ -117,30 +148,31 @@ impl Operations {
         if self.bytes <= BYTES_MAX {
             return;
         }
-        let mut versions: Vec<Version> = self.all.values().map(|found| found.version).collect();
+        let mut versions: Vec<Version> = self.all().map(|(_, found)| found.version).collect();
         let middle = versions.len() / 2;
         let middle = *versions.select_nth_unstable(middle).1;
-        let old = self.all.iter().filter(|(_, found)| found.version < middle);
-        let old: Vec<OperationId> = old.map(|(id, _)| *id).collect();
-        for id in old {
-            self.remove(id);
-            let floor = self.forgotten.entry(id.origin).or_insert(0);
-            *floor = (*floor).max(id.number + 1);
+        for origin in &mut self.origins {
+            if let Some(last) = origin.kept.iter().rfind(|found| found.version < middle) {
+                self.bytes -= origin.forget_before(last.number.saturating_add(1));
+            }
         }
     }
 
     /// Appends all recorded operations as effects, and which ones are forgotten.
     pub fn encode_all(&self, out: &mut Vec<u8>) {
         let mut last = DatabaseId::DEFAULT;
-        for (id, found) in &self.all {
+        for (origin, found) in self.all() {
             if found.database != last {
                 encode_database(found.database, out);
                 last = found.database;
             }
             let effect = Effect::Operation {
                 key: &found.key,
-                id: *id,
-                settled: self.floor(id.origin),
+                id: OperationId {
+                    origin: origin.actor,
+                    number: found.number,
+                },
+                settled: origin.floor,
                 kind: OperationKind::default(),
                 reply: &found.reply,
             };
@@ -148,15 +180,18 @@ impl Operations {
         }
         // An origin may have no operation left that tells its floor. One below the floor does, and is not recorded itself.
         // Its key only has to be of this partition.
-        let keys = self.all.values().map(|found| &found.key);
+        let keys = self.all().map(|(_, found)| &found.key);
         let Some(key) = keys.min_by_key(|key| key.len()) else {
             return;
         };
-        for (&origin, &settled) in self.forgotten.iter().filter(|(_, floor)| **floor > 0) {
+        for origin in self.origins.iter().filter(|origin| origin.floor > 0) {
             let effect = Effect::Operation {
                 key,
-                id: OperationId { origin, number: 0 },
-                settled,
+                id: OperationId {
+                    origin: origin.actor,
+                    number: 0,
+                },
+                settled: origin.floor,
                 kind: OperationKind::default(),
                 reply: &[],
             };
@@ -217,13 +252,13 @@ mod tests {
     fn memory_is_bounded_and_what_did_not_fit_is_not_taken_for_undone() {
         let mut operations = Operations::default();
         let reply = vec![b'x'; 1000];
-        for number in 0..2000 {
+        for number in 0..8000 {
             note(&mut operations, id(1, number), 0, &reply, number + 1);
             assert!(operations.bytes <= BYTES_MAX);
         }
         assert_eq!(operations.find(id(1, 0)), Known::Forgotten);
-        assert!(matches!(operations.find(id(1, 1999)), Known::Done(Some(_))));
-        let kept: usize = operations.all.values().map(Operation::bytes).sum();
+        assert!(matches!(operations.find(id(1, 7999)), Known::Done(Some(_))));
+        let kept: usize = operations.all().map(|(_, found)| found.bytes()).sum();
         assert_eq!(kept, operations.bytes);
     }
 
@@ -244,9 +279,10 @@ mod tests {
                 let (database, effect) = effect.unwrap();
                 copy.note(database, &effect, Version::from_bits(100));
             }
-            prop_assert_eq!(copy.all.len(), leader.all.len());
-            for id in leader.all.keys() {
-                prop_assert_eq!(copy.find(*id), leader.find(*id));
+            prop_assert_eq!(copy.all().count(), leader.all().count());
+            for (origin, found) in leader.all() {
+                let id = id(origin.actor.0, found.number);
+                prop_assert_eq!(copy.find(id), leader.find(id));
             }
         }
     }

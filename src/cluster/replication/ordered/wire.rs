@@ -471,7 +471,7 @@ mod tests {
             begin_batch(Epoch(3), Actor(7), &mut body);
             let items: Vec<Item<'_>> = items.iter().map(|(tag, number, bytes)| item(*tag, *number, bytes)).collect();
             items.iter().for_each(|item| item.put(&mut body));
-            let about = About { synced, gap, caught_up };
+            let about = About { synced, gap, caught_up, everywhere: LogOffset::from_u64(end / 2) };
             end_batch(LogOffset::from_u64(end), about, &mut body);
             let batch = Batch::new(&body).unwrap();
             prop_assert_eq!((batch.epoch, batch.actor, batch.end.to_u64()), (Epoch(3), Actor(7), end));
