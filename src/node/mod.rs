@@ -29,7 +29,7 @@ use crate::acl::{Acl, KnownCommands};
 use crate::clock::Clock;
 use crate::cluster::replication::Replication;
 use crate::config::logging::LogControl;
-use crate::config::{Config, Durability, RewriteError};
+use crate::config::{Config, Durability, MaxmemoryPolicy, RewriteError};
 use crate::engine::{Engine, EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 use crate::lua::functions::Functions;
 use crate::lua::scripts::Scripts;
@@ -159,6 +159,8 @@ pub struct Node {
     config_rewrite: Mutex<(), { place::SETTINGS }>,
     /// Memory that is not data, in bytes; updated while `maxmemory` is set.
     overhead_bytes: AtomicU64,
+    /// Memory of the data from which on this node evicts for the sake of other replicas.
+    shared_limit_bytes: AtomicU64,
     place: OnceLock<ClusterPlace>,
     log_control: OnceLock<LogControl>,
     phase: watch::Sender<Phase>,
@@ -213,6 +215,7 @@ impl Node {
             ticks: quanta::Clock::new(),
             run_id,
             started_ms: clock.now_ms(),
+            shared_limit_bytes: AtomicU64::new(u64::MAX),
             port: AtomicU64::new(0),
             threads: AtomicUsize::new(0),
             peak_bytes: AtomicUsize::new(0),
@@ -318,11 +321,38 @@ impl Node {
     /// Evicts keys until memory is below its limit, at most a fixed number of them. Returns how many.
     #[inline]
     pub fn evict(&self, settings: &EvictionSettings, moment: Moment) -> Result<usize, OutOfMemory> {
-        let evicted = self.engine.evict(settings, moment)?;
+        let limit_bytes = settings
+            .limit_bytes
+            .min(self.shared_limit_bytes.load(Ordering::Relaxed));
+        let evicted = match self.engine.evict(
+            &EvictionSettings {
+                limit_bytes,
+                ..*settings
+            },
+            moment,
+        ) {
+            Err(OutOfMemory)
+                if self.engine.store().allocated_bytes() as u64 <= settings.limit_bytes =>
+            {
+                0
+            }
+            evicted => evicted?,
+        };
         if evicted > 0 {
             (self.statistics.evicted_keys).fetch_add(evicted as u64, Ordering::Relaxed);
         }
         Ok(evicted)
+    }
+
+    /// Agrees with the other nodes on when this one evicts. To be called now and then.
+    pub fn share_eviction(&self, config: &Config) {
+        if let Some(replication) = self.replication().filter(|it| it.is_clustered()) {
+            let settings = self
+                .eviction(config)
+                .filter(|_| config.maxmemory_policy != MaxmemoryPolicy::Noeviction);
+            let limit = replication.share_eviction(settings.map(|it| it.limit_bytes));
+            self.shared_limit_bytes.store(limit, Ordering::Relaxed);
+        }
     }
 
     /// Returns whether memory is above its limit.

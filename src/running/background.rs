@@ -102,6 +102,7 @@ pub async fn evict(node: Arc<Node>) {
     loop {
         ticks.tick().await;
         let config = node.config.load_full();
+        node.share_eviction(&config);
         evict_excess(&node, &config, &mut seen).await;
         let is_exceeded = node.is_out_of_memory(&config);
         let mut exceeded = node.statistics.memory_exceeded.lock();

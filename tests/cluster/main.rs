@@ -4,6 +4,7 @@
 mod common;
 
 mod blocking;
+mod costs;
 mod damage;
 mod exact;
 mod faults;

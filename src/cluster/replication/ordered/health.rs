@@ -1,7 +1,7 @@
 //! Judges which nodes are fit to lead (R13). Only progress depends on that, never correctness.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_protocol::PartitionId;
@@ -28,6 +28,8 @@ pub struct Health {
     pub round_trip_us: u32,
     /// Whether it can lead.
     pub fitness: Fitness,
+    /// Its limit for data, for each partition that it holds; 0 if it evicts nothing.
+    pub bytes_per_partition: u64,
 }
 
 /// Whether a node can lead.
@@ -53,6 +55,8 @@ pub(super) struct Symptoms {
     cramped_since: Mutex<Option<Instant>>,
     /// Whether the node is about to stop.
     pub is_stopping: AtomicBool,
+    /// See [`Health::bytes_per_partition`].
+    pub bytes_per_partition: AtomicU64,
 }
 
 impl Replication {
@@ -69,6 +73,7 @@ impl Replication {
                 *window = None;
             }
         }
+        health.bytes_per_partition = symptoms.bytes_per_partition.load(Ordering::Relaxed);
         let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
         let is_slow = self.engine.log().is_slow();
         let is_full = self.lacks_room() || !self.engine.log().can_grow();

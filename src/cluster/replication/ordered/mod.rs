@@ -10,6 +10,7 @@
 //! | `health` | which nodes are fit to lead |
 //! | `elections` | finds a leader for partitions without one |
 //! | `lacking` | in which partitions a peer does not count |
+//! | `memory` | shares eviction among the leaders |
 //! | `modes` | databases that change over between one order and merging |
 //! | `moves` | partitions that get other replicas, and other leaders |
 //! | `send` | sends the own log to a peer, and fills copies that differ |
@@ -22,6 +23,7 @@ mod health;
 mod lacking;
 mod leaders;
 mod leases;
+mod memory;
 mod modes;
 mod moves;
 mod send;

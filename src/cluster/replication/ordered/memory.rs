@@ -1,0 +1,48 @@
+//! Shares eviction among the leaders (R14).
+//!
+//! A node can evict only from the partitions that it leads, but holds those of others, too. Left alone, the node that
+//! reaches its limit first would empty its own partitions, while the others keep their coldest keys. So all leaders go by the
+//! smallest limit, and those with the fuller partitions begin a little below it.
+
+use std::sync::atomic::Ordering;
+
+use crate::cluster::replication::Replication;
+
+/// One part in this many of the limit is left for writes whose evictions are still under way.
+const HEADROOM: u64 = 32;
+
+impl Replication {
+    /// Tells others this node's limit for data, or that it evicts nothing. Returns from how many bytes on it is this node's
+    /// turn to evict. Locks each partition for a moment.
+    pub fn share_eviction(&self, limit_bytes: Option<u64>) -> u64 {
+        let store = self.engine.store();
+        let held = store.ids().filter(|id| self.holds(*id)).count() as u64;
+        let own = limit_bytes.and_then(|bytes| bytes.checked_div(held));
+        self.ordered
+            .symptoms
+            .bytes_per_partition
+            .store(own.unwrap_or(0), Ordering::Relaxed);
+        let Some(own) = own else { return u64::MAX };
+        let peers = self.peers.all();
+        let others = peers.iter().skip(1).filter(|peer| peer.is_connected());
+        let others = others
+            .map(|peer| peer.health().bytes_per_partition)
+            .filter(|bytes| *bytes > 0);
+        let limit = others.fold(own, u64::min) * held;
+
+        let (mut led, mut led_bytes) = (0, 0);
+        for partition in self.ordered.leaders.led() {
+            let mut guard = store.lock(partition);
+            for half in guard.halves() {
+                guard.show(half);
+                led_bytes += guard.allocated_bytes() as u64;
+            }
+            led += 1;
+        }
+        let share = store.allocated_bytes() as u64 / held * led;
+        match led_bytes >= share - share / HEADROOM {
+            true => limit - limit / HEADROOM,
+            false => limit,
+        }
+    }
+}
