@@ -20,9 +20,6 @@ pub enum Clock {
     Steady(Arc<Steady>),
 }
 
-/// For how long a clock goes on from the last time that another node agreed with, in microseconds. A node whose clock has
-/// jumped is refused by the others, and leads nothing any more by then.
-const AGREED_FOR_US: u64 = 10_000_000;
 /// A smaller step of the system's clock is no jump.
 const JUMP_US: u64 = 100_000;
 
@@ -32,10 +29,8 @@ const JUMP_US: u64 = 100_000;
 pub struct Steady {
     /// Shift of the system time, for tests.
     pub offset_ms: AtomicI64,
-    /// Unix time at which the machine started, by the last time that was agreed with, in microseconds.
+    /// Unix time at which the machine started, by the last time that was agreed with, in microseconds; 0 if none was.
     booted_us: AtomicU64,
-    /// Until when that counts, since the machine started; 0 if no node has ever agreed.
-    agreed_until_us: AtomicU64,
 }
 
 impl Steady {
@@ -44,16 +39,12 @@ impl Steady {
     }
 
     fn now_micros(&self) -> u64 {
-        let (system, until) = (
-            self.system_micros(),
-            self.agreed_until_us.load(Ordering::Acquire),
-        );
-        if until == 0 {
+        let (system, booted) = (self.system_micros(), self.booted_us.load(Ordering::Relaxed));
+        if booted == 0 {
             return system;
         }
-        let uptime = now_ns() / 1000;
-        let expected = self.booted_us.load(Ordering::Relaxed) + uptime;
-        match uptime < until && system.abs_diff(expected) > JUMP_US {
+        let expected = booted + now_ns() / 1000;
+        match system.abs_diff(expected) > JUMP_US {
             true => expected,
             false => system,
         }
@@ -65,8 +56,6 @@ impl Steady {
         if system.abs_diff(checked_ms * 1000) < JUMP_US / 10 {
             self.booted_us
                 .store(system.saturating_sub(uptime), Ordering::Relaxed);
-            self.agreed_until_us
-                .store(uptime + AGREED_FOR_US, Ordering::Release);
         }
     }
 }
@@ -99,6 +88,13 @@ impl Clock {
         match self {
             Clock::Steady(steady) => steady.system_micros() / 1000,
             other => other.now_ms(),
+        }
+    }
+
+    /// Follows the system's time again: there is no other node to agree with.
+    pub fn go_alone(&self) {
+        if let Clock::Steady(steady) = self {
+            steady.booted_us.store(0, Ordering::Relaxed);
         }
     }
 

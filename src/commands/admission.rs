@@ -11,6 +11,7 @@ use super::spec::{CommandSpec, Flags};
 use super::table::Command;
 use super::transactions;
 
+use crate::cluster::replication::ordered::ROOM_BYTES;
 use crate::commands::session::Session;
 use crate::node::Node;
 use crate::node::cluster_view::REMOVED;
@@ -109,8 +110,7 @@ fn is_for_next_leader(
     request: Request<'_>,
 ) -> bool {
     let log = node.engine.log();
-    let is_full =
-        !log.can_grow() || matches!(log.room(record_bytes(request)), Err(NoRoom::Failed(_)));
+    let is_full = !log.can_grow() || matches!(log.room(ROOM_BYTES), Err(NoRoom::Failed(_)));
     if !is_full || session.request.operation.is_none() {
         return false;
     }

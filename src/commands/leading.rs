@@ -31,6 +31,8 @@ const REFUSED: [&[u8]; 2] = [b"-CLUSTERDOWN", b"-NOREPLICAS"];
 pub(super) const UNKNOWN: &[u8] = b"-NOQUORUM";
 /// Prefixes of replies after which another node, or the same one later, has to execute a request.
 const TRIED_IN_VAIN: [&[u8]; 4] = [b"-TRYAGAIN", REFUSED[0], REFUSED[1], UNKNOWN];
+/// Prefixes of refusals that come before it is looked whether a request was executed already.
+const NOT_ADMITTED: [&[u8]; 3] = [b"-OOM", b"-MISCONF", b"-BUSY "];
 /// Additional time for a request whose leader was lost: another one has to be found first. With the default time limit, its
 /// client has an answer within a second.
 const REPLACED_WITHIN: Duration = Duration::from_millis(500);
@@ -308,7 +310,8 @@ fn is_merged(node: &Node, origin: &Origin, request: &OwnedRequest) -> bool {
 /// Returns the reply to a write that was tried several times. If one try had no answer, the write may have been executed, whatever
 /// the last one says.
 pub(super) fn told_last(origin: &Origin, operation: Option<&Operation>, reply: Vec<u8>) -> Vec<u8> {
-    match is_in_vain(&reply) && operation.is_some_and(Operation::is_given_up) {
+    let is_refusal = is_in_vain(&reply) || NOT_ADMITTED.iter().any(|code| reply.starts_with(code));
+    match is_refusal && operation.is_some_and(Operation::is_given_up) {
         true => error(origin.resp, WRITE_UNKNOWN),
         false => reply,
     }
@@ -348,9 +351,10 @@ async fn execute_again(
         session.request.operation.clone_from(&operation);
         let reply = Box::pin(perform(node, &mut session, request)).await;
         if !is_in_vain(&reply) {
-            return reply;
+            return told_last(origin, operation.as_ref(), reply);
         }
         if reply.starts_with(UNKNOWN) {
+            operation.iter().for_each(Operation::give_up);
             unknown.get_or_insert_with(|| reply.clone());
         }
 

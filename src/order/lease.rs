@@ -99,14 +99,13 @@ impl Lender {
 
 /// Returns until when a leader may answer reads of a partition alone (R8); 0 if it has too few leases. `grants` are those
 /// of other nodes, the latest first. They count if they were asked for since the term `began`.
-pub fn leased_until(
+pub fn leased_until<'g>(
     (partition, sets): (PartitionId, &Sets),
     (leader, began): (NodeSet, u64),
-    grants: &[(NodeSet, Grant)],
+    grants: impl IntoIterator<Item = &'g (NodeSet, Grant)>,
 ) -> u64 {
-    debug_assert!(grants.is_sorted_by(|a, b| a.1.asked >= b.1.asked));
     let mut grants = grants
-        .iter()
+        .into_iter()
         .filter(|(_, it)| it.asked >= began && it.partitions.contains(partition));
     let (mut nodes, mut until) = (leader, u64::MAX);
     while !sets.have_majority(nodes) {
@@ -114,7 +113,7 @@ pub fn leased_until(
             return 0;
         };
         nodes |= node;
-        until = grant.asked.saturating_add(LEASE_NS);
+        until = until.min(grant.asked.saturating_add(LEASE_NS));
     }
     until
 }

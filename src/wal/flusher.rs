@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::lock::MutexGuard;
 
+use super::LogOffset;
 use super::files::is_out_of_space;
 use super::log::Shared;
 use super::options::Durability;
@@ -64,8 +65,8 @@ impl Flusher {
     /// Writes and syncs until the log is closed or a sync fails.
     pub(crate) fn run(mut self) {
         while let Some(batch) = self.next_batch() {
-            let bytes = batch.taken.chunks.iter().map(|chunk| chunk.bytes.len());
-            self.shared.pace.lock().begin(bytes.sum(), Instant::now());
+            let bytes = self.bytes_of(&batch);
+            self.shared.pace.lock().begin(bytes, Instant::now());
             let done = self.work(batch);
             self.shared.pace.lock().end(Instant::now());
             if let Err(error) = done {
@@ -78,6 +79,22 @@ impl Flusher {
                 return;
             }
         }
+    }
+
+    /// Returns about how many bytes a batch brings to the disk. Mapped records are in none of its chunks.
+    fn bytes_of(&self, batch: &Batch) -> usize {
+        let bytes = |at: LogOffset| {
+            at.segment() as usize * self.shared.segment_bytes as usize + at.position() as usize
+        };
+        let unsynced = bytes(batch.taken.target).saturating_sub(bytes(self.shared.marks.durable()));
+        unsynced.max(
+            batch
+                .taken
+                .chunks
+                .iter()
+                .map(|chunk| chunk.bytes.len())
+                .sum(),
+        )
     }
 
     /// Waits for work; returns `None` when the log is closed.

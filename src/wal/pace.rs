@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 const DONE_WITHIN: Duration = Duration::from_millis(250);
 /// Least throughput that is expected beyond that: 10 MB/s.
 const BYTES_PER_MS: usize = 10_000;
-/// For how long a disk that was late counts as slow.
-const REMEMBERED_FOR: Duration = Duration::from_secs(5);
+/// For how long a disk that was late counts as slow: until the next sync of `everysec` would be late.
+const REMEMBERED_FOR: Duration = Duration::from_millis(1500);
 
 /// Deadlines of the flusher's work.
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// The flusher begins to write this many bytes, or to sync.
+    /// The flusher begins to write or sync this many bytes.
     pub(crate) fn begin(&mut self, bytes: usize, now: Instant) {
         self.due = Some(now + DONE_WITHIN + Duration::from_millis((bytes / BYTES_PER_MS) as u64));
     }

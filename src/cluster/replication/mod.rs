@@ -402,6 +402,9 @@ impl Replication {
             .filter(|(id, member)| **id != own && !is_succeeded(member))
             .map(|(id, member)| (*id, member.internal));
         self.transport.set_peers(others);
+        if topology.members.len() == 1 {
+            self.clock.go_alone();
+        }
         for id in topology.members.keys().filter(|id| **id != own) {
             self.start_stream(*id);
         }

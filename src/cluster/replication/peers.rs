@@ -24,6 +24,9 @@ const LOST_AFTER: Duration = Duration::from_millis(160);
 /// A node that has not been heard for longer, and leads, is one to which only the own link is cut.
 const OUT_OF_REACH_AFTER: Duration = Duration::from_millis(150);
 
+/// Requests that need a node which has not been heard for longer are refused at once.
+const AWAITED_FOR: Duration = Duration::from_millis(500);
+
 /// A set of nodes of which each is a bit: the bit of its [`Peer::index`].
 pub type NodeSet = u128;
 
@@ -488,9 +491,11 @@ impl Peers {
         self.those_of(set, Peer::is_connected)
     }
 
-    /// Those of a set that are connected, and have not been silent for so long that they lead no more.
+    /// Those of a set that are connected, and are worth waiting for.
     pub fn in_reach(&self, set: NodeSet) -> NodeSet {
-        self.those_of(set, |peer| peer.is_connected() && !peer.is_out_of_reach())
+        self.those_of(set, |peer| {
+            peer.is_connected() && peer.hearing.lock().pause(Instant::now()) < AWAITED_FOR
+        })
     }
 
     /// The most bytes of records that are under way to a node that is there: others wait behind them.

@@ -34,6 +34,8 @@ const NEAR_BEHIND: Duration = Duration::from_millis(100);
 /// How long replicas may take to answer.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 
+/// How long they may take for promises without which no term can begin: all disks may be slow.
+const SYNCED_WITHIN: Duration = Duration::from_secs(5);
 /// How long other replicas may take to tell what they have, once a majority has.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(20);
 
@@ -427,11 +429,25 @@ impl Replication {
         let mut asked = JoinSet::new();
         for peer in peers {
             if let Some(link) = peer.link() {
-                let (bit, answer) = (peer.bit(), link.call(Service::Order, &body));
-                asked.spawn(async move { (bit, answer.await.ok()) });
+                let (peer, answer) = (Arc::clone(peer), link.call(Service::Order, &body));
+                asked.spawn(async move {
+                    tokio::select! {
+                        biased;
+                        answer = answer => (peer.bit(), answer.ok()),
+                        () = peer.lost() => (peer.bit(), None),
+                    }
+                });
             }
         }
-        let mut deadline = Instant::now() + ANSWERED_WITHIN;
+        let (began, is_promise) = (Instant::now(), matches!(ask, Ask::Promise { .. }));
+        let is_stuck =
+            |claims: &Claims| is_promise && partitions.iter().all(|id| self.is_open(*id, claims));
+        let mut deadline = began
+            + if is_stuck(claims) {
+                SYNCED_WITHIN
+            } else {
+                ANSWERED_WITHIN
+            };
         while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, asked.join_next()).await {
             let Ok((bit, Some(body))) = answer else {
                 continue;
@@ -445,10 +461,12 @@ impl Replication {
                 claims.extend(claim.map(|claim| (bit, claim)));
             }
             if !partitions.iter().any(|id| self.is_open(*id, claims)) {
-                if let Ask::Promise { .. } = ask {
+                if is_promise {
                     return;
                 }
                 deadline = deadline.min(Instant::now() + STRAGGLERS_WITHIN);
+            } else if !is_stuck(claims) {
+                deadline = began + ANSWERED_WITHIN;
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::wal::NoRoom;
 /// The shortest round trip of this time counts, since pings wait behind large frames.
 const WINDOW: Duration = Duration::from_secs(1);
 /// A log with less room than this takes no writes.
-const ROOM_BYTES: usize = 64 << 10;
+pub const ROOM_BYTES: usize = 64 << 10;
 /// How long the log may take to make room, besides the time for large values.
 const ROOM_WITHIN: Duration = Duration::from_millis(250);
 

@@ -95,16 +95,6 @@ impl PlaceLease {
         self.until.store(until_ns, Ordering::Release);
     }
 
-    fn end(&self, term: Term) -> u64 {
-        let _change = self.change.lock();
-        let is_same = self.term.load(Ordering::Acquire) == term.to_bits();
-        if is_same {
-            self.until.load(Ordering::Acquire)
-        } else {
-            0
-        }
-    }
-
     #[inline]
     fn is_valid(&self, term: Term, now_ns: u64) -> bool {
         // Between two looks at the same term, the time can't be that of another one.
@@ -166,11 +156,6 @@ impl Leaders {
 
     pub(super) fn set_lease(&self, partition: PartitionId, term: Term, until_ns: u64) {
         self.place(partition).lease.set(term, until_ns);
-    }
-
-    /// Returns until when this node has a lease to lead a partition in a term; 0 if it never had one.
-    pub(super) fn leased_until(&self, partition: PartitionId, term: Term) -> u64 {
-        self.place(partition).lease.end(term)
     }
 
     /// Returns when this node began its latest term.

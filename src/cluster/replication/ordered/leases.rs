@@ -14,7 +14,7 @@ use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::{Inbound, Service};
 use crate::lock::{Mutex, place};
-use crate::order::{Grant, LEASE_NS, Lender, Term, leased_until};
+use crate::order::{Grant, LEASE_NS, Lender, NodeSet, Term, leased_until};
 
 /// How long after its last lease a leader gives up, in nanoseconds.
 const UNHEARD_NS: u64 = 200_000_000;
@@ -65,12 +65,11 @@ pub async fn renew(replication: Arc<Replication>) {
             () = replication.ordered.leases.wanted.notified() => true,
         };
         let leads = replication.ordered.leaders.led().next().is_some();
-        let is_due = is_wanted || tick.is_multiple_of(SELDOM_TICKS);
-        if is_due {
+        if is_wanted {
             // The only replica of a partition gets no answer that would have its lease counted.
             replication.count_leases();
         }
-        if leads || is_due {
+        if leads || is_wanted || tick.is_multiple_of(SELDOM_TICKS) {
             replication.ask_for_leases();
             replication.give_up_unheard();
         }
@@ -149,23 +148,33 @@ impl Replication {
         })
     }
 
-    /// Finds out until when this node has leases for the partitions that it leads.
-    fn count_leases(&self) {
-        let (routes, peers, leaders) = (self.routes(), self.peers.all(), &self.ordered.leaders);
+    /// Returns the leases that peers have given, the latest first.
+    fn grants(&self) -> Vec<(NodeSet, Grant)> {
+        let peers = self.peers.all();
         let grants = peers
             .iter()
             .skip(1)
             .map(|peer| (peer.bit(), peer.lease.0.lock().clone()));
         let mut grants: Vec<_> = grants.collect();
         grants.sort_unstable_by_key(|(_, grant)| Reverse(grant.asked));
+        grants
+    }
+
+    /// Finds out until when this node has leases for the partitions that it leads.
+    fn count_leases(&self) {
+        let (routes, peers, leaders) = (self.routes(), self.peers.all(), &self.ordered.leaders);
+        let grants = self.grants();
         for partition in leaders.led() {
             let (term, began) = (leaders.term(partition), leaders.began_ns(partition));
             let sets = routes.route(partition).sets();
-            leaders.set_lease(
-                partition,
-                term,
-                leased_until((partition, &sets), (OWN, began), &grants),
-            );
+            // A node that lacks the start may lend for an earlier term, and feel free when it hears that that was given up.
+            let joined = peers
+                .iter()
+                .filter(|peer| peer.ordered.acknowledged() >= leaders.started_at(partition));
+            let joined = joined.fold(0, |all, peer| all | peer.bit());
+            let binding = grants.iter().filter(|(node, _)| node & joined != 0);
+            let until = leased_until((partition, &sets), (OWN, began), binding);
+            leaders.set_lease(partition, term, until);
         }
         self.ordered.leases.renewed.notify_waiters();
     }
@@ -200,11 +209,11 @@ impl Replication {
     fn give_up_unheard(&self) {
         let (leaders, now) = (&self.ordered.leaders, now_ns());
         let round_trip = u64::from(self.peers.own().health().round_trip_us) * 1000;
+        let (routes, grants) = (self.routes(), self.grants());
         for partition in leaders.led() {
-            let term = leaders.term(partition);
-            let heard = leaders
-                .leased_until(partition, term)
-                .max(leaders.began_ns(partition));
+            let (term, began) = (leaders.term(partition), leaders.began_ns(partition));
+            let sets = routes.route(partition).sets();
+            let heard = leased_until((partition, &sets), (OWN, began), &grants).max(began);
             if now.saturating_sub(heard) > UNHEARD_NS + round_trip {
                 self.give_up(partition, term);
             }

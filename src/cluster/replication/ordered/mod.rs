@@ -37,7 +37,7 @@ use tokio::time::Instant;
 
 use elections::Elections;
 pub use elections::run as run_elections;
-pub use health::{Fitness, Health};
+pub use health::{Fitness, Health, ROOM_BYTES};
 pub use lacking::{Lacking, Partitions};
 pub use leaders::{Leader, Leaders};
 pub use leases::{Lease, renew as renew_leases};

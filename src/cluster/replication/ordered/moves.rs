@@ -81,6 +81,7 @@ impl Replication {
     /// Gives partitions up whose replicas have changed, or that another replica is to lead.
     pub(super) async fn hand_over(self: &Arc<Self>) {
         self.tell_of_epoch();
+        let is_unable = self.peers.own().health().fitness == Fitness::Unable;
         let routes = self.routes();
         let before = self
             .ordered
@@ -91,10 +92,12 @@ impl Replication {
             if !self.ordered.leaders.is_ready(partition) {
                 continue;
             }
-            let was_given = self.ordered.leaders.was_given(partition);
+            // A new term would wait for this node's disk.
+            let is_needed = is_unable && !self.is_dispensable(partition);
+            let stays = is_needed || self.ordered.leaders.was_given(partition);
             let is_near = |peer: &Peer| {
                 peer.index == 0
-                    || !was_given
+                    || !stays
                         && peer.is_steady()
                         && peer.health().fitness == Fitness::Fit
                         && !peer.lacks.has(partition)
