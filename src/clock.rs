@@ -108,6 +108,10 @@ impl Clock {
 
 /// Returns the time since the machine was started, in nanoseconds. It never jumps, and goes on while the machine sleeps.
 pub fn now_ns() -> u64 {
+    #[cfg(test)]
+    if let Some(now) = crate::seams::simulated::uptime_ns() {
+        return now;
+    }
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
@@ -118,6 +122,8 @@ pub fn ticks(period: Duration) -> tokio::time::Interval {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     let passed = START.elapsed().as_nanos() / period.as_nanos().max(1);
     let first = *START + period * u32::try_from(passed + 1).unwrap_or(u32::MAX);
+    #[cfg(test)]
+    let first = crate::seams::simulated::now().map_or(first, |now| now + period);
     let mut ticks = tokio::time::interval_at(first.into(), period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks

@@ -13,8 +13,11 @@ pub mod lua;
 pub mod node;
 mod order;
 pub mod running;
+mod seams;
 pub mod server;
 pub mod service;
+#[cfg(test)]
+mod simulation;
 pub mod store;
 mod text;
 pub mod wal;

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: [&str; 23] = [
+const LAYERS: [&str; 25] = [
+    "simulation",
     "main",
     "embed",
     "running",
@@ -28,6 +29,7 @@ const LAYERS: [&str; 23] = [
     "lock",
     "clock",
     "text",
+    "seams",
 ];
 
 fn layer_of(module: &str) -> Option<usize> {

@@ -60,6 +60,7 @@ impl Once {
     /// Records with the changes of a transaction that the request has made them, and its reply. A request that was sent before
     /// is recorded without changes, too: if the first one comes later, it might find something to change.
     pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
+        crate::seams::plant!(ForgetsOperation, return);
         if !transaction.has_changes() && self.given_up.is_empty() {
             return;
         }

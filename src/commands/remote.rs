@@ -216,7 +216,7 @@ impl Executor<'_> {
                 Some(answer) => return to.0.reply(to.1, &answer.encode()),
                 None => None,
             },
-            None if may_take_long(&request) => {
+            None if may_take_long(&request) && crate::seams::has_threads() => {
                 match Box::pin(execute_aside(node, session, request, &mut out)).await {
                     Ok(pending) => pending,
                     // One that panicked has no reply.

@@ -271,6 +271,10 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         self.tell_time(&mut guard);
         let standing = guard.change_copy(|copy| copy.promise(term))?;
+        crate::seams::plant!(UnsyncedPromise, {
+            self.log_copy(&mut guard);
+            return Ok((standing, LogOffset::ZERO));
+        });
         Ok((standing, self.log_copy(&mut guard)))
     }
 
@@ -324,6 +328,7 @@ impl Engine {
 
     /// Records that changes may be missing that were acknowledged (R11).
     pub(super) fn set_short(&self, loss: Loss) {
+        crate::seams::plant!(HidesLostTail, return);
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() {
@@ -524,6 +529,7 @@ impl Engine {
             return Ok(None);
         }
         let access = self.access_at(guard.version().millis());
+        crate::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
         replace_part(&mut guard, &payload, &access)?;
         let own = self.log_ordered(&mut guard, FILLED, &payload);
         self.free(guard);

@@ -98,6 +98,7 @@ impl Engine {
             return Ok(joined);
         }
         let mut taken = lacking.to_vec();
+        crate::seams::plant!(StartWithoutChanges, taken.clear());
         for change in &mut taken {
             change.version = self.apply_effects(
                 &mut guard,

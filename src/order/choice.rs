@@ -72,6 +72,10 @@ pub fn choose(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
         counts(standing) && standing.filling.is_none_or(has_all)
     });
     if sets.have_majority(counted) {
+        crate::seams::plant!(
+            WorseCopyLeads,
+            return Choice::Best(promises[0].0, promises[0].1.position)
+        );
         Choice::Best(*node, *position)
     } else {
         Choice::Wait

@@ -90,6 +90,7 @@ impl Lender {
         if leader == own || leader == candidate || released >= copy.promised() {
             return !copy.leads();
         }
+        crate::seams::plant!(PromisesDuringLease, return true);
         let has_run_out = |since| now > since + LENT_NS;
         let is_over =
             |(at, grant): &(u64, Grant)| !grant.partitions.contains(partition) || has_run_out(*at);

@@ -3,9 +3,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::lock::MutexGuard;
+use tokio::time::Instant;
 
 use super::LogOffset;
 use super::files::is_out_of_space;
@@ -25,12 +26,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 const LOOK_FRACTION: u64 = 16;
 
-struct Batch {
+pub(super) struct Batch {
     taken: Taken,
     sync: bool,
 }
 
-enum Step {
+pub(super) enum Step {
     Work(Batch),
     Wait(Option<Duration>),
     Stop,
@@ -125,7 +126,7 @@ impl Flusher {
         }
     }
 
-    fn step(&mut self, tail: &mut MutexGuard<'_, Tail>) -> Step {
+    pub(super) fn step(&mut self, tail: &mut MutexGuard<'_, Tail>) -> Step {
         let marks = &self.shared.marks;
         let durability = self.shared.durability();
         if durability != Durability::Always && !tail.is_mapped() && tail.pending.is_empty() {
@@ -195,7 +196,7 @@ impl Flusher {
         }
     }
 
-    fn work(&mut self, batch: Batch) -> io::Result<()> {
+    pub(super) fn work(&mut self, batch: Batch) -> io::Result<()> {
         for chunk in &batch.taken.chunks {
             if let Some(file) = &chunk.file {
                 self.write(file, chunk)?;

@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::lock::{Condvar, Mutex, place};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::directory::DirectoryLock;
 use super::error::NoRoom;
@@ -27,6 +28,7 @@ use super::segment::{free_name, segment_name};
 use super::space::KeptFree;
 use super::tail::{Marks, Tail};
 use crate::lasting::vital_thread;
+use crate::seams::{self, watch};
 
 /// The state of a log, for `INFO` and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -248,6 +250,9 @@ impl Log {
             threads: Mutex::default(),
             lock: Mutex::new(Some(lock)),
         };
+        if !seams::has_threads() {
+            return Ok(log);
+        }
         let spawn = |name: &'static str, work: Box<dyn FnOnce() + Send>| {
             let thread = vital_thread(name, work)?;
             log.threads.lock().push(thread);

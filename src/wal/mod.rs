@@ -33,6 +33,8 @@ mod reserve;
 mod retention;
 mod scan;
 mod segment;
+#[cfg(test)]
+pub(crate) mod simulated;
 mod space;
 mod tail;
 mod tail_reader;

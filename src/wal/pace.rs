@@ -1,6 +1,8 @@
 //! Tells whether the disk keeps up with the log.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// How long writing and syncing a few bytes may take.
 const DONE_WITHIN: Duration = Duration::from_millis(250);

@@ -21,7 +21,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Job {
+pub(super) struct Job {
     number: u32,
     capacity: u32,
     /// Whether records wait for it, or will soon. Otherwise it only replaces a spare segment with a larger one.
@@ -31,7 +31,7 @@ struct Job {
 }
 
 /// Returns the next segment to prepare; `None` if none is needed.
-fn next_job(tail: &Tail, segment_bytes: u32) -> Option<Job> {
+pub(super) fn next_job(tail: &Tail, segment_bytes: u32) -> Option<Job> {
     let blocked = tail.pending.iter().find(|chunk| chunk.file.is_none());
     if let Some(chunk) = blocked {
         return Some(Job {
@@ -131,7 +131,7 @@ impl Preparer {
         }
     }
 
-    fn prepare(&self, job: Job) -> io::Result<()> {
+    pub(super) fn prepare(&self, job: Job) -> io::Result<()> {
         let shared = &self.shared;
         let workshop = Workshop {
             files: &*shared.files,

@@ -1,6 +1,8 @@
 //! How steadily a peer is heard. Over a lossy path, connections stand still again and again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// Shorter pauses don't count: nodes that connect to each other at the same time close one connection.
 const NOTED_AFTER: Duration = Duration::from_millis(15);

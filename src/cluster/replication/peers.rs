@@ -3,12 +3,13 @@
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::lock::Mutex;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use coterie_protocol::{Actor, Epoch, NodeId};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::hearing::Hearing;
 use super::ordered::{Fitness, Health, Lacking, Lease};

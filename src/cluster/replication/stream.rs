@@ -173,7 +173,7 @@ impl<'a> Stream<'a> {
             } else if reader.position() < limit {
                 self.send_batch(&mut reader, limit).await?;
             } else {
-                tokio::select! {
+                crate::seams::select! {
                     grown = grown(&log, limit) => if !grown {
                         return Err(Ended::Stopped);
                     },

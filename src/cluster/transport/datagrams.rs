@@ -126,6 +126,11 @@ impl Datagrams {
         if !shared.options.permits(address) {
             return Err(DatagramError::Unknown);
         }
+        #[cfg(test)]
+        if let Some(wires) = &shared.options.wires {
+            wires.send_datagram(address, payload);
+            return Ok(());
+        }
         let bytes = datagram::seal(&header, payload, &shared.options.key());
         let outlets = self.outlets.load_full().ok_or(DatagramError::Stopped)?;
         let best = |outlet: &&Outlet| doors::can_leave(outlet.ip, address.ip());

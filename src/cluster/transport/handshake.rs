@@ -9,8 +9,6 @@ use coterie_protocol::internal::handshake::{
 use coterie_protocol::internal::{Kind, PREAMBLE, Reason, Refusal, frame};
 use coterie_protocol::{ClusterId, NodeId};
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedWriteHalf;
 use tokio::time::timeout;
 
 use super::Shared;
@@ -18,6 +16,7 @@ use super::error::Ended;
 use super::stream::{FrameReader, Silence};
 use super::traffic::Traffic;
 use crate::config::doors;
+use crate::seams::{OwnedWriteHalf, TcpStream};
 
 /// A peer whose handshake succeeded.
 #[derive(Clone, Debug)]
@@ -50,13 +49,24 @@ pub(super) async fn dial(
         return Err(Ended::Refusing(loopback_only()));
     }
     let limit = shared.options.handshake_timeout;
-    let stream = timeout(limit, doors::connect(shared.options.source, address))
+    let stream = timeout(limit, connect(shared, address))
         .await
         .map_err(|_| Ended::Handshake)??;
     shake(shared, stream, address, traffic, async |line| {
         line.dial(shared, expected, purpose).await
     })
     .await
+}
+
+async fn connect(shared: &Shared, address: SocketAddr) -> std::io::Result<TcpStream> {
+    #[cfg(test)]
+    if let Some(wires) = &shared.options.wires {
+        return Ok(wires.connect(address));
+    }
+    let stream = doors::connect(shared.options.source, address).await?;
+    #[cfg(test)]
+    let stream = TcpStream::Real(stream);
+    Ok(stream)
 }
 
 /// Performs the handshake with a peer that connected. `admit` is called with the verified peer,

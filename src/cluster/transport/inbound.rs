@@ -4,15 +4,16 @@ use std::any::Any;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::lock::{Mutex, place};
 use bytes::Bytes;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
 use coterie_protocol::internal::{Frame, Kind, Reason, Refusal, Service};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use super::error::{Ended, SendError};
 use super::handshake::{self, Opened, PeerIdentity};
@@ -22,6 +23,7 @@ use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::{Counts, Traffic};
 use super::{CallId, Options, Shared};
 use crate::clock;
+use crate::seams::TcpStream;
 
 /// Interval at which connections are checked for silence of the dialler.
 const TICK: Duration = Duration::from_millis(250);
@@ -148,7 +150,7 @@ impl Inbound {
             &self.traffic,
             stuck_after
         ));
-        let ended = tokio::select! {
+        let ended = crate::seams::select! {
             ended = self.read(shared, &mut reader) => ended,
             ended = self.watch(shared) => ended,
             ended = &mut writing => return ended,
@@ -315,20 +317,27 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: Arc<TcpListener>, room
                 continue;
             }
         };
-        let Ok(permit) = room.nodes.clone().try_acquire_owned() else {
-            shared.refusing(
-                address,
-                &Refusal::new(Reason::Busy, "too many connections from other nodes"),
-            );
-            continue;
-        };
-        let permits = Permits {
-            current: permit,
-            clients: room.clients.clone(),
-        };
-        let shared = shared.clone();
-        tokio::spawn(async move { serve(&shared, stream, address, permits).await });
+        #[cfg(test)]
+        let stream = TcpStream::Real(stream);
+        take(&shared, stream, address, &room);
     }
+}
+
+/// Serves an accepted connection, if there is room for it.
+pub(super) fn take(shared: &Arc<Shared>, stream: TcpStream, address: SocketAddr, room: &Room) {
+    let Ok(permit) = room.nodes.clone().try_acquire_owned() else {
+        shared.refusing(
+            address,
+            &Refusal::new(Reason::Busy, "too many connections from other nodes"),
+        );
+        return;
+    };
+    let permits = Permits {
+        current: permit,
+        clients: room.clients.clone(),
+    };
+    let shared = shared.clone();
+    tokio::spawn(async move { serve(&shared, stream, address, permits).await });
 }
 
 /// Permit for one connection. It is taken from the limit of nodes until the handshake shows a client, so that clients

@@ -249,8 +249,8 @@ impl Link {
             // Waits at least for the shortest pause, even after `retry_now`: otherwise two nodes could make each other
             // redial without end.
             sleep(options.backoff.min(pause)).await;
-            tokio::select! {
-                () = sleep(pause.mul_f64(rand::random_range(0.5..1.0))) => {
+            crate::seams::select! {
+                () = sleep(pause.mul_f64(crate::seams::random_range(0.5..1.0))) => {
                     pause = (pause * 2).min(options.backoff_limit);
                 }
                 () = self.retry.notified() => pause = options.backoff,
@@ -319,7 +319,7 @@ pub(super) async fn call_once(
         .map_err(|ended| failed(&shared, address, ended))?;
     let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared.options));
     let pending = session.clone().call(service, &body)?;
-    let result = tokio::select! {
+    let result = crate::seams::select! {
         reply = pending.wait() => reply,
         ended = session.run(&shared, opened, &traffic) => Err(failed(&shared, address, ended)),
     };

@@ -12,6 +12,8 @@ mod options;
 mod output;
 mod refusals;
 mod session;
+#[cfg(test)]
+pub(crate) mod simulated;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -92,7 +94,7 @@ pub(crate) struct Shared {
     advertised: SocketAddr,
     /// Random id of this process, which distinguishes it from others that use the same data directory.
     life: u64,
-    started: Instant,
+    started: tokio::time::Instant,
     cluster: RwLock<ClusterId>,
     handler: Arc<dyn Handler>,
     links: RwLock<HashMap<NodeId, Arc<Link>>, { place::TABLE }>,
@@ -104,6 +106,28 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    fn new(
+        options: Options,
+        advertised: SocketAddr,
+        handler: Arc<dyn Handler>,
+        datagrams: Datagrams,
+    ) -> Arc<Shared> {
+        Arc::new(Shared {
+            advertised,
+            life: rand::random(),
+            started: tokio::time::Instant::now(),
+            cluster: RwLock::new(options.cluster),
+            handler,
+            links: RwLock::default(),
+            inbound: Registry::default(),
+            datagrams,
+            traffic: Arc::default(),
+            counts: Counts::default(),
+            refusals: Refusals::default(),
+            options,
+        })
+    }
+
     fn cluster(&self) -> ClusterId {
         *self.cluster.read()
     }
@@ -209,20 +233,8 @@ impl Transport {
         let advertised = options.advertise.or(listening.first().map(reachable));
         let advertised = advertised.unwrap_or(nowhere);
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let shared = Arc::new(Shared {
-            advertised,
-            life: rand::random(),
-            started: Instant::now(),
-            cluster: RwLock::new(options.cluster),
-            handler,
-            links: RwLock::default(),
-            inbound: Registry::default(),
-            datagrams: Datagrams::new(&open, options.source)?,
-            traffic: Arc::default(),
-            counts: Counts::default(),
-            refusals: Refusals::default(),
-            options,
-        });
+        let datagrams = Datagrams::new(&open, options.source)?;
+        let shared = Shared::new(options, advertised, handler, datagrams);
         {
             let _inside = runtime.enter();
             let room = inbound::Room::new(&shared.options);

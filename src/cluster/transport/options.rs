@@ -64,6 +64,9 @@ pub struct Options {
     pub backoff: Duration,
     /// Maximum pause between redials. Default: 1 s.
     pub backoff_limit: Duration,
+    /// A simulated network that takes the place of sockets.
+    #[cfg(test)]
+    pub(super) wires: Option<std::sync::Arc<dyn super::simulated::Wires>>,
 }
 
 impl Options {
@@ -108,6 +111,8 @@ impl Options {
             handshake_timeout: Duration::from_secs(1),
             backoff: Duration::from_millis(10),
             backoff_limit: Duration::from_secs(1),
+            #[cfg(test)]
+            wires: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! One connection that this node opened, after its handshake.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -30,7 +31,8 @@ pub(super) struct LinkSession {
     pub(super) output: Output,
     pub(super) silence: Silence,
     pub(super) since: Instant,
-    calls: Mutex<HashMap<CallId, oneshot::Sender<Bytes>>>,
+    /// The hasher has no random key, so that calls break in the same order whenever a simulation is replayed.
+    calls: Mutex<HashMap<CallId, oneshot::Sender<Bytes>, BuildHasherDefault<DefaultHasher>>>,
     call_limit: usize,
     next_call: AtomicU64,
     round_trip_us: AtomicU64,
@@ -124,7 +126,7 @@ impl LinkSession {
             traffic,
             stuck_after
         ));
-        let ended = tokio::select! {
+        let ended = crate::seams::select! {
             ended = self.read(shared, &mut reader, traffic) => ended,
             ended = self.ping(shared) => ended,
             ended = &mut writing => return ended,

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use coterie_protocol::internal::{Frame, PREAMBLE, Reason, Refusal, Scan, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 use super::error::Ended;
 use super::output::Output;
 use super::traffic::Traffic;
+use crate::seams::{OwnedReadHalf, OwnedWriteHalf};
 
 /// Minimum and maximum of the buffer space that is reserved for one read, in bytes.
 const ROOM: std::ops::RangeInclusive<usize> = 16 << 10..=1 << 20;

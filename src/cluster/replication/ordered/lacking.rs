@@ -110,6 +110,7 @@ impl Lacking {
     /// Whether it lacks any of these partitions.
     #[inline]
     pub fn has_any(&self, partitions: &Partitions) -> bool {
+        crate::seams::plant!(CountsCopyApart, return false);
         let mut words = self.all.iter().zip(partitions.0);
         words.any(|(word, asked)| word.load(Ordering::Acquire) & asked != 0)
     }

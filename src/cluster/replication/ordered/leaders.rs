@@ -4,15 +4,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coterie_protocol::{Epoch, PartitionId};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::clock::now_ns;
 use crate::cluster::replication::peers::Peer;
 use crate::lock::Mutex;
 use crate::order::{NodeSet, Sets, Term};
+use crate::seams::watch;
 use crate::wal::LogOffset;
 
 /// How long another node may take to lead partitions that it was given.
@@ -138,6 +140,7 @@ impl Leaders {
     /// Returns whether this node has a lease to lead a partition in a term at this time.
     #[inline]
     pub fn has_lease(&self, partition: PartitionId, term: Term, now_ns: u64) -> bool {
+        crate::seams::plant!(ReadsWithoutLease, return true);
         self.place(partition).lease.is_valid(term, now_ns)
     }
 

@@ -174,7 +174,7 @@ impl Sending<'_> {
             } else if reader.position() < limit {
                 self.send_batch(&mut reader, limit).await?;
             } else {
-                tokio::select! {
+                crate::seams::select! {
                     grown = grown(&log, limit) => if !grown {
                         return Err(Ended::Stopped);
                     },
@@ -448,6 +448,7 @@ impl Replication {
             return;
         }
         if news.promised > copy.promised() {
+            crate::seams::plant!(IgnoresHigherTerm, return);
             leaders.refuse(news.partition);
             self.give_up(news.partition, news.promised);
         } else if news.in_step {

@@ -1,0 +1,95 @@
+//! Time, chance and the planted flaw of the simulation that runs on this thread, if one does.
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::time::Instant;
+
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
+
+/// A way to break a rule of `docs/internals/leaders.md`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Flaw {
+    /// R2: a promise is told before it is on the disk.
+    UnsyncedPromise,
+    /// R3: a candidate leads although another replica has a better copy.
+    WorseCopyLeads,
+    /// R4: a copy joins a term without the changes that its start brings.
+    StartWithoutChanges,
+    /// R5: a copy counts that is not in step.
+    CountsCopyApart,
+    /// R6: a leader goes on when it hears of a higher term.
+    IgnoresHigherTerm,
+    /// R7: a copy counts as filled without having taken the pieces.
+    FilledWithoutPieces,
+    /// R8: a leader answers reads without a lease.
+    ReadsWithoutLease,
+    /// R9: a node promises while its lease to another one lasts.
+    PromisesDuringLease,
+    /// R10: a record does not note its request.
+    ForgetsOperation,
+    /// R11: a copy counts as whole after a power loss.
+    HidesLostTail,
+}
+
+struct Surroundings {
+    chance: Xoshiro256PlusPlus,
+    flaw: Option<Flaw>,
+    uptime_ns: u64,
+}
+
+thread_local!(static CURRENT: RefCell<Option<Surroundings>> = const { RefCell::new(None) });
+
+fn with<T>(work: impl FnOnce(&mut Surroundings) -> T) -> Option<T> {
+    CURRENT.with_borrow_mut(|current| current.as_mut().map(work))
+}
+
+/// Has this thread simulate from now on.
+pub fn begin(seed: u64, flaw: Option<Flaw>) {
+    CURRENT.set(Some(Surroundings {
+        chance: SeedableRng::seed_from_u64(seed),
+        flaw,
+        uptime_ns: 0,
+    }));
+}
+
+/// Returns whether work may go to other threads. A simulation could not replay their order.
+pub fn has_threads() -> bool {
+    CURRENT.with_borrow(Option::is_none)
+}
+
+pub fn is_planted(flaw: Flaw) -> bool {
+    with(|it| it.flaw) == Some(Some(flaw))
+}
+
+/// Returns a random number, which in a simulation follows from the seed.
+pub fn random_range<T>(range: Range<T>) -> T
+where
+    T: rand::distr::uniform::SampleUniform + PartialOrd + Clone,
+{
+    with(|it| it.chance.random_range(range.clone())).unwrap_or_else(|| rand::random_range(range))
+}
+
+/// Sets the clock of leases for the machine that runs next.
+pub fn set_uptime_ms(uptime_ms: u64) {
+    with(|it| it.uptime_ns = uptime_ms * 1_000_000);
+}
+
+/// Reads the clock of leases. Like a real one, it never shows the same time twice.
+pub fn uptime_ns() -> Option<u64> {
+    with(|it| {
+        it.uptime_ns += 1;
+        it.uptime_ns
+    })
+}
+
+/// Reads the clock of timers.
+pub fn now() -> Option<Instant> {
+    with(|_| tokio::time::Instant::now().into_std())
+}
+
+/// Tokio's `select!`, of whose ready branches the first one wins.
+macro_rules! select {
+    ($($branches:tt)*) => { tokio::select! { biased; $($branches)* } };
+}
+pub(crate) use select;

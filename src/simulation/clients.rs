@@ -1,0 +1,203 @@
+//! Clients: their requests, and the history of the replies.
+//!
+//! Each write makes a key one longer, and its reply tells the new length: a counter is incremented, and a text gets the
+//! number of the request appended. So replies name their place in the order, and the judge has nothing to search for.
+
+use std::sync::Arc;
+
+use coterie_protocol::{Frame, OwnedRequest, Quorum, RespVersion, frame};
+
+use super::judge::{Call, Outcome, Value};
+use super::{one_in, one_of};
+use crate::commands::session::{Origin, Session};
+use crate::commands::{perform, perform_all};
+use crate::lock::Mutex;
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::seams::random_range;
+
+/// Two keys in each of two partitions; their tags also differ among four.
+pub const KEYS: [&str; 4] = ["text{a}", "counter{a}", "text{b}", "counter{b}"];
+/// Number of digits that a write appends to a text.
+const DIGITS: usize = 5;
+const SCRIPT: &str = "return redis.call('APPEND', KEYS[1], ARGV[1])";
+
+fn is_text(key: &str) -> bool {
+    key.starts_with("text")
+}
+
+/// All calls of a run, by their numbers.
+#[derive(Default)]
+pub struct History {
+    pub calls: Vec<Call>,
+    /// Number of beginnings and ends so far. It orders those of one millisecond, too.
+    events: u64,
+}
+
+/// A client of one node.
+pub struct Visitor {
+    pub node: Arc<Node>,
+    pub history: Arc<Mutex<History>>,
+}
+
+impl Visitor {
+    /// Does something at random.
+    pub async fn visit(self) {
+        if one_in(20) {
+            // Ballast fills segments, and makes copies larger than a piece and than what a start brings.
+            let key = format!("{}{}", one_of(&KEYS), random_range(0..3));
+            self.ask(&mut self.session(), &["SET", &key, &"x".repeat(20_000)])
+                .await;
+        }
+        let key = one_of(&KEYS);
+        if is_text(key) && one_in(6) {
+            return self.compare_and_set(key).await;
+        }
+        let wanted = (0..random_range(1..4)).map(|_| (one_of(&KEYS), one_in(2)));
+        self.pipeline(wanted.collect()).await;
+    }
+
+    /// Sends requests together: a key for each, and whether it writes.
+    pub async fn pipeline(&self, wanted: Vec<(&'static str, bool)>) {
+        let (mut numbers, mut requests) = (Vec::new(), Vec::new());
+        for (key, writes) in wanted {
+            let number = self.begin(key, writes);
+            let mark = format!("{number:0DIGITS$}");
+            numbers.push(number);
+            requests.push(match (writes, is_text(key)) {
+                (false, _) => request(&["GET", key]),
+                (true, false) => request(&["INCR", key]),
+                (true, true) if one_in(8) => request(&["EVAL", SCRIPT, "1", key, &mark]),
+                (true, true) => request(&["APPEND", key, &mark]),
+            });
+        }
+        let replies = perform_all(&self.node, self.session(), &requests).await;
+        let mut rest = &replies[..];
+        for number in numbers {
+            self.end(number, next_reply(&mut rest));
+        }
+    }
+
+    /// Appends by reading a text and setting it, unless another client has changed it in between.
+    async fn compare_and_set(&self, key: &'static str) {
+        let mut session = self.session();
+        if !matches!(
+            self.ask(&mut session, &["WATCH", key]).await,
+            Frame::SimpleString { .. }
+        ) {
+            return;
+        }
+        let Frame::BlobString { data, .. } = self.ask(&mut session, &["GET", key]).await else {
+            return;
+        };
+        let number = self.begin(key, true);
+        let text = format!("{}{number:0DIGITS$}", String::from_utf8_lossy(&data));
+        for words in [&["MULTI"][..], &["SET", key, &text], &["STRLEN", key]] {
+            self.ask(&mut session, words).await;
+        }
+        match self.ask(&mut session, &["EXEC"]).await {
+            Frame::Array { mut data, .. } => self.end(number, data.remove(1)),
+            refusal => self.end(number, refusal),
+        }
+    }
+
+    /// Reads the node's own copy of a key.
+    pub async fn read_copy(&self, key: &str) -> Value {
+        let mut session = self.session();
+        session.origin.consistency.read = Some(Quorum::Count(1));
+        value_of(key, self.ask(&mut session, &["GET", key]).await)
+    }
+
+    async fn ask(&self, session: &mut Session, words: &[&str]) -> Frame {
+        next_reply(&mut &perform(&self.node, session, &request(words)).await[..])
+    }
+
+    fn session(&self) -> Session {
+        let (id, now_ms) = (self.node.clients.next_id(), self.node.now_ms());
+        let client = Client::new(id, String::new(), String::new(), true, -1, now_ms);
+        Session::of(Origin {
+            resp: RespVersion::Resp3,
+            proxied: true,
+            ..Origin::new(client.into())
+        })
+    }
+
+    fn begin(&self, key: &'static str, writes: bool) -> usize {
+        let mut history = self.history.lock();
+        history.events += 1;
+        let (number, began) = (history.calls.len(), history.events);
+        tracing::debug!(key, writes, "call {number} begins");
+        history.calls.push(Call {
+            number,
+            key,
+            writes,
+            began,
+            ended: u64::MAX,
+            outcome: Outcome::Unknown,
+        });
+        number
+    }
+
+    fn end(&self, number: usize, reply: Frame) {
+        let history = &mut *self.history.lock();
+        history.events += 1;
+        let call = &mut history.calls[number];
+        call.ended = history.events;
+        call.outcome = match reply {
+            Frame::SimpleError { data, .. } => match data.split(' ').next() {
+                Some("NOQUORUM") => Outcome::Unknown,
+                Some("NOREPLICAS" | "CLUSTERDOWN" | "TRYAGAIN") => {
+                    Outcome::Refused(data.to_string())
+                }
+                _ => panic!("call {number} is answered {data}"),
+            },
+            Frame::Null if call.writes => Outcome::Refused("the key has changed".to_owned()),
+            Frame::Number { data, .. } if is_text(call.key) => {
+                Outcome::Done(data as usize / DIGITS, Some(number))
+            }
+            Frame::Number { data, .. } => Outcome::Done(data as usize, None),
+            read => {
+                let value = value_of(call.key, read);
+                Outcome::Done(value.length, value.writers.last().copied())
+            }
+        };
+        tracing::debug!(
+            key = call.key,
+            writes = call.writes,
+            "call {number} ends: {:?}",
+            call.outcome
+        );
+    }
+}
+
+fn request(words: &[&str]) -> OwnedRequest {
+    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+    OwnedRequest::new(&words)
+}
+
+fn next_reply(rest: &mut &[u8]) -> Frame {
+    let (reply, length) = frame::decode(rest).ok().flatten().expect("a reply");
+    *rest = &rest[length..];
+    reply
+}
+
+fn value_of(key: &str, reply: Frame) -> Value {
+    // No call has the number that garbage gets.
+    let number = |digits: &[u8]| {
+        String::from_utf8_lossy(digits)
+            .parse()
+            .unwrap_or(usize::MAX)
+    };
+    match reply {
+        Frame::Null => Value::default(),
+        Frame::BlobString { data, .. } if is_text(key) => Value {
+            length: data.len() / DIGITS,
+            writers: data.chunks(DIGITS).map(number).collect(),
+        },
+        Frame::BlobString { data, .. } => Value {
+            length: number(&data),
+            writers: Vec::new(),
+        },
+        other => panic!("a read of {key} is answered {other:?}"),
+    }
+}

@@ -1,0 +1,200 @@
+//! A machine: the files and clocks that outlast a process, and when that process runs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use coterie_protocol::Partitions;
+use tempfile::TempDir;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::Ms;
+use super::network::Network;
+use super::process::Process;
+use crate::clock::Clock;
+use crate::config::{Config, log_durability};
+use crate::engine::{Engine, EngineOptions};
+use crate::node::cluster_view::{ClusterView, made_up};
+use crate::seams::{random_range, simulated};
+use crate::wal::{self, simulated::Unsynced};
+
+/// Unix time at which a run begins.
+const BEGINNING: Ms = 1_800_000_000_000;
+/// A process to which nothing comes runs this seldom, so its timers are late. That saves most of the work.
+const IDLE: Ms = 4;
+
+pub struct Machine {
+    pub process: Option<Process>,
+    /// Clients that wait for replies.
+    pub clients: JoinSet<()>,
+    pub down_until: Ms,
+    pub frozen_until: Ms,
+    pub slow_disk_until: Ms,
+    number: usize,
+    config: Config,
+    view: ClusterView,
+    directory: TempDir,
+    wall: Arc<AtomicU64>,
+    wall_ahead: Ms,
+    booted: Ms,
+    has_run: bool,
+    /// What the last process left in the page cache.
+    unsynced: Option<Unsynced>,
+    /// When the sync ends that is under way.
+    synced_at: Option<Ms>,
+    /// The hand-over before a normal stop.
+    stopping: Option<JoinHandle<()>>,
+}
+
+impl Machine {
+    pub fn new(number: usize, config: Config, mut view: ClusterView) -> Machine {
+        view.own = made_up::id(number + 1);
+        // Real syncs take no time in memory.
+        let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+        Machine {
+            process: None,
+            clients: JoinSet::new(),
+            down_until: 0,
+            frozen_until: 0,
+            slow_disk_until: 0,
+            number,
+            config,
+            view,
+            directory: directory.expect("a temporary directory"),
+            wall: Arc::default(),
+            wall_ahead: random_range(0..200),
+            booted: 0,
+            has_run: false,
+            unsynced: None,
+            synced_at: None,
+            stopping: None,
+        }
+    }
+
+    /// Lets a millisecond pass. Returns whether the process has run.
+    pub fn step(&mut self, now: Ms, network: &mut Network) -> bool {
+        if now < self.frozen_until {
+            return false;
+        }
+        if self.stopping.as_ref().is_some_and(JoinHandle::is_finished) {
+            self.process.iter_mut().for_each(Process::sync);
+            self.kill();
+        }
+        let packets = network.arrivals(self.number, now);
+        let is_synced = self.synced_at.take_if(|at| *at <= now).is_some();
+        let is_due = match &self.process {
+            Some(process) => is_synced || !packets.is_empty() || now >= process.ran_until + IDLE,
+            None => now >= self.down_until,
+        };
+        if !is_due {
+            return false;
+        }
+        let _span = tracing::info_span!("at", ms = now, node = self.number + 1).entered();
+        self.wall
+            .store(BEGINNING + now + self.wall_ahead, Ordering::Relaxed);
+        simulated::set_uptime_ms(1000 + now - self.booted);
+        let Some(process) = &mut self.process else {
+            self.start(now, network);
+            return true;
+        };
+        let inside = process.runtime.enter();
+        if is_synced {
+            process.disk.finish();
+        }
+        drop(inside);
+        process.run(now, packets);
+        self.follow_up(now);
+        network.collect(now);
+        true
+    }
+
+    /// Begins the sync that the process has asked for, and lets go of what has ended.
+    fn follow_up(&mut self, now: Ms) {
+        while self.clients.try_join_next().is_some() {}
+        let Some(process) = &mut self.process else {
+            return;
+        };
+        let _inside = process.runtime.enter();
+        if self.synced_at.is_none() && process.disk.begin() {
+            let longest = if now < self.slow_disk_until { 300 } else { 5 };
+            self.synced_at = Some(now + random_range(1..longest));
+        }
+    }
+
+    fn start(&mut self, now: Ms, network: &mut Network) {
+        tracing::info!("starts");
+        // The transport takes no datagrams from or for an earlier process.
+        for other in 0..self.view.topology.members.len() {
+            network.path(self.number, other).lose_datagrams();
+            network.path(other, self.number).lose_datagrams();
+        }
+        let mut log = wal::Options::new(self.directory.path());
+        log.segment_bytes = 2 * wal::MIN_SEGMENT_BYTES;
+        log.durability = log_durability(self.config.durability);
+        log.log_id = Some(self.number as u128 + 1);
+        log.boot = Some(self.booted.to_string());
+        let options = EngineOptions {
+            directory: self.directory.path().to_owned(),
+            databases: self.config.databases,
+            partitions: Partitions::new(self.config.partitions).expect("a power of two"),
+            seed: Some(0),
+            threads: 1,
+            log,
+        };
+        let (engine, _) = Engine::open(options).expect("the data directory opens");
+        let devices = (Clock::Manual(self.wall.clone()), network.plug(self.number));
+        let is_back = std::mem::replace(&mut self.has_run, true);
+        let settings = (&self.config, &self.view);
+        let process = self
+            .process
+            .insert(Process::start(engine, settings, devices, is_back, now));
+        if !is_back {
+            // Joining is not simulated: faults begin when the disk tells that the node is one of several.
+            process.sync();
+        }
+    }
+
+    /// Has the process hand its partitions over, sync its log and end.
+    pub fn stop(&mut self) {
+        if let (Some(process), None) = (&self.process, &self.stopping) {
+            let replication = process.replication.clone();
+            let handing_over = async move { replication.hand_over_all().await };
+            self.stopping = Some(process.runtime.spawn(handing_over));
+        }
+    }
+
+    /// Returns whether it runs, and has everything again that a power loss may have taken.
+    pub fn is_whole(&self) -> bool {
+        let Some(process) = &self.process else {
+            return false;
+        };
+        let engine = &process.node.engine;
+        let is_short = |id| process.replication.holds(id) && engine.copy_of(id).is_short();
+        !engine.store().ids().any(is_short)
+    }
+
+    pub fn kill(&mut self) {
+        if let Some(process) = self.process.take() {
+            self.unsynced = Some(process.disk.unsynced());
+        }
+        self.clients = JoinSet::new();
+        (self.stopping, self.synced_at, self.frozen_until) = (None, None, 0);
+    }
+
+    pub fn lose_power(&mut self, now: Ms) {
+        self.kill();
+        self.booted = now;
+        if let Some(unsynced) = self.unsynced.take() {
+            unsynced.lose();
+        }
+    }
+
+    /// Makes a checkpoint, and removes the log before it whether or not the others have it.
+    pub fn make_checkpoint(&mut self) {
+        if let Some(process) = &mut self.process {
+            process.sync();
+            let engine = &process.node.engine;
+            let claim = engine.checkpoints().claim().expect("one at a time");
+            engine.checkpoint(claim).expect("a checkpoint");
+        }
+    }
+}

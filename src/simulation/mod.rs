@@ -1,0 +1,37 @@
+//! A cluster of production nodes over a simulated network, clock and disk, replayed by seed. See
+//! `docs/internals/simulation.md`.
+//!
+//! | module | its one job |
+//! | --- | --- |
+//! | `network` | connections and datagrams in memory |
+//! | `process` | puts a node together, on a runtime of its own |
+//! | `machine` | what outlasts a process: files and clocks |
+//! | `faults` | what goes wrong, and when |
+//! | `clients` | requests, and the history of their replies |
+//! | `judge` | whether one order explains a history |
+//! | `majority` | whether a majority has what a leader relies on |
+//! | `world` | one run, millisecond by millisecond |
+//! | `tests` | many runs, with planted flaws and without |
+
+mod clients;
+mod faults;
+mod judge;
+mod machine;
+mod majority;
+mod network;
+mod process;
+mod tests;
+mod world;
+
+use crate::seams::random_range;
+
+/// Simulated milliseconds.
+type Ms = u64;
+
+fn one_in(times: u32) -> bool {
+    random_range(0..times) == 0
+}
+
+fn one_of<T: Copy>(all: &[T]) -> T {
+    all[random_range(0..all.len())]
+}

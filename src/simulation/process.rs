@@ -1,0 +1,175 @@
+//! Puts a node together as `running/` does, with a fixed topology. It has a runtime of its own, so it can be frozen and
+//! killed.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use coterie_protocol::NodeId;
+use tokio::runtime::{Builder, Runtime};
+
+use super::Ms;
+use super::network::{Content, Packet, Plug, address};
+use crate::clock::Clock;
+use crate::cluster::replication::ordered::{self, wire::LEASE};
+use crate::cluster::replication::{Replication, watch_silence};
+use crate::cluster::transport::{CallId, Handler, Inbound, Options, Service, Transport};
+use crate::commands::{self, Executors};
+use crate::config::Config;
+use crate::engine::Engine;
+use crate::node::Node;
+use crate::node::cluster_view::ClusterView;
+use crate::node::cluster_view::made_up::{self, MadeUp};
+use crate::wal::simulated::Disk;
+
+pub struct Process {
+    pub runtime: Runtime,
+    pub node: Arc<Node>,
+    pub replication: Arc<Replication>,
+    pub disk: Disk,
+    /// The time that the clock of the runtime shows.
+    pub ran_until: Ms,
+}
+
+impl Process {
+    pub fn start(
+        engine: Engine,
+        (config, view): (&Config, &ClusterView),
+        (clock, plug): (Clock, Plug),
+        is_back: bool,
+        now: Ms,
+    ) -> Process {
+        let runtime = Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build();
+        let runtime = runtime.expect("a runtime");
+        let _inside = runtime.enter();
+        let disk = Disk::of(engine.log());
+        let node = Node::new(
+            engine,
+            config.clone(),
+            clock.clone(),
+            commands::known_commands(),
+        );
+        let (engine, topology) = (node.engine.clone(), view.topology.clone());
+        let transport = transport(&node, view, plug);
+        let replication = Replication::new(
+            view.own,
+            engine,
+            transport,
+            topology.clone(),
+            clock,
+            is_back,
+        );
+        replication.begin_life(node.now_ms());
+        replication.configure(config);
+        let cluster = MadeUp {
+            view: view.clone(),
+            proposals: Arc::default(),
+            acknowledged: 0.into(),
+        };
+        node.enter_cluster(Arc::new(cluster), Some(replication.clone()));
+        replication.set_topology(topology);
+        tokio::spawn(follow_log(replication.clone()));
+        tokio::spawn(watch_silence(replication.clone()));
+        tokio::spawn(ordered::run_elections(replication.clone()));
+        tokio::spawn(ordered::renew_leases(replication.clone()));
+        Process {
+            runtime,
+            node,
+            replication,
+            disk,
+            ran_until: now,
+        }
+    }
+
+    /// Takes in packets, and runs all tasks until each of them waits.
+    pub fn run(&mut self, now: Ms, packets: Vec<Packet>) {
+        self.runtime.block_on(async {
+            if now > self.ran_until {
+                tokio::time::advance(Duration::from_millis(now - self.ran_until)).await;
+            }
+            packets.into_iter().for_each(|packet| self.receive(packet));
+            // A paused clock moves on when no task is ready.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        });
+        self.ran_until = now + 1;
+    }
+
+    fn receive(&self, Packet { from, content, .. }: Packet) {
+        match content {
+            Content::Connection(stream) => self.replication.transport.accept(stream, address(from)),
+            Content::Bytes(pipe, bytes) => pipe.lock().receive(bytes),
+            Content::Datagram(payload) => {
+                let payload = payload.strip_prefix(LEASE).expect("only leases");
+                self.replication
+                    .lease_message(made_up::id(from + 1), None, payload);
+            }
+        }
+    }
+
+    /// Syncs the log at once.
+    pub fn sync(&mut self) {
+        let _inside = self.runtime.enter();
+        self.node.engine.log().request_sync();
+        while self.disk.begin() {
+            self.disk.finish();
+        }
+    }
+}
+
+fn transport(node: &Arc<Node>, view: &ClusterView, plug: Plug) -> Arc<Transport> {
+    let (topology, layout) = (&view.topology, node.engine.store().layout());
+    let address = topology.members[&view.own].internal;
+    let mut options = Options::new(address, topology.cluster, view.own, layout);
+    options.clock = node.clock().clone();
+    options.broken_after = Duration::from_secs(2);
+    let dispatch = Dispatch {
+        node: Arc::downgrade(node),
+        executors: Executors::default(),
+    };
+    Transport::simulated(options, Arc::new(dispatch), Arc::new(plug))
+}
+
+async fn follow_log(replication: Arc<Replication>) {
+    let mut progress = replication.engine.log().progress_watch();
+    while progress.changed().await.is_ok() {
+        replication.waiters.marks_moved();
+    }
+}
+
+/// Passes messages on. It does not keep the node alive, since thousands of nodes end in one test.
+struct Dispatch {
+    node: Weak<Node>,
+    executors: Executors,
+}
+
+impl Dispatch {
+    fn node(&self) -> Arc<Node> {
+        self.node.upgrade().expect("the node outlives its tasks")
+    }
+
+    fn replication(&self) -> Arc<Replication> {
+        self.node().replication().expect("a cluster").clone()
+    }
+}
+
+impl Handler for Dispatch {
+    fn received(&self, from: &Arc<Inbound>, service: Service, call: Option<CallId>, body: Bytes) {
+        match (service, call) {
+            (Service::Execute, Some(call)) => {
+                self.executors.received(&self.node(), from, call, body)
+            }
+            _ => self.replication().received(from, service, call, body),
+        }
+    }
+
+    fn pushed(&self, from: NodeId, service: Service, body: Bytes) {
+        self.replication().pushed(from, service, &body);
+    }
+
+    fn link_changed(&self, peer: NodeId, up: bool) {
+        self.replication().link_changed(peer, up);
+    }
+}

@@ -1,0 +1,91 @@
+//! The disk under a log without threads: a simulation decides when a sync ends, and what a power loss leaves.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::flusher::{Batch, Flusher, Step};
+use super::log::Shared;
+use super::preparer::{Preparer, next_job};
+use super::segment::{SEGMENT_HEADER_BYTES, segment_name};
+use super::{Log, LogOffset};
+use crate::seams::random_range;
+
+/// Does the work of a log's threads, step by step.
+pub struct Disk {
+    shared: Arc<Shared>,
+    flusher: Flusher,
+    preparer: Preparer,
+    under_way: Option<Batch>,
+}
+
+impl Disk {
+    pub fn of(log: &Log) -> Disk {
+        let shared = log.shared().clone();
+        Disk {
+            flusher: Flusher::new(shared.clone()),
+            preparer: Preparer::new(shared.clone()),
+            shared,
+            under_way: None,
+        }
+    }
+
+    /// Prepares a segment if one is needed, and begins the next write or sync. Returns whether one is under way.
+    pub fn begin(&mut self) -> bool {
+        let job = next_job(&self.shared.tail.lock(), self.shared.segment_bytes);
+        if let Some(job) = job {
+            self.preparer.prepare(job).expect("room for a segment");
+        }
+        if self.under_way.is_none() {
+            let Step::Work(batch) = self.flusher.step(&mut self.shared.tail.lock()) else {
+                return false;
+            };
+            self.shared.pace.lock().begin(0, Instant::now());
+            self.under_way = Some(batch);
+        }
+        true
+    }
+
+    /// Ends the write or sync that is under way.
+    pub fn finish(&mut self) {
+        if let Some(batch) = self.under_way.take() {
+            self.flusher.work(batch).expect("a file that takes writes");
+            self.shared.pace.lock().end(Instant::now());
+        }
+    }
+
+    /// Returns the part of the log that is not synced.
+    pub fn unsynced(&self) -> Unsynced {
+        Unsynced {
+            directory: self.shared.directory.clone(),
+            from: self.shared.marks.durable(),
+            to: self.shared.tail.lock().end(),
+        }
+    }
+}
+
+/// The part of a log that is in the page cache at best.
+pub struct Unsynced {
+    directory: PathBuf,
+    from: LogOffset,
+    to: LogOffset,
+}
+
+impl Unsynced {
+    /// Loses all of it, or all behind some byte, which may be in the middle of a record. The log is closed by now.
+    pub fn lose(self) {
+        let written = self.to.position().saturating_sub(self.from.position());
+        let mut kept = self.from.position() + random_range(0..2) * random_range(0..written + 1);
+        for number in self.from.segment()..=self.to.segment() {
+            let path = self.directory.join(segment_name(number));
+            // The last segment may not have been prepared yet.
+            if let Ok(mut bytes) = fs::read(&path) {
+                bytes[kept as usize..].fill(0);
+                fs::write(&path, bytes).expect("a file that takes writes");
+            }
+            kept = SEGMENT_HEADER_BYTES;
+        }
+    }
+}
