@@ -128,8 +128,10 @@ impl Replication {
     /// Returns whether this node takes a peer for the leader of a partition, or would: it is heard, and it is reliable or
     /// the others can't do without it.
     pub(super) fn supports(&self, partition: PartitionId, peer: &Peer) -> bool {
-        peer.index == 0
-            || peer.may_lead() && (peer.is_reliable() || !self.can_do_without(partition, peer))
+        // Others that have found no leader for a while need it after all: one of their copies may be short.
+        let is_needed =
+            || !self.can_do_without(partition, peer) || !self.ordered.leaders.is_claimed(partition);
+        peer.index == 0 || peer.may_lead() && (peer.is_reliable() || is_needed())
     }
 
     fn can_do_without(&self, partition: PartitionId, peer: &Peer) -> bool {
