@@ -281,6 +281,10 @@ impl Replication {
         last: Position,
         behind: &[LogOffset],
     ) -> Option<LogOffset> {
+        // A later term may have begun while the promises came in. Its leader tells of it only once.
+        if self.ordered.leaders.term(partition) > term {
+            return None;
+        }
         let before = self.engine.log().appended();
         // Known before any other node can have the start.
         let sets = self.routes().route(partition).sets();
