@@ -92,7 +92,7 @@ fn a_filled_copy_knows_which_requests_were_executed() {
     let change = (piece.version, partition, DatabaseId::DEFAULT);
     copy.follow(
         LEADER,
-        piece.position.end,
+        (piece.position.end, LogOffset::ZERO),
         change,
         &requests,
         Some((TERM, &|_| true)),
