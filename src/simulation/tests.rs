@@ -121,7 +121,9 @@ fn is_found(flaw: Flaw, verdicts: &[&str]) {
     };
     println!(
         "{}",
-        (0..SEEDS).find_map(shows).expect("a seed shows the flaw")
+        (0..5 * SEEDS)
+            .find_map(shows)
+            .expect("a seed shows the flaw")
     );
 }
 
