@@ -205,11 +205,10 @@ impl World {
         holders.filter_map(|number| self.machines[number].process.as_ref())
     }
 
-    /// Returns whether all partitions have a leader, and those with writes all their copies. A leader learns only by a
-    /// write of a copy that has promised a term in vain.
+    /// Returns whether all partitions have a leader, and all their copies.
     fn is_in_step(&self) -> bool {
-        let is_in_step = |key| {
-            let copies = self.copies(self.partition_of(key));
+        let is_in_step = |id| {
+            let copies = self.copies(id);
             copies.iter().all(|copy| {
                 copy.is_in_step() && !copy.is_short() && copy.position() == copies[0].position()
             })
@@ -218,7 +217,7 @@ impl World {
             && self
                 .ids()
                 .all(|id| self.copies(id).iter().any(PartitionCopy::leads))
-            && KEYS.into_iter().all(is_in_step)
+            && self.ids().all(is_in_step)
     }
 
     /// Returns what all copies of a key hold.

@@ -36,7 +36,7 @@ fn execute_requests(leader: &Engine) {
     let partition = leader.store().partition_of(KEY);
     leader.promise(partition, TERM).unwrap();
     leader.lead(partition, TERM, Position::ZERO, &[]).unwrap();
-    let (reply, mut payload) = (vec![b'r'; 12_000], Vec::new());
+    let (reply, mut payload) = (vec![b'r'; 48_000], Vec::new());
     let others = (1..=100).map(|number| request(3, number));
     for id in std::iter::once(request(2, 7)).chain(others) {
         wait_for_room(leader, 2 * reply.len());

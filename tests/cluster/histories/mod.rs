@@ -158,6 +158,20 @@ fn a_node_restarts_again_and_again() {
 }
 
 #[test]
+fn a_node_joins_and_leaves() {
+    let mut trial = Trial::start(Link::Loopback, "everysec");
+    trial.suffer("joined, drained and removed", None, |cluster| {
+        let new = cluster.add();
+        cluster.wait_until_settled(NODES + 1);
+        let id = cluster.node_id(new);
+        cluster.operate(0, &["node", "drain", &id]);
+        cluster.terminate(new);
+        cluster.operate(0, &["node", "remove", &id]);
+    });
+    trial.judge();
+}
+
+#[test]
 fn a_node_is_cut_off() {
     let mut trial = Trial::start(Link::Network, "everysec");
     trial.cut(

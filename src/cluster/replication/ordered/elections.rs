@@ -17,6 +17,8 @@ use tokio::time::Instant;
 use super::wire::{Answer, Ask, Claim, Told, Vacancy};
 use crate::clock;
 
+use super::apart::Apart;
+use super::leaders::TAKEN_WITHIN;
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::Service;
@@ -85,6 +87,8 @@ pub async fn run(replication: Arc<Replication>) {
     replication.joined().await;
     let (mut often, mut seldom) = (clock::ticks(LOOK_EVERY), clock::ticks(CALM_LOOK_EVERY));
     let mut looks_left = CALM_AFTER;
+    let mut apart = Apart::new();
+    let mut given = BTreeMap::new();
     loop {
         tokio::select! {
             biased;
@@ -92,13 +96,24 @@ pub async fn run(replication: Arc<Replication>) {
             _ = often.tick(), if looks_left > 0 => looks_left -= 1,
             _ = seldom.tick(), if looks_left == 0 => {}
         }
+        apart.look(&replication);
         replication.hand_over().await;
         let advised = std::mem::take(&mut *replication.ordered.elections.advised.lock());
         let (released, others): (Vec<_>, Vec<_>) = advised
             .into_iter()
             .partition(|(_, term)| *term > Term::ZERO);
+        // Tried until a later term begins: others refuse this node while it is an epoch behind.
+        given.extend(
+            released
+                .into_iter()
+                .map(|(id, term)| (id, (term, Instant::now()))),
+        );
+        let leaders = &replication.ordered.leaders;
+        given.retain(|id, (term, at)| leaders.term(*id) <= *term && at.elapsed() < TAKEN_WITHIN);
         // Nobody has to be waited for where the leader has given up.
-        replication.campaign(released).await;
+        replication
+            .campaign(given.iter().map(|(id, (term, _))| (*id, *term)).collect())
+            .await;
         let vacant = replication.vacant().into_iter();
         if vacant.len() > 0 {
             looks_left = CALM_AFTER;
@@ -355,7 +370,7 @@ impl Replication {
         }
     }
 
-    fn tell_all(self: &Arc<Self>, ask: &Ask) {
+    pub(super) fn tell_all(self: &Arc<Self>, ask: &Ask) {
         self.tell(NodeSet::MAX & !OWN, ask);
     }
 

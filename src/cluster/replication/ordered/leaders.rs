@@ -18,7 +18,7 @@ use crate::seams::watch;
 use crate::wal::LogOffset;
 
 /// How long another node may take to lead partitions that it was given.
-const TAKEN_WITHIN: Duration = Duration::from_millis(300);
+pub(super) const TAKEN_WITHIN: Duration = Duration::from_millis(300);
 
 /// Pause before this node asks another one again to lead a partition.
 const GIVEN_AGAIN_AFTER: Duration = Duration::from_secs(5);

@@ -10,6 +10,7 @@
 //! | `health` | which nodes are fit to lead |
 //! | `elections` | finds a leader for partitions without one |
 //! | `lacking` | in which partitions a peer does not count |
+//! | `apart` | tells leaders of copies that stay apart |
 //! | `memory` | shares eviction among the leaders |
 //! | `modes` | databases that change over between one order and merging |
 //! | `moves` | partitions that get other replicas, and other leaders |
@@ -17,6 +18,7 @@
 //! | `follow` | takes in the logs of others |
 //! | `wire` | bodies of frames |
 
+mod apart;
 mod elections;
 mod follow;
 mod health;

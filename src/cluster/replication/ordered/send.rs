@@ -437,7 +437,7 @@ impl Replication {
         }
     }
 
-    fn hear_of_copy(&self, peer: &Peer, news: News) {
+    pub(super) fn hear_of_copy(&self, peer: &Peer, news: News) {
         if news.partition.index() >= self.routes().topology.placements.len() {
             return;
         }

@@ -126,6 +126,14 @@ impl Replication {
                 }
                 reply(Answer::Done);
             }
+            Ask::Apart { copies } => {
+                if let Some(peer) = self.peer_of(asker) {
+                    for (partition, term) in copies.into_iter().filter(|(id, _)| self.exists(*id)) {
+                        self.hear_of_apart(&peer, partition, Term::from_bits(term));
+                    }
+                }
+                reply(Answer::Done);
+            }
             Ask::Close { epoch, databases } => match self.to_close(epoch, databases) {
                 Some(all) => {
                     tokio::spawn(async move {

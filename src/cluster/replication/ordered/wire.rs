@@ -62,6 +62,11 @@ pub enum Ask {
         /// Partitions, the terms in which the asker leads them, and the databases as a set.
         databases: Vec<(PartitionId, u64, Vec<u8>)>,
     },
+    /// "My copies of these partitions are not in step."
+    Apart {
+        /// Partitions, and the terms that were promised.
+        copies: Vec<(PartitionId, u64)>,
+    },
 }
 
 /// Standing of a replica's copy; `None` if it makes no promise.
