@@ -1,4 +1,4 @@
-//! What the simulation replaces: sockets, threads and chance. Outside of unit tests these are the originals.
+//! Sockets, threads and chance, which the simulation replaces. Outside of unit tests these are the originals.
 //!
 //! Tokio's `select!` and `watch` are among them because they choose at random, and stable tokio takes no seed.
 

@@ -1,4 +1,4 @@
-//! What goes wrong, and when. Faults overlap, and each ends by itself.
+//! The schedule of faults. Faults overlap, and each ends by itself.
 
 use super::machine::Machine;
 use super::network::Network;

@@ -22,7 +22,7 @@ pub enum Outcome {
     Unknown,
 }
 
-/// What a key holds.
+/// The value of a key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Value {
     /// Number of writes.

@@ -37,7 +37,7 @@ pub struct Machine {
     wall_ahead: Ms,
     booted: Ms,
     has_run: bool,
-    /// What the last process left in the page cache.
+    /// Data that the last process left in the page cache.
     unsynced: Option<Unsynced>,
     /// When the sync ends that is under way.
     synced_at: Option<Ms>,

@@ -1,4 +1,4 @@
-//! What a copy of an ordered partition knows after a restart: that it is short, and which requests were executed.
+//! A copy of an ordered partition knows after a restart that it is short, and which requests were executed.
 
 use std::path::Path;
 use std::sync::Arc;

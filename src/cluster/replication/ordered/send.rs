@@ -82,7 +82,7 @@ async fn open(
     let answer = link.call(Service::Changes, &actor.0.to_le_bytes()).await?;
     let (mut followed, news) = wire::read_acknowledgement(&answer)?;
     let log = replication.engine.log();
-    // What the peer tells first, it has from earlier runs of this node.
+    // The first offset that the peer tells is from earlier runs of this node.
     let earlier = *first_told.entry(actor).or_insert(followed);
     if log.started_at() < followed && followed <= earlier {
         // This node has lost the end of its log, and new records have the same places: the peer may have none of them. With
