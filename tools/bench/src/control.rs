@@ -34,9 +34,7 @@ impl Control {
 
     /// Sends a command and converts its reply with `read`. An error reply becomes an error.
     fn call<T>(&mut self, args: &[&[u8]], read: impl FnOnce(&Reply<'_>) -> Option<T>) -> Result<T> {
-        let mut request = Vec::new();
-        write_command(&mut request, args);
-        self.stream.write_all(&request).context("sending")?;
+        self.send(args)?;
         self.buffer.clear();
         let mut chunk = [0; 4096];
         loop {
@@ -56,6 +54,35 @@ impl Control {
                 return read(&reply).ok_or_else(wrong);
             }
         }
+    }
+
+    /// Sends a command without waiting for its reply.
+    pub fn send(&mut self, args: &[&[u8]]) -> Result<()> {
+        let mut request = Vec::new();
+        write_command(&mut request, args);
+        self.stream.write_all(&request).context("sending")
+    }
+
+    /// Executes a command, and drops its reply as it arrives, unless it is an error.
+    pub fn discard(&mut self, args: &[&[u8]]) -> Result<()> {
+        const END: &[u8] = b"+PONG\r\n";
+        self.send(args)?;
+        self.send(&[b"PING"])?;
+        self.buffer.clear();
+        let mut chunk = vec![0; 256 * 1024];
+        while !self.buffer.ends_with(END) {
+            let n = self.stream.read(&mut chunk).context("receiving")?;
+            match &chunk[..n] {
+                [] => return Err(Error::Closed),
+                [b'-', text @ ..] if self.buffer.is_empty() => {
+                    return Err(Error::Refused(String::from_utf8_lossy(text).into_owned()));
+                }
+                read => self
+                    .buffer
+                    .extend_from_slice(&read[n.saturating_sub(END.len())..]),
+            }
+        }
+        Ok(())
     }
 
     /// Executes a command whose reply is a status.

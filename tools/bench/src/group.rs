@@ -54,7 +54,7 @@ impl Group {
     /// Redis master.
     pub fn entrances(&self) -> Vec<u16> {
         let used = match self.servers[0].product() {
-            Product::Coterie => &self.servers[..],
+            Product::Coterie | Product::Echo => &self.servers[..],
             Product::Redis => &self.servers[..1],
         };
         used.iter().map(Server::port).collect()
@@ -141,7 +141,7 @@ impl Group {
                 let online = text.matches("state=online").count();
                 Ok((online + 1 < count).then_some(text))
             }
-            Product::Coterie => {
+            Product::Coterie | Product::Echo => {
                 let known = format!("cluster_known_nodes:{count}");
                 let size = format!("cluster_size:{count}");
                 let wanted = [

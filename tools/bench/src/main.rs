@@ -3,6 +3,7 @@
 
 mod cases;
 mod control;
+mod echo;
 mod error;
 mod generator;
 mod group;
@@ -53,7 +54,7 @@ struct Args {
     /// Length of each measured run in seconds [default: 4; with --quick 0.5].
     #[arg(long)]
     seconds: Option<f64>,
-    /// Keys in the cases memory, restart and checkpoint [default: 1000000; with --quick 50000].
+    /// Keys or elements in the cases with one server [default: 1000000; with --quick 50000].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..1_000_000_000))]
     keys: Option<u64>,
     /// Use short runs and few keys: checks that everything works, but the figures are not
@@ -64,7 +65,7 @@ struct Args {
     /// processor during it, and keep the least disturbed result.
     #[arg(long, value_name = "PERCENT")]
     max_other: Option<f64>,
-    /// Processors for the servers, e.g. 0 or 0,1 (Coterie gets as many threads).
+    /// Processors for the servers, e.g. 0 or 0,1 (both get as many threads).
     #[arg(long, value_delimiter = ',', default_value = "0")]
     server_cpu: Vec<usize>,
     /// Processors for the load generator.
@@ -90,6 +91,9 @@ struct Args {
     /// Server to compare with redis-server.
     #[arg(long, value_enum, default_value = "coterie", hide = true)]
     subject: Subject,
+    /// Be the bare echo on this port.
+    #[arg(long, hide = true)]
+    echo: Option<u16>,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -116,6 +120,9 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<()> {
+    if let Some(port) = args.echo {
+        echo::serve(port).context("serving")?;
+    }
     let cases = cases::select(&args.cases)?;
     if args.list {
         for case in &cases {
@@ -168,6 +175,7 @@ fn settings(args: &Args) -> Result<Settings> {
         launcher: Launcher {
             redis: args.redis_server.clone(),
             coterie: args.coterie.clone().map_or_else(beside, Ok)?,
+            bench: std::env::current_exe().context("finding this program")?,
             coterie_args: args.coterie_arg.clone(),
             cpus: (!args.no_pin).then(|| args.server_cpu.clone()),
             data: args.dir.clone().unwrap_or_else(std::env::temp_dir),
@@ -205,7 +213,7 @@ fn facts(args: &Args, settings: &Settings) -> Result<Vec<(String, String)>> {
     facts.push(("processors".into(), cpus));
     let (rounds, seconds, keys) = (settings.rounds, settings.seconds, settings.many_keys);
     let runs = format!(
-        "median of {rounds} interleaved rounds of {seconds} s; {keys} keys in the cases memory, restart and checkpoint"
+        "median of {rounds} interleaved rounds of {seconds} s; {keys} keys in the cases with one server"
     );
     facts.push(("runs".into(), runs));
     Ok(facts)

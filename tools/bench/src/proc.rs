@@ -122,6 +122,14 @@ pub fn resident(pid: u32) -> Memory {
     }
 }
 
+/// Returns the most resident memory that a process has had, in bytes.
+pub fn peak_resident(pid: u32) -> u64 {
+    kilobytes(
+        &fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default(),
+        "VmHWM:",
+    )
+}
+
 /// Returns the proportional memory of a process and its children: pages shared after a fork count
 /// once, copied ones twice (`Pss` and `Pss_Anon` of `/proc/PID/smaps_rollup`).
 pub fn proportional_with_children(pid: u32) -> Memory {

@@ -46,6 +46,18 @@ impl Durability {
 pub enum Product {
     Redis,
     Coterie,
+    /// See [`crate::echo`].
+    Echo,
+}
+
+impl Product {
+    pub fn name(self) -> &'static str {
+        match self {
+            Product::Redis => "Redis",
+            Product::Coterie => "Coterie",
+            Product::Echo => "bare echo",
+        }
+    }
 }
 
 /// A server with its durability setting, as one side of a comparison.
@@ -57,10 +69,7 @@ pub struct Contender {
 
 impl Contender {
     pub fn label(&self) -> String {
-        let product = match self.product {
-            Product::Redis => "Redis",
-            Product::Coterie => "Coterie",
-        };
+        let product = self.product.name();
         format!("{product}, {}", self.durability.name())
     }
 }
@@ -82,6 +91,8 @@ pub enum Role {
 pub struct Launcher {
     pub redis: PathBuf,
     pub coterie: PathBuf,
+    /// This program, which is also the bare echo.
+    pub bench: PathBuf,
     pub coterie_args: Vec<OsString>,
     pub cpus: Option<Vec<usize>>,
     /// Directory in which the servers' data directories are created.
@@ -209,9 +220,14 @@ impl Launcher {
         let mut command = match contender.product {
             Product::Redis => self.redis_command(contender.durability, role),
             Product::Coterie => self.coterie_command(contender.durability, role),
+            Product::Echo => Command::new(&self.bench),
         };
-        command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"]);
-        command.arg(dir);
+        match contender.product {
+            Product::Echo => command.args(["--echo", &port.to_string()]),
+            _ => command
+                .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"])
+                .arg(dir),
+        };
         let output = File::create(dir.join(OUTPUT));
         let (out, err) = match output.and_then(|file| Ok((file.try_clone()?, file))) {
             Ok((out, err)) => (Stdio::from(out), Stdio::from(err)),
@@ -225,6 +241,9 @@ impl Launcher {
 
     fn redis_command(&self, durability: Durability, role: Role) -> Command {
         let mut command = Command::new(&self.redis);
+        if let (Some(cpus @ [_, _, ..]), Role::Alone) = (self.cpus.as_deref(), role) {
+            command.args(["--io-threads", &cpus.len().to_string()]);
+        }
         // No automatic snapshots and log rewrites: they would disturb some of the runs.
         command.args(["--save", "", "--auto-aof-rewrite-percentage", "0"]);
         match durability {
@@ -272,6 +291,7 @@ impl Launcher {
         match product {
             Product::Redis => &self.redis,
             Product::Coterie => &self.coterie,
+            Product::Echo => &self.bench,
         }
     }
 

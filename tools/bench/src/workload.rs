@@ -7,7 +7,14 @@ use crate::resp::{Reply, write_command};
 
 /// Placeholder for the key in a template: 16 bytes, of which the 12 digits are the key's number.
 pub const KEY: &[u8] = b"key:000000000000";
-const DIGITS: usize = 12;
+/// Placeholder for such a number alone, or in another word.
+pub const NUMBER: &[u8] = b"000000000000";
+const DIGITS: usize = NUMBER.len();
+/// Usual size of values, in bytes.
+pub const VALUE: usize = 64;
+
+/// A command with placeholders.
+pub type Words = &'static [&'static [u8]];
 
 /// Expected reply of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,19 +70,23 @@ pub trait Workload {
 #[derive(Debug, Clone)]
 pub struct Template {
     frame: Vec<u8>,
-    digits_at: Option<usize>,
+    digits_at: Vec<usize>,
 }
 
 impl Template {
-    /// `args` may contain [`KEY`] once.
+    /// `args` may contain placeholders.
     pub fn new(args: &[&[u8]]) -> Self {
         let mut frame = Vec::new();
         write_command(&mut frame, args);
-        let key_at = frame.windows(KEY.len()).position(|w| w == KEY);
-        Self {
-            digits_at: key_at.map(|at| at + KEY.len() - DIGITS),
-            frame,
-        }
+        let digits_at = (0..frame.len())
+            .filter(|at| frame[*at..].starts_with(NUMBER))
+            .collect();
+        Self { digits_at, frame }
+    }
+
+    /// Returns the size of the request in bytes.
+    pub fn size(&self) -> usize {
+        self.frame.len()
     }
 
     pub fn set(value_len: usize) -> Self {
@@ -87,10 +98,15 @@ impl Template {
     }
 
     pub fn write(&self, out: &mut Vec<u8>, key: u64) {
+        self.write_each(out, || key);
+    }
+
+    /// Appends the request with another number for each placeholder.
+    fn write_each(&self, out: &mut Vec<u8>, mut key: impl FnMut() -> u64) {
         let start = out.len();
         out.extend_from_slice(&self.frame);
-        if let Some(at) = self.digits_at {
-            write_digits(&mut out[start + at..start + at + DIGITS], key);
+        for at in &self.digits_at {
+            write_digits(&mut out[start + at..start + at + DIGITS], key());
         }
     }
 }
@@ -158,6 +174,14 @@ impl Random {
         Self::new(Template::set(value_len), keys, Expected::Ok)
     }
 
+    /// Gives it other keys than the requests that it takes turns with.
+    pub fn seeded(self, seed: u64) -> Self {
+        Self {
+            rng: Rng::new(seed),
+            ..self
+        }
+    }
+
     pub fn get(keys: u64, value_len: usize) -> Self {
         Self::new(Template::get(), keys, Expected::Bulk(value_len))
     }
@@ -165,7 +189,7 @@ impl Random {
 
 impl Workload for Random {
     fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected> {
-        self.template.write(out, self.rng.below(self.keys));
+        self.template.write_each(out, || self.rng.below(self.keys));
         Some(self.expected)
     }
 }
@@ -227,6 +251,7 @@ pub struct Sequence {
     template: Template,
     next: u64,
     keys: u64,
+    expected: Expected,
 }
 
 impl Sequence {
@@ -235,6 +260,16 @@ impl Sequence {
             template: Template::set(value_len),
             next: 0,
             keys,
+            expected: Expected::Ok,
+        }
+    }
+
+    pub fn of(words: &[&[u8]], keys: u64) -> Self {
+        Self {
+            template: Template::new(words),
+            next: 0,
+            keys,
+            expected: Expected::Answer,
         }
     }
 }
@@ -246,7 +281,7 @@ impl Workload for Sequence {
         }
         self.template.write(out, self.next);
         self.next += 1;
-        Some(Expected::Ok)
+        Some(self.expected)
     }
 }
 

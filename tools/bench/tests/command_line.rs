@@ -54,6 +54,10 @@ fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
         "mixed-p30",
         "set-always-1",
         "memory",
+        "echo-p30",
+        "zpopmin-p64",
+        "memory-blocked",
+        "stall-ltrim",
         "restart-log",
         "restart-checkpoint",
         "checkpoint",
@@ -81,7 +85,7 @@ fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
         let (ratios, figures): (Vec<_>, Vec<_>) = rows[at..at + mine]
             .iter()
             .partition(|row| row[1].starts_with("ratio "));
-        let references = if case == "mixed-p30" { 2 } else { 1 };
+        let references = if case.contains("-p") { 2 } else { 1 };
         assert_eq!(
             (figures.len(), ratios.len()),
             (references + 1, references),

@@ -118,10 +118,7 @@ impl Side {
     }
 
     fn label(&self) -> String {
-        let product = match self.product {
-            Product::Redis => "Redis",
-            Product::Coterie => "Coterie",
-        };
+        let product = self.product.name();
         match self.nodes {
             1 => format!("{product} x1"),
             nodes => format!("{product} x{nodes}, {}", self.manner),

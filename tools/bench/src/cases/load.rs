@@ -3,14 +3,18 @@
 use std::time::Duration;
 
 use crate::{
-    cases::{Case, Entry, Settings, fill, labels},
+    cases::{
+        Case, Entry, Settings,
+        commands::{self, CHANNEL, Commands, ITEM},
+        labels, send_all,
+    },
     error::{Error, Result},
     generator::{Generator, Pacing, Until},
     listeners::Listeners,
     proc::{Others, threads_cpu},
     report::{Metric, OTHER_CPU, Sample, compared, hint},
-    server::{Contender, Durability, Server},
-    workload::{Expected, KEY, Mix, Random, Template, Turns, Workload},
+    server::{Contender, Durability, Product, Server},
+    workload::{Sequence, VALUE},
 };
 
 const METRICS: &[Metric] = &[
@@ -22,202 +26,119 @@ const METRICS: &[Metric] = &[
     hint("generator CPU %", 0),
     OTHER_CPU,
 ];
-const KEYS: u64 = 100_000;
-const VALUE: usize = 64;
-
-#[derive(Debug, Clone, Copy)]
-enum Commands {
-    Get,
-    Set,
-    /// Ten GET to one SET.
-    Mixed,
-    /// Requests with a label, sent in turn.
-    Turns(
-        &'static str,
-        &'static [(&'static [&'static [u8]], Expected)],
-    ),
-}
-
-const ITEM: &[u8] = b"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-const SET_QUEUED: (&[&[u8]], Expected) = (&[b"SET", KEY, ITEM], Expected::Queued);
-const LIST: Commands = Commands::Turns(
-    "LPUSH, LPOP",
-    &[
-        (&[b"LPUSH", b"list", KEY], Expected::Integer),
-        (&[b"LPOP", b"list"], Expected::Answer),
-    ],
-);
-const HASH: Commands = Commands::Turns(
-    "HSET, HGET",
-    &[
-        (&[b"HSET", b"hash", KEY, ITEM], Expected::Integer),
-        (&[b"HGET", b"hash", KEY], Expected::Answer),
-    ],
-);
-const MEMBERS: Commands = Commands::Turns("SADD", &[(&[b"SADD", b"set", KEY], Expected::Integer)]);
-const RANKED: Commands = Commands::Turns(
-    "ZADD, ZRANGE of 10",
-    &[
-        (&[b"ZADD", b"zset", b"1", KEY], Expected::Integer),
-        (&[b"ZRANGE", b"zset", b"0", b"9"], Expected::Answer),
-    ],
-);
-const STREAM: Commands = Commands::Turns(
-    "XADD, at most about 1000 entries",
-    &[(
-        &[
-            b"XADD", b"stream", b"MAXLEN", b"~", b"1000", b"*", b"field", KEY,
-        ],
-        Expected::Answer,
-    )],
-);
-const SCRIPT: Commands = Commands::Turns(
-    "EVAL of a SET",
-    &[(
-        &[
-            b"EVAL",
-            b"return redis.call('set', KEYS[1], ARGV[1])",
-            b"1",
-            KEY,
-            ITEM,
-        ],
-        Expected::Ok,
-    )],
-);
-const TRANSACTION: Commands = Commands::Turns(
-    "MULTI of 10 SET",
-    &[
-        (&[b"MULTI"], Expected::Unconfirmed),
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        SET_QUEUED,
-        (&[b"EXEC"], Expected::Answer),
-    ],
-);
-
-const CHANNEL: &[u8] = b"channel";
-const MESSAGE: Commands = Commands::Turns(
-    "PUBLISH",
-    &[(&[b"PUBLISH", CHANNEL, ITEM], Expected::Integer)],
-);
-
-impl Commands {
-    fn workload(self) -> Box<dyn Workload> {
-        match self {
-            Commands::Get => Box::new(Random::get(KEYS, VALUE)),
-            Commands::Set => Box::new(Random::set(KEYS, VALUE)),
-            Commands::Mixed => {
-                let (get, set) = (Random::get(KEYS, VALUE), Random::set(KEYS, VALUE));
-                Box::new(Mix::new(10, get, set))
-            }
-            Commands::Turns(_, requests) => {
-                let random = |(words, expected): &(&[&[u8]], Expected)| {
-                    Random::new(Template::new(words), KEYS, *expected)
-                };
-                Box::new(Turns::new(requests.iter().map(random).collect()))
-            }
-        }
-    }
-
-    fn words(self) -> &'static str {
-        match self {
-            Commands::Get => "GET",
-            Commands::Set => "SET",
-            Commands::Mixed => "10 GET : 1 SET",
-            Commands::Turns(words, _) => words,
-        }
-    }
-}
-
 pub fn entries() -> Vec<Entry> {
-    use Commands::{Get, Mixed, Set};
-    use Durability::{Always, Everysec, None};
-    // Coterie always writes its log; Redis is measured with and without one.
-    let usual: &[Durability] = &[None, Everysec];
-    let plain = |name, commands, pipeline| entry(name, commands, 50, pipeline, usual, Everysec);
-    vec![
-        plain("get-p1", Get, 1),
-        plain("set-p1", Set, 1),
-        plain("mixed-p1", Mixed, 1),
-        plain("get-p30", Get, 30),
-        plain("set-p30", Set, 30),
-        plain("mixed-p30", Mixed, 30),
-        plain("list-p1", LIST, 1),
-        plain("hash-p1", HASH, 1),
-        plain("sadd-p1", MEMBERS, 1),
-        plain("zset-p1", RANKED, 1),
-        plain("xadd-p1", STREAM, 1),
-        plain("eval-p1", SCRIPT, 1),
-        plain("multi-p12", TRANSACTION, 12),
-        plain("list-p30", LIST, 30),
-        plain("hash-p30", HASH, 30),
-        plain("sadd-p30", MEMBERS, 30),
-        plain("zset-p30", RANKED, 30),
-        plain("xadd-p30", STREAM, 30),
-        plain("eval-p30", SCRIPT, 30),
-        publish("publish-1", 1),
-        publish("publish-100", 100),
-        publish("publish-1000", 1000),
-        entry("set-everysec-50", Set, 50, 1, &[Everysec], Everysec),
-        entry("set-always-1", Set, 1, 1, &[Always], Always),
-        entry("set-always-50", Set, 50, 1, &[Always], Always),
-        entry("set-always-200", Set, 200, 1, &[Always], Always),
-    ]
+    use Durability::{Always, Everysec};
+    let mut entries = Vec::new();
+    for pipeline in [1, 30, 64] {
+        for (name, commands) in commands::usual() {
+            entries.push(Plan::new(commands, pipeline).entry(format!("{name}-p{pipeline}")));
+        }
+    }
+    entries.push(Plan::new(commands::mixed(), 16).entry("mixed-p16"));
+    entries.push(Plan::new(commands::large_set(), 16).entry("set-4k-p16"));
+    entries.push(Plan::new(commands::transaction(), 12).entry("multi-p12"));
+    for pipeline in [1, 30] {
+        let plan = Plan {
+            has_echo: true,
+            redis: &[Durability::None],
+            ..Plan::new(commands::mixed(), pipeline)
+        };
+        entries.push(plan.entry(format!("echo-p{pipeline}")));
+    }
+    for listeners in [1, 100, 1000] {
+        let plan = Plan {
+            listeners,
+            connections: 10,
+            redis: &[Durability::None],
+            ..Plan::new(commands::publish(), 1)
+        };
+        entries.push(plan.entry(format!("publish-{listeners}")));
+    }
+    let durable = |connections, redis: &'static [Durability]| Plan {
+        connections,
+        redis,
+        durability: redis[0],
+        ..Plan::new(commands::set(), 1)
+    };
+    entries.push(durable(50, &[Everysec]).entry("set-everysec-50"));
+    entries.extend(
+        [1, 50, 200].map(|count| durable(count, &[Always]).entry(format!("set-always-{count}"))),
+    );
+    entries
 }
 
-fn entry(
-    name: &'static str,
+#[derive(Clone)]
+struct Plan {
     commands: Commands,
     connections: usize,
     pipeline: usize,
+    /// Number of subscribers to the published messages.
+    listeners: usize,
+    durability: Durability,
     redis: &'static [Durability],
-    subject: Durability,
-) -> Entry {
-    let description = format!(
-        "{}, {VALUE}-byte values, {KEYS} keys uniformly random, {connections} connections, pipeline {pipeline}",
-        commands.words()
-    );
-    Entry::new(name, description, move |settings| Load {
-        contenders: settings.contenders(redis, subject),
-        commands,
-        connections,
-        listeners: 0,
-        pacing: Pacing::Closed { pipeline },
-        servers: Vec::new(),
-    })
+    /// Whether the bare echo is measured, too.
+    has_echo: bool,
 }
 
-/// A case that publishes messages to a number of subscribers.
-fn publish(name: &'static str, listeners: usize) -> Entry {
-    let description = format!(
-        "PUBLISH to {listeners} listeners, {VALUE}-byte messages, 10 connections, pipeline 1"
-    );
-    Entry::new(name, description, move |settings| Load {
-        contenders: settings.contenders(&[Durability::None], Durability::Everysec),
-        commands: MESSAGE,
-        connections: 10,
-        listeners,
-        pacing: Pacing::Closed { pipeline: 1 },
-        servers: Vec::new(),
-    })
+impl Plan {
+    fn new(commands: Commands, pipeline: usize) -> Self {
+        Plan {
+            commands,
+            connections: 50,
+            pipeline,
+            listeners: 0,
+            durability: Durability::Everysec,
+            // Coterie always writes its log; Redis is measured with and without one.
+            redis: &[Durability::None, Durability::Everysec],
+            has_echo: false,
+        }
+    }
+
+    fn entry(self, name: impl Into<String>) -> Entry {
+        let what = match self.listeners {
+            0 => format!("random keys, values of {VALUE} bytes unless stated"),
+            count => format!("{VALUE}-byte messages to {count} listeners"),
+        };
+        let description = format!(
+            "{}; {what}, {} connections, pipeline {}",
+            self.commands.label, self.connections, self.pipeline
+        );
+        Entry::new(name, description, move |settings| {
+            let echo = self.has_echo.then_some(Contender {
+                product: Product::Echo,
+                durability: Durability::None,
+            });
+            Load {
+                contenders: echo
+                    .into_iter()
+                    .chain(settings.contenders(self.redis, self.durability))
+                    .collect(),
+                keys: settings.many_keys.div_ceil(self.commands.thinning),
+                plan: self.clone(),
+                servers: Vec::new(),
+            }
+        })
+    }
 }
 
 struct Load {
     contenders: Vec<Contender>,
-    commands: Commands,
-    connections: usize,
-    /// Number of subscribers to the published messages.
-    listeners: usize,
-    pacing: Pacing,
+    plan: Plan,
+    keys: u64,
     /// All servers run for the whole case, as their rounds interleave.
     servers: Vec<Server>,
+}
+
+impl Load {
+    fn start(&self, settings: &Settings, contender: Contender) -> Result<Server> {
+        let server = settings.launcher.start(contender)?;
+        if let Some(words) = self.plan.commands.fill
+            && contender.product != Product::Echo
+        {
+            send_all(&server, Sequence::of(words, self.keys))?;
+        }
+        Ok(server)
+    }
 }
 
 impl Case for Load {
@@ -230,34 +151,59 @@ impl Case for Load {
     }
 
     fn prepare(&mut self, settings: &Settings) -> Result<()> {
-        for &contender in &self.contenders {
-            let server = settings.launcher.start(contender)?;
-            fill(&server, KEYS, VALUE)?;
-            self.servers.push(server);
+        if !self.plan.commands.is_finite {
+            self.servers = self
+                .contenders
+                .iter()
+                .map(|contender| self.start(settings, *contender))
+                .collect::<Result<_>>()?;
         }
         Ok(())
     }
 
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample> {
-        let server = &self.servers[contender];
-        let mut generator = Generator::connect(server.port(), self.connections)?;
-        let mut workload = self.commands.workload();
-        let listeners = (self.listeners > 0)
-            .then(|| Listeners::start(server.port(), self.listeners, CHANNEL, ITEM))
+        let server = match self.servers.get(contender) {
+            Some(server) => server,
+            None => &self.start(settings, self.contenders[contender])?,
+        };
+        let (commands, pacing) = (
+            &self.plan.commands,
+            Pacing::Closed {
+                pipeline: self.plan.pipeline,
+            },
+        );
+        let mut generator = Generator::connect(server.port(), self.plan.connections)?;
+        let mut workload = commands.workload(self.keys);
+        let listeners = (self.plan.listeners > 0)
+            .then(|| Listeners::start(server.port(), self.plan.listeners, CHANNEL, ITEM))
             .transpose()?;
         let seconds = Duration::from_secs_f64(settings.seconds);
-        let warm_up = generator.run(&mut *workload, self.pacing, Until::Elapsed(seconds / 4))?;
+        let warm_up = match commands.is_finite {
+            true => 0,
+            false => {
+                generator
+                    .run(&mut workload, pacing, Until::Elapsed(seconds / 4))?
+                    .operations
+            }
+        };
 
         let others = Others::watch([server.pid()]);
         let cpu = || (threads_cpu(server.pid()), threads_cpu(std::process::id()));
         let before = cpu();
-        let tally = generator.run(&mut *workload, self.pacing, Until::Elapsed(seconds))?;
+        let tally = match commands.is_finite {
+            true => generator.run(
+                &mut Sequence::of(commands.requests[0].0, self.keys),
+                pacing,
+                Until::Exhausted,
+            )?,
+            false => generator.run(&mut workload, pacing, Until::Elapsed(seconds))?,
+        };
         let after = cpu();
         let other_percent = others.percent();
         let rest = generator.drain()?;
         if let Some(listeners) = listeners {
-            let published = warm_up.operations + tally.operations + rest.operations;
-            let (heard, sent) = (listeners.end()?, published * self.listeners as u64);
+            let published = warm_up + tally.operations + rest.operations;
+            let (heard, sent) = (listeners.end()?, published * self.plan.listeners as u64);
             if heard != sent {
                 let lost = format!("{heard} messages heard of {sent}");
                 return Err(Error::WrongReply(lost));

@@ -1,11 +1,16 @@
-//! Memory per key.
+//! Memory per key, element and client.
 
 use crate::{
-    cases::{Case, Entry, Settings, fill, labels},
+    cases::{
+        Case, Entry, Settings,
+        commands::{HSET, LPUSH, SADD, XADD, ZADD},
+        fill, labels, send_all,
+    },
     error::Result,
     proc::resident,
     report::{Metric, Sample, compared},
     server::{Contender, Durability},
+    workload::{Sequence, Words},
 };
 
 const METRICS: &[Metric] = &[
@@ -15,17 +20,51 @@ const METRICS: &[Metric] = &[
 ];
 const VALUE: usize = 32;
 
+/// Fits the usual limit of 1024 open files.
+const CLIENTS: u64 = 900;
+
+#[derive(Clone, Copy)]
+enum Items {
+    Keys,
+    Elements(Words),
+    /// Clients that have had one reply, and may have sent another request.
+    Clients(Option<Words>),
+}
+
 pub fn entries() -> Vec<Entry> {
-    let description = format!(
-        "growth of resident memory by 16-byte keys with {VALUE}-byte values, divided by their number"
-    );
-    vec![Entry::new("memory", description, |settings| Memory {
-        contenders: settings.contenders(&[Durability::None], Durability::Everysec),
-    })]
+    let cases = [
+        ("memory", "16-byte keys with 32-byte values", Items::Keys),
+        ("memory-list", "16-byte elements", Items::Elements(LPUSH)),
+        (
+            "memory-stream",
+            "entries of 16 bytes",
+            Items::Elements(XADD),
+        ),
+        ("memory-hash", "fields of 64 bytes", Items::Elements(HSET)),
+        ("memory-set", "16-byte members", Items::Elements(SADD)),
+        ("memory-zset", "16-byte members", Items::Elements(ZADD)),
+        ("memory-idle", "idle clients", Items::Clients(None)),
+        (
+            "memory-blocked",
+            "clients in BLPOP",
+            Items::Clients(Some(&[b"BLPOP", b"list", b"0"])),
+        ),
+    ];
+    cases
+        .map(|(name, what, items)| {
+            let description =
+                format!("growth of resident memory by {what}, divided by their number");
+            Entry::new(name, description, move |settings| Memory {
+                contenders: settings.contenders(&[Durability::None], Durability::Everysec),
+                items,
+            })
+        })
+        .into()
 }
 
 struct Memory {
     contenders: Vec<Contender>,
+    items: Items,
 }
 
 impl Case for Memory {
@@ -40,11 +79,22 @@ impl Case for Memory {
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample> {
         let server = settings.launcher.start(self.contenders[contender])?;
         let before = resident(server.pid());
-        fill(&server, settings.many_keys, VALUE)?;
+        let (mut clients, mut count) = (Vec::new(), settings.many_keys);
+        match self.items {
+            Items::Keys => fill(&server, count, VALUE)?,
+            Items::Elements(words) => send_all(&server, Sequence::of(words, count))?,
+            Items::Clients(request) => {
+                count = CLIENTS;
+                for _ in 0..count {
+                    let mut client = server.control()?;
+                    client.status(&[b"PING"])?;
+                    request.map(|words| client.send(words)).transpose()?;
+                    clients.push(client);
+                }
+            }
+        }
         let after = resident(server.pid());
-        let per_key = |after: u64, before: u64| {
-            after.saturating_sub(before) as f64 / settings.many_keys as f64
-        };
+        let per_key = |after: u64, before: u64| after.saturating_sub(before) as f64 / count as f64;
         Ok(vec![
             per_key(after.total, before.total),
             per_key(after.anonymous, before.anonymous),

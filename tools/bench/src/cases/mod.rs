@@ -2,9 +2,11 @@
 
 mod checkpoint;
 mod cluster;
+mod commands;
 mod load;
 mod memory;
 mod restart;
+mod stalls;
 mod timeline;
 
 use std::path::PathBuf;
@@ -28,7 +30,7 @@ pub struct Settings {
     /// CPU usage of other processes, in percent of one processor, above which a round is repeated
     /// (at most twice).
     pub max_other: Option<f64>,
-    /// Number of keys in the cases memory, restart and checkpoint.
+    /// Number of keys or elements in the cases with one server.
     pub many_keys: u64,
     /// Requests per second in the case timeline.
     pub timeline_rate: f64,
@@ -70,19 +72,19 @@ pub trait Case {
 type Make = dyn Fn(&Settings) -> Box<dyn Case>;
 
 pub struct Entry {
-    pub name: &'static str,
+    pub name: String,
     pub description: String,
     make: Box<Make>,
 }
 
 impl Entry {
     fn new<C: Case + 'static>(
-        name: &'static str,
+        name: impl Into<String>,
         description: impl Into<String>,
         make: impl Fn(&Settings) -> C + 'static,
     ) -> Self {
         Self {
-            name,
+            name: name.into(),
             description: description.into(),
             make: Box::new(move |settings| Box::new(make(settings))),
         }
@@ -104,7 +106,7 @@ impl Entry {
             }
         }
         Ok(Outcome {
-            case: self.name.into(),
+            case: self.name.clone(),
             description: self.description.clone(),
             metrics: case.metrics(),
             contenders: labels.into_iter().zip(samples).collect(),
@@ -150,6 +152,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(memory::entries());
     cases.extend(restart::entries());
     cases.extend(checkpoint::entries());
+    cases.extend(stalls::entries());
     cases.extend(cluster::entries());
     cases.extend(timeline::entries());
     cases
@@ -164,7 +167,7 @@ pub fn select(names: &[String]) -> Result<Vec<Entry>> {
     {
         return Err(Error::UnknownCase(unknown.clone()));
     }
-    cases.retain(|case| names.is_empty() || names.iter().any(|name| name == case.name));
+    cases.retain(|case| names.is_empty() || names.contains(&case.name));
     Ok(cases)
 }
 
@@ -174,15 +177,16 @@ fn labels(contenders: &[Contender]) -> Vec<String> {
 
 /// Writes keys 0 to `keys` - 1 to a server over the network, and checks their number.
 fn fill(server: &Server, keys: u64, value_len: usize) -> Result<()> {
+    send_all(server, Sequence::set(keys, value_len))?;
+    expect_keys(server, keys)
+}
+
+fn send_all(server: &Server, mut requests: Sequence) -> Result<()> {
     const CONNECTIONS: usize = 16;
     const PIPELINE: Pacing = Pacing::Closed { pipeline: 64 };
-    let mut generator = Generator::connect(server.port(), CONNECTIONS)?;
-    generator.run(
-        &mut Sequence::set(keys, value_len),
-        PIPELINE,
-        Until::Exhausted,
-    )?;
-    expect_keys(server, keys)
+    Generator::connect(server.port(), CONNECTIONS)?
+        .run(&mut requests, PIPELINE, Until::Exhausted)
+        .map(drop)
 }
 
 fn expect_keys(server: &Server, keys: u64) -> Result<()> {

@@ -83,6 +83,6 @@ fn compact(server: &Server, product: Product) -> Result<()> {
         // With an append-only file, Redis loads nothing else at the start: a SAVE would have no
         // effect.
         Product::Redis => control.rewrite_append_only_file(),
-        Product::Coterie => control.status(&[b"SAVE"]),
+        _ => control.status(&[b"SAVE"]),
     }
 }

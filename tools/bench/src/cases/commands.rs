@@ -1,0 +1,151 @@
+//! The commands that cases send, and the data that they need.
+
+use crate::workload::{Expected, KEY, NUMBER, Random, Template, Turns, VALUE, Words};
+use Expected::{Answer, Bulk, Integer};
+
+pub const ITEM: &[u8] = b"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+pub const CHANNEL: &[u8] = b"channel";
+
+pub const SET: Words = &[b"SET", KEY, ITEM];
+pub const LPUSH: Words = &[b"LPUSH", b"list", KEY];
+pub const HSET: Words = &[b"HSET", b"hash", KEY, ITEM];
+pub const SADD: Words = &[b"SADD", b"set", KEY];
+pub const ZADD: Words = &[b"ZADD", b"zset", NUMBER, KEY];
+pub const XADD: Words = &[b"XADD", b"stream", b"*", b"field", KEY];
+const GET: Words = &[b"GET", KEY];
+const HGET: Words = &[b"HGET", b"hash", KEY];
+const LPOP: Words = &[b"LPOP", b"list"];
+const INCR: Words = &[b"INCR", KEY];
+const SET_4K: Words = &[b"SET", KEY, &[b'x'; 4096]];
+const MSET: Words = &[
+    b"MSET", KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY,
+    ITEM, KEY, ITEM, KEY, ITEM,
+];
+const EVAL: Words = &[
+    b"EVAL",
+    b"return redis.call('set', KEYS[1], ARGV[1])",
+    b"1",
+    KEY,
+    ITEM,
+];
+const XADD_CAPPED: Words = &[
+    b"XADD", b"stream", b"MAXLEN", b"~", b"1000", b"*", b"field", KEY,
+];
+
+/// Requests that are sent in turn.
+#[derive(Clone)]
+pub struct Commands {
+    pub label: &'static str,
+    pub requests: Vec<(Words, Expected)>,
+    /// Sent once for each key before.
+    pub fill: Option<Words>,
+    /// Whether the one request uses the data up, or piles it up. A round then begins anew, and sends it once for each key.
+    pub is_finite: bool,
+    /// Only one key in this many is used.
+    pub thinning: u64,
+}
+
+impl Commands {
+    fn new(label: &'static str, fill: Option<Words>, requests: &[(Words, Expected)]) -> Self {
+        Commands {
+            label,
+            requests: requests.to_vec(),
+            fill,
+            is_finite: false,
+            thinning: 1,
+        }
+    }
+
+    fn finite(label: &'static str, fill: Option<Words>, request: Words) -> Self {
+        Commands {
+            is_finite: true,
+            ..Self::new(label, fill, &[(request, Answer)])
+        }
+    }
+
+    pub fn workload(&self, keys: u64) -> Turns {
+        let requests = self.requests.iter().zip(0..);
+        Turns::new(
+            requests
+                .map(|((words, expected), seed)| {
+                    Random::new(Template::new(words), keys, *expected).seeded(seed)
+                })
+                .collect(),
+        )
+    }
+}
+
+pub fn set() -> Commands {
+    Commands::new("SET", Some(SET), &[(SET, Expected::Ok)])
+}
+
+pub fn mixed() -> Commands {
+    let mut requests = [(GET, Bulk(VALUE)); 11];
+    requests[10] = (SET, Expected::Ok);
+    Commands::new("10 GET : 1 SET", Some(SET), &requests)
+}
+
+pub fn large_set() -> Commands {
+    Commands {
+        thinning: 10,
+        ..Commands::new(
+            "SET of 4 KB, a tenth of the keys",
+            Some(SET_4K),
+            &[(SET_4K, Expected::Ok)],
+        )
+    }
+}
+
+pub fn transaction() -> Commands {
+    let mut requests = [(SET, Expected::Queued); 12];
+    requests[0] = (&[b"MULTI"], Expected::Unconfirmed);
+    requests[11] = (&[b"EXEC"], Answer);
+    Commands::new("MULTI of 10 SET", Some(SET), &requests)
+}
+
+pub fn publish() -> Commands {
+    Commands::new("PUBLISH", None, &[(&[b"PUBLISH", CHANNEL, ITEM], Integer)])
+}
+
+/// Returns those that are measured at every depth of the pipeline, with their names.
+pub fn usual() -> Vec<(&'static str, Commands)> {
+    let (new, finite) = (Commands::new, Commands::finite);
+    let ranked: [(Words, _); 2] = [
+        (&[b"ZADD", b"zset", b"1", KEY], Integer),
+        (&[b"ZRANGE", b"zset", b"0", b"9"], Answer),
+    ];
+    vec![
+        ("get", new("GET", Some(SET), &[(GET, Bulk(VALUE))])),
+        ("set", set()),
+        ("mixed", mixed()),
+        ("incr", new("INCR", Some(INCR), &[(INCR, Integer)])),
+        ("mset", new("MSET of 10", Some(SET), &[(MSET, Answer)])),
+        ("hset", new("HSET", Some(HSET), &[(HSET, Integer)])),
+        ("hget", new("HGET", Some(HSET), &[(HGET, Bulk(VALUE))])),
+        (
+            "hash",
+            new("HSET, HGET", Some(HSET), &[(HSET, Integer), (HGET, Answer)]),
+        ),
+        ("sadd", new("SADD", None, &[(SADD, Integer)])),
+        ("lpush", finite("LPUSH", None, LPUSH)),
+        ("lpop", finite("LPOP", Some(LPUSH), LPOP)),
+        (
+            "list",
+            new("LPUSH, LPOP", None, &[(LPUSH, Integer), (LPOP, Answer)]),
+        ),
+        ("zset", new("ZADD, ZRANGE of 10", None, &ranked)),
+        (
+            "zpopmin",
+            finite("ZPOPMIN", Some(ZADD), &[b"ZPOPMIN", b"zset"]),
+        ),
+        (
+            "xadd",
+            new(
+                "XADD, at most about 1000 entries",
+                None,
+                &[(XADD_CAPPED, Answer)],
+            ),
+        ),
+        ("eval", new("EVAL of a SET", Some(SET), &[(EVAL, Answer)])),
+    ]
+}
