@@ -84,12 +84,20 @@ impl Engine {
 
     /// Prefetches the key of the first of these effects, while earlier effects are merged.
     pub fn prefetch(&self, database: DatabaseId, effects: &[u8]) {
-        let first = Effects::new(database, effects).next();
-        if let Some(Ok((database, effect))) = first
-            && let Some(key) = effect.key()
-        {
-            self.store.prefetch(database, key);
+        self.prefetch_all(std::iter::once((database, effects)));
+    }
+
+    /// The same for several records at once.
+    pub fn prefetch_all<'a>(&self, records: impl Iterator<Item = (DatabaseId, &'a [u8])>) {
+        let mut keys = crate::store::Prefetch::new(&self.store);
+        for (database, effects) in records {
+            if let Some(Ok((database, effect))) = Effects::new(database, effects).next()
+                && let Some(key) = effect.key()
+            {
+                keys.add(database, key, None);
+            }
         }
+        keys.finish();
     }
 
     /// Merges a record that a peer coordinated, and appends it to the log. Idempotent. `effects` is the payload without

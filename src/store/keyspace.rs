@@ -104,10 +104,11 @@ impl Keyspace {
     /// Prefetches what a lookup of this hash will touch into the processor's caches.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
-        self.entries.find(hash, |entry| {
-            entry.prefetch();
-            false
-        });
+        super::prefetch::prefetch_entry(&self.entries, hash);
+    }
+
+    pub(super) fn table(&self) -> &Table<Entry> {
+        &self.entries
     }
 
     /// Looks up a key, and removes its entry if it has expired.

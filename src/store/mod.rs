@@ -1,6 +1,7 @@
 //! Partitions, keys and values in memory. No I/O, no async, no knowledge of commands.
 
 pub mod access;
+mod buckets;
 mod collection;
 pub mod containers;
 #[cfg(test)]
@@ -24,6 +25,7 @@ mod metadata;
 mod operations;
 mod partition;
 mod past;
+mod prefetch;
 pub(crate) mod rdb;
 mod register;
 mod replica;
@@ -56,6 +58,7 @@ pub use keyspace::Keyspace;
 pub use operations::Known;
 pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
 pub use past::PastChange;
+pub use prefetch::{PREFETCH_KEYS, Prefetch};
 pub use table::{Hashed, POSITION_BITS, position};
 
 /// Outcome of merging a change.

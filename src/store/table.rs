@@ -6,8 +6,7 @@
 //! position a cursor that stays valid while the table grows, shrinks and changes: whatever is there during a
 //! whole walk is visited exactly once.
 
-use hashbrown::HashTable;
-
+use super::buckets::{Buckets, Spot};
 use super::size_class::size_class;
 
 /// Positions are this many bits wide, so that a position and a partition number share one `SCAN` cursor
@@ -29,7 +28,7 @@ pub trait Hashed {
     fn hash_with(&self, seed: u64) -> u64;
 }
 
-/// Returns the position of a hash in the table's order, below 2^[`POSITION_BITS`]. hashbrown keeps the top 7 bits as a
+/// Returns the position of a hash in the table's order, below 2^[`POSITION_BITS`]. A segment keeps the top 7 bits as a
 /// tag and starts probing at the low ones; positions are cut from between.
 pub fn position(hash: u64) -> u64 {
     hash << 7 >> (64 - POSITION_BITS)
@@ -50,11 +49,11 @@ pub struct Table<T> {
 #[derive(Clone, Copy)]
 pub struct Place {
     segment: usize,
-    bucket: usize,
+    spot: Spot,
 }
 
 struct Segment<T> {
-    elements: HashTable<T>,
+    elements: Buckets<T>,
     /// Number of leading position bits that all its elements share.
     depth: u32,
     /// Value of those bits.
@@ -65,7 +64,7 @@ impl<T: Hashed> Table<T> {
     /// Creates an empty table, which allocates little until it is used.
     pub fn new(seed: u64) -> Self {
         let first = Segment {
-            elements: HashTable::new(),
+            elements: Buckets::default(),
             depth: 0,
             prefix: 0,
         };
@@ -109,32 +108,38 @@ impl<T: Hashed> Table<T> {
     /// Returns the element with this hash for which `is_it` holds.
     #[inline]
     pub fn find(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&T> {
-        self.segments[self.index(hash)].elements.find(hash, is_it)
+        Some(
+            self.segments[self.index(hash)]
+                .elements
+                .find(hash, is_it)?
+                .1,
+        )
+    }
+
+    /// Prefetches the bucket of a hash.
+    #[inline]
+    pub fn prefetch_bucket(&self, hash: u64) {
+        self.segments[self.index(hash)].elements.prefetch(hash);
     }
 
     /// Like [`Table::find`], but mutable. The element's hash must not change.
     #[inline]
     pub fn find_mut(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&mut T> {
-        let index = self.index(hash);
-        self.segments[index].elements.find_mut(hash, is_it)
+        self.at_mut(self.locate(hash, is_it)?)
     }
 
     /// Returns the location of the element with this hash for which `is_it` holds.
     #[inline]
     pub fn locate(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<Place> {
         let segment = self.index(hash);
-        let bucket = self.segments[segment]
-            .elements
-            .find_bucket_index(hash, is_it)?;
-        Some(Place { segment, bucket })
+        let (spot, _) = self.segments[segment].elements.find(hash, is_it)?;
+        Some(Place { segment, spot })
     }
 
     /// Returns the element at a location. The table must not have changed since [`Table::locate`] returned it.
     #[inline]
     pub fn at_mut(&mut self, place: Place) -> Option<&mut T> {
-        self.segments[place.segment]
-            .elements
-            .get_bucket_mut(place.bucket)
+        self.segments[place.segment].elements.at_mut(place.spot)
     }
 
     /// Adds an element. It must not be in the table yet.
@@ -150,24 +155,18 @@ impl<T: Hashed> Table<T> {
         let seed = self.seed;
         let segment = &mut self.segments[index];
         self.length += 1;
-        if segment.elements.len() < segment.elements.capacity() {
-            segment
-                .elements
-                .insert_unique(hash, element, |e| e.hash_with(seed));
-            return;
-        }
         let before = segment.allocated_bytes();
         segment
             .elements
-            .insert_unique(hash, element, |e| e.hash_with(seed));
+            .insert(hash, element, |e| e.hash_with(seed));
         self.slot_bytes = self.slot_bytes + segment.allocated_bytes() - before;
     }
 
-    /// Removes an element and returns it.
+    /// Removes an element and returns it. `is_it` must hold for none with another hash.
     pub fn remove(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<T> {
         let index = self.index(hash);
-        let found = self.segments[index].elements.find_entry(hash, is_it).ok()?;
-        let (element, _) = found.remove();
+        let element = self.segments[index].elements.remove(hash, is_it)?;
+        debug_assert_eq!(hash, element.hash_with(self.seed));
         self.length -= 1;
         self.merge_if_sparse(index);
         Some(element)
@@ -251,10 +250,8 @@ impl<T: Hashed> Table<T> {
             slot = (slot + 1) % slots;
         }
         let elements = &self.segments[self.directory[slot] as usize].elements;
-        let buckets = elements.num_buckets();
-        let start = (random >> 32) as usize % buckets;
-        (0..buckets)
-            .filter_map(|step| elements.get_bucket((start + step) % buckets))
+        elements
+            .iter_from((random >> 32) as usize)
             .take(count)
             .for_each(&mut visit);
     }
@@ -270,7 +267,7 @@ impl<T: Hashed> Table<T> {
     pub fn into_elements(self) -> impl Iterator<Item = T> {
         self.segments
             .into_iter()
-            .flat_map(|segment| segment.elements)
+            .flat_map(|segment| segment.elements.into_elements())
     }
 
     fn split(&mut self, index: usize) {
@@ -288,19 +285,18 @@ impl<T: Hashed> Table<T> {
         segment.depth += 1;
         segment.prefix <<= 1;
         let (depth, prefix) = (segment.depth, segment.prefix);
-        let mut low = HashTable::with_capacity(elements.len() / 2 + elements.len() / 32);
-        let mut high = HashTable::with_capacity(elements.len() / 2 + elements.len() / 32);
+        let mut low = Buckets::with_capacity(elements.len() * 5 / 8);
+        let mut high = Buckets::with_capacity(elements.len() * 5 / 8);
         let seed = self.seed;
-        for element in elements {
+        for element in elements.into_elements() {
             let hash = element.hash_with(seed);
             let bit = position(hash) >> (POSITION_BITS - depth) & 1;
             let half = if bit == 0 { &mut low } else { &mut high };
-            half.insert_unique(hash, element, |e| e.hash_with(seed));
+            half.insert(hash, element, |e| e.hash_with(seed));
         }
         segment.elements = low;
         self.slot_bytes =
-            self.slot_bytes + size_class(high.allocation_size()) + segment.allocated_bytes()
-                - before;
+            self.slot_bytes + high.allocated_bytes() + segment.allocated_bytes() - before;
         let sibling = self.segments.len() as u32;
         self.segments.push(Segment {
             elements: high,
@@ -338,10 +334,10 @@ impl<T: Hashed> Table<T> {
         let absorbed = self.segments.swap_remove(gone);
         let seed = self.seed;
         let segment = &mut self.segments[keep];
-        for element in absorbed.elements {
+        for element in absorbed.elements.into_elements() {
             segment
                 .elements
-                .insert_unique(element.hash_with(seed), element, |e| e.hash_with(seed));
+                .insert(element.hash_with(seed), element, |e| e.hash_with(seed));
         }
         segment.depth -= 1;
         segment.prefix >>= 1;
@@ -352,9 +348,7 @@ impl<T: Hashed> Table<T> {
             self.point(prefix, depth, gone as u32);
         }
         let segment = &mut self.segments[keep];
-        segment
-            .elements
-            .shrink_to(MERGE_BELOW, |e| e.hash_with(seed));
+        segment.elements.resize(MERGE_BELOW, |e| e.hash_with(seed));
         self.slot_bytes = self.slot_bytes + segment.allocated_bytes() - before;
         self.halve_directory();
         self.check();
@@ -397,7 +391,7 @@ impl<T: Hashed> Table<T> {
 
 impl<T> Segment<T> {
     fn allocated_bytes(&self) -> usize {
-        size_class(self.elements.allocation_size())
+        self.elements.allocated_bytes()
     }
 }
 

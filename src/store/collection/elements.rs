@@ -272,3 +272,13 @@ impl Elements {
         }
     }
 }
+
+impl super::Collection {
+    /// Returns the table of a hash or a set.
+    pub(in crate::store) fn hash_table(&self) -> Option<&Table<Entry>> {
+        match &self.elements {
+            Elements::Table(table) => Some(table),
+            _ => None,
+        }
+    }
+}

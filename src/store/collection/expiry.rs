@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Collection;
 use super::elements::Elements;
+use crate::store::Hashed;
 use crate::store::entry::Entry;
 
 /// Time of expiry (Unix milliseconds) and hash of each field that expires.
@@ -99,7 +100,9 @@ impl Collection {
                 debug_assert!(false, "fields of hashes");
                 break;
             };
-            let is_it = |entry: &Entry| entry.expire_at() == Some(at);
+            let seed = table.seed();
+            let is_it =
+                |entry: &Entry| entry.expire_at() == Some(at) && entry.hash_with(seed) == hash;
             if self.is_read() {
                 let name = table.find(hash, is_it).map(|entry| entry.key().to_vec());
                 name.iter().for_each(|name| self.keep(name));

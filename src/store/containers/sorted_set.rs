@@ -12,6 +12,7 @@
 use super::chunked::Chunked;
 use super::score_index::{Bound, Entries, Members, ScoreIndex};
 use crate::store::table::{Hashed, Table, position};
+use std::num::NonZeroU32;
 
 /// An element of a sorted set.
 pub trait Scored: Hashed {
@@ -25,7 +26,8 @@ pub trait Scored: Hashed {
 /// Hash and number of an element.
 #[derive(Clone, Copy)]
 struct Slot {
-    hash: u32,
+    /// Never 0, so that a free place in the table takes no more bytes.
+    hash: NonZeroU32,
     number: u32,
 }
 
@@ -33,7 +35,7 @@ impl Slot {
     fn new(hash: u64, number: usize) -> Self {
         debug_assert!(u32::try_from(number).is_ok(), "2^32 elements");
         Slot {
-            hash: (hash >> 32) as u32,
+            hash: NonZeroU32::new((hash >> 32) as u32).unwrap_or(NonZeroU32::MIN),
             number: number as u32,
         }
     }
@@ -41,7 +43,7 @@ impl Slot {
     /// Hash of the slot for the table. The multiplication spreads the 32 bits over all 64, since the table uses
     /// bits at both ends.
     fn spread(self) -> u64 {
-        u64::from(self.hash).wrapping_mul(0x9E37_79B9_7F4A_7C15)
+        u64::from(self.hash.get()).wrapping_mul(0x9E37_79B9_7F4A_7C15)
     }
 }
 

@@ -183,17 +183,9 @@ impl Entry {
     /// this memory was a quarter of the cost.
     #[inline]
     pub fn prefetch(&self) {
-        #[cfg(target_arch = "x86_64")]
-        {
-            use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-            let start = self.0.as_ptr().cast::<i8>();
-            // SAFETY: a prefetch never faults, whatever the address, and changes nothing a program can see.
-            unsafe {
-                _mm_prefetch::<_MM_HINT_T0>(start);
-                _mm_prefetch::<_MM_HINT_T0>(start.wrapping_add(64));
-                // The end of an entry of 112 bytes, which may be on a third cache line.
-                _mm_prefetch::<_MM_HINT_T0>(start.wrapping_add(111));
-            }
+        // The end of an entry of 112 bytes may be on a third cache line.
+        for offset in [0, 64, 111] {
+            super::prefetch::prefetch_line(self.0.as_ptr().wrapping_add(offset));
         }
     }
 

@@ -17,7 +17,7 @@ use crate::cluster::transport::{CallId, Inbound, Service};
 use crate::engine::{NotJoined, StartBody};
 use crate::lock::{Mutex, place};
 use crate::order::{PartitionCopy, Term};
-use crate::store::Half;
+use crate::store::{Half, PREFETCH_KEYS};
 use crate::wal::{Durability, LogOffset};
 
 /// Batches of a peer that wait to be taken in. Its window bounds their bytes; this, their number.
@@ -178,14 +178,18 @@ impl Follower {
         let own_sync = replication.durability() == Durability::Always;
         let (mut news, mut local) = (Vec::new(), Local::default());
         self.everywhere = about.everywhere;
-        let mut items = batch.peekable();
-        while let Some(item) = items.next() {
+        let mut ahead = Batch::new(body)?;
+        for (index, item) in batch.enumerate() {
             let item = item?;
-            if let Some(Ok(Item::Change {
-                database, effects, ..
-            })) = items.peek()
-            {
-                engine.prefetch(*database, effects);
+            if index % PREFETCH_KEYS == 0 {
+                engine.prefetch_all(ahead.by_ref().take(PREFETCH_KEYS).filter_map(
+                    |item| match item {
+                        Ok(Item::Change {
+                            database, effects, ..
+                        }) => Some((database, effects)),
+                        _ => None,
+                    },
+                ));
             }
             if engine.log().room(body.len()).is_err() {
                 // Room may take as long as the disk is full.

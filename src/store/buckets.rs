@@ -1,0 +1,244 @@
+//! A small hash table whose buckets are cache lines: one segment of a [`Table`](super::table::Table).
+//!
+//! A bucket has seven elements and seven bits of each one's hash. So a lookup reads one line before it reads the element,
+//! and the hash alone tells which: it can be prefetched. A general-purpose table reads two lines, and hides their addresses.
+
+use super::prefetch::prefetch_line;
+use super::size_class::size_class;
+
+const SLOTS: usize = 7;
+/// Number of low bits of a hash that choose the bucket. The others make the position and the tag.
+const HOME_BITS: u32 = 19;
+/// Number of elements in two buckets of a full table. Few have to leave their home bucket at this load.
+const IN_TWO_BUCKETS: usize = 11;
+
+#[repr(C, align(64))]
+struct Bucket<T> {
+    /// The tag of each slot, 0 for a free one. The last byte counts the elements that found the bucket full and went on to
+    /// the next; at its maximum it stays.
+    head: [u8; SLOTS + 1],
+    slots: [Option<T>; SLOTS],
+}
+
+/// Bucket and slot of an element, valid until the next insertion.
+pub type Spot = (usize, usize);
+
+/// See the module.
+pub struct Buckets<T> {
+    all: Box<[Bucket<T>]>,
+    length: usize,
+}
+
+fn tag_of(hash: u64) -> u8 {
+    (hash >> 57) as u8 | 0x80
+}
+
+impl<T> Bucket<T> {
+    const EMPTY: Self = Bucket {
+        head: [0; SLOTS + 1],
+        slots: [const { None }; SLOTS],
+    };
+
+    /// Returns the slots with a tag. Compares all at once.
+    #[inline]
+    fn tagged(&self, tag: u8) -> impl Iterator<Item = usize> + use<T> {
+        const LOW: u64 = u64::from_le_bytes([0x7f; 8]);
+        let differences = u64::from_le_bytes(self.head) ^ u64::from_le_bytes([tag; 8]);
+        // The high bit of each byte that is zero, without the counter.
+        let mut equal = !(((differences & LOW) + LOW) | differences | LOW) & (u64::MAX >> 8);
+        std::iter::from_fn(move || {
+            let slot = (equal != 0).then(|| equal.trailing_zeros() as usize / 8)?;
+            equal &= equal - 1;
+            Some(slot)
+        })
+    }
+
+    fn count_passed(&mut self, change: i8) {
+        if self.head[SLOTS] < u8::MAX {
+            self.head[SLOTS] = self.head[SLOTS].wrapping_add_signed(change);
+        }
+    }
+
+    fn elements(&self) -> impl Iterator<Item = &T> {
+        self.slots.iter().flatten()
+    }
+}
+
+impl<T> Default for Buckets<T> {
+    fn default() -> Self {
+        Self::with_capacity(0)
+    }
+}
+
+impl<T> Buckets<T> {
+    /// Creates a table for this many elements, or as many more as its allocation has room for.
+    pub fn with_capacity(elements: usize) -> Self {
+        let bytes = (elements * 2).div_ceil(IN_TWO_BUCKETS) * size_of::<Bucket<T>>();
+        let count = size_class(bytes) / size_of::<Bucket<T>>();
+        Buckets {
+            all: (0..count).map(|_| Bucket::EMPTY).collect(),
+            length: 0,
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.length
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.length == 0
+    }
+
+    pub fn allocated_bytes(&self) -> usize {
+        size_class(size_of_val(&*self.all))
+    }
+
+    #[inline]
+    fn home(&self, hash: u64) -> usize {
+        (((hash % (1 << HOME_BITS)) * self.all.len() as u64) >> HOME_BITS) as usize
+    }
+
+    #[inline]
+    fn after(&self, index: usize) -> usize {
+        if index + 1 == self.all.len() {
+            0
+        } else {
+            index + 1
+        }
+    }
+
+    /// Prefetches the bucket at which a lookup begins.
+    #[inline]
+    pub fn prefetch(&self, hash: u64) {
+        prefetch_line(self.all.as_ptr().wrapping_add(self.home(hash)));
+    }
+
+    /// Returns the element with this hash for which `is_it` holds, and where it is.
+    #[inline]
+    pub fn find(&self, hash: u64, mut is_it: impl FnMut(&T) -> bool) -> Option<(Spot, &T)> {
+        let mut index = self.home(hash);
+        for _ in 0..self.all.len() {
+            let bucket = &self.all[index];
+            for slot in bucket.tagged(tag_of(hash)) {
+                if let Some(element) = &bucket.slots[slot]
+                    && is_it(element)
+                {
+                    return Some(((index, slot), element));
+                }
+            }
+            if bucket.head[SLOTS] == 0 {
+                break;
+            }
+            index = self.after(index);
+        }
+        None
+    }
+
+    #[inline]
+    pub fn at_mut(&mut self, (index, slot): Spot) -> Option<&mut T> {
+        self.all[index].slots[slot].as_mut()
+    }
+
+    /// Adds an element that is not in the table. Hashes all others again if the table has to grow.
+    pub fn insert(&mut self, hash: u64, element: T, hash_of: impl Fn(&T) -> u64) {
+        if self.length >= self.all.len() * IN_TWO_BUCKETS / 2 {
+            self.resize(self.length * 3 / 2 + 1, hash_of);
+        }
+        self.place(hash, element);
+    }
+
+    /// Gives the table room for this many elements, which are no fewer than it has.
+    pub fn resize(&mut self, capacity: usize, hash_of: impl Fn(&T) -> u64) {
+        assert!(capacity >= self.length);
+        for element in std::mem::replace(self, Self::with_capacity(capacity)).into_elements() {
+            self.place(hash_of(&element), element);
+        }
+    }
+
+    fn place(&mut self, hash: u64, element: T) {
+        let mut index = self.home(hash);
+        self.length += 1;
+        loop {
+            let bucket = &mut self.all[index];
+            if let Some(slot) = bucket.tagged(0).next() {
+                (bucket.head[slot], bucket.slots[slot]) = (tag_of(hash), Some(element));
+                return;
+            }
+            bucket.count_passed(1);
+            index = self.after(index);
+        }
+    }
+
+    /// Removes the element for which `is_it` holds. It must have exactly this hash.
+    pub fn remove(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<T> {
+        let ((index, slot), _) = self.find(hash, is_it)?;
+        let mut passed = self.home(hash);
+        while passed != index {
+            self.all[passed].count_passed(-1);
+            passed = self.after(passed);
+        }
+        self.length -= 1;
+        self.all[index].head[slot] = 0;
+        self.all[index].slots[slot].take()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.all.iter().flat_map(Bucket::elements)
+    }
+
+    /// Iterates over all elements, beginning at a random one. The table must not be empty.
+    pub fn iter_from(&self, random: usize) -> impl Iterator<Item = &T> {
+        let first = random % self.all.len();
+        let within = random / self.all.len() % self.all[first].elements().count().max(1);
+        let buckets = self.all[first..].iter().chain(&self.all[..=first]);
+        buckets
+            .flat_map(Bucket::elements)
+            .skip(within)
+            .take(self.length)
+    }
+
+    pub fn into_elements(self) -> impl Iterator<Item = T> {
+        self.all
+            .into_iter()
+            .flat_map(|bucket| bucket.slots)
+            .flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_bucket_of_entries_is_one_cache_line() {
+        assert_eq!(size_of::<Bucket<crate::store::Entry>>(), 64);
+    }
+
+    proptest! {
+        /// With few different hashes, elements go round the end of the table and the counters reach their maximum.
+        #[test]
+        fn it_is_a_set_however_bad_the_hash_is(
+            hashes in prop::sample::select(&[1, 3, 40, 1000u64][..]),
+            steps in prop::collection::vec(0..700u64, 1..1500),
+            random in any::<usize>(),
+        ) {
+            let hash = |number: &u64| (number % hashes + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+            let (mut table, mut model) = (Buckets::default(), BTreeSet::new());
+            for number in steps {
+                let removed = table.remove(hash(&number), |it| *it == number);
+                prop_assert_eq!(removed, model.take(&number));
+                if removed.is_none() {
+                    table.insert(hash(&number), number, hash);
+                    model.insert(number);
+                }
+            }
+            prop_assume!(!model.is_empty());
+            prop_assert_eq!(table.len(), model.len());
+            prop_assert_eq!(table.iter_from(random).copied().collect::<BTreeSet<_>>(), model);
+        }
+    }
+}
