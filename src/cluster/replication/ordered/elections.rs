@@ -51,6 +51,8 @@ pub(super) struct Elections {
     log: Mutex<Option<(Instant, LogOffset, LogOffset)>>,
     /// The last epoch in which others were told what this node leads.
     told: AtomicU64,
+    /// Terms that have begun, for the next [`Ask::Leading`].
+    untold: Mutex<Vec<(PartitionId, u64, u64)>>,
 }
 
 impl Elections {
@@ -334,9 +336,21 @@ impl Replication {
                 let leaders = &self.ordered.leaders;
                 leaders.settle(partition, before.term, before.end);
                 leaders.set_ready(partition);
-                let terms = vec![self.leading(partition)];
-                return self.tell_all(&Ask::Leading { terms });
+                return self.tell_of_start(partition).await;
             }
+        }
+    }
+
+    /// Tells all others that this node leads a partition. One acknowledgement usually commits many starts: they share the
+    /// message, and the request for a lease.
+    async fn tell_of_start(self: &Arc<Self>, partition: PartitionId) {
+        let (untold, leading) = (&self.ordered.elections.untold, self.leading(partition));
+        untold.lock().push(leading);
+        tokio::task::yield_now().await;
+        let terms = std::mem::take(&mut *untold.lock());
+        if !terms.is_empty() {
+            self.ordered.leases.wanted.notify_one();
+            self.tell_all(&Ask::Leading { terms });
         }
     }
 

@@ -16,6 +16,7 @@ use super::Fitness;
 use super::elections::vacancies;
 use super::wire::Ask;
 use crate::cluster::replication::Quorum;
+use crate::cluster::transport::Service;
 
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::routes::Route;
@@ -28,6 +29,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 const NEAR_BYTES: usize = 4 << 20;
 /// How long the next leader may take to have everything.
 const FOLLOWED_WITHIN: Duration = Duration::from_millis(200);
+
+/// How long a handover waits for the syncs before it.
+const SYNCED_WITHIN: Duration = Duration::from_millis(40);
 
 impl Replication {
     /// Waits until the own copy of a partition has everything that its leader has.
@@ -121,8 +125,37 @@ impl Replication {
                 given.entry(first).or_default().push(partition);
             }
         }
-        for (to, partitions) in given {
+        self.release_all(given).await;
+    }
+
+    /// Gives partitions to their next leaders. Clients wait for the syncs of the promises, so the logs are synced before:
+    /// that leaves little to write.
+    async fn release_all(self: &Arc<Self>, given: BTreeMap<NodeSet, Vec<PartitionId>>) {
+        for (to, mut partitions) in given {
+            if to != OWN {
+                let _ = tokio::time::timeout(SYNCED_WITHIN, self.sync_with(to)).await;
+            }
+            partitions.retain(|partition| self.ordered.leaders.is_ready(*partition));
             self.release(to, partitions).await;
+        }
+    }
+
+    /// Has this node and another one sync their logs.
+    async fn sync_with(&self, node: NodeSet) {
+        let nothing = Ask::Promise {
+            epoch: self.routes().epoch,
+            terms: Vec::new(),
+        };
+        let link = self
+            .peers
+            .all()
+            .iter()
+            .find(|peer| peer.bit() == node)
+            .and_then(|peer| peer.link());
+        if let (Some(link), Ok(body)) = (link, postcard::to_stdvec(&nothing)) {
+            let (synced, log) = (link.call(Service::Order, &body), self.engine.log());
+            log.wait_until_synced(log.appended()).await;
+            let _ = synced.await;
         }
     }
 
@@ -190,9 +223,7 @@ impl Replication {
             }
         }
         let all: Vec<PartitionId> = given.values().flatten().copied().collect();
-        for (to, partitions) in given {
-            self.release(to, partitions).await;
-        }
+        self.release_all(given).await;
         let deadline = Instant::now() + FOLLOWED_WITHIN;
         let is_led = |partition: &PartitionId| {
             let leader = self.ordered.leaders.term(*partition).leader();

@@ -152,7 +152,11 @@ impl Replication {
         epoch: Epoch,
         terms: Vec<(Vacancy, u64)>,
     ) -> (Vec<Told>, LogOffset) {
-        let mut synced = LogOffset::ZERO;
+        let mut synced = if terms.is_empty() {
+            self.engine.log().appended()
+        } else {
+            LogOffset::ZERO
+        };
         let told = terms.into_iter().map(|((partition, released), term)| {
             let (term, released) = (Term::from_bits(term), Term::from_bits(released));
             let is_fair = term.leader() == to && self.is_up_to_date(partition, epoch);

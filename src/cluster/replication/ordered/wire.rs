@@ -37,7 +37,7 @@ pub enum Ask {
         /// The partitions.
         partitions: Vec<Vacancy>,
     },
-    /// "Promise me these terms."
+    /// "Promise me these terms." Without any: "Sync your log, promises will follow."
     Promise {
         /// Epoch of the asker's replica sets.
         epoch: Epoch,
