@@ -1,5 +1,6 @@
 //! Decides how a request is executed in a cluster: on this node, on others, or after a delay.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::{PartitionId, Request};
@@ -10,12 +11,12 @@ use super::error::CommandError;
 use super::execute::Batch;
 use super::routing::{Levels, Router, Way, not_led};
 use super::spec::{Categories, CommandSpec, Flags, Handler};
-use crate::cluster::replication::routes::WriteQuorums;
-use crate::cluster::replication::{Replication, Routes};
+use crate::cluster::replication::{EpochGuard, Replication, Routes};
 use crate::cluster::topology;
 use crate::commands::session::Session;
 use crate::node::Node;
 use crate::node::outstanding::{Step, Subject};
+use crate::order::Term;
 
 /// Maximum number of times that a request waits for the replica that its partition moves to.
 const WAITS_MAX: u8 = 100;
@@ -38,6 +39,7 @@ pub(super) enum Routed {
 ///
 /// # Errors
 /// The request can't be executed at the moment. Nothing was done.
+#[inline]
 pub(super) fn route(
     node: &Node,
     session: &mut Session,
@@ -48,6 +50,25 @@ pub(super) fn route(
     let (Some((routes, guard)), Some(replication)) = (&batch.routes, node.replication()) else {
         return Ok(Routed::Here(None));
     };
+    if let Some((partition, term)) = read_as_leader(replication, routes, session, spec, request) {
+        session.outstanding.hold(guard);
+        let levels = Levels {
+            term: Some(term),
+            ..Levels::default()
+        };
+        return Ok(Routed::Here(Some((partition, levels))));
+    }
+    route_in_cluster(node, session, spec, request, (replication, routes, guard))
+}
+
+#[inline(never)]
+fn route_in_cluster(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    (replication, routes, guard): (&Replication, &Routes, &Arc<EpochGuard>),
+) -> Result<Routed, CommandError> {
     match spec.handler {
         Handler::Data(_) | Handler::Script(_) => {}
         Handler::Deferred(_) if spec.keys.of(request).len() > 0 => {}
@@ -67,10 +88,6 @@ pub(super) fn route(
         if routes.answers_all_reads(session.origin.database, level) {
             return Ok(Routed::Here(None));
         }
-    }
-    if let Some(here) = read_as_leader(replication, routes, session, spec, request) {
-        session.outstanding.hold(guard);
-        return Ok(Routed::Here(Some(here)));
     }
     let router = Router {
         node,
@@ -129,10 +146,11 @@ fn read_as_leader(
     session: &Session,
     spec: &CommandSpec,
     request: Request<'_>,
-) -> Option<(PartitionId, Levels)> {
+) -> Option<(PartitionId, Term)> {
     let (store, origin) = (replication.engine.store(), &session.origin);
     let is_usual = spec.flags.contains(Flags::READONLY)
         && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && matches!(spec.handler, Handler::Data(_))
         && !spec.locks.is_all()
         && !session.outstanding.orders_commands()
         && !store.is_merging()
@@ -146,15 +164,7 @@ fn read_as_leader(
     let term = replication.ordered.leaders.term(partition);
     let leads = replication.ordered.leaders.is_ready(partition)
         && Some(term.leader()) == replication.actor();
-    let write = WriteQuorums::from_slice(routes.route(partition).majorities());
-    leads.then_some((
-        partition,
-        Levels {
-            write,
-            read: None,
-            term: Some(term),
-        },
-    ))
+    leads.then_some((partition, term))
 }
 
 /// Returns whether a request can wait for a leader.

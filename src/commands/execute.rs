@@ -97,17 +97,6 @@ pub enum Outcome {
     Later(Delay),
 }
 
-/// Prefetches the data of a request's key, while requests before it are executed.
-#[inline]
-pub fn prefetch(node: &Node, session: &Session, request: Request<'_>) {
-    if let Some(command) = table::by_name(request.name())
-        && let Some(index) = command.spec.keys.single()
-        && let Some(key) = request.get(index)
-    {
-        node.engine.store().prefetch(session.origin.database, key);
-    }
-}
-
 /// Executes a request, appending its reply to `out`.
 pub fn execute(
     node: &Arc<Node>,

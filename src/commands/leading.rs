@@ -15,6 +15,7 @@ use super::routing::{Levels, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way};
 use super::session::{Origin, Session};
 use super::spec::Flags;
 use super::table;
+use crate::cluster::replication::Routes;
 use crate::cluster::replication::ordered::Leader;
 use crate::cluster::replication::routes::{self, Route, WriteQuorums};
 use crate::cluster::replication::{Operation, Replication};
@@ -132,7 +133,7 @@ impl Router<'_> {
 
 /// Makes a reply wait until what its transaction has changed is committed, or else what it has seen of the partition.
 pub(super) fn await_commit(
-    replication: &Replication,
+    (replication, routes): (&Replication, &Routes),
     outstanding: &mut Outstanding,
     (partition, levels): (PartitionId, &Levels),
     synced: bool,
@@ -141,20 +142,20 @@ pub(super) fn await_commit(
     let (Some(term), Some(end)) = (levels.term, record.or(seen)) else {
         return;
     };
-    let quorums = levels.write.iter().map(|quorum| quorum.synced(synced));
-    if record.is_none() {
-        let leaders = &replication.ordered.leaders;
-        if !synced && leaders.was_committed(partition, end) {
-            return;
-        }
-        // A replica that follows another leader acknowledges without taking in, but ends this term first.
-        if quorums
+    let quorums = match levels.write.is_empty() {
+        true => routes.route(partition).majorities(),
+        false => &levels.write,
+    };
+    let quorums = quorums.iter().map(|quorum| quorum.synced(synced));
+    let leaders = &replication.ordered.leaders;
+    // A replica that follows another leader acknowledges without taking in, but ends this term first.
+    if record.is_none()
+        && quorums
             .clone()
             .all(|quorum| replication.is_committed(quorum, end, partition))
-            && leaders.is_settled(partition, term, end)
-        {
-            return leaders.committed(partition, end);
-        }
+        && leaders.is_settled(partition, term, end)
+    {
+        return leaders.committed(partition, end);
     }
     quorums.for_each(|quorum| outstanding.barrier.add_ordered(quorum, end, partition));
     outstanding.led.push(Led {

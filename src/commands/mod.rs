@@ -37,6 +37,7 @@ mod native;
 mod object;
 mod once;
 mod perform;
+mod prefetching;
 mod pubsub;
 mod record;
 mod redaction;
@@ -71,12 +72,13 @@ pub use call::{Call, Control, Deferred};
 pub use conclude::conclude;
 pub use delay::Delay;
 pub use error::{CommandError, CommandResult};
-pub use execute::{Batch, Outcome, execute, prefetch};
+pub use execute::{Batch, Outcome, execute};
 pub use functions::{
     hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
 };
 pub use native::{NativeClients, perform_all};
 pub use perform::{append_reply, perform};
+pub use prefetching::{add_keys, prefetch};
 pub use record::Pending;
 pub use remote::Executors;
 pub use spec::{

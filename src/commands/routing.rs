@@ -40,7 +40,7 @@ pub(super) fn not_led(origin: &Origin) -> CommandError {
 /// Quorums that a command executed on this node must reach.
 #[derive(Clone, Default)]
 pub struct Levels {
-    /// Quorums that must have its writes.
+    /// Quorums that must have its writes. With a term, none stands for the majorities of the partition.
     pub write: WriteQuorums,
     /// Quorum that must agree with what it has read; `None` if this node alone suffices.
     pub read: Option<Quorum>,

@@ -1,5 +1,6 @@
 //! Executes a command on this node: its locks, its handler, its log record, and the conditions of its reply.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use coterie_protocol::{PartitionId, ReplyWriter, Request};
@@ -161,12 +162,15 @@ pub(super) fn run_data(
         .then(|| session.origin.clone());
     let mut keys = spec.keys.of(request);
     let levels = data.here.map(|(_, levels)| levels);
-    let once = levels.and_then(|levels| Once::of(session, levels, spec.keys.of(request)));
+    let once = levels
+        .filter(|_| session.request.operation.is_some())
+        .and_then(|levels| Once::of(session, levels, spec.keys.of(request)));
     let scope = match spec.locks {
         locks if locks.covers_everything(request) => Scope::All,
-        Locks::Keys | Locks::Asked(_) if keys.len() == 1 => {
-            Scope::Key(keys.next().unwrap_or_default())
-        }
+        Locks::Keys | Locks::Asked(_) if keys.len() == 1 => match data.here {
+            Some((partition, Levels { term: Some(_), .. })) => Scope::Partition(*partition),
+            _ => Scope::Key(keys.next().unwrap_or_default()),
+        },
         _ => Scope::Keys(&mut keys),
     };
     let database = session.origin.database;
@@ -289,15 +293,25 @@ pub(super) fn await_record(
     if let Some((partition, levels)) = here.filter(|(_, levels)| levels.term.is_some())
         && let Some(replication) = node.replication()
     {
-        let here = (*partition, levels);
-        await_commit(replication, outstanding, here, synced, (record, seen));
+        let leaders = &replication.ordered.leaders;
+        if record.is_some()
+            || synced
+            || seen.is_some_and(|end| !leaders.was_committed(*partition, end))
+        {
+            let routes = batch.routes.as_ref().map_or_else(
+                || Cow::Owned(replication.routes()),
+                |(routes, _)| Cow::Borrowed(routes),
+            );
+            await_commit(
+                (replication, &routes),
+                outstanding,
+                (*partition, levels),
+                synced,
+                (record, seen),
+            );
+        }
         // The request came before the batch began, and no other node had led by then (R8).
-        let is_leased = |term| {
-            replication
-                .ordered
-                .leaders
-                .has_lease(*partition, term, batch.began_ns)
-        };
+        let is_leased = |term| leaders.has_lease(*partition, term, batch.began_ns);
         batch.unsure = levels
             .term
             .filter(|term| record.is_none() && !is_leased(*term));

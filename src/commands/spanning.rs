@@ -640,7 +640,13 @@ async fn clear(
     if levels.term.is_some() {
         let here = (partition, &levels);
         let record = (Some(offset), None);
-        await_commit(replication, outstanding, here, synced, record);
+        await_commit(
+            (replication, &replication.routes()),
+            outstanding,
+            here,
+            synced,
+            record,
+        );
         return Ok(());
     }
     for quorum in levels.write {

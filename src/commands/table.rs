@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 
 use coterie_protocol::Request;
 use hashbrown::HashTable;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::CommandError;
 use super::spec::CommandSpec;
@@ -87,11 +86,21 @@ fn table() -> &'static Table {
             .collect();
         let mut by_name = HashTable::with_capacity(commands.len());
         for command in &commands {
-            let hash = |&index: &usize| xxh3_64(commands[index].spec.name.as_bytes());
+            let hash = |&index: &usize| hash_of(commands[index].spec.name.as_bytes());
             by_name.insert_unique(hash(&command.index), command.index, hash);
         }
         Table { commands, by_name }
     })
+}
+
+/// Hashes a name without regard to case. Names are short, so a lower-case copy would cost more than all of this.
+#[inline]
+fn hash_of(name: &[u8]) -> u64 {
+    let folded = name
+        .iter()
+        .fold(0u64, |sum, byte| sum.rotate_left(5) ^ u64::from(byte & 31));
+    let mixed = folded.wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    mixed ^ mixed >> 32
 }
 
 /// Returns the number of commands, subcommands included.
@@ -107,13 +116,17 @@ pub fn all() -> &'static [Command] {
 /// Finds a command by its name in any case. Subcommands are named `container|subcommand`.
 #[inline]
 pub fn by_name(name: &[u8]) -> Option<&'static Command> {
-    let mut lower = [0u8; NAME_BYTES_MAX];
-    let lower = lower.get_mut(..name.len())?;
-    lower.copy_from_slice(name);
-    lower.make_ascii_lowercase();
+    if name.len() > NAME_BYTES_MAX {
+        return None;
+    }
     let table = table();
-    let found = table.by_name.find(xxh3_64(lower), |&index| {
-        table.commands[index].spec.name.as_bytes() == &*lower
+    let found = table.by_name.find(hash_of(name), |&index| {
+        let lower = table.commands[index].spec.name.as_bytes();
+        lower.len() == name.len()
+            && lower
+                .iter()
+                .zip(name)
+                .all(|(lower, byte)| *lower == byte.to_ascii_lowercase())
     })?;
     Some(&table.commands[*found])
 }

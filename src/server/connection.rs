@@ -5,7 +5,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
@@ -13,12 +13,15 @@ use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Scanner};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
-use super::output::{Output, RETAINED_BYTES, over_limit};
+use super::buffers::{self, RETAINED_BYTES};
+use super::output::{Output, over_limit};
+use super::window::Window;
 use crate::commands::session::{ReplyMode, Session};
-use crate::commands::{Batch, Outcome, Pending, append_reply, conclude, execute, prefetch};
+use crate::commands::{Batch, Outcome, Pending, append_reply, conclude, execute};
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
+use crate::wal::without_wakeups;
 
 /// Free space offered to each read, in bytes.
 const READ_BYTES: usize = 16 * 1024;
@@ -51,8 +54,6 @@ pub struct Connection<S> {
     node: Arc<Node>,
     session: Session,
     scanner: Scanner,
-    /// Scans the request after the current one, to prefetch its data.
-    ahead: Scanner,
     input: BytesMut,
     /// Upper bound of the input buffer's memory, in bytes. The buffer's capacity does not count the part that was
     /// consumed already.
@@ -70,7 +71,6 @@ impl<S: Stream> Connection<S> {
             node,
             session,
             scanner: Scanner::new(),
-            ahead: Scanner::new(),
             input: BytesMut::new(),
             input_held: 0,
             output: Output::default(),
@@ -79,7 +79,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Serves the client until it leaves.
-    pub async fn serve(mut self) {
+    pub async fn serve(&mut self) {
         let client = self.session.origin.client.clone();
         let end = tokio::select! {
             biased;
@@ -92,7 +92,7 @@ impl<S: Stream> Connection<S> {
         // The reply to `QUIT`, or to `CLIENT KILL` of this connection itself, may still have to be sent.
         if self.output.unsent() > 0 {
             let deadline = Instant::now() + Duration::from_secs(1);
-            let _ = timeout_at(deadline, self.flush()).await;
+            let _ = Box::pin(timeout_at(deadline, self.flush())).await;
         }
     }
 
@@ -103,7 +103,7 @@ impl<S: Stream> Connection<S> {
                 return Err(End::Closed);
             }
             if self.session.monitor {
-                self.monitor().await?;
+                Box::pin(self.monitor()).await?;
             }
             self.fill().await?;
         }
@@ -112,15 +112,10 @@ impl<S: Stream> Connection<S> {
     /// Executes every whole request in the input buffer and flushes the replies.
     async fn execute_input(&mut self) -> Result<(), End> {
         while !self.input.is_empty() {
-            let mut batch = Batch::begin(&self.node);
-            self.show_buffers();
-            let progress = self.execute_batch(&mut batch);
-            batch.tally.flush(&self.node.statistics);
-            self.session.publish(batch.moment.now_ms);
-            // Releases the epoch, which must not last until the client has read its replies. Requests that still need
-            // it hold it in [`Outstanding`].
-            drop(batch);
-            self.show_buffers();
+            let (progress, owes_wakeup) = without_wakeups(|| self.execute_batch());
+            if owes_wakeup {
+                self.wake_log().await;
+            }
             match progress {
                 Progress::NeedInput => break,
                 Progress::Flush => self.flush().await?,
@@ -130,7 +125,7 @@ impl<S: Stream> Connection<S> {
                 }
                 Progress::Suspended(outcome) => {
                     self.flush().await?;
-                    self.resume(outcome).await?;
+                    Box::pin(self.resume(outcome)).await?;
                 }
                 Progress::Close => {
                     self.flush().await?;
@@ -147,85 +142,101 @@ impl<S: Stream> Connection<S> {
         buffers.set_output(self.output.unsent(), self.output.bytes.capacity());
     }
 
-    fn execute_batch(&mut self, batch: &mut Batch) -> Progress {
-        let mut scanned = None;
-        for _ in 0..BATCH_REQUESTS {
-            if self.session.origin.client.is_killed() {
-                return Progress::Close;
-            }
+    /// Has the records of a batch synced and sent. If replies wait for that, the thread's other connections go first, so
+    /// that their records share the sync and the packet.
+    async fn wake_log(&mut self) {
+        let log = self.node.engine.log();
+        let _wakeup = log.wake_on_drop();
+        let barrier = &self.session.outstanding.barrier;
+        if !barrier.conditions().is_empty() || !barrier.local().is_reached(log) {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Executes requests that see one moment. Their epoch does not last until the client has read its replies: those that
+    /// still need it hold it in [`Outstanding`].
+    fn execute_batch(&mut self) -> Progress {
+        let mut batch = Batch::begin(&self.node);
+        if self.output.bytes.capacity() == 0 {
+            self.output.bytes = buffers::take_output();
+        }
+        self.show_buffers();
+        let progress = self.execute_windows(&mut batch);
+        batch.tally.flush(&self.node.statistics);
+        self.session.publish(batch.moment.now_ms);
+        if self.input.is_empty() {
+            self.give_back();
+        }
+        self.show_buffers();
+        progress
+    }
+
+    fn execute_windows(&mut self, batch: &mut Batch) -> Progress {
+        let (mut window, mut executed) = (Window::new(), 0);
+        while executed < BATCH_REQUESTS {
             let limits = self.limits(batch);
-            let consumed = match scanned
-                .take()
-                .unwrap_or_else(|| self.scanner.scan(&self.input, &limits))
-            {
-                Ok(Some(consumed)) => consumed,
-                Ok(None) => return Progress::NeedInput,
+            let data = (self.node.engine.store(), self.session.origin.database);
+            let count = match window.fill(&mut self.scanner, &self.input, &limits, data) {
+                Ok(0) => return Progress::NeedInput,
+                Ok(count) => count,
                 Err(error) => {
                     self.refuse(&error);
                     return Progress::Close;
                 }
             };
-            // Before a login, the next request can't be scanned yet, since the login changes its limits.
-            if limits.authenticated {
-                let rest = &self.input[consumed..];
-                let next = self.ahead.scan(rest, &limits);
-                if let Ok(Some(_)) = next {
-                    prefetch(&self.node, &self.session, self.ahead.request(rest));
+            for index in 0..count {
+                if let Some(progress) = self.execute_one(&window, index, batch) {
+                    return progress;
                 }
-                scanned = Some(next);
-            }
-            let request = self.scanner.request(&self.input);
-            if request.is_empty() {
-                // An empty request counts for `CLIENT REPLY SKIP`, too.
-                self.session.end_command();
-            } else {
-                let outcome = execute(
-                    &self.node,
-                    &mut self.session,
-                    request,
-                    &mut self.output.bytes,
-                    batch,
-                );
-                self.take_messages();
-                match outcome {
-                    Outcome::Replied => {}
-                    Outcome::Later(_) => {
-                        // The request stays in the buffer and is scanned again.
-                        self.scanner = Scanner::new();
-                        self.ahead = Scanner::new();
-                        return Progress::Suspended(outcome);
-                    }
-                    Outcome::Deferred(_) => {
-                        self.step(consumed, &scanned);
-                        return Progress::Suspended(outcome);
-                    }
+                if self.limits(batch) != limits {
+                    // After a login or a new setting, the rest is scanned again.
+                    break;
                 }
             }
-            self.step(consumed, &scanned);
-            if self.session.close_after_reply {
-                return Progress::Close;
-            }
-            if self.session.monitor {
-                return Progress::Flush;
-            }
-            if self.output.unsent() > FLUSH_BYTES {
-                return Progress::Flush;
-            }
-            if self.input.is_empty() {
-                return Progress::NeedInput;
-            }
+            executed += count;
         }
         Progress::Yield
     }
 
-    /// Moves on to the next request, which may have been scanned already.
-    fn step(&mut self, consumed: usize, next: &Option<Result<Option<usize>, ProtocolError>>) {
-        self.input.advance(consumed);
-        std::mem::swap(&mut self.scanner, &mut self.ahead);
-        if !matches!(next, Some(Ok(_))) {
-            // The next request was not scanned, or the scan failed: scan it from its beginning.
-            self.scanner = Scanner::new();
+    /// Executes the request at the start of the input. Returns why the batch ends, if it does.
+    #[inline]
+    fn execute_one(
+        &mut self,
+        window: &Window,
+        index: usize,
+        batch: &mut Batch,
+    ) -> Option<Progress> {
+        if self.session.origin.client.is_killed() {
+            return Some(Progress::Close);
         }
+        let (request, bytes) = window.request(index, &self.scanner, &self.input);
+        if request.is_empty() {
+            // An empty request counts for `CLIENT REPLY SKIP`, too.
+            self.session.end_command();
+        } else {
+            let outcome = execute(
+                &self.node,
+                &mut self.session,
+                request,
+                &mut self.output.bytes,
+                batch,
+            );
+            self.take_messages();
+            match outcome {
+                Outcome::Replied => {}
+                // The request stays in the buffer and is scanned again.
+                Outcome::Later(_) => return Some(Progress::Suspended(outcome)),
+                Outcome::Deferred(_) => {
+                    self.input.advance(bytes);
+                    return Some(Progress::Suspended(outcome));
+                }
+            }
+        }
+        self.input.advance(bytes);
+        if self.session.close_after_reply {
+            return Some(Progress::Close);
+        }
+        (self.session.monitor || self.output.unsent() > FLUSH_BYTES).then_some(Progress::Flush)
     }
 
     fn limits(&self, batch: &Batch) -> Limits {
@@ -286,14 +297,22 @@ impl<S: Stream> Connection<S> {
     async fn flush(&mut self) -> Result<(), End> {
         if let Some(local) = self.session.outstanding.only_local() {
             // Cleared only once it is reached: a connection that is killed while it waits flushes once more.
-            local.reached(self.node.engine.log()).await;
+            let log = self.node.engine.log();
+            if !local.is_reached(log) {
+                Box::pin(local.reached(log)).await;
+            }
             self.session.outstanding = Outstanding::default();
         } else if !self.session.outstanding.is_empty() {
             let outstanding = std::mem::take(&mut self.session.outstanding);
-            let origin = self.session.origin.clone();
             // Incomplete replies are never sent: a connection that is killed in the meantime sends nothing more.
             self.incomplete = true;
-            conclude(outstanding, &self.node, &origin, &mut self.output.bytes).await;
+            Box::pin(conclude(
+                outstanding,
+                &self.node,
+                &self.session.origin,
+                &mut self.output.bytes,
+            ))
+            .await;
             self.incomplete = false;
         } else {
             // There are only local reads, which wait for nothing. Their epoch may end.
@@ -342,14 +361,6 @@ impl<S: Stream> Connection<S> {
             );
             return Err(End::Closed);
         }
-        if self.input.is_empty() {
-            self.give_back();
-        }
-        // The buffer for a large bulk string grows with what has arrived, never with the announced length.
-        let wanted = self.scanner.wanted().saturating_sub(self.input.len());
-        self.input
-            .reserve(wanted.clamp(READ_BYTES, self.input.len().max(READ_BYTES)));
-        self.input_held = self.input_held.max(self.input.capacity());
         let unsent = self.output.unsent();
         let read = self.read_while_sending().await?;
         if unsent > 0 {
@@ -367,17 +378,32 @@ impl<S: Stream> Connection<S> {
         Ok(())
     }
 
-    /// Releases the memory that a large request needed, since the next one may come much later.
+    /// Gives the empty input buffer back, since the next request may come much later.
     fn give_back(&mut self) {
-        if self.input_held > RETAINED_BYTES {
-            self.input = BytesMut::new();
-            self.input_held = 0;
+        buffers::return_input(
+            std::mem::take(&mut self.input),
+            std::mem::take(&mut self.input_held),
+        );
+        if self.scanner.allocated_bytes() > RETAINED_BYTES {
+            self.scanner = Scanner::new();
         }
-        for scanner in [&mut self.scanner, &mut self.ahead] {
-            if scanner.allocated_bytes() > RETAINED_BYTES {
-                *scanner = Scanner::new();
-            }
+    }
+
+    /// Reads what has arrived. Holds a buffer only if there is anything in it.
+    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if self.input_held == 0 {
+            self.input = buffers::take_input();
         }
+        // The buffer for a large bulk string grows with what has arrived, never with the announced length.
+        let wanted = self.scanner.wanted().saturating_sub(self.input.len());
+        self.input
+            .reserve(wanted.clamp(READ_BYTES, self.input.len().max(READ_BYTES)));
+        self.input_held = self.input_held.max(self.input.capacity());
+        let read = pin!(self.stream.read_buf(&mut self.input)).poll(context);
+        if self.input.is_empty() {
+            self.give_back();
+        }
+        read
     }
 
     /// Reads more input, and goes on sending what the client has not read. Returns `None` when everything is sent and
@@ -389,16 +415,9 @@ impl<S: Stream> Connection<S> {
             limits = self.node.config.load().client_output_buffer_limit.normal;
             deadline = self.output.deadline(&limits);
         }
-        let Connection {
-            stream,
-            output,
-            input,
-            session,
-            ..
-        } = self;
-        let outbox = &session.origin.client.outbox;
         let progress = poll_fn(|context| {
-            match output.poll_send(stream, context) {
+            let outbox = &self.session.origin.client.outbox;
+            match self.output.poll_send(&mut self.stream, context) {
                 // Messages wait until the client has read what was sent before.
                 Poll::Ready(Ok(())) if outbox.poll_busy(context).is_ready() => {
                     return Poll::Ready(Ok(None));
@@ -406,16 +425,17 @@ impl<S: Stream> Connection<S> {
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Ready(Ok(())) | Poll::Pending => {}
             }
-            let mut read = pin!(stream.read_buf(input));
-            read.as_mut().poll(context).map_ok(Some)
+            self.poll_read(context).map_ok(Some)
         });
         match deadline {
             None => Ok(progress.await?),
             Some(deadline) => match timeout_at(deadline, progress).await {
                 Ok(read) => Ok(read?),
-                Err(_) if output.unsent() as u64 > limits.soft => Err(over_limit("soft").into()),
+                Err(_) if self.output.unsent() as u64 > limits.soft => {
+                    Err(over_limit("soft").into())
+                }
                 // The client has read enough in time.
-                Err(_) => Ok(Some(stream.read_buf(input).await?)),
+                Err(_) => Ok(Some(poll_fn(|context| self.poll_read(context)).await?)),
             },
         }
     }

@@ -211,7 +211,11 @@ async fn serve<S: Stream>(
         id,
     };
     drop(config);
-    let mut session = Session::new(client, false);
-    session.begin_as(node.acl.default_account());
-    Connection::new(stream, node, session).serve().await;
+    // In a block, so that the task does not keep room for a second session.
+    let mut connection = {
+        let mut session = Session::new(client, false);
+        session.begin_as(node.acl.default_account());
+        Connection::new(stream, node, session)
+    };
+    connection.serve().await;
 }

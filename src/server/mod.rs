@@ -1,8 +1,10 @@
 //! The RESP server: sockets, connections, threads.
 
+mod buffers;
 mod connection;
 mod listener;
 mod output;
+mod window;
 mod workers;
 
 use std::sync::Arc;

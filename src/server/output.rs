@@ -9,10 +9,8 @@ use std::time::Duration;
 use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
+use super::buffers;
 use crate::config::OutputBufferLimit;
-
-/// Capacity, in bytes, above which an empty buffer is released.
-pub const RETAINED_BYTES: usize = 256 * 1024;
 
 /// Buffer of encoded replies, of which the first part may have been sent.
 ///
@@ -48,10 +46,7 @@ impl Output {
         }
         self.sent = 0;
         self.above_soft_since = None;
-        self.bytes.clear();
-        if self.bytes.capacity() > RETAINED_BYTES {
-            self.bytes = Vec::new();
-        }
+        buffers::return_output(std::mem::take(&mut self.bytes));
         Poll::Ready(Ok(()))
     }
 

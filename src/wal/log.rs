@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use super::waiting::Heralds;
 use crate::lock::{Condvar, Mutex, place};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -106,6 +107,7 @@ pub(crate) struct Shared {
     pub(crate) growth: Notify,
     /// Set when `growth` has woken only one task, which then has to wake the others.
     pub(crate) growth_is_news: AtomicBool,
+    pub(super) heralds: Heralds,
     pub(crate) on_sync_failure: Mutex<SyncFailureHook>,
     statistics: Mutex<SyncStatistics>,
     pub(crate) pace: Mutex<Pace>,
@@ -171,6 +173,7 @@ impl Shared {
             short: Notify::new(),
             growth: Notify::new(),
             growth_is_news: AtomicBool::new(false),
+            heralds: Heralds::default(),
             on_sync_failure: Mutex::new(parts.on_sync_failure),
             statistics: Mutex::default(),
             pace: Mutex::default(),
@@ -289,20 +292,7 @@ impl Log {
         let draft = Draft::new(shared.seed, Class::Caller, header, payload);
         let mut tail = shared.tail.lock();
         let end = tail.append(draft, &shared.marks);
-        let wake_flusher = std::mem::take(&mut tail.wake_flusher);
-        let wake_preparer = std::mem::take(&mut tail.wake_preparer);
-        let wake_followers = std::mem::take(&mut tail.wake_followers);
-        drop(tail);
-        if wake_flusher {
-            shared.flush.notify_one();
-        }
-        if wake_preparer {
-            shared.prepare.notify_one();
-        }
-        if wake_followers {
-            shared.growth_is_news.store(true, Ordering::Release);
-            shared.growth.notify_one();
-        }
+        shared.appended(tail);
         end
     }
 

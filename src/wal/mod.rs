@@ -41,6 +41,7 @@ mod tail_reader;
 #[cfg(test)]
 mod tests;
 mod waiting;
+mod wakeups;
 
 pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
@@ -55,6 +56,7 @@ pub use repair::{RepairError, RepairStep, repair};
 pub use retention::Hold;
 pub use space::{KeptFree, Space};
 pub use tail_reader::{TailError, TailReader};
+pub use wakeups::{Wakeup, without_wakeups};
 
 /// The version of the format that this program writes, and the newest that it reads. It stands for the whole
 /// directory, which gets it when it is opened: raise it whenever an older program would misread anything there.

@@ -175,6 +175,8 @@ pub(crate) struct Tail {
     pub(crate) wake_flusher: bool,
     /// Whether a task waits in `Log::wait_for_growth`.
     pub(crate) wake_followers: bool,
+    /// Whether an append has held back the wakeup of these two.
+    pub(crate) is_wakeup_owed: bool,
     /// Whether the next append has to wake the preparer.
     pub(crate) wake_preparer: bool,
     warm: Warm,
@@ -222,6 +224,7 @@ impl Tail {
             sealed: Vec::new(),
             wake_flusher: false,
             wake_followers: false,
+            is_wakeup_owed: false,
             wake_preparer: false,
             warm: Warm::default(),
             wanted: 0,

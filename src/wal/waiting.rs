@@ -1,10 +1,64 @@
 //! Asynchronous waiting for room, acknowledgements and syncs.
 
+use std::sync::Arc;
+use std::thread::{self, ThreadId};
+
+use tokio::sync::Notify;
+
 use super::error::NoRoom;
 use super::log::Log;
 use super::offset::LogOffset;
+use crate::lock::Mutex;
+
+/// Threads on which one task, the herald, waits for the flusher, and the others wait for the herald. Waking a task of
+/// another thread takes a system call.
+#[derive(Default)]
+pub(super) struct Heralds(Mutex<Vec<(ThreadId, Arc<Notify>)>>);
+
+/// Wakes the other tasks of a thread when it is dropped.
+struct Herald<'a>(&'a Heralds, ThreadId);
+
+impl Drop for Herald<'_> {
+    fn drop(&mut self) {
+        let own = self
+            .0
+            .0
+            .lock()
+            .extract_if(.., |(thread, _)| *thread == self.1)
+            .next();
+        if let Some((_, others)) = own {
+            others.notify_waiters();
+        }
+    }
+}
+
+impl Heralds {
+    /// Makes the caller the herald of its thread, or returns a future that ends with the present one.
+    fn enter(&self) -> Result<Herald<'_>, impl Future<Output = ()> + use<>> {
+        let (mut all, own) = (self.0.lock(), thread::current().id());
+        if let Some((_, others)) = all.iter().find(|(thread, _)| *thread == own) {
+            return Err(others.clone().notified_owned());
+        }
+        all.push((own, Arc::default()));
+        Ok(Herald(self, own))
+    }
+}
 
 impl Log {
+    /// Waits until the marks have moved far enough.
+    async fn wait_until(&self, is_reached: impl Fn() -> bool) {
+        while !is_reached() {
+            // Before others rely on this task, so that it misses nothing that they wait for.
+            let mut progress = self.progress_watch();
+            match self.shared().heralds.enter() {
+                _ if is_reached() => return,
+                // Can't fail, as the log keeps the sender.
+                Ok(_herald) => _ = progress.changed().await,
+                Err(herald_left) => herald_left.await,
+            }
+        }
+    }
+
     /// Requests room for a payload of this many bytes and waits while it is being prepared. Check [`Log::room`] again
     /// afterwards.
     pub async fn wait_for_room(&self, bytes: usize) {
@@ -19,11 +73,7 @@ impl Log {
 
     /// Waits until a record that ends at `offset` may be acknowledged.
     pub async fn wait_until_acknowledged(&self, offset: LogOffset) {
-        if self.acknowledged_when(offset) {
-            return;
-        }
-        let mut progress = self.progress_watch();
-        let _ = progress.wait_for(|_| self.acknowledged_when(offset)).await;
+        self.wait_until(|| self.acknowledged_when(offset)).await;
     }
 
     /// Waits until a record that ends at `offset` survives a power loss, at any durability. Tasks that wait at the same
@@ -32,9 +82,7 @@ impl Log {
         if self.durable() >= offset {
             return;
         }
-        let mut durable = self.durable_watch();
         self.request_sync();
-        // Can't fail, as the log keeps the sender.
-        let _ = durable.wait_for(|durable| *durable >= offset).await;
+        self.wait_until(|| self.durable() >= offset).await;
     }
 }

@@ -112,6 +112,11 @@ impl Following {
         self.answers.load(Ordering::Acquire)
     }
 
+    /// Wakes the task that sends to it.
+    pub fn notify(&self) {
+        self.changed.notify_one();
+    }
+
     /// It has acknowledged a batch.
     pub fn answered(&self) {
         self.answers.fetch_add(1, Ordering::AcqRel);
@@ -163,7 +168,7 @@ impl Peer {
     /// Something about it has changed.
     pub fn notify(&self) {
         self.changed.notify_one();
-        self.ordered.changed.notify_one();
+        self.ordered.notify();
     }
 
     /// The epoch this node has to reach before the peer takes its records again.

@@ -240,7 +240,7 @@ impl CommandSpec {
 
     /// Returns whether the command is part of a container.
     pub fn is_subcommand(&self) -> bool {
-        self.name.contains('|')
+        self.name.bytes().any(|byte| byte == b'|')
     }
 
     /// Returns whether the command accepts this number of arguments.

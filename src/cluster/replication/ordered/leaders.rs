@@ -42,21 +42,23 @@ pub enum Leader {
     Nobody,
 }
 
+/// The fields that each read needs come first, in one cache line.
 #[derive(Default)]
+#[repr(C, align(64))]
 struct Place {
     /// The latest term that has begun.
     term: AtomicU64,
+    /// Whether this node leads in that term, and a majority has its start.
+    is_ready: AtomicBool,
+    lease: PlaceLease,
+    /// End of a change of this node that a majority is known to have.
+    committed: AtomicU64,
     /// When the partition was claimed by its leader, or got another one.
     claimed_at: Mutex<Option<Instant>>,
     /// When this node asked another one to lead, and which.
     given: Mutex<Option<(Instant, NodeSet)>>,
     /// When requests first and last found that no majority of replicas can be reached.
     lacked_at: Mutex<Option<(Instant, Instant)>>,
-    /// Whether this node leads in that term, and a majority has its start.
-    is_ready: AtomicBool,
-    lease: PlaceLease,
-    /// End of a change of this node that a majority is known to have.
-    committed: AtomicU64,
     /// Told when the partition may have another leader, or one that is ready.
     changed: Notify,
     /// When this node began to lead: leases that were asked for earlier are not for this term.

@@ -409,7 +409,7 @@ impl Replication {
                             .unwrap_or(offset),
                     );
                 }
-                peer.notify();
+                peer.ordered.notify();
             }
             Err(error) => tracing::warn!(peer = %peer.id, %error, "bad acknowledgement"),
         }

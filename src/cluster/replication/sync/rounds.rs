@@ -76,6 +76,8 @@ pub async fn watch_silence(replication: Arc<Replication>) {
             replication.ordered.look();
             replication.waiters.marks_moved();
         }
+        // A long script may keep a worker from doing so.
+        replication.engine.log().wake();
         replication.waiters.expire(tokio::time::Instant::now());
     }
 }

@@ -1,0 +1,92 @@
+//! Scans the next requests of a pipeline before the first is executed, so that their data is prefetched together.
+
+use std::cell::Cell;
+
+use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
+
+use crate::commands::add_keys;
+use crate::store::{PREFETCH_KEYS, Prefetch, Store};
+
+/// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.
+const AHEAD_BYTES: usize = 16 * 1024;
+
+thread_local!(static SPARE: Cell<Vec<Scanned>> = const { Cell::new(Vec::new()) });
+
+#[derive(Default)]
+struct Scanned {
+    scanner: Scanner,
+    bytes: usize,
+}
+
+/// Whole requests at the start of a connection's input. Its memory belongs to the thread, so idle connections have none.
+pub struct Window(Vec<Scanned>);
+
+impl Window {
+    pub fn new() -> Self {
+        let mut requests = SPARE.take();
+        requests.resize_with(PREFETCH_KEYS, Scanned::default);
+        Window(requests)
+    }
+
+    /// Scans requests, prefetches their data, and returns their number. `first` remembers how far an incomplete request
+    /// at the start was scanned.
+    ///
+    /// # Errors
+    /// The first request is malformed. Later ones end the window.
+    pub fn fill(
+        &mut self,
+        first: &mut Scanner,
+        input: &[u8],
+        limits: &Limits,
+        (store, database): (&Store, DatabaseId),
+    ) -> Result<usize, ProtocolError> {
+        let Some(mut end) = first.scan(input, limits)? else {
+            return Ok(0);
+        };
+        let request = first.request(input);
+        self.0[0].bytes = end;
+        if end == input.len() && request.len() <= 3 {
+            // There is nothing for a wait to overlap with.
+            return Ok(1);
+        }
+        let (mut keys, mut count) = (Prefetch::new(store), 1);
+        add_keys(&mut keys, database, request);
+        for Scanned { scanner, bytes } in &mut self.0[1..] {
+            let rest = input
+                .get(end..input.len().min(AHEAD_BYTES))
+                .unwrap_or_default();
+            if rest.is_empty() || keys.is_full() {
+                break;
+            }
+            let Ok(Some(length)) = scanner.scan(rest, limits) else {
+                *scanner = Scanner::new();
+                break;
+            };
+            (*bytes, end, count) = (length, end + length, count + 1);
+            add_keys(&mut keys, database, scanner.request(rest));
+        }
+        keys.finish();
+        Ok(count)
+    }
+
+    /// Returns a request and its size in bytes. `input` begins with it.
+    #[inline]
+    pub fn request<'a>(
+        &'a self,
+        index: usize,
+        first: &'a Scanner,
+        input: &'a [u8],
+    ) -> (Request<'a>, usize) {
+        let Scanned { scanner, bytes } = &self.0[index];
+        (
+            if index == 0 { first } else { scanner }.request(input),
+            *bytes,
+        )
+    }
+}
+
+impl Drop for Window {
+    fn drop(&mut self) {
+        SPARE.set(std::mem::take(&mut self.0));
+    }
+}
