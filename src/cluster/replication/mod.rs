@@ -7,32 +7,29 @@
 //! | `waiters` | who waits for it, and how they are woken |
 //! | `routes` | where each partition's requests go |
 //! | `epochs` | which epochs still have requests under way |
-//! | `hints` | what a replica that was away is not sent |
-//! | `stream`, `receive` | the log of a coordinator, sent and taken in |
+//! | `hearing`, `silence` | which peers are heard |
+//! | `outflow`, `intake` | the two ends of a log stream |
 //! | `operations` | identities of requests that are executed exactly once |
 //! | `ordered` | partitions with a leader |
-//! | `read` | digest reads |
-//! | `sync` | anti-entropy, moves, the stable horizon |
+//! | `merging` | databases whose replicas merge instead |
 //! | `wire` | bodies of frames |
 
 pub mod barrier;
 mod epochs;
 mod hearing;
-mod hints;
+mod intake;
+mod merging;
 mod operations;
 pub mod ordered;
+mod outflow;
 pub mod peers;
-mod read;
-mod receive;
 pub mod routes;
-mod stream;
-mod sync;
+mod silence;
 mod waiters;
 pub mod wire;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use crate::lock::{Mutex, place};
 use arc_swap::ArcSwap;
@@ -42,12 +39,12 @@ use tokio::sync::{Notify, watch};
 
 pub use barrier::{Barrier, Local, Quorum, Terms};
 pub use epochs::{EpochGuard, Epochs};
+pub use merging::{ReadKey, sync_rounds};
 pub use operations::{Operation, Operations};
 use ordered::Ordered;
 pub use peers::{Peer, Peers};
-pub use read::ReadKey;
 pub use routes::{Route, Routes};
-pub use sync::{run as sync_rounds, watch_silence};
+pub use silence::watch_silence;
 pub use waiters::{TimedOut, Waiters};
 
 use crate::clock::Clock;
@@ -58,10 +55,8 @@ use crate::engine::Engine;
 use crate::lasting::lasting;
 use crate::store::Half;
 use crate::wal::Durability;
-use receive::Receivers;
-
-/// How long other nodes may take to see that this one is there.
-const NOTICED_AFTER: Duration = Duration::from_millis(300);
+use intake::Message;
+use merging::Merging;
 
 /// What the quorum path of a node consists of.
 pub struct Replication {
@@ -85,11 +80,7 @@ pub struct Replication {
     /// 0 before the topology gave one out.
     actor: AtomicU16,
     clustered: AtomicBool,
-    receivers: Receivers,
-    /// By partition: since when this node may have missed writes of it, in calls of `set_behind`; 0 for in step.
-    behind: Box<[AtomicU64]>,
-    behind_marks: AtomicU64,
-    set_behind_at: Mutex<Instant>,
+    merging: Merging,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
     /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
@@ -162,10 +153,7 @@ impl Replication {
             epoch: watch::Sender::new(epoch),
             actor: AtomicU16::new(0),
             clustered: AtomicBool::new(false),
-            receivers: Receivers::default(),
-            behind: (0..partitions).map(|_| AtomicU64::new(1)).collect(),
-            behind_marks: AtomicU64::new(1),
-            set_behind_at: Mutex::new(Instant::now()),
+            merging: Merging::new(partitions),
             sync_bytes_per_second: AtomicU64::new(0),
             round_interval_ms: AtomicU64::new(10_000),
             repaired_keys: AtomicU64::new(0),
@@ -316,56 +304,6 @@ impl Replication {
         }
     }
 
-    /// Whether this node may have missed writes of a partition it replicates.
-    pub fn is_behind(&self, partition: PartitionId) -> bool {
-        self.behind_since(partition).is_some()
-    }
-
-    fn behind_since(&self, partition: PartitionId) -> Option<u64> {
-        let mark = self.behind[partition.index()].load(Ordering::Acquire);
-        (mark > 0).then_some(mark)
-    }
-
-    /// This node may miss writes from now on.
-    fn set_behind(&self, partition: PartitionId) {
-        let mark = self.behind_marks.fetch_add(1, Ordering::Relaxed) + 1;
-        self.behind[partition.index()].store(mark, Ordering::Release);
-    }
-
-    /// This node may have missed anything.
-    fn set_all_behind(&self) {
-        *self.set_behind_at.lock() = Instant::now();
-        for (partition, _) in self.routes().partitions() {
-            self.set_behind(partition);
-        }
-    }
-
-    /// Whether nothing could be missed for so long that all others have noticed this node: who stood in for it as the
-    /// first replica does not any more, and has its last writes acknowledged.
-    fn has_been_in_touch(&self) -> bool {
-        self.set_behind_at.lock().elapsed() > NOTICED_AFTER
-    }
-
-    /// This node may miss what a peer writes.
-    fn set_behind_with(&self, peer: &Peer) {
-        *self.set_behind_at.lock() = Instant::now();
-        for (partition, route) in self.routes().partitions() {
-            if route.all_holders() & peer.bit() != 0 {
-                self.set_behind(partition);
-            }
-        }
-    }
-
-    /// It agrees with a quorum, and was not set behind again since the mark.
-    fn caught_up(&self, partition: PartitionId, mark: u64) {
-        let _ = self.behind[partition.index()].compare_exchange(
-            mark,
-            0,
-            Ordering::AcqRel,
-            Ordering::Relaxed,
-        );
-    }
-
     /// Puts a new topology in force.
     ///
     /// Before the first request is routed to another node, each partition is prepared for that, so it blocks; call it where
@@ -427,7 +365,7 @@ impl Replication {
             }));
             let replication = self.clone();
             runtime.spawn(lasting("merging-stream", move || {
-                stream::run(replication.clone(), peer.clone())
+                merging::send_log(replication.clone(), peer.clone())
             }));
         }
     }
@@ -475,47 +413,20 @@ impl Replication {
         call: Option<CallId>,
         body: Bytes,
     ) {
+        let message = Message {
+            from: from.clone(),
+            service,
+            call,
+            body,
+        };
         match (service, call) {
-            (Service::Records, Some(call)) => self.receivers.asked(self, from, call, body),
-            (Service::Records, None) => self.receivers.received(self, from, false, body),
-            (Service::DurableRecords, None) => self.receivers.received(self, from, true, body),
-            (Service::Order, Some(call)) => self.received_order(from, call, &body),
-            (Service::Order, None) => self.lease_message(from.node(), Some(from), &body),
-            (Service::Changes, call) => self.received_changes(from, call, body),
-            (Service::Digests, Some(call)) => {
-                let compared = self.answer_digests(&body).unwrap_or_else(|error| {
-                    tracing::debug!(peer = %from.node(), %error, "comparison refused");
-                    read::Compared {
-                        answer: vec![read::REFUSED],
-                        synced: None,
-                    }
-                });
-                let log = self.engine.log();
-                match compared.synced.filter(|offset| log.durable() < *offset) {
-                    None => from.reply(call, &compared.answer),
-                    Some(offset) => {
-                        let (log, from) = (log.clone(), from.clone());
-                        tokio::spawn(async move {
-                            log.wait_until_synced(offset).await;
-                            from.reply(call, &compared.answer);
-                        });
-                    }
-                }
-            }
-            (Service::Sync, Some(call)) => {
-                let (replication, from) = (self.clone(), from.clone());
-                tokio::spawn(async move {
-                    match replication.answer_sync(&from, &body).await {
-                        Ok(answer) => {
-                            from.reply(call, &answer);
-                        }
-                        Err(error) => {
-                            tracing::warn!(peer = %from.node(), %error, "bad synchronisation request");
-                        }
-                    }
-                });
-            }
-            _ => tracing::debug!(peer = %from.node(), ?service, "unexpected frame"),
+            (Service::Order, Some(call)) => self.received_order(from, call, &message.body),
+            (Service::Order, None) => self.lease_message(from.node(), Some(from), &message.body),
+            (Service::Changes, _) => self
+                .ordered
+                .followers
+                .pass::<ordered::Follower>(self, message),
+            _ => self.received_for_merging(message),
         }
     }
 
@@ -525,25 +436,10 @@ impl Replication {
             return;
         };
         match service {
-            Service::Acknowledge => match wire::read_acknowledgement(body) {
-                Ok(offset) => {
-                    if peer.acknowledge(offset) {
-                        self.waiters.marks_moved();
-                    }
-                    peer.notify();
-                }
-                Err(error) => tracing::warn!(peer = %from, %error, "bad acknowledgement"),
-            },
             Service::Changes => self.followed(&peer, body),
             Service::Order => self.lease_message(from, None, body),
-            Service::Records => {
-                if let Ok(epoch) = wire::Reader::new(body).u64() {
-                    tracing::debug!(peer = %from, epoch, "log stream fenced");
-                    // Epoch 0 would be none.
-                    peer.set_fence(Epoch(epoch.max(1)));
-                }
-            }
-            _ => tracing::debug!(peer = %from, ?service, "unexpected push"),
+
+            _ => self.pushed_for_merging(&peer, service, body),
         }
     }
 }

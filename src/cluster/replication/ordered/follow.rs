@@ -1,100 +1,26 @@
 //! Takes in the logs of other nodes: applies the changes of leaders, logs them, acknowledges.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use bytes::Bytes;
 use coterie_protocol::{Actor, DatabaseId, NodeId, PartitionId, Version};
-use tokio::sync::mpsc;
 
-use super::send::asked_by;
 use super::wire::{self, Batch, Item, News};
-use crate::cluster::replication::Replication;
 use crate::cluster::replication::barrier::Local;
-use crate::cluster::replication::receive::wait_for_room;
+use crate::cluster::replication::intake::{Intake, Message, Source, Taken, wait_for_room};
 use crate::cluster::replication::wire::Malformed;
-use crate::cluster::transport::{CallId, Inbound, Service};
+use crate::cluster::transport::Service;
 use crate::engine::{NotJoined, StartBody};
-use crate::lock::{Mutex, place};
 use crate::order::{PartitionCopy, Term};
 use crate::store::{Half, PREFETCH_KEYS};
 use crate::wal::{Durability, LogOffset};
 
-/// Batches of a peer that wait to be taken in. Its window bounds their bytes; this, their number.
-pub(super) const QUEUED_BATCHES_MAX: usize = 4096;
-/// Batches that wait for one sync at most.
-const TAKEN_AT_ONCE: usize = 256;
-
-/// Tasks that take in the log of a peer, one for each.
-#[derive(Default)]
-pub(super) struct Followers(Mutex<HashMap<NodeId, mpsc::Sender<Message>>, { place::TABLE }>);
-
-enum Message {
-    /// "How far have you followed my log?"
-    Position(Arc<Inbound>, CallId, Bytes),
-    Batch(Arc<Inbound>, Bytes),
-}
-
-impl Replication {
-    /// Part of a log, or with a call the question how far it was followed.
-    pub(in crate::cluster::replication) fn received_changes(
-        self: &Arc<Self>,
-        from: &Arc<Inbound>,
-        call: Option<CallId>,
-        body: Bytes,
-    ) {
-        let message = match call {
-            Some(call) => Message::Position(from.clone(), call, body),
-            None => Message::Batch(from.clone(), body),
-        };
-        let mut followers = self.ordered.followers.0.lock();
-        if followers
-            .get(&from.node())
-            .is_some_and(mpsc::Sender::is_closed)
-        {
-            tracing::error!(peer = %from.node(), "the task that takes in a node's log panicked: it begins again");
-            followers.remove(&from.node());
-            return from.close();
-        }
-        let sender = followers.entry(from.node()).or_insert_with(|| {
-            let (sender, messages) = mpsc::channel(QUEUED_BATCHES_MAX);
-            let follower = Follower {
-                replication: self.clone(),
-                current: None,
-                is_caught_up: false,
-                filled: HashMap::new(),
-                taken: Vec::new(),
-                everywhere: LogOffset::ZERO,
-            };
-            tokio::spawn(follower.run(messages));
-            sender
-        });
-        if sender.try_send(message).is_err() {
-            tracing::warn!(peer = %from.node(), "disconnected: it sends more than its window");
-            from.close();
-        }
-    }
-}
-
-/// A batch that is taken in, and not acknowledged yet.
-struct Taken {
-    from: Arc<Inbound>,
-    actor: Actor,
-    end: LogOffset,
-    news: Vec<News>,
-    /// Part of the own log that has to be safe first.
-    local: Local,
-}
-
-struct Follower {
-    replication: Arc<Replication>,
-    /// The connection that the log comes on. Batches of one before may still arrive after the question that began it.
-    current: Option<Arc<Inbound>>,
-    /// Whether it has brought everything that earlier connections may have brought.
+/// Takes in the changes of one node.
+pub(in crate::cluster::replication) struct Follower {
+    source: Source,
+    /// Whether its stream has brought everything that earlier connections may have brought.
     is_caught_up: bool,
     /// Copies that are being filled, and up to where they are.
     filled: HashMap<PartitionId, (Term, (DatabaseId, u64))>,
-    taken: Vec<Taken>,
     /// Up to where all nodes have the log, as its sender has told last.
     everywhere: LogOffset,
 }
@@ -107,48 +33,25 @@ fn news_of(partition: PartitionId, copy: &PartitionCopy) -> News {
     }
 }
 
-impl Follower {
-    async fn run(mut self, mut messages: mpsc::Receiver<Message>) {
-        loop {
-            let message = if self.taken.is_empty() {
-                messages.recv().await
-            } else {
-                let next = messages.try_recv().ok();
-                if next.is_none() || self.taken.len() >= TAKEN_AT_ONCE {
-                    self.acknowledge().await;
-                }
-                match next {
-                    None => continue,
-                    next => next,
-                }
-            };
-            match message {
-                None => return,
-                Some(Message::Position(from, call, body)) => {
-                    self.acknowledge().await;
-                    self.tell_position(from, call, &body);
-                }
-                Some(Message::Batch(from, body)) => {
-                    let is_current = self
-                        .current
-                        .as_ref()
-                        .is_some_and(|at| Arc::ptr_eq(at, &from));
-                    if is_current && let Err(Malformed) = self.take_in(&from, &body).await {
-                        tracing::error!(peer = %from.node(), "disconnected: it sent changes that can't be read");
-                        self.current = None;
-                        from.close();
-                    }
-                }
-            }
+impl Intake for Follower {
+    const HALF: Half = Half::Ordered;
+
+    fn new(source: Source) -> Self {
+        Follower {
+            source,
+            is_caught_up: false,
+            filled: HashMap::new(),
+            everywhere: LogOffset::ZERO,
         }
     }
 
-    /// Tells how far the log was followed, and how the copies stand whose leader asks.
-    fn tell_position(&mut self, from: Arc<Inbound>, call: CallId, body: &[u8]) {
-        let Ok(actor) = asked_by(body) else {
-            return from.close();
-        };
-        let engine = &self.replication.engine;
+    fn source(&mut self) -> &mut Source {
+        &mut self.source
+    }
+
+    /// Also tells how the copies stand.
+    fn begin(&mut self, _: NodeId, followed: LogOffset) -> Vec<u8> {
+        let engine = &self.source.replication.engine;
         let mut news = Vec::new();
         for partition in engine.store().ids() {
             let copy = engine.copy_of(partition);
@@ -158,17 +61,15 @@ impl Follower {
         }
         self.filled.clear();
         self.is_caught_up = false;
-        let position = engine.received(Half::Ordered, actor);
-        from.reply(call, &wire::acknowledgement(position, &news));
-        self.current = Some(from);
+        wire::acknowledgement(followed, &news)
     }
 
-    async fn take_in(&mut self, from: &Arc<Inbound>, body: &[u8]) -> Result<(), Malformed> {
-        let replication = self.replication.clone();
+    async fn take_in(&mut self, Message { from, body, .. }: &Message) -> Result<(), Malformed> {
+        let replication = self.source.replication.clone();
         let engine = &replication.engine;
         let batch = Batch::new(body)?;
         if !replication.has_reached(batch.epoch) {
-            self.acknowledge().await;
+            self.source.acknowledge().await;
             replication.reached(batch.epoch).await;
         }
         let (actor, end, about) = (batch.actor, batch.end, batch.about);
@@ -193,7 +94,7 @@ impl Follower {
             }
             if engine.log().room(body.len()).is_err() {
                 // Room may take as long as the disk is full.
-                self.acknowledge().await;
+                self.source.acknowledge().await;
                 wait_for_room(&replication, body.len()).await;
             }
             let logged = match item {
@@ -217,20 +118,20 @@ impl Follower {
             *mark = (*mark).max(logged);
         }
         self.is_caught_up |= about.caught_up;
-        let is_safe = local.is_reached(engine.log());
-        self.taken.push(Taken {
+        let acknowledgement = (Service::Changes, wire::acknowledgement(end, &news));
+        let taken = Taken {
             from: from.clone(),
             actor,
             end,
-            news,
             local,
-        });
-        if is_safe {
-            self.acknowledge().await;
-        }
+            acknowledgement,
+        };
+        self.source.took(taken).await;
         Ok(())
     }
+}
 
+impl Follower {
     /// Takes in that the leader has changed databases over. Returns the end of the record in the own log.
     async fn change_over(
         &mut self,
@@ -240,15 +141,13 @@ impl Follower {
         body: &[u8],
         news: &mut Vec<News>,
     ) -> Result<Option<LogOffset>, Malformed> {
-        let engine = self.replication.engine.clone();
+        let engine = self.source.replication.engine.clone();
         if partition.0 >= engine.store().layout().count() {
             return Err(Malformed);
         }
         if self.filled.remove(&partition).is_some() {
             // What was filled lacks the databases that have changed over: the leader begins again.
-            if let Some(from) = self.current.take() {
-                from.close();
-            }
+            self.source.disconnect();
             return Ok(None);
         }
         let body = body.to_vec();
@@ -259,7 +158,7 @@ impl Follower {
         });
         let (logged, told) = followed.await.map_err(|_| Malformed)?;
         news.push(told);
-        self.replication.modes_changed();
+        self.source.replication.modes_changed();
         logged.map_err(|_| Malformed)
     }
 
@@ -270,7 +169,7 @@ impl Follower {
         item: Item<'_>,
         news: &mut Vec<News>,
     ) -> Result<Option<LogOffset>, Malformed> {
-        let replication = &self.replication;
+        let replication = &self.source.replication;
         let engine = &replication.engine;
         let count = engine.store().layout().count();
         let partition = match item {
@@ -385,29 +284,11 @@ impl Follower {
                     && engine.copy_of(partition).promised() == position.term
                 {
                     // It was emptied meanwhile. The leader finds that out when it connects again.
-                    if let Some(from) = self.current.take() {
-                        from.close();
-                    }
+                    self.source.disconnect();
                 }
                 tell(partition);
                 Ok(Some(engine.log().appended()))
             }
-        }
-    }
-
-    /// Acknowledges batches, in their order, once their records are as safe as they have to be.
-    async fn acknowledge(&mut self) {
-        let engine = &self.replication.engine;
-        let mut all = Local::default();
-        for batch in &self.taken {
-            all.stored = all.stored.max(batch.local.stored);
-            all.synced = all.synced.max(batch.local.synced);
-        }
-        all.reached(engine.log()).await;
-        for batch in self.taken.drain(..) {
-            engine.note_received(Half::Ordered, batch.actor, batch.end);
-            let acknowledgement = wire::acknowledgement(batch.end, &batch.news);
-            batch.from.push(Service::Changes, &acknowledgement);
         }
     }
 }

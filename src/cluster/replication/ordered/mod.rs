@@ -48,12 +48,13 @@ pub use send::run as send_log;
 
 use super::Replication;
 use super::barrier::{Barrier, Condition, Quorum};
+use super::intake::Intakes;
 use super::peers::Peer;
 pub use crate::clock::now_ns;
 use crate::cluster::transport::{CallId, Inbound};
 use crate::order::Term;
 use crate::wal::LogOffset;
-use follow::Followers;
+pub(super) use follow::Follower;
 use health::Symptoms;
 use leases::Leases;
 
@@ -64,7 +65,7 @@ pub struct Ordered {
     elections: Elections,
     leases: Leases,
     symptoms: Symptoms,
-    followers: Followers,
+    pub(super) followers: Intakes,
 }
 
 impl Ordered {
@@ -74,7 +75,7 @@ impl Ordered {
             elections: Elections::default(),
             leases: Leases::default(),
             symptoms: Symptoms::default(),
-            followers: Followers::default(),
+            followers: Intakes::default(),
         }
     }
 }

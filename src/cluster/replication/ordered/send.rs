@@ -7,50 +7,25 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
 
-use super::follow::QUEUED_BATCHES_MAX;
 use super::wire::{self, About, Item, News};
 use crate::cluster::replication::Replication;
+use crate::cluster::replication::intake::QUEUED_BATCHES_MAX;
+use crate::cluster::replication::outflow::{
+    self, BATCH_BYTES, Ended, RETRY_AFTER, WINDOW_BYTES, grown, sendable,
+};
 use crate::cluster::replication::peers::Peer;
-use crate::cluster::replication::stream::{grown, sendable};
-use crate::cluster::replication::wire::{Malformed, Reader};
-use crate::cluster::transport::{CallError, Link, SendError, Service};
+use crate::cluster::transport::{Link, Service};
 use crate::engine::{CHANGED_OVER, EFFECTS, MANY, Piece, START};
 use crate::order::{Position, Term};
-use crate::wal::{Durability, LogOffset, TailError, TailReader};
+use crate::wal::{Durability, LogOffset, TailReader};
 
-/// A batch is sent when it has grown to this.
-const BATCH_BYTES: usize = 128 * 1024;
-/// Records under way that the peer has not acknowledged, in bytes: its memory is bounded by this.
-const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 /// Number of batches under way: as many may wait there from an earlier connection.
 const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
 /// Bytes under way up to which another piece of a copy is sent: changes wait behind it.
 const PIECES_BYTES: usize = 512 * 1024;
-/// A stream that ended is begun again after this; a broken link has its own back-off.
-const RETRY_AFTER: Duration = Duration::from_millis(10);
-
-/// Why a stream has to begin again.
-#[derive(Debug, thiserror::Error)]
-enum Ended {
-    #[error("the link broke")]
-    Link,
-    #[error("the log has stopped")]
-    Stopped,
-    #[error("the peer answered {0}")]
-    Answer(#[from] Malformed),
-    #[error(transparent)]
-    Tail(#[from] TailError),
-}
-
-impl From<CallError> for Ended {
-    fn from(_: CallError) -> Self {
-        Ended::Link
-    }
-}
 
 /// Follows the log for a peer, for as long as the process lives.
 pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
@@ -195,7 +170,7 @@ impl Sending<'_> {
     }
 
     async fn send_batch(&mut self, reader: &mut TailReader, limit: LogOffset) -> Result<(), Ended> {
-        // Loaded after the limit: see `stream`.
+        // Loaded after the limit: see `merging::send`.
         let routes = self.replication.routes();
         let limit = self
             .piece
@@ -282,13 +257,7 @@ impl Sending<'_> {
         about.gap = std::mem::take(&mut self.gap);
         about.everywhere = self.replication.engine.everywhere();
         wire::end_batch(end, about, &mut body);
-        loop {
-            match self.link.send(Service::Changes, &body) {
-                Ok(()) => break,
-                Err(SendError::Busy) => self.link.writable().await,
-                Err(_) => return Err(Ended::Link),
-            }
-        }
+        outflow::send(&self.link, Service::Changes, &body).await?;
         self.in_flight.push_back(body.len());
         self.in_flight_bytes += body.len();
         self.peer.ordered.set_under_way(self.in_flight_bytes);
@@ -458,9 +427,4 @@ impl Replication {
             peer.lacks.insert(news.partition);
         }
     }
-}
-
-/// Reads the actor of a question for the position.
-pub(super) fn asked_by(body: &[u8]) -> Result<Actor, Malformed> {
-    Reader::new(body).u16().map(Actor)
 }

@@ -11,48 +11,21 @@ use std::time::Duration;
 use coterie_protocol::{Actor, Epoch};
 use smallvec::SmallVec;
 
-use super::Replication;
 use super::hints::Skip;
-use super::peers::Peer;
-use super::wire::{self, Reader, SentRecord};
-use crate::cluster::transport::{CallError, Link, SendError, Service};
+use crate::cluster::replication::Replication;
+use crate::cluster::replication::outflow::{
+    self, BATCH_BYTES, Ended, RETRY_AFTER, WINDOW_BYTES, grown, sendable,
+};
+use crate::cluster::replication::peers::Peer;
+use crate::cluster::replication::wire::{self, Reader, SentRecord};
+use crate::cluster::transport::{Link, Service};
 use crate::engine;
-use crate::wal::{Durability, Log, LogOffset, Record, TailError};
+use crate::wal::{Durability, LogOffset, Record};
 
-/// A batch is sent when it has grown to this.
-const BATCH_BYTES: usize = 128 * 1024;
-/// Records under way that the peer has not acknowledged, in bytes: its memory is bounded by this.
-const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 /// How often it is looked whether this node has a new actor.
 const LOST_LOG_PAUSE: Duration = Duration::from_millis(200);
 /// How often it is noted where the log is while there is nothing to send.
 const REST: Duration = Duration::from_secs(1);
-/// A stream that ended is begun again after this; a broken link has its own back-off.
-const RETRY_AFTER: Duration = Duration::from_millis(10);
-
-/// Why a stream has to begin again.
-#[derive(Debug, thiserror::Error)]
-enum Ended {
-    #[error("the link broke")]
-    Link,
-    #[error("the peer is of a later epoch")]
-    Fenced,
-    #[error("the peer knows more of this node's log than there is")]
-    Lost,
-    #[error("the log has stopped")]
-    Stopped,
-    #[error("the peer answered {0}")]
-    Answer(#[from] wire::Malformed),
-    #[error(transparent)]
-    Tail(#[from] TailError),
-}
-
-impl From<CallError> for Ended {
-    fn from(_: CallError) -> Self {
-        Ended::Link
-    }
-}
-
 /// Follows the log for a peer, for as long as the process lives.
 pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
     loop {
@@ -70,22 +43,6 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
             }
         }
     }
-}
-
-/// How far the log may be sent: a node that is killed must not find that its peers know more of its log than it does. With
-/// `always` that is what is on the disk, else what is in the page cache.
-pub(super) fn sendable(log: &Log) -> LogOffset {
-    match log.durability() {
-        Durability::Always => log.durable(),
-        Durability::Everysec | Durability::Os => log.appended().min(log.stored()),
-    }
-}
-
-/// Waits until more than this may be sent; `false` if the log has stopped.
-pub(super) async fn grown(log: &Log, limit: LogOffset) -> bool {
-    let mut progress = log.progress_watch();
-    // Where appending itself stores a record, nothing else tells of it.
-    log.wait_for_growth(limit).await && (progress.wait_for(|_| sendable(log) > limit).await).is_ok()
 }
 
 struct Stream<'a> {
@@ -259,18 +216,12 @@ impl<'a> Stream<'a> {
     async fn send(&mut self, mut batch: Outgoing) -> Result<(), Ended> {
         wire::end_records(batch.end, &mut batch.body);
         self.peer.sending(batch.end);
-        loop {
-            let service = if batch.synced {
-                Service::DurableRecords
-            } else {
-                Service::Records
-            };
-            match self.link.send(service, &batch.body) {
-                Ok(()) => break,
-                Err(SendError::Busy) => self.link.writable().await,
-                Err(_) => return Err(Ended::Link),
-            }
-        }
+        let service = if batch.synced {
+            Service::DurableRecords
+        } else {
+            Service::Records
+        };
+        outflow::send(&self.link, service, &batch.body).await?;
         self.in_flight.push_back((batch.end, batch.body.len()));
         self.in_flight_bytes += batch.body.len();
         self.peer.set_under_way(self.in_flight_bytes);

@@ -9,11 +9,12 @@ use smallvec::SmallVec;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Replication;
-use super::barrier::Quorum;
-use super::peers::{OWN, Peer};
-use super::waiters::TimedOut;
-use super::wire::{self, DigestItem};
+use crate::cluster::replication::Replication;
+use crate::cluster::replication::barrier::Quorum;
+use crate::cluster::replication::intake::wait_for_room;
+use crate::cluster::replication::peers::{OWN, Peer};
+use crate::cluster::replication::waiters::TimedOut;
+use crate::cluster::replication::wire::{self, DigestItem};
 use crate::cluster::transport::{CallError, Service};
 use crate::wal::{Durability, LogOffset};
 
@@ -102,7 +103,7 @@ impl Replication {
         if state.is_empty() {
             return;
         }
-        super::receive::wait_for_room(self, state.len()).await;
+        wait_for_room(self, state.len()).await;
         if let Err(error) = self.engine.merge_state(partition, state) {
             tracing::error!(%partition, %error, "state from a replica can't be read");
         }

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use super::peers::Peer;
-use super::{Replication, Routes};
+use crate::cluster::replication::peers::Peer;
+use crate::cluster::replication::{Replication, Routes};
 use crate::engine;
 use crate::wal::{LogOffset, Record, TailError};
 

@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use coterie_protocol::{NodeId, PartitionId, Version};
 
-use super::Replication;
-use super::peers::{OWN, Peer};
+use crate::cluster::replication::Replication;
+use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::{CallError, Inbound, Service};
 use message::{Answer, Request};
 
-pub use rounds::{run, watch_silence};
+pub use rounds::run;
 
 /// How long a replica may take to answer one request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,0 +1,64 @@
+//! The sending end of log streams: their limits, how far the log may be sent, and why a stream ends.
+
+use std::time::Duration;
+
+use super::wire;
+use crate::cluster::transport::{CallError, Link, SendError, Service};
+use crate::wal::{Durability, Log, LogOffset, TailError};
+
+/// A batch is sent when it has grown to this.
+pub(super) const BATCH_BYTES: usize = 128 * 1024;
+/// Records under way that the peer has not acknowledged, in bytes: its memory is bounded by this.
+pub(super) const WINDOW_BYTES: usize = 8 * 1024 * 1024;
+/// A stream that ended is begun again after this; a broken link has its own back-off.
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(10);
+
+/// Why a stream has to begin again.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Ended {
+    #[error("the link broke")]
+    Link,
+    #[error("the peer is of a later epoch")]
+    Fenced,
+    #[error("the peer knows more of this node's log than there is")]
+    Lost,
+    #[error("the log has stopped")]
+    Stopped,
+    #[error("the peer answered {0}")]
+    Answer(#[from] wire::Malformed),
+    #[error(transparent)]
+    Tail(#[from] TailError),
+}
+
+impl From<CallError> for Ended {
+    fn from(_: CallError) -> Self {
+        Ended::Link
+    }
+}
+
+/// How far the log may be sent: a node that is killed must not find that its peers know more of its log than it does. With
+/// `always` that is what is on the disk, else what is in the page cache.
+pub(super) fn sendable(log: &Log) -> LogOffset {
+    match log.durability() {
+        Durability::Always => log.durable(),
+        Durability::Everysec | Durability::Os => log.appended().min(log.stored()),
+    }
+}
+
+/// Waits until more than this may be sent; `false` if the log has stopped.
+pub(super) async fn grown(log: &Log, limit: LogOffset) -> bool {
+    let mut progress = log.progress_watch();
+    // Where appending itself stores a record, nothing else tells of it.
+    log.wait_for_growth(limit).await && (progress.wait_for(|_| sendable(log) > limit).await).is_ok()
+}
+
+/// Sends a batch as soon as the link has room for it.
+pub(super) async fn send(link: &Link, service: Service, body: &[u8]) -> Result<(), Ended> {
+    loop {
+        match link.send(service, body) {
+            Ok(()) => return Ok(()),
+            Err(SendError::Busy) => link.writable().await,
+            Err(_) => return Err(Ended::Link),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Notices peers that fall silent, and requests that have waited too long.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::Replication;
+use super::peers::NodeSet;
+use crate::clock;
+
+/// How often it is looked at who has fallen silent, and who has waited too long.
+const SILENCE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A node that has not looked for so long may count as silent for others. They leave one out after three to four ticks of
+/// 20 ms without an answer.
+const STILL_AFTER: Duration = Duration::from_millis(50);
+
+/// Notes when a peer falls silent, and as long as its log does not come here: then it may write while this node can't
+/// hear of it. Notes too when it was this node that stood still. When a peer counts as gone, those who wait may have
+/// enough without it. Ends the waiting of who has waited too long for replicas.
+pub async fn watch_silence(replication: Arc<Replication>) {
+    let mut live: HashMap<usize, bool> = HashMap::new();
+    let mut connected: NodeSet = 0;
+    let mut timer = clock::ticks(SILENCE_INTERVAL);
+    let mut looked_at = Instant::now();
+    loop {
+        timer.tick().await;
+        if looked_at.elapsed() > STILL_AFTER {
+            replication.set_all_behind();
+        }
+        looked_at = Instant::now();
+        let before = std::mem::replace(&mut connected, replication.peers.connected(NodeSet::MAX));
+        let mut is_fewer = before & !connected != 0;
+        for peer in replication.peers.all().iter().skip(1) {
+            peer.look();
+            let is_live = peer.is_live();
+            let was_live = live.insert(peer.index, is_live) == Some(true);
+            // A peer that lives, but whose writes do not come here, may write with others.
+            let is_missed = is_live && !replication.merging.receivers.hears(peer.id);
+            if was_live && !is_live || is_missed {
+                replication.set_behind_with(peer);
+                is_fewer |= !is_live;
+            }
+        }
+        replication.peers.look();
+        if is_fewer {
+            replication.ordered.look();
+            replication.waiters.marks_moved();
+        }
+        // A long script may keep a worker from doing so.
+        replication.engine.log().wake();
+        replication.waiters.expire(tokio::time::Instant::now());
+    }
+}
