@@ -169,13 +169,27 @@ impl Engine {
     /// version has written what is no ordered one yet: replicas merge that until the leader changes it over. Or a repair has
     /// given up all that was known of the copy.
     pub fn set_ordered(&self, is_back: bool) {
-        let is_repaired = is_back && self.log.loss() == Some(Loss::Repair);
+        let repair = self
+            .log
+            .loss()
+            .filter(|loss| is_back && *loss == Loss::Repair);
+        self.order_the_rest(is_back && repair.is_none(), repair);
+    }
+
+    /// Before [`Engine::set_ordered`], on a member that no version before leaders has run: a partition that is not ordered has
+    /// lost the record of that in a crash, and perhaps changes behind it (R11).
+    pub fn resume_ordered(&self) {
+        crate::seams::plant!(TakesCrashForOldVersion, return);
+        self.order_the_rest(false, self.log.loss().or(Some(Loss::Reboot)));
+    }
+
+    fn order_the_rest(&self, was_merged: bool, loss: Option<Loss>) {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() {
                 continue;
             }
-            if is_back && !is_repaired {
+            if was_merged {
                 guard.merge_all_if_untold();
             }
             // Not the same history as that of a copy that has always been empty.
@@ -189,8 +203,8 @@ impl Engine {
             let position = Position::new(Term::ZERO, end);
             let copy = PartitionCopy::restored(Term::ZERO, position, State::Apart, false);
             guard.change_copy(|own| *own = copy);
-            if is_repaired {
-                guard.change_copy(PartitionCopy::set_damaged);
+            if let Some(loss) = loss {
+                guard.change_copy(|copy| own_up(copy, loss));
             }
             if !guard.merged().is_empty() {
                 let modes = Modes {
@@ -332,10 +346,7 @@ impl Engine {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() {
-                guard.change_copy(match loss {
-                    Loss::Reboot => PartitionCopy::set_short,
-                    Loss::Repair => PartitionCopy::set_damaged,
-                });
+                guard.change_copy(|copy| own_up(copy, loss));
                 self.log_copy(&mut guard);
             }
         }
@@ -587,6 +598,13 @@ impl Engine {
             );
         }
         guard.version().millis()
+    }
+}
+
+fn own_up(copy: &mut PartitionCopy, loss: Loss) {
+    match loss {
+        Loss::Reboot => copy.set_short(),
+        Loss::Repair => copy.set_damaged(),
     }
 }
 

@@ -10,6 +10,8 @@ use rand::{RngExt, SeedableRng};
 /// A way to break a rule of `docs/internals/leaders.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flaw {
+    /// R1: a follower changes its copy by itself.
+    FollowerWrites,
     /// R2: a promise is told before it is on the disk.
     UnsyncedPromise,
     /// R3: a candidate leads although another replica has a better copy.
@@ -30,6 +32,8 @@ pub enum Flaw {
     ForgetsOperation,
     /// R11: a copy counts as whole after a power loss.
     HidesLostTail,
+    /// R11: a node that has lost all it knew of its copies merges them, as versions before leaders did.
+    TakesCrashForOldVersion,
 }
 
 struct Surroundings {

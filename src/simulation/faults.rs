@@ -47,7 +47,8 @@ impl Faults {
         Faults {
             kinds: (0..random_range(2..7)).map(|_| one_of(&ALL)).collect(),
             longest_pause: one_of(&[150, 300, 600]),
-            next: random_range(1..300),
+            // Some come before the first sync.
+            next: random_range(1..one_of(&[4, 300, 300, 300])),
             is_synced,
             fragile: None,
             over_at: 0,

@@ -144,13 +144,7 @@ impl Machine {
         let devices = (Clock::Manual(self.wall.clone()), network.plug(self.number));
         let is_back = std::mem::replace(&mut self.has_run, true);
         let settings = (&self.config, &self.view);
-        let process = self
-            .process
-            .insert(Process::start(engine, settings, devices, is_back, now));
-        if !is_back {
-            // Joining is not simulated: faults begin when the disk tells that the node is one of several.
-            process.sync();
-        }
+        self.process = Some(Process::start(engine, settings, devices, is_back, now));
     }
 
     /// Has the process hand its partitions over, sync its log and end.

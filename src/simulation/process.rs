@@ -54,6 +54,9 @@ impl Process {
         );
         let (engine, topology) = (node.engine.clone(), view.topology.clone());
         let transport = transport(&node, view, plug);
+        if is_back {
+            engine.resume_ordered();
+        }
         let replication = Replication::new(
             view.own,
             engine,

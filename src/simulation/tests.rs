@@ -176,3 +176,13 @@ fn planted_forgets_operation() {
 fn planted_hides_lost_tail() {
     is_found(Flaw::HidesLostTail, &["lost"]);
 }
+
+#[test]
+fn planted_takes_crash_for_old_version() {
+    is_found(Flaw::TakesCrashForOldVersion, &["lost", "unequal", "stuck"]);
+}
+
+#[test]
+fn planted_follower_writes() {
+    is_found(Flaw::FollowerWrites, &["unequal", "panic"]);
+}

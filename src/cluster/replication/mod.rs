@@ -201,7 +201,7 @@ impl Replication {
         if is_renewed || topology.members.len() > 1 && !self.is_clustered() {
             self.engine.store().set_actor(member.actor);
             self.engine.set_ordered(is_back);
-            // Without these records, a member takes its data for that of a version before leaders.
+            // Without these records, all copies count as short.
             self.engine.log().request_sync();
             if is_renewed {
                 // Terms belong to an actor.

@@ -205,6 +205,7 @@ impl<'a> Transaction<'a> {
     /// where replicas merge, nobody while that is about to end.
     #[inline]
     pub fn is_led(&self) -> bool {
+        crate::seams::plant!(FollowerWrites, return true);
         self.guards.iter().all(|guard| guard.is_led()) && self.takes_writes(self.moment.database)
     }
 

@@ -341,8 +341,18 @@ struct Begin {
 impl Begin {
     async fn run(self) -> Result<Arc<ClusterNode>, ClusterError> {
         let is_back = TopologyHandle::exists(&self.directory);
+        if !is_back {
+            TopologyHandle::begin_with_leaders(&self.directory)
+                .map_err(topology::StartError::from)?;
+        }
         let topology = self.topology().await?;
         let current = topology.current();
+        // A full disk must not keep a single server from starting.
+        if current.members.len() == 1
+            && let Err(error) = TopologyHandle::begin_with_leaders(&self.directory)
+        {
+            tracing::warn!(%error, "can't save that this node is alone");
+        }
         self.transport.set_cluster(current.cluster);
         let node = &self.dispatch.node;
         let replication = self.replication(current, is_back).await?;
@@ -401,7 +411,14 @@ impl Begin {
         let node = &self.dispatch.node;
         let (own, engine) = (self.own, node.engine.clone());
         let (transport, clock) = (self.transport.clone(), node.clock().clone());
+        let resumes = is_back
+            && topology.members.len() > 1
+            && topology.members.contains_key(&own)
+            && TopologyHandle::began_with_leaders(&self.directory);
         let made = tokio::task::spawn_blocking(move || {
+            if resumes {
+                engine.resume_ordered();
+            }
             Replication::new(own, engine, transport, topology, clock, is_back)
         });
         Ok(made.await.map_err(std::io::Error::other)?)

@@ -107,6 +107,7 @@ impl Replication {
                 false => Leader::Nobody,
             };
         }
+        crate::seams::plant!(FollowerWrites, return Leader::Own(term));
         match self.peer_of(term.leader()) {
             Some(peer) if self.peers.were_live(peer.bit()) => Leader::Peer(peer),
             Some(peer) if peer.is_out_of_reach() => self

@@ -120,6 +120,16 @@ impl TopologyHandle {
         standing::is_known(directory)
     }
 
+    /// Notes in the directory of a node that is new or alone that it will have leaders as soon as it has peers.
+    pub fn begin_with_leaders(directory: &Path) -> io::Result<()> {
+        standing::begin_with_leaders(directory)
+    }
+
+    /// Returns whether that was noted.
+    pub fn began_with_leaders(directory: &Path) -> bool {
+        standing::began_with_leaders(directory)
+    }
+
     /// Returns the cluster that a directory belongs to, if there is one.
     pub fn cluster_of(directory: &Path) -> io::Result<Option<ClusterId>> {
         Ok(standing::load_known(directory)?.map(|known| known.cluster))

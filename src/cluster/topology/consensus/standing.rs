@@ -25,6 +25,21 @@ pub const LIFE_NOTED_EVERY: Duration = Duration::from_secs(10);
 const LIFE: &str = "life";
 const LIFE_HEAD: &[u8; 8] = b"COTTOPI\x01";
 
+/// Empty file. If it exists, the node has no data that a version before leaders has replicated.
+const LEADERS: &str = "leaders";
+
+pub(super) fn began_with_leaders(directory: &Path) -> bool {
+    directory.join(LEADERS).exists()
+}
+
+pub(super) fn begin_with_leaders(directory: &Path) -> io::Result<()> {
+    if !began_with_leaders(directory) {
+        std::fs::create_dir_all(directory)?;
+        files::replace(&directory.join(LEADERS), &[])?;
+    }
+    Ok(())
+}
+
 pub(super) fn is_known(directory: &Path) -> bool {
     directory.join(KNOWN).exists()
 }
