@@ -88,6 +88,43 @@ pub async fn conclude(
             edits.push((at..at, reply));
         }
     }
+    await_replicas(
+        &mut outstanding,
+        (replication, origin),
+        deadline,
+        &mut edits,
+    )
+    .await;
+    apply(edits, out);
+}
+
+/// The same for the usual replies of a leader, which wait for nothing but replicas.
+pub async fn conclude_commits(
+    outstanding: &mut Outstanding,
+    node: &Node,
+    origin: &Origin,
+    out: &mut Vec<u8>,
+) {
+    if let Some(replication) = node.replication()
+        && !leading::is_committed(replication, outstanding)
+    {
+        let (deadline, mut edits) = (
+            Instant::now() + time_limit(node, outstanding.record_bytes),
+            Vec::new(),
+        );
+        await_replicas(outstanding, (replication, origin), deadline, &mut edits).await;
+        apply(edits, out);
+    }
+    outstanding.clear();
+}
+
+/// Replaces the replies of writes with errors unless replicas acknowledge them in time.
+async fn await_replicas(
+    outstanding: &mut Outstanding,
+    (replication, origin): (&Replication, &Origin),
+    deadline: Instant,
+    edits: &mut Vec<Edit>,
+) {
     let acknowledged = replication.waiters.wait(&outstanding.barrier, deadline);
     let is_acknowledged = acknowledged.await.is_ok()
         && leading::are_settled(replication, &outstanding.led, deadline).await;
@@ -97,7 +134,6 @@ pub async fn conclude(
             edits.push((reply.clone(), error(origin.resp, WRITE_UNKNOWN)));
         }
     }
-    apply(edits, out);
 }
 
 /// Returns an encoded error.

@@ -50,7 +50,13 @@ pub(super) fn route(
     let (Some((routes, guard)), Some(replication)) = (&batch.routes, node.replication()) else {
         return Ok(Routed::Here(None));
     };
-    if let Some((partition, term)) = read_as_leader(replication, routes, session, spec, request) {
+    if let Some((partition, term)) = read_as_leader(
+        replication,
+        routes,
+        session,
+        spec,
+        (request, batch.partition),
+    ) {
         session.outstanding.hold(guard);
         let levels = Levels {
             term: Some(term),
@@ -145,7 +151,7 @@ fn read_as_leader(
     routes: &Routes,
     session: &Session,
     spec: &CommandSpec,
-    request: Request<'_>,
+    (request, partition): (Request<'_>, Option<PartitionId>),
 ) -> Option<(PartitionId, Term)> {
     let (store, origin) = (replication.engine.store(), &session.origin);
     let is_usual = spec.flags.contains(Flags::READONLY)
@@ -160,7 +166,8 @@ fn read_as_leader(
             .read
             .unwrap_or_else(|| routes.policy(origin.database).read_quorum)
             == topology::Quorum::Majority;
-    let partition = store.partition_of(request.get(spec.keys.single().filter(|_| is_usual)?)?);
+    let index = spec.keys.single().filter(|_| is_usual)?;
+    let partition = partition.or_else(|| Some(store.partition_of(request.get(index)?)))?;
     let term = replication.ordered.leaders.term(partition);
     let leads = replication.ordered.leaders.is_ready(partition)
         && Some(term.leader()) == replication.actor();

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::{Epoch, OwnedRequest, ReplyWriter, Request, RespVersion};
+use coterie_protocol::{Epoch, OwnedRequest, PartitionId, ReplyWriter, Request, RespVersion};
 
 use super::admission::{admit, check_resources};
 use super::blocking;
@@ -13,6 +13,7 @@ use super::call::Deferred;
 use super::delay::Delay;
 use super::dispatch::{Routed, route, subject_of};
 use super::error::CommandError;
+use super::prefetching::Prepared;
 use super::record::{Pending, finish, show_script};
 use super::routing::{Way, is_write};
 use super::run::run;
@@ -54,6 +55,8 @@ pub struct Batch {
     pub(super) unsure: Option<Term>,
     /// In a cluster: when it began, by the clock of leases. All its requests were received before.
     pub(super) began_ns: u64,
+    /// Partition of the current request's only key, if that is known.
+    pub(super) partition: Option<PartitionId>,
 }
 
 impl Batch {
@@ -70,6 +73,7 @@ impl Batch {
             began_ns: replication.map_or(u64::MAX, |_| crate::clock::now_ns()),
             seen: Vec::new(),
             unsure: None,
+            partition: None,
         }
     }
 
@@ -105,8 +109,20 @@ pub fn execute(
     out: &mut Vec<u8>,
     batch: &mut Batch,
 ) -> Outcome {
+    execute_prepared(node, session, (request, Prepared::default()), out, batch)
+}
+
+/// The same with what is known of the request already.
+pub fn execute_prepared(
+    node: &Arc<Node>,
+    session: &mut Session,
+    (request, prepared): (Request<'_>, Prepared),
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
     let start = out.len();
-    let command = match table::find(request) {
+    batch.partition = prepared.partition;
+    let command = match prepared.command.map_or_else(|| table::find(request), Ok) {
         Ok(command) => command,
         Err(error) => {
             let error = super::acl::wrong(session, request, error);

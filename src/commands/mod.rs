@@ -69,16 +69,16 @@ mod wait;
 pub use acl::{known_commands, load_at_start as load_users};
 pub use blocking::{Patience, Wait, serve_always};
 pub use call::{Call, Control, Deferred};
-pub use conclude::conclude;
+pub use conclude::{conclude, conclude_commits};
 pub use delay::Delay;
 pub use error::{CommandError, CommandResult};
-pub use execute::{Batch, Outcome, execute};
+pub use execute::{Batch, Outcome, execute, execute_prepared};
 pub use functions::{
     hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
 };
 pub use native::{NativeClients, perform_all};
 pub use perform::{append_reply, perform};
-pub use prefetching::{add_keys, prefetch};
+pub use prefetching::{Prepared, prefetch, prepare};
 pub use record::Pending;
 pub use remote::Executors;
 pub use spec::{

@@ -1,44 +1,54 @@
 //! Tells the store which data the next requests of a pipeline need.
 
-use coterie_protocol::{DatabaseId, Request};
+use coterie_protocol::{DatabaseId, PartitionId, Request};
 
 use super::session::Session;
 use super::spec::{Categories, Flags};
-use super::table;
+use super::table::{self, Command};
 use crate::node::Node;
 use crate::store::{PREFETCH_KEYS, Prefetch};
 
+/// The command of a request and the partition of its only key, as far as they are known before it is executed.
+#[derive(Clone, Copy, Default)]
+pub struct Prepared {
+    pub(super) command: Option<&'static Command>,
+    pub(super) partition: Option<PartitionId>,
+}
+
 /// Adds the keys of a request to those that are prefetched.
 #[inline]
-pub fn add_keys<'a>(keys: &mut Prefetch<'a>, database: DatabaseId, request: Request<'a>) {
-    let Some(command) = table::by_name(request.name()).filter(|it| it.spec.accepts(request.len()))
-    else {
-        return;
+pub fn prepare<'a>(
+    keys: &mut Prefetch<'a>,
+    database: DatabaseId,
+    request: Request<'a>,
+) -> Prepared {
+    let Ok(command) = table::find(request) else {
+        return Prepared::default();
     };
-    let spec = command.spec;
-    let Some(index) = spec.keys.single() else {
-        return spec
-            .keys
-            .of(request)
-            .take(PREFETCH_KEYS)
-            .for_each(|key| keys.add(database, key, None));
-    };
-    let names_element = spec.flags.contains(Flags::FAST)
-        && spec
-            .categories
-            .intersects(Categories::HASH | Categories::SET);
-    if let Some(key) = request.get(index) {
-        keys.add(
-            database,
-            key,
-            names_element.then(|| request.get(index + 1)).flatten(),
-        );
+    let (spec, mut partition) = (command.spec, None);
+    if let Some(index) = spec.keys.single() {
+        let names_element = spec.flags.contains(Flags::FAST)
+            && spec
+                .categories
+                .intersects(Categories::HASH | Categories::SET);
+        let element = names_element.then(|| request.get(index + 1)).flatten();
+        partition = request
+            .get(index)
+            .map(|key| keys.add(database, key, element));
+    } else {
+        for key in spec.keys.of(request).take(PREFETCH_KEYS) {
+            keys.add(database, key, None);
+        }
+    }
+    Prepared {
+        command: Some(command),
+        partition,
     }
 }
 
 /// Prefetches the data of one request, while requests before it are executed.
 pub fn prefetch(node: &Node, session: &Session, request: Request<'_>) {
     let mut keys = Prefetch::new(node.engine.store());
-    add_keys(&mut keys, session.origin.database, request);
+    prepare(&mut keys, session.origin.database, request);
     keys.finish();
 }

@@ -61,10 +61,7 @@ fn keep(
         .tally
         .call(&node.statistics, command.index, nanoseconds);
     if batch.config.latency_tracking {
-        node.statistics
-            .command(command.index)
-            .durations
-            .record(nanoseconds);
+        batch.tally.took(&node.statistics, nanoseconds);
     }
     if is_slow(&batch.config, command.spec, nanoseconds / 1000) {
         let arguments = || shorten(redacted(command.spec, request));

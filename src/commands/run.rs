@@ -160,18 +160,23 @@ pub(super) fn run_data(
         .flags
         .contains(Flags::BLOCKING)
         .then(|| session.origin.clone());
-    let mut keys = spec.keys.of(request);
+    let mut keys;
     let levels = data.here.map(|(_, levels)| levels);
     let once = levels
         .filter(|_| session.request.operation.is_some())
         .and_then(|levels| Once::of(session, levels, spec.keys.of(request)));
-    let scope = match spec.locks {
-        locks if locks.covers_everything(request) => Scope::All,
-        Locks::Keys | Locks::Asked(_) if keys.len() == 1 => match data.here {
-            Some((partition, Levels { term: Some(_), .. })) => Scope::Partition(*partition),
-            _ => Scope::Key(keys.next().unwrap_or_default()),
-        },
-        _ => Scope::Keys(&mut keys),
+    let scope = match (spec.locks, batch.partition.take()) {
+        (Locks::Keys, Some(partition)) => Scope::Partition(partition),
+        (locks, _) if locks.covers_everything(request) => Scope::All,
+        (locks, _) => {
+            keys = spec.keys.of(request);
+            match locks {
+                Locks::Keys | Locks::Asked(_) if keys.len() == 1 => {
+                    Scope::Key(keys.next().unwrap_or_default())
+                }
+                _ => Scope::Keys(&mut keys),
+            }
+        }
     };
     let database = session.origin.database;
     let start = out.len();

@@ -148,6 +148,20 @@ impl Outstanding {
         }
     }
 
+    /// Forgets conditions that are met. Keeps enough memory for a few requests.
+    pub fn clear(&mut self) {
+        const KEPT: usize = 4;
+        debug_assert!(!self.orders_commands());
+        if self.writes.capacity().max(self.led.capacity()) > KEPT {
+            return *self = Outstanding::default();
+        }
+        (self.barrier, self.record_bytes) = (Barrier::default(), 0);
+        self.writes.clear();
+        self.changed.clear();
+        self.led.clear();
+        self.release();
+    }
+
     /// Lets the epochs of the requests end.
     #[inline]
     pub fn release(&mut self) {

@@ -108,6 +108,13 @@ impl Histogram {
         self.buckets[Self::bucket(nanoseconds)].fetch_add(1, Relaxed);
     }
 
+    #[inline]
+    fn add(&self, (bucket, count): (u16, u16)) {
+        if count > 0 {
+            self.buckets[usize::from(bucket)].fetch_add(count.into(), Relaxed);
+        }
+    }
+
     fn bucket(nanoseconds: u64) -> usize {
         let value = nanoseconds.max(1 << Self::SUB_BITS);
         let exponent = value.ilog2();
@@ -335,6 +342,8 @@ pub struct Tally {
     calls: u64,
     nanoseconds: u64,
     total: u64,
+    /// Buckets of the command's histogram, and their counts. All cores would contend for the shared ones.
+    durations: [(u16, u16); 8],
     /// Number of lookups that found a key.
     pub hits: u64,
     /// Number of lookups that did not find a key.
@@ -355,6 +364,20 @@ impl Tally {
         self.nanoseconds += nanoseconds;
     }
 
+    /// Adds the duration of the execution that was counted last to its histogram.
+    #[inline]
+    pub fn took(&mut self, statistics: &Statistics, nanoseconds: u64) {
+        let bucket = Histogram::bucket(nanoseconds);
+        let place = &mut self.durations[bucket % 8];
+        if usize::from(place.0) != bucket || place.1 == u16::MAX {
+            statistics
+                .command(self.command)
+                .durations
+                .add(std::mem::replace(place, (bucket as u16, 0)));
+        }
+        place.1 += 1;
+    }
+
     /// Counts the lookups of a command that replies with what it finds.
     pub fn looked_up(&mut self, (hits, misses): (u64, u64)) {
         self.hits += hits;
@@ -366,6 +389,9 @@ impl Tally {
             let counters = statistics.command(self.command);
             counters.calls.fetch_add(self.calls, Relaxed);
             counters.nanoseconds.fetch_add(self.nanoseconds, Relaxed);
+            std::mem::take(&mut self.durations)
+                .into_iter()
+                .for_each(|counted| counters.durations.add(counted));
             self.total += self.calls;
             (self.calls, self.nanoseconds) = (0, 0);
         }

@@ -17,10 +17,11 @@ use super::buffers::{self, RETAINED_BYTES};
 use super::output::{Output, over_limit};
 use super::window::Window;
 use crate::commands::session::{ReplyMode, Session};
-use crate::commands::{Batch, Outcome, Pending, append_reply, conclude, execute};
+use crate::commands::{
+    Batch, Outcome, Pending, append_reply, conclude, conclude_commits, execute_prepared,
+};
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
-use crate::node::outstanding::Outstanding;
 use crate::wal::without_wakeups;
 
 /// Free space offered to each read, in bytes.
@@ -154,7 +155,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Executes requests that see one moment. Their epoch does not last until the client has read its replies: those that
-    /// still need it hold it in [`Outstanding`].
+    /// still need it hold it themselves.
     fn execute_batch(&mut self) -> Progress {
         let mut batch = Batch::begin(&self.node);
         if self.output.bytes.capacity() == 0 {
@@ -193,6 +194,9 @@ impl<S: Stream> Connection<S> {
                     break;
                 }
             }
+            if self.input.is_empty() {
+                return Progress::NeedInput;
+            }
             executed += count;
         }
         Progress::Yield
@@ -209,15 +213,15 @@ impl<S: Stream> Connection<S> {
         if self.session.origin.client.is_killed() {
             return Some(Progress::Close);
         }
-        let (request, bytes) = window.request(index, &self.scanner, &self.input);
+        let (request, prepared, bytes) = window.request(index, &self.scanner, &self.input);
         if request.is_empty() {
             // An empty request counts for `CLIENT REPLY SKIP`, too.
             self.session.end_command();
         } else {
-            let outcome = execute(
+            let outcome = execute_prepared(
                 &self.node,
                 &mut self.session,
-                request,
+                (request, prepared),
                 &mut self.output.bytes,
                 batch,
             );
@@ -295,31 +299,40 @@ impl<S: Stream> Connection<S> {
 
     /// Sends all replies, once the conditions that they wait for are met.
     async fn flush(&mut self) -> Result<(), End> {
+        if self.incomplete {
+            return Ok(());
+        }
         if let Some(local) = self.session.outstanding.only_local() {
             // Cleared only once it is reached: a connection that is killed while it waits flushes once more.
             let log = self.node.engine.log();
             if !local.is_reached(log) {
                 Box::pin(local.reached(log)).await;
             }
-            self.session.outstanding = Outstanding::default();
+            self.session.outstanding.clear();
         } else if !self.session.outstanding.is_empty() {
-            let outstanding = std::mem::take(&mut self.session.outstanding);
             // Incomplete replies are never sent: a connection that is killed in the meantime sends nothing more.
             self.incomplete = true;
-            Box::pin(conclude(
+            let Session {
                 outstanding,
-                &self.node,
-                &self.session.origin,
-                &mut self.output.bytes,
-            ))
-            .await;
+                origin,
+                ..
+            } = &mut self.session;
+            let out = &mut self.output.bytes;
+            if outstanding.orders_commands() || !outstanding.barrier.local().is_empty() {
+                Box::pin(conclude(
+                    std::mem::take(outstanding),
+                    &self.node,
+                    origin,
+                    out,
+                ))
+                .await;
+            } else {
+                Box::pin(conclude_commits(outstanding, &self.node, origin, out)).await;
+            }
             self.incomplete = false;
         } else {
             // There are only local reads, which wait for nothing. Their epoch may end.
             self.session.outstanding.release();
-        }
-        if self.incomplete {
-            return Ok(());
         }
         self.take_messages();
         let unsent = self.output.unsent();

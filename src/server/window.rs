@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
 
-use crate::commands::add_keys;
+use crate::commands::{Prepared, prepare};
 use crate::store::{PREFETCH_KEYS, Prefetch, Store};
 
 /// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.
@@ -16,6 +16,7 @@ thread_local!(static SPARE: Cell<Vec<Scanned>> = const { Cell::new(Vec::new()) }
 struct Scanned {
     scanner: Scanner,
     bytes: usize,
+    prepared: Prepared,
 }
 
 /// Whole requests at the start of a connection's input. Its memory belongs to the thread, so idle connections have none.
@@ -47,11 +48,17 @@ impl Window {
         self.0[0].bytes = end;
         if end == input.len() && request.len() <= 3 {
             // There is nothing for a wait to overlap with.
+            self.0[0].prepared = Prepared::default();
             return Ok(1);
         }
         let (mut keys, mut count) = (Prefetch::new(store), 1);
-        add_keys(&mut keys, database, request);
-        for Scanned { scanner, bytes } in &mut self.0[1..] {
+        self.0[0].prepared = prepare(&mut keys, database, request);
+        for Scanned {
+            scanner,
+            bytes,
+            prepared,
+        } in &mut self.0[1..]
+        {
             let rest = input
                 .get(end..input.len().min(AHEAD_BYTES))
                 .unwrap_or_default();
@@ -63,7 +70,7 @@ impl Window {
                 break;
             };
             (*bytes, end, count) = (length, end + length, count + 1);
-            add_keys(&mut keys, database, scanner.request(rest));
+            *prepared = prepare(&mut keys, database, scanner.request(rest));
         }
         keys.finish();
         Ok(count)
@@ -76,10 +83,15 @@ impl Window {
         index: usize,
         first: &'a Scanner,
         input: &'a [u8],
-    ) -> (Request<'a>, usize) {
-        let Scanned { scanner, bytes } = &self.0[index];
+    ) -> (Request<'a>, Prepared, usize) {
+        let Scanned {
+            scanner,
+            bytes,
+            prepared,
+        } = &self.0[index];
         (
             if index == 0 { first } else { scanner }.request(input),
+            *prepared,
             *bytes,
         )
     }

@@ -3,7 +3,6 @@
 //! A bucket has seven elements and seven bits of each one's hash. So a lookup reads one line before it reads the element,
 //! and the hash alone tells which: it can be prefetched. A general-purpose table reads two lines, and hides their addresses.
 
-use super::prefetch::prefetch_line;
 use super::size_class::size_class;
 
 const SLOTS: usize = 7;
@@ -107,10 +106,10 @@ impl<T> Buckets<T> {
         }
     }
 
-    /// Prefetches the bucket at which a lookup begins.
+    /// Returns the address of the bucket at which a lookup begins.
     #[inline]
-    pub fn prefetch(&self, hash: u64) {
-        prefetch_line(self.all.as_ptr().wrapping_add(self.home(hash)));
+    pub fn address(&self, hash: u64) -> *const u8 {
+        self.all.as_ptr().wrapping_add(self.home(hash)).cast()
     }
 
     /// Returns the element with this hash for which `is_it` holds, and where it is.

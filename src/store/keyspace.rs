@@ -104,7 +104,9 @@ impl Keyspace {
     /// Prefetches what a lookup of this hash will touch into the processor's caches.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
-        super::prefetch::prefetch_entry(&self.entries, hash);
+        self.entries
+            .find(hash, |_| true)
+            .inspect(|entry| entry.prefetch());
     }
 
     pub(super) fn table(&self) -> &Table<Entry> {

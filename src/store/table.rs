@@ -6,6 +6,8 @@
 //! position a cursor that stays valid while the table grows, shrinks and changes: whatever is there during a
 //! whole walk is visited exactly once.
 
+use smallvec::{SmallVec, smallvec};
+
 use super::buckets::{Buckets, Spot};
 use super::size_class::size_class;
 
@@ -36,7 +38,8 @@ pub fn position(hash: u64) -> u64 {
 
 /// Extendible hash table whose positions serve as cursors.
 pub struct Table<T> {
-    directory: Vec<u32>,
+    /// A short one is inline, which spares each lookup a cache miss.
+    directory: SmallVec<[u32; 16]>,
     depth: u32,
     segments: Vec<Segment<T>>,
     length: usize,
@@ -69,7 +72,7 @@ impl<T: Hashed> Table<T> {
             prefix: 0,
         };
         Table {
-            directory: vec![0],
+            directory: smallvec![0],
             depth: 0,
             segments: vec![first],
             length: 0,
@@ -97,7 +100,11 @@ impl<T: Hashed> Table<T> {
     pub fn allocated_bytes(&self) -> usize {
         self.slot_bytes
             + size_class(self.segments.capacity() * size_of::<Segment<T>>())
-            + size_class(self.directory.capacity() * size_of::<u32>())
+            + if self.directory.spilled() {
+                size_class(self.directory.capacity() * size_of::<u32>())
+            } else {
+                0
+            }
     }
 
     fn index(&self, hash: u64) -> usize {
@@ -116,10 +123,10 @@ impl<T: Hashed> Table<T> {
         )
     }
 
-    /// Prefetches the bucket of a hash.
+    /// Returns the address of the bucket of a hash, to prefetch it.
     #[inline]
-    pub fn prefetch_bucket(&self, hash: u64) {
-        self.segments[self.index(hash)].elements.prefetch(hash);
+    pub fn bucket_address(&self, hash: u64) -> *const u8 {
+        self.segments[self.index(hash)].elements.address(hash)
     }
 
     /// Like [`Table::find`], but mutable. The element's hash must not change.

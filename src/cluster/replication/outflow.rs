@@ -47,9 +47,14 @@ pub(super) fn sendable(log: &Log) -> LogOffset {
 
 /// Waits until more than this may be sent; `false` if the log has stopped.
 pub(super) async fn grown(log: &Log, limit: LogOffset) -> bool {
-    let mut progress = log.progress_watch();
     // Where appending itself stores a record, nothing else tells of it.
-    log.wait_for_growth(limit).await && (progress.wait_for(|_| sendable(log) > limit).await).is_ok()
+    log.wait_for_growth(limit).await
+        && (sendable(log) > limit
+            || log
+                .progress_watch()
+                .wait_for(|_| sendable(log) > limit)
+                .await
+                .is_ok())
 }
 
 /// Sends a batch as soon as the link has room for it.

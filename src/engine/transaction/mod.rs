@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::watch::{Notice, Wanted};
 use super::{Engine, Moment};
-use crate::store::{Half, Partition, PartitionGuard, View};
+use crate::store::{Half, Partition, PartitionGuard, Store, View};
 use crate::wal::LogOffset;
 use record::Undo;
 
@@ -66,6 +66,7 @@ pub struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
+    #[inline]
     pub(super) fn begin(
         engine: &'a Engine,
         scope: Scope<'_, '_>,
@@ -73,20 +74,14 @@ impl<'a> Transaction<'a> {
         payload: &'a mut Vec<u8>,
     ) -> Self {
         payload.clear();
-        let mut guards: SmallVec<[PartitionGuard<'a>; 1]> = SmallVec::new();
         let undo = matches!(scope, Scope::Keys(_)).then(Vec::new);
-        match scope {
-            Scope::Key(key) => guards.push(engine.store.lock(engine.store.partition_of(key))),
-            Scope::Keys(keys) => {
-                let mut ids: SmallVec<[PartitionId; 16]> =
-                    keys.map(|key| engine.store.partition_of(key)).collect();
-                ids.sort_unstable();
-                ids.dedup();
-                guards.extend(ids.into_iter().map(|id| engine.store.lock(id)));
-            }
-            Scope::Partition(id) => guards.push(engine.store.lock(id)),
-            Scope::All => guards.extend(engine.store.ids().map(|id| engine.store.lock(id))),
-        }
+        let store = &engine.store;
+        let mut guards = match scope {
+            Scope::Key(key) => SmallVec::from_buf([store.lock(store.partition_of(key))]),
+            Scope::Partition(id) => SmallVec::from_buf([store.lock(id)]),
+            Scope::Keys(keys) => lock_all(store, &mut keys.map(|key| store.partition_of(key))),
+            Scope::All => lock_all(store, &mut store.ids()),
+        };
         // How a database is kept is only certain once its partition is locked.
         let mut actor = None;
         if engine.store.is_merging() {
@@ -237,6 +232,18 @@ impl<'a> Transaction<'a> {
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionGuard<'a>> {
         self.guards.iter()
     }
+}
+
+/// Locks partitions in ascending order, each once.
+#[inline(never)]
+fn lock_all<'a>(
+    store: &'a Store,
+    ids: &mut dyn Iterator<Item = PartitionId>,
+) -> SmallVec<[PartitionGuard<'a>; 1]> {
+    let mut ids: SmallVec<[PartitionId; 16]> = ids.collect();
+    ids.sort_unstable();
+    ids.dedup();
+    ids.into_iter().map(|id| store.lock(id)).collect()
 }
 
 impl View for Transaction<'_> {

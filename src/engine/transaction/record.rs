@@ -80,7 +80,16 @@ impl Transaction<'_> {
 
     /// Appends the record to the log while the partitions are still locked. Returns the end of the record; `None` if
     /// nothing was changed.
+    #[inline]
     pub fn commit(mut self) -> Option<LogOffset> {
+        if self.undo.is_some() {
+            self.keep_changes();
+        }
+        self.has_changes().then(|| self.append())
+    }
+
+    /// Discards what a rollback would need.
+    fn keep_changes(&mut self) {
         for change in self.undo.take().into_iter().flatten() {
             match change {
                 Undo::Key { guard, before, .. } => self.guards[guard].discard(before),
@@ -88,7 +97,6 @@ impl Transaction<'_> {
                 Undo::Swap(..) => {}
             }
         }
-        self.append()
     }
 
     /// Rolls a change back.
@@ -119,10 +127,7 @@ impl Transaction<'_> {
         self.payload.shrink_to(KEPT_BYTES);
     }
 
-    fn append(&mut self) -> Option<LogOffset> {
-        if self.payload.is_empty() {
-            return None;
-        }
+    fn append(&mut self) -> LogOffset {
         let partition = match &self.guards[..] {
             [only] => only.id(),
             _ => MANY,
@@ -154,7 +159,7 @@ impl Transaction<'_> {
             }
         }
         self.give_payload_back();
-        Some(offset)
+        offset
     }
 }
 
@@ -173,7 +178,9 @@ impl Drop for Transaction<'_> {
             });
         }
         // A single change that was applied but not committed is complete: memory and log must agree on it.
-        self.append();
+        if self.has_changes() {
+            self.append();
+        }
         for guard in self.guards.iter_mut().filter(|guard| guard.has_garbage()) {
             self.engine.reclaimer.free(guard.take_garbage());
         }

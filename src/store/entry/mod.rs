@@ -38,6 +38,7 @@ use self::raw::{
 };
 use super::collection::{Collection, Small};
 use super::metadata::Metadata;
+use super::prefetch::{ENTRY_LINES, prefetch_line};
 use super::size_class::size_class;
 use crate::store::effect::StringEncoding;
 
@@ -183,10 +184,14 @@ impl Entry {
     /// this memory was a quarter of the cost.
     #[inline]
     pub fn prefetch(&self) {
-        // The end of an entry of 112 bytes may be on a third cache line.
-        for offset in [0, 64, 111] {
-            super::prefetch::prefetch_line(self.0.as_ptr().wrapping_add(offset));
+        for offset in ENTRY_LINES {
+            prefetch_line(self.start().wrapping_add(offset));
         }
+    }
+
+    #[inline]
+    pub(super) fn start(&self) -> *const u8 {
+        self.0.as_ptr()
     }
 
     /// Returns a deep copy.

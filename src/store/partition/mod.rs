@@ -8,6 +8,7 @@ mod undo;
 mod walked;
 
 use coterie_protocol::{DatabaseId, Epoch, HybridClock, PartitionId, Stamp, Version};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access::AccessClock;
@@ -52,7 +53,7 @@ pub struct Partition {
     wall_ms: u64,
     /// Whether a read has removed keys that had expired since the last change, so that replicas still have them.
     is_time_untold: bool,
-    pub(super) databases: Vec<Option<Box<Keyspace>>>,
+    pub(super) databases: SmallVec<[Option<Box<Keyspace>>; 2]>,
     /// Number of swaps of databases. A checkpoint that is walking the partition starts over when it changes.
     pub(super) swaps: u64,
     expired: u64,
@@ -68,7 +69,7 @@ pub struct Partition {
     /// Additional state of a replicated partition.
     pub(super) replica: Option<Box<Replica>>,
     /// State of an ordered partition.
-    ordered: Option<Box<Ordered>>,
+    ordered: Option<Ordered>,
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
     follows: bool,
     /// Keys that expired while a checkpoint walks the partition; `None` if there is none or the partition is
@@ -78,7 +79,7 @@ pub struct Partition {
     joined: Epoch,
     /// Number of keys created, by hash: a caller that found a key absent can tell later whether it was created
     /// since.
-    births: [u32; BIRTH_COUNTERS],
+    births: Box<[u32; BIRTH_COUNTERS]>,
 }
 
 /// Number of counters. Keys that share one cause false alarms, which are rarer the more there are.
@@ -97,7 +98,7 @@ impl Partition {
             clock: HybridClock::default(),
             wall_ms: u64::MAX,
             is_time_untold: false,
-            databases: Vec::new(),
+            databases: SmallVec::new(),
             swaps: 0,
             expired: 0,
             due_at: u64::MAX,
@@ -110,7 +111,7 @@ impl Partition {
             follows: false,
             gone: None,
             joined: Epoch::default(),
-            births: [0; BIRTH_COUNTERS],
+            births: Box::new([0; BIRTH_COUNTERS]),
         }
     }
 
