@@ -20,6 +20,7 @@ pub mod service;
 mod simulation;
 pub mod store;
 mod text;
+mod wakeups;
 pub mod wal;
 
 pub use embed::{Batch, Builder, CallError, Commands, Database, Level, Node};

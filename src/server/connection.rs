@@ -1,5 +1,6 @@
 //! One connection: reads requests, executes them in batches, sends their replies in order.
 
+use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -22,7 +23,7 @@ use crate::commands::{
 };
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
-use crate::wal::without_wakeups;
+use crate::wakeups::without_wakeups;
 
 /// Free space offered to each read, in bytes.
 const READ_BYTES: usize = 16 * 1024;
@@ -115,7 +116,7 @@ impl<S: Stream> Connection<S> {
         while !self.input.is_empty() {
             let (progress, owes_wakeup) = without_wakeups(|| self.execute_batch());
             if owes_wakeup {
-                self.wake_log().await;
+                self.wake_others().await;
             }
             match progress {
                 Progress::NeedInput => break,
@@ -143,14 +144,19 @@ impl<S: Stream> Connection<S> {
         buffers.set_output(self.output.unsent(), self.output.bytes.capacity());
     }
 
-    /// Has the records of a batch synced and sent. If replies wait for that, the thread's other connections go first, so
-    /// that their records share the sync and the packet.
-    async fn wake_log(&mut self) {
-        let log = self.node.engine.log();
-        let _wakeup = log.wake_on_drop();
-        let barrier = &self.session.outstanding.barrier;
-        if !barrier.conditions().is_empty() || !barrier.local().is_reached(log) {
-            tokio::task::yield_now().await;
+    /// Has the records and calls of a batch synced and sent. If replies wait for that, the thread's other connections go
+    /// first, so that theirs share the sync and the packet.
+    async fn wake_others(&mut self) {
+        let outstanding = &self.session.outstanding;
+        let is_awaited = match outstanding.only_local() {
+            Some(local) => !local.is_reached(self.node.engine.log()),
+            None => !outstanding.is_empty(),
+        };
+        if !IS_WAKING.replace(true) {
+            let _wakeup = Wakeup(&self.node);
+            if is_awaited {
+                tokio::task::yield_now().await;
+            }
         }
     }
 
@@ -489,4 +495,22 @@ enum Progress {
     Yield,
     Suspended(Outcome),
     Close,
+}
+
+thread_local! {
+    /// Whether a connection of this thread has a [`Wakeup`], which will do for the others.
+    static IS_WAKING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes up for wakeups that were held back when it is dropped, so that a connection that is killed does, too.
+struct Wakeup<'a>(&'a Node);
+
+impl Drop for Wakeup<'_> {
+    fn drop(&mut self) {
+        IS_WAKING.set(false);
+        self.0.engine.log().wake();
+        if let Some(replication) = self.0.replication() {
+            replication.peers.wake_links();
+        }
+    }
 }

@@ -56,7 +56,6 @@ pub use repair::{RepairError, RepairStep, repair};
 pub use retention::Hold;
 pub use space::{KeptFree, Space};
 pub use tail_reader::{TailError, TailReader};
-pub use wakeups::{Wakeup, without_wakeups};
 
 /// The version of the format that this program writes, and the newest that it reads. It stands for the whole
 /// directory, which gets it when it is opened: raise it whenever an older program would misread anything there.

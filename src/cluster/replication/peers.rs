@@ -478,6 +478,13 @@ impl Peers {
         Some(peer)
     }
 
+    /// Has calls sent whose thread has held that back.
+    pub(crate) fn wake_links(&self) {
+        for peer in self.all.load().iter().skip(1) {
+            peer.link.load().iter().for_each(|link| link.wake());
+        }
+    }
+
     /// Notes which of them are heard. To be called now and then, and when a link has changed.
     pub fn look(&self) {
         let live = self.those_of(NodeSet::MAX, |peer| {

@@ -147,6 +147,13 @@ impl Link {
         async move { pending?.wait().await }
     }
 
+    /// Has calls sent whose thread has held that back.
+    pub(crate) fn wake(&self) {
+        if let Some(session) = &*self.session.load() {
+            session.output.wake();
+        }
+    }
+
     /// Returns whether a call would be queued now, or fail at once.
     pub fn has_room(&self) -> bool {
         let session = self.session.load();

@@ -31,6 +31,8 @@ struct Queue {
     /// Whether anything was queued lately, see [`Output::take_activity`].
     active: bool,
     closed: bool,
+    /// Whether the writer was not woken for what is queued.
+    is_wakeup_owed: bool,
 }
 
 impl Queue {
@@ -97,13 +99,23 @@ impl Output {
             }
             queue.active = true;
         }
-        let was_empty = queue.bytes.is_empty();
+        let is_due = queue.bytes.is_empty() || queue.is_wakeup_owed;
+        let is_held = is_due && kind == Kind::Call && crate::wakeups::is_held_back();
+        queue.is_wakeup_owed = is_held;
         frame::encode(kind, service, call, body, &mut queue.bytes);
         drop(queue);
-        if was_empty {
+        if is_due && !is_held {
             self.filled.notify_one();
         }
         Ok(())
+    }
+
+    /// Makes up for a wakeup that was held back. The next ping does so at the latest.
+    pub(super) fn wake(&self) {
+        let is_owed = std::mem::take(&mut self.queue.lock().is_wakeup_owed);
+        if is_owed {
+            self.filled.notify_one();
+        }
     }
 
     /// Returns whether another frame would be queued.

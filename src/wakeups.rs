@@ -1,0 +1,32 @@
+//! Lets a thread hold back wakeups of other threads.
+//!
+//! A thread that is woken by the first record or request syncs or sends that one alone. A worker with more requests at
+//! hand holds the wakeup back until they are executed, too.
+
+use std::cell::Cell;
+
+thread_local! {
+    /// While this thread holds wakeups back: whether it owes one.
+    static OWED: Cell<Option<bool>> = const { Cell::new(None) };
+}
+
+/// Runs `work`, whose appends to the log and calls to other nodes wake nobody.
+/// Returns whether the caller must make up for that.
+pub fn without_wakeups<R>(work: impl FnOnce() -> R) -> (R, bool) {
+    struct Restore(Option<bool>);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            OWED.set(self.0);
+        }
+    }
+    let _restore = Restore(OWED.replace(Some(false)));
+    (work(), OWED.get() == Some(true))
+}
+
+/// Returns whether a wakeup that is due is held back. Then this thread owes it.
+#[inline]
+pub fn is_held_back() -> bool {
+    let is_held = OWED.get().is_some();
+    OWED.set(is_held.then_some(true));
+    is_held
+}
