@@ -26,6 +26,7 @@ const LAYERS: [&str; 25] = [
     "order",
     "wal",
     "lasting",
+    "wakeups",
     "lock",
     "clock",
     "text",

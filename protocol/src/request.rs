@@ -164,6 +164,14 @@ impl Scanner {
         }
     }
 
+    /// Returns where the argument ends that is arriving, if the client is to be believed; 0 between arguments.
+    pub fn announced(&self) -> usize {
+        match self.state {
+            State::Bulk(length) => self.position + length + 2,
+            _ => 0,
+        }
+    }
+
     /// The heap memory this scanner keeps, in bytes.
     pub fn allocated_bytes(&self) -> usize {
         self.arguments.capacity() * size_of::<Span>() + self.inline.capacity()

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
+use super::aside::Haste;
 use super::blocking::Patience;
 use super::error::{CommandError, CommandResult};
 use super::spec::{CommandSpec, Flags};
@@ -46,6 +47,8 @@ pub struct Call<'c, 'x> {
     pub database: DatabaseId,
     /// Whether the command may block for data, or already has.
     pub patience: Patience<'c>,
+    /// Asked before work that may take long.
+    pub haste: &'c Haste,
     /// Settings and counters of the server. The engine is locked, so no further transaction may begin on it.
     pub node: &'c Node,
 }

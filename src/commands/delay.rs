@@ -5,6 +5,7 @@ use std::time::Duration;
 use coterie_protocol::PartitionId;
 
 use crate::node::Node;
+use crate::node::long_commands::{End, Needs};
 
 /// Pause before a request is tried again whose partition is moving.
 const MOVING_PAUSE: Duration = Duration::from_millis(10);
@@ -26,6 +27,10 @@ pub enum Delay {
     Leader,
     /// This partition has no leader.
     Election(PartitionId),
+    /// A long command must end.
+    Behind(End),
+    /// The request must move to another thread; with its partitions if it holds them for long.
+    Aside(Option<Needs>),
 }
 
 impl Delay {
@@ -34,8 +39,9 @@ impl Delay {
         match self {
             Delay::Room(bytes) => node.engine.log().wait_for_room(bytes).await,
             Delay::Pause(until_ms) => node.pause.wait(until_ms, node.now_ms()).await,
-            // The caller completes them.
-            Delay::EarlierReplies => {}
+            // The caller sees to these.
+            Delay::EarlierReplies | Delay::Aside(_) => {}
+            Delay::Behind(end) => end.reached().await,
             Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
             Delay::Election(partition) => {
                 if let Some(it) = node.replication() {

@@ -57,6 +57,9 @@ pub enum CommandError {
     /// An error with quoted bytes that need not be text: the whole line.
     #[error("{}", String::from_utf8_lossy(.0))]
     Bytes(Vec<u8>),
+    /// The command would hold up other clients. It is executed again on another thread; clients never see this error.
+    #[error("ERR This command takes too long here")]
+    TakesLong,
     /// There is no data yet, so the client must wait. Sent as an error only where nobody can wait.
     #[error("ERR This command can't wait here")]
     Blocked(Box<Wait>),

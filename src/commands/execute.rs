@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::{Epoch, OwnedRequest, PartitionId, ReplyWriter, Request, RespVersion};
 
 use super::admission::{admit, check_resources};
+use super::aside;
 use super::blocking;
 use super::call::Deferred;
 use super::delay::Delay;
@@ -161,6 +162,9 @@ pub fn execute_prepared(
         Ok(Routed::Later(delay)) => return Outcome::Later(delay),
         Err(error) => return reject(node, session, Some(command), &error, out),
     };
+    if let Some(delay) = aside::delay(node, session, spec, request) {
+        return Outcome::Later(delay);
+    }
     if let Some(tracked) = &session.tracking
         && spec.flags.contains(Flags::READONLY)
         && !matches!(spec.handler, Handler::Data(_))
@@ -185,6 +189,12 @@ pub fn execute_prepared(
         Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
             out.truncate(start);
             return Outcome::Later(Delay::Room(bytes));
+        }
+        Err(CommandError::TakesLong) => {
+            out.truncate(start);
+            return Outcome::Later(Delay::Aside(Some(aside::needs(
+                node, session, spec, request,
+            ))));
         }
         Err(CommandError::NotLed) if session.request.refusals < REFUSALS_MAX => {
             out.truncate(start);

@@ -2,6 +2,7 @@
 
 mod acl;
 mod admission;
+mod aside;
 mod bitmaps;
 mod blocking;
 mod call;
@@ -67,6 +68,7 @@ mod value;
 mod wait;
 
 pub use acl::{known_commands, load_at_start as load_users};
+pub use aside::{Haste, run_aside};
 pub use blocking::{Patience, Wait, serve_always};
 pub use call::{Call, Control, Deferred};
 pub use conclude::{conclude, conclude_commits};

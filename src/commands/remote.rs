@@ -6,7 +6,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::aside::{Haste, run_aside};
+use super::delay::Delay;
+use super::execute::{Batch, Outcome, execute};
 use crate::lock::{Mutex, place};
+use crate::seams::has_threads;
 use bytes::Bytes;
 use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
 use tokio::runtime::Handle;
@@ -18,7 +22,7 @@ use super::acl;
 use super::blocking::{Answer, Places, Verb};
 use super::conclude::{WRITE_UNKNOWN, error};
 use super::error::{CommandError, CommandResult};
-use super::perform::execute_once_ready;
+use super::perform::{execute_once_ready, retry};
 use super::record::Pending;
 use super::replies::{Replies, Reply};
 use super::spanning;
@@ -216,14 +220,11 @@ impl Executor<'_> {
                 Some(answer) => return to.0.reply(to.1, &answer.encode()),
                 None => None,
             },
-            None if may_take_long(&request) && crate::seams::has_threads() => {
-                match Box::pin(execute_aside(node, session, request, &mut out)).await {
-                    Ok(pending) => pending,
-                    // One that panicked has no reply.
-                    Err(_) => return,
-                }
-            }
-            None => execute_once_ready(node, session, &request, &mut out).await,
+            None => match execute_anywhere(node, session, request, &mut out).await {
+                Ok(pending) => pending,
+                // One that panicked has no reply.
+                Err(_) => return,
+            },
         };
         self.payload = std::mem::take(&mut session.payload);
         if let Some(pending) = pending {
@@ -244,23 +245,46 @@ impl Executor<'_> {
     }
 }
 
-/// Executes a request on another thread than that of the links.
-async fn execute_aside(
+/// Executes a request, on another thread than that of the links if it takes long.
+async fn execute_anywhere(
     node: &Arc<Node>,
     session: &mut Session,
     request: OwnedRequest,
     out: &mut Vec<u8>,
 ) -> Result<Option<Pending>, JoinError> {
-    let (node, runtime) = (node.clone(), Handle::current());
-    let mut lent = std::mem::replace(session, Session::of(session.origin.clone()));
-    let executed = tokio::task::spawn_blocking(move || {
-        let mut out = Vec::new();
-        let pending = runtime.block_on(execute_once_ready(&node, &mut lent, &request, &mut out));
-        (lent, out, pending)
-    });
-    let pending;
-    (*session, *out, pending) = executed.await?;
-    Ok(pending)
+    let mut needs = None;
+    if !has_threads() || !may_take_long(&request) {
+        session.haste = if has_threads() {
+            Haste::Shared
+        } else {
+            Haste::None
+        };
+        let attempt = |session: &mut Session, batch: &mut Batch| match execute(
+            node,
+            session,
+            request.request(),
+            out,
+            batch,
+        ) {
+            Outcome::Replied => Ok(Ok(None)),
+            Outcome::Deferred(pending) => Ok(Ok(Some(pending))),
+            Outcome::Later(Delay::Aside(needs)) => Ok(Err(needs)),
+            Outcome::Later(delay) => Err(delay),
+        };
+        match retry(node, session, attempt).await {
+            Ok(pending) => return Ok(pending),
+            Err(long) => needs = long,
+        }
+    }
+    Box::pin(run_aside(
+        node,
+        (session, out),
+        (needs, Bytes::new()),
+        move |node, session, out| {
+            Handle::current().block_on(execute_once_ready(node, session, &request, out))
+        },
+    ))
+    .await
 }
 
 fn client_of(node: &Node, from: &Inbound) -> Arc<Client> {

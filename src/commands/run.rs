@@ -206,14 +206,27 @@ pub(super) fn run_data(
         await_record(node, outstanding, data.here, synced, record, batch);
         return Ok(Ran::Replied);
     }
+    if spec.flags.contains(Flags::WHOLE_VALUES) {
+        let entries = spec
+            .keys
+            .of(request)
+            .filter_map(|key| transaction.find(database, key));
+        session
+            .haste
+            .allow_bytes(entries.map(|entry| entry.allocated_bytes()).sum())?;
+    }
     let handled = (data.handler)(&mut Call {
         request,
         transaction: &mut transaction,
         reply: &mut ReplyWriter::new(out, session.origin.resp),
         database,
         patience: data.patience,
+        haste: &session.haste,
         node,
     });
+    if let Err(CommandError::TakesLong) = handled {
+        return Err(CommandError::TakesLong);
+    }
     if let (Err(CommandError::Blocked(wait)), Some(origin)) = (&handled, origin) {
         return Ok(match data.patience {
             Patience::Used(..) => Ran::Nothing,

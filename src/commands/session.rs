@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use coterie_protocol::{DatabaseId, PartitionId, RespVersion};
 
+use super::aside::Haste;
 use crate::acl::Account;
 use crate::cluster::replication::Operation;
 use crate::commands::{Queue, Watched};
@@ -64,6 +65,8 @@ pub struct Session {
     pub close_after_reply: bool,
     /// Scratch space for a transaction's effects.
     pub payload: Vec<u8>,
+    /// Whether its requests may take their time.
+    pub haste: Haste,
 }
 
 /// Progress of one request, over all attempts to execute it.
@@ -73,6 +76,8 @@ pub struct RequestState {
     pub waits: u8,
     /// Number of times that this node did not lead any more when it was to be executed.
     pub refusals: u16,
+    /// Whether it has waited for a long command.
+    pub has_given_way: bool,
     /// Identity of the request if it must be executed exactly once.
     pub operation: Option<Operation>,
     /// Whether the node that it is sent to may pass it on to the leader, which the node of the client can't reach.
@@ -130,6 +135,7 @@ impl Session {
             writes_elsewhere: false,
             close_after_reply: false,
             payload: Vec::new(),
+            haste: Haste::None,
         }
     }
 
@@ -197,6 +203,7 @@ impl Session {
     #[inline]
     pub fn end_command(&mut self) -> bool {
         self.request.refusals = 0;
+        self.request.has_given_way = false;
         if let Some(tracked) = &mut self.tracking
             && self.queue.is_none()
             && !self.last_command.starts_with("client")

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, Request};
 
 use super::admission::record_bytes;
+use super::aside::Haste;
 use super::blocking::Patience;
 use super::call::{Call, Control, Deferred};
 use super::error::CommandError;
@@ -394,6 +395,7 @@ impl<'u> Unit<'u> {
                     reply: &mut reply,
                     database: self.session.origin.database,
                     patience: Patience::Allowed,
+                    haste: &Haste::None,
                     node: self.node,
                 });
                 match handled {

@@ -5,6 +5,7 @@ pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
 pub mod latency;
+pub mod long_commands;
 pub(crate) mod memory;
 pub(crate) mod monitor;
 mod notify;
@@ -117,6 +118,8 @@ pub struct Node {
     pub monitors: Monitors,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
+    /// Commands that run on threads of their own.
+    pub long_commands: Arc<long_commands::LongCommands>,
     /// `SCRIPT`.
     pub scripts: Arc<Scripts>,
     /// `FUNCTION`.
@@ -204,6 +207,7 @@ impl Node {
             clients: Registry::default(),
             monitors: Monitors::default(),
             pause: Pause::default(),
+            long_commands: Arc::default(),
             scripts: Arc::default(),
             functions: Functions::default(),
             pubsub: PubSub::default(),

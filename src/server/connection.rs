@@ -9,24 +9,24 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Scanner};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
-use super::buffers::{self, RETAINED_BYTES};
+use super::buffers::{self, RETAINED_BYTES, TURN_BYTES};
 use super::output::{Output, over_limit};
 use super::window::Window;
 use crate::commands::session::{ReplyMode, Session};
 use crate::commands::{
-    Batch, Outcome, Pending, append_reply, conclude, conclude_commits, execute_prepared,
+    Batch, Delay, Haste, Outcome, Pending, append_reply, conclude, conclude_commits, execute,
+    execute_prepared, run_aside,
 };
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
+use crate::node::long_commands::Needs;
 use crate::wakeups::without_wakeups;
 
-/// Free space offered to each read, in bytes.
-const READ_BYTES: usize = 16 * 1024;
 /// Replies are flushed when they grow past this, in the middle of a pipeline too.
 const FLUSH_BYTES: usize = 256 * 1024;
 /// Highest number of requests executed before other connections of the thread get their turn.
@@ -71,7 +71,10 @@ impl<S: Stream> Connection<S> {
         Connection {
             stream,
             node,
-            session,
+            session: Session {
+                haste: Haste::Shared,
+                ..session
+            },
             scanner: Scanner::new(),
             input: BytesMut::new(),
             input_held: 0,
@@ -92,7 +95,7 @@ impl<S: Stream> Connection<S> {
             tracing::debug!(client = client.id, address = client.address, %error, "connection ended");
         }
         // The reply to `QUIT`, or to `CLIENT KILL` of this connection itself, may still have to be sent.
-        if self.output.unsent() > 0 {
+        if !self.incomplete && self.output.unsent() > 0 {
             let deadline = Instant::now() + Duration::from_secs(1);
             let _ = Box::pin(timeout_at(deadline, self.flush())).await;
         }
@@ -103,6 +106,9 @@ impl<S: Stream> Connection<S> {
             self.execute_input().await?;
             if self.session.close_after_reply {
                 return Err(End::Closed);
+            }
+            if self.input.len() >= TURN_BYTES {
+                tokio::task::yield_now().await;
             }
             if self.session.monitor {
                 Box::pin(self.monitor()).await?;
@@ -128,6 +134,13 @@ impl<S: Stream> Connection<S> {
                 Progress::Suspended(outcome) => {
                     self.flush().await?;
                     Box::pin(self.resume(outcome)).await?;
+                }
+                Progress::Aside(needs, bytes) => {
+                    self.flush().await?;
+                    Box::pin(self.execute_aside(needs, bytes)).await?;
+                    if self.session.close_after_reply {
+                        break;
+                    }
                 }
                 Progress::Close => {
                     self.flush().await?;
@@ -234,6 +247,7 @@ impl<S: Stream> Connection<S> {
             self.take_messages();
             match outcome {
                 Outcome::Replied => {}
+                Outcome::Later(Delay::Aside(needs)) => return Some(Progress::Aside(needs, bytes)),
                 // The request stays in the buffer and is scanned again.
                 Outcome::Later(_) => return Some(Progress::Suspended(outcome)),
                 Outcome::Deferred(_) => {
@@ -263,6 +277,38 @@ impl<S: Stream> Connection<S> {
         if self.session.reply_mode == ReplyMode::On {
             ReplyWriter::new(&mut self.output.bytes, self.session.origin.resp)
                 .protocol_error(error);
+        }
+    }
+
+    /// Executes the request at the start of the input on another thread.
+    async fn execute_aside(&mut self, needs: Option<Needs>, bytes: usize) -> Result<(), End> {
+        // A value may keep the buffer, unless most of that would be wasted.
+        let request = self.input.split_to(bytes).freeze();
+        let keepable = if bytes >= self.input_held / 8 * 7 {
+            request.clone()
+        } else {
+            Bytes::new()
+        };
+        if self.input.is_empty() {
+            self.give_back();
+        }
+        loop {
+            let (request, lent) = (request.clone(), (&mut self.session, &mut self.output.bytes));
+            self.incomplete = true;
+            let outcome = run_aside(
+                &self.node,
+                lent,
+                (needs.clone(), keepable.clone()),
+                move |node, session, out| execute_alone(node, session, &request, out),
+            );
+            let outcome = outcome.await.map_err(io::Error::other)?;
+            self.incomplete = false;
+            let is_done = !matches!(outcome, Outcome::Later(_));
+            self.flush().await?;
+            self.resume(outcome).await?;
+            if is_done {
+                return Ok(());
+            }
         }
     }
 
@@ -413,12 +459,13 @@ impl<S: Stream> Connection<S> {
         if self.input_held == 0 {
             self.input = buffers::take_input();
         }
-        // The buffer for a large bulk string grows with what has arrived, never with the announced length.
-        let wanted = self.scanner.wanted().saturating_sub(self.input.len());
-        self.input
-            .reserve(wanted.clamp(READ_BYTES, self.input.len().max(READ_BYTES)));
+        buffers::make_room(&mut self.input, self.scanner.announced());
         self.input_held = self.input_held.max(self.input.capacity());
-        let read = pin!(self.stream.read_buf(&mut self.input)).poll(context);
+        let read = pin!(
+            self.stream
+                .read_buf(&mut (&mut self.input).limit(TURN_BYTES))
+        )
+        .poll(context);
         if self.input.is_empty() {
             self.give_back();
         }
@@ -488,12 +535,36 @@ impl<S: Stream> Connection<S> {
     }
 }
 
+/// Executes a request that was scanned before, as a batch of its own.
+fn execute_alone(
+    node: &Arc<Node>,
+    session: &mut Session,
+    bytes: &[u8],
+    out: &mut Vec<u8>,
+) -> Outcome {
+    let (mut scanner, mut batch) = (Scanner::new(), Batch::begin(node));
+    let scanned = scanner.scan(
+        bytes,
+        &Limits {
+            bulk_bytes: usize::MAX,
+            ..Limits::default()
+        },
+    );
+    assert_eq!(scanned, Ok(Some(bytes.len())));
+    let outcome = execute(node, session, scanner.request(bytes), out, &mut batch);
+    batch.tally.flush(&node.statistics);
+    session.publish(batch.moment.now_ms);
+    outcome
+}
+
 /// Why a batch of requests ended.
 enum Progress {
     NeedInput,
     Flush,
     Yield,
     Suspended(Outcome),
+    /// The next request, of this many bytes, must move to another thread.
+    Aside(Option<Needs>, usize),
     Close,
 }
 

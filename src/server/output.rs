@@ -6,10 +6,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::AsyncWrite;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
-use super::buffers;
+use super::buffers::{self, TURN_BYTES};
 use crate::config::OutputBufferLimit;
 
 /// Buffer of encoded replies, of which the first part may have been sent.
@@ -57,6 +57,13 @@ impl Output {
         limit: &OutputBufferLimit,
     ) -> io::Result<()> {
         if limit.hard == 0 && limit.soft == 0 {
+            while self.unsent() > 2 * TURN_BYTES {
+                match stream.write(&self.bytes[self.sent..][..TURN_BYTES]).await? {
+                    0 => return Err(io::ErrorKind::WriteZero.into()),
+                    sent => self.sent += sent,
+                }
+                tokio::task::yield_now().await;
+            }
             return poll_fn(|context| self.poll_send(stream, context)).await;
         }
         let now = poll_fn(|context| Poll::Ready(self.poll_send(stream, context))).await;

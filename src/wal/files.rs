@@ -21,6 +21,10 @@ pub trait File: Send + Sync {
     fn map(&self, length: usize) -> io::Result<MmapRaw>;
     /// Maps the first `length` bytes for reading; the file must be at least as long.
     fn map_for_reading(&self, length: usize) -> io::Result<Mmap>;
+    /// Gives an empty file this length and its disk space, without writing to it (`fallocate`).
+    fn allocate(&self, _length: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// The directory operations of the log.
@@ -113,6 +117,15 @@ impl File for SystemFile {
 
     fn sync(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        Ok(rustix::fs::fallocate(
+            &self.0,
+            rustix::fs::FallocateFlags::empty(),
+            0,
+            length,
+        )?)
     }
 
     fn map(&self, length: usize) -> io::Result<MmapRaw> {

@@ -25,7 +25,7 @@ use super::preparer::{Preparer, capacity_for};
 use super::reached::Reached;
 use super::record::{Class, Draft, MAX_PAYLOAD, RecordHeader};
 use super::retention::Retention;
-use super::segment::{free_name, segment_name};
+use super::segment::{LARGE_BYTES, free_name, segment_name};
 use super::space::KeptFree;
 use super::tail::{Marks, Tail};
 use crate::lasting::vital_thread;
@@ -239,6 +239,8 @@ pub struct Log {
     /// Alive as long as a `Recovery` of this log exists.
     readers: Weak<()>,
     threads: Mutex<Vec<JoinHandle<()>>>,
+    /// Each append of a large record holds a clone.
+    large_appends: Arc<()>,
     /// Held until the log is closed.
     lock: Mutex<Option<DirectoryLock>>,
 }
@@ -251,6 +253,7 @@ impl Log {
             shared: shared.clone(),
             readers,
             threads: Mutex::default(),
+            large_appends: Arc::default(),
             lock: Mutex::new(Some(lock)),
         };
         if !seams::has_threads() {
@@ -288,12 +291,26 @@ impl Log {
     /// If the payload is larger than [`MAX_PAYLOAD`], which `room` refuses.
     #[inline]
     pub fn append(&self, header: RecordHeader, payload: &[u8]) -> LogOffset {
+        self.append_parts(header, [payload, &[]])
+    }
+
+    /// The same for a payload in two parts, which spares a copy of a large one.
+    pub fn append_parts(&self, header: RecordHeader, payload: [&[u8]; 2]) -> LogOffset {
         let shared = &*self.shared;
-        let draft = Draft::new(shared.seed, Class::Caller, header, payload);
+        let _large = payload
+            .iter()
+            .any(|part| part.len() >= LARGE_BYTES)
+            .then(|| self.large_appends.clone());
+        let draft = Draft::of_parts(shared.seed, Class::Caller, header, payload);
         let mut tail = shared.tail.lock();
         let end = tail.append(draft, &shared.marks);
         shared.appended(tail);
         end
+    }
+
+    /// Returns whether an append would have to wait for a large one.
+    pub fn is_appending_large(&self) -> bool {
+        Arc::strong_count(&self.large_appends) > 1
     }
 
     /// Checks that a record with a payload of `bytes` can be appended, together with what other threads may append at

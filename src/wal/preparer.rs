@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use super::options::Durability;
 use crate::lock::MutexGuard;
 
 use super::files::is_out_of_space;
@@ -19,6 +20,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// How long a lack of space must last before writers are refused. Until then they wait, as a checkpoint may allow old
 /// segments to be removed.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// A log that uses a segment up within this time has few syncs for each byte.
+const FILLED_FAST: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Job {
@@ -75,6 +78,7 @@ pub(crate) struct Preparer {
     pause: Duration,
     /// Time of the first failure since the last success.
     short_since: Option<Instant>,
+    last_prepared: Option<Instant>,
 }
 
 impl Preparer {
@@ -83,6 +87,7 @@ impl Preparer {
             shared,
             pause: FIRST_PAUSE,
             short_since: None,
+            last_prepared: None,
         }
     }
 
@@ -98,6 +103,7 @@ impl Preparer {
                 Ok(()) => {
                     self.pause = FIRST_PAUSE;
                     self.short_since = None;
+                    self.last_prepared = Some(Instant::now());
                 }
                 Err(error) => {
                     if !self.failed(job, &error) {
@@ -152,7 +158,15 @@ impl Preparer {
                 }
             }
         }
-        let file = workshop.fill(job.capacity)?;
+        // Zeros double what the disk has to write, and writers would wait for them.
+        let is_fast = self
+            .last_prepared
+            .is_some_and(|at| at.elapsed() < FILLED_FAST)
+            && shared.durability() != Durability::Always;
+        let file = match !shared.takes_space && (is_fast || job.capacity > shared.segment_bytes) {
+            true => workshop.allocate(job.capacity)?,
+            false => workshop.fill(job.capacity)?,
+        };
         self.finish(&workshop, job, file, false)
     }
 

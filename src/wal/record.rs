@@ -120,16 +120,27 @@ pub(crate) fn seed(log_id: u128) -> u32 {
 pub(crate) struct Draft<'a> {
     header: [u8; HEADER_BYTES],
     checksum: Hasher,
-    payload: &'a [u8],
+    payload: [&'a [u8]; 2],
 }
 
 impl<'a> Draft<'a> {
     pub(crate) fn new(seed: u32, class: Class, header: RecordHeader, payload: &'a [u8]) -> Self {
+        Self::of_parts(seed, class, header, [payload, &[]])
+    }
+
+    #[inline]
+    pub(crate) fn of_parts(
+        seed: u32,
+        class: Class,
+        header: RecordHeader,
+        payload: [&'a [u8]; 2],
+    ) -> Self {
+        let payload_bytes = payload[0].len() + payload[1].len();
         assert!(
-            payload.len() <= MAX_PAYLOAD,
+            payload_bytes <= MAX_PAYLOAD,
             "the caller asked `room`, which refuses this"
         );
-        let length = (HEADER_BYTES + payload.len()) as u32;
+        let length = (HEADER_BYTES + payload_bytes) as u32;
         let mut bytes = [0; HEADER_BYTES];
         bytes[0..4].copy_from_slice(&length.to_le_bytes());
         bytes[16..24].copy_from_slice(&header.version.to_bits().to_le_bytes());
@@ -138,7 +149,10 @@ impl<'a> Draft<'a> {
         bytes[28] = header.kind;
         bytes[29] = class as u8;
         let mut checksum = Hasher::new_with_initial(seed);
-        checksum.update(payload);
+        payload
+            .iter()
+            .filter(|part| !part.is_empty())
+            .for_each(|part| checksum.update(part));
         checksum.update(&bytes[16..32]);
         checksum.update(&bytes[0..4]);
         Self {
@@ -160,10 +174,10 @@ impl<'a> Draft<'a> {
 
     /// Returns the size of the record in bytes, padding included.
     pub(crate) fn size(&self) -> usize {
-        padded(HEADER_BYTES + self.payload.len())
+        padded(announced_length(&self.header, 0))
     }
 
-    pub(crate) fn payload(&self) -> &'a [u8] {
+    pub(crate) fn payload(&self) -> [&'a [u8]; 2] {
         self.payload
     }
 

@@ -27,6 +27,8 @@ const MAGIC: &[u8; 8] = b"COTERWAL";
 pub(crate) const SEGMENT_HEADER_BYTES: u32 = 64;
 /// Size of the end-of-segment record (the seal), for which there must always be space.
 pub(crate) const SEAL_BYTES: u32 = HEADER_BYTES as u32;
+/// Size from which a payload takes long to append, in bytes.
+pub(crate) const LARGE_BYTES: usize = 2 << 20;
 /// Temporary name of a segment that is being prepared.
 pub(crate) const PREPARED_NAME: &str = "prepare.tmp";
 
@@ -156,6 +158,17 @@ impl Segment {
         };
     }
 
+    /// Like `copy_in`, and keeps little of it mapped.
+    pub(crate) fn copy_in_large(&self, bytes: &[u8], mut position: u32) {
+        for piece in bytes.chunks(LARGE_BYTES) {
+            let range = position..position + piece.len() as u32;
+            self.warm(range.clone());
+            self.copy_in(piece, position);
+            position = range.end;
+            self.release(range);
+        }
+    }
+
     /// The bytes of a range.
     ///
     /// # Safety
@@ -183,7 +196,7 @@ impl Segment {
         // SAFETY: the range is inside the map, just checked; the map lives as long as `self`; nobody
         // reads or writes these bytes of the map at the same time, as the tail's lock is held and
         // recovery maps only what is before the tail. The file is as long as the map and its blocks
-        // are allocated (written when it was prepared), so that the copy can't fault.
+        // are allocated (since it was prepared), so that the copy can't fault.
         unsafe {
             std::ptr::copy_nonoverlapping(
                 bytes.as_ptr(),
@@ -214,6 +227,15 @@ impl Workshop<'_> {
             return Err(error);
         }
         Ok(file)
+    }
+
+    /// The same without writing the zeros, where the file system can. Syncs of that file take longer, since they have to
+    /// mark its blocks as written.
+    pub(crate) fn allocate(&self, capacity: u32) -> io::Result<Box<dyn File>> {
+        let file = self.files.create(&self.path(PREPARED_NAME))?;
+        file.allocate(capacity.into())
+            .map(|()| file)
+            .or_else(|_| self.fill(capacity))
     }
 
     /// Renames an old segment of full size to the temporary name, to recycle it.

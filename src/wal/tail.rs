@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::offset::LogOffset;
 use super::reached::Reached;
-use super::record::{Class, Draft};
-use super::segment::{SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment};
+use super::record::{Class, Draft, HEADER_BYTES};
+use super::segment::{LARGE_BYTES, SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment};
 
 /// Largest flushed buffer that is kept for reuse.
 const KEPT_BUFFER_BYTES: usize = 4 << 20;
@@ -283,21 +283,32 @@ impl Tail {
 
     /// Writes a record of `size` bytes, padding included, and moves the end.
     #[inline]
-    fn put(&mut self, header: &[u8], payload: &[u8], size: usize) {
+    fn put(&mut self, header: &[u8; HEADER_BYTES], payload: [&[u8]; 2], size: usize) {
         const PADDING: [u8; 8] = [0; 8];
-        let padding = &PADDING[..size - header.len() - payload.len()];
+
         if self.mapped
             && let Some(file) = &self.file
         {
-            let at = self.position;
-            file.copy_in(header, at);
-            file.copy_in(payload, at + header.len() as u32);
-            file.copy_in(padding, at + (header.len() + payload.len()) as u32);
+            // The padding first: a copy of a fixed size is cheaper, and the record overwrites what is too much.
+            file.copy_in(&PADDING, self.position + (size - PADDING.len()) as u32);
+            file.copy_in(header, self.position);
+            let mut at = self.position + HEADER_BYTES as u32;
+            for part in payload {
+                match part.len() {
+                    0 => {}
+                    1..LARGE_BYTES => file.copy_in(part, at),
+                    _ => file.copy_in_large(part, at),
+                }
+                at += part.len() as u32;
+            }
         } else {
-            let chunk = self.chunk();
-            chunk.bytes.extend_from_slice(header);
-            chunk.bytes.extend_from_slice(payload);
-            chunk.bytes.extend_from_slice(padding);
+            let bytes = &mut self.chunk().bytes;
+            let end = bytes.len() + size;
+            bytes.reserve(size);
+            [header, payload[0], payload[1]]
+                .iter()
+                .for_each(|part| bytes.extend_from_slice(part));
+            bytes.resize(end, 0);
             self.pending_bytes += size;
         }
         self.position += size as u32;
@@ -370,7 +381,7 @@ impl Tail {
         let seal = Draft::internal(self.seed, Class::Seal, 0);
         let size = seal.size();
         let header = seal.place(self.end());
-        self.put(&header, &[], size);
+        self.put(&header, [&[]; 2], size);
         self.sealed.extend(self.file.take());
         let required = SEGMENT_HEADER_BYTES + needed;
         let stored = self.end();
@@ -506,7 +517,7 @@ impl Tail {
         {
             return 0;
         }
-        let overhead = super::record::HEADER_BYTES as u32 + SEAL_BYTES + self.limits.margin;
+        let overhead = HEADER_BYTES as u32 + SEAL_BYTES + self.limits.margin;
         // While there is a spare, what is left of the current segment doesn't count: it shrinks with
         // every record, and this is published only when something changes.
         let prepared = match (&self.spare, &self.file) {

@@ -10,6 +10,7 @@ mod descriptors;
 mod eviction;
 mod keyspace;
 mod listeners;
+mod long_commands;
 mod progress;
 mod scripts;
 

@@ -142,7 +142,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "bitop",
         arity: -4,
         handler: Handler::Data(operation::bitop),
-        flags: GROW,
+        flags: GROW.union(Flags::WHOLE_VALUES),
         keys: Keys::Range {
             first: 2,
             last: -1,

@@ -11,7 +11,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "dump",
         arity: 2,
         handler: Handler::Data(dump),
-        flags: Flags::READONLY,
+        flags: Flags::READONLY.union(Flags::WHOLE_VALUES),
         categories: Categories::KEYSPACE,
         keys: Keys::FIRST,
         key_specs: &[KeySpec::first(KeyFlags::RO.union(KeyFlags::ACCESS))],

@@ -89,7 +89,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "hgetall",
         arity: 2,
         handler: Handler::Data(many::hgetall),
-        flags: READ,
+        flags: READ.union(Flags::WHOLE_VALUES),
         key_specs: &[KeySpec::first(READS)],
         tips: ANY_ORDER,
         docs: Docs {
@@ -131,7 +131,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "hkeys",
         arity: 2,
         handler: Handler::Data(many::hkeys),
-        flags: READ,
+        flags: READ.union(Flags::WHOLE_VALUES),
         key_specs: &[KeySpec::first(READS)],
         tips: ANY_ORDER,
         docs: Docs {
@@ -283,7 +283,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "hvals",
         arity: 2,
         handler: Handler::Data(many::hvals),
-        flags: READ,
+        flags: READ.union(Flags::WHOLE_VALUES),
         key_specs: &[KeySpec::first(READS)],
         tips: ANY_ORDER,
         docs: Docs {

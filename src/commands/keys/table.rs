@@ -185,7 +185,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "rename",
         arity: 3,
         handler: Handler::Data(rename),
-        flags: Flags::WRITE,
+        flags: Flags::WRITE.union(Flags::WHOLE_VALUES),
         categories: Categories::KEYSPACE,
         keys: PAIR,
         key_specs: &[
@@ -207,7 +207,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "renamenx",
         arity: 3,
         handler: Handler::Data(renamenx),
-        flags: WRITE_FAST,
+        flags: WRITE_FAST.union(Flags::WHOLE_VALUES),
         categories: Categories::KEYSPACE,
         keys: PAIR,
         key_specs: &[
@@ -230,7 +230,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "copy",
         arity: -3,
         handler: Handler::Data(copy),
-        flags: Flags::WRITE.union(Flags::DENYOOM),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::WHOLE_VALUES),
         categories: Categories::KEYSPACE,
         keys: PAIR,
         key_specs: &[
@@ -264,7 +266,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         arity: 3,
         handler: Handler::Data(move_key),
         locks: Locks::KeysWithUndo,
-        flags: WRITE_FAST,
+        flags: WRITE_FAST.union(Flags::WHOLE_VALUES),
         categories: Categories::KEYSPACE,
         keys: Keys::FIRST,
         key_specs: &[one_key(

@@ -62,7 +62,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sdiff",
         arity: -2,
         handler: Handler::Data(algebra::sdiff),
-        flags: Flags::READONLY,
+        flags: Flags::READONLY.union(Flags::WHOLE_VALUES),
         keys: Keys::ALL,
         key_specs: &[KeySpec::range(
             KeyFlags::RO.union(KeyFlags::ACCESS),
@@ -83,7 +83,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sdiffstore",
         arity: -3,
         handler: Handler::Data(algebra::sdiffstore),
-        flags: Flags::WRITE.union(Flags::DENYOOM),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::ALL,
         key_specs: &[
             KeySpec::range(KeyFlags::OW.union(KeyFlags::UPDATE), 1, 0, 1),
@@ -108,7 +110,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sinter",
         arity: -2,
         handler: Handler::Data(algebra::sinter),
-        flags: Flags::READONLY,
+        flags: Flags::READONLY.union(Flags::WHOLE_VALUES),
         keys: Keys::ALL,
         key_specs: &[KeySpec::range(
             KeyFlags::RO.union(KeyFlags::ACCESS),
@@ -129,7 +131,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sintercard",
         arity: -3,
         handler: Handler::Data(algebra::sintercard),
-        flags: Flags::READONLY.union(Flags::MOVABLEKEYS),
+        flags: Flags::READONLY
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_of_sintercard),
         key_specs: &[KeySpec::counted(KeyFlags::RO.union(KeyFlags::ACCESS), 1)],
         docs: Docs {
@@ -149,7 +153,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sinterstore",
         arity: -3,
         handler: Handler::Data(algebra::sinterstore),
-        flags: Flags::WRITE.union(Flags::DENYOOM),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::ALL,
         key_specs: &[
             KeySpec::range(KeyFlags::RW.union(KeyFlags::UPDATE), 1, 0, 1),
@@ -189,7 +195,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "smembers",
         arity: 2,
         handler: Handler::Data(members::smembers),
-        flags: Flags::READONLY,
+        flags: Flags::READONLY.union(Flags::WHOLE_VALUES),
         keys: Keys::FIRST,
         key_specs: &[KeySpec::range(
             KeyFlags::RO.union(KeyFlags::ACCESS),
@@ -371,7 +377,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sunion",
         arity: -2,
         handler: Handler::Data(algebra::sunion),
-        flags: Flags::READONLY,
+        flags: Flags::READONLY.union(Flags::WHOLE_VALUES),
         keys: Keys::ALL,
         key_specs: &[KeySpec::range(
             KeyFlags::RO.union(KeyFlags::ACCESS),
@@ -392,7 +398,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "sunionstore",
         arity: -3,
         handler: Handler::Data(algebra::sunionstore),
-        flags: Flags::WRITE.union(Flags::DENYOOM),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::ALL,
         key_specs: &[
             KeySpec::range(KeyFlags::OW.union(KeyFlags::UPDATE), 1, 0, 1),

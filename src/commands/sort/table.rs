@@ -70,7 +70,10 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "sort",
         handler: Handler::Data(sort),
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(keys_of_sort),
         key_specs: &[KEY, NAMED, STORED],
         docs: Docs {
@@ -85,7 +88,9 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "sort_ro",
         handler: Handler::Data(sort_ro),
-        flags: Flags::READONLY.union(Flags::MOVABLEKEYS),
+        flags: Flags::READONLY
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::FIRST,
         key_specs: &[KEY, NAMED],
         docs: Docs {

@@ -139,6 +139,8 @@ bitflags! {
         const IN_CLUSTER = 1 << 25;
         /// Changes the state of its connection, or ends it. Not available to callers without a connection.
         const ABOUT_CONNECTION = 1 << 26;
+        /// May go through the whole values of its keys, and takes long if they are large.
+        const WHOLE_VALUES = 1 << 27;
     }
 }
 

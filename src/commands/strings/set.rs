@@ -140,7 +140,10 @@ impl<'a> SetOptions<'a> {
 pub fn get(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     match string_of(entry)? {
-        Some(entry) => call.reply.bulk(entry.value()),
+        Some(entry) => {
+            call.haste.allow_bytes(entry.value().len())?;
+            call.reply.bulk(entry.value());
+        }
         None => call.reply.null(),
     }
     Ok(())
@@ -223,7 +226,13 @@ fn store(call: &mut Call<'_, '_>, value: &[u8], expire_at: Option<u64>) {
         encoding: StringEncoding::of(value),
         expire_at,
     };
-    call.transaction.apply(call.database, &effect);
+    match call.haste.shared(value) {
+        Some(value) => {
+            call.transaction
+                .put_large(call.database, call.request.arg(1), value, expire_at)
+        }
+        None => call.transaction.apply(call.database, &effect),
+    }
     call.notify(EventClasses::STRING, "set", call.request.arg(1));
 }
 

@@ -103,7 +103,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "getdel",
         arity: 2,
         handler: Handler::Data(set::getdel),
-        flags: WRITE_FAST,
+        flags: WRITE_FAST.union(Flags::WHOLE_VALUES),
         key_specs: &[KeySpec::first(
             KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE),
         )],
@@ -119,7 +119,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "getex",
         arity: -2,
         handler: Handler::Data(set::getex),
-        flags: WRITE_FAST,
+        flags: WRITE_FAST.union(Flags::WHOLE_VALUES),
         key_specs: &[KeySpec::first(CHANGES).noted("Changes the expiry, hence RW and UPDATE")],
         docs: Docs {
             summary: "Returns the string at a key; can set or remove its expiry.",

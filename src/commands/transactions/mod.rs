@@ -35,7 +35,7 @@ pub fn is_queued(session: &Session, spec: &CommandSpec) -> bool {
 }
 
 /// Returns whether a command executes the queued ones.
-fn is_exec(spec: &CommandSpec) -> bool {
+pub(super) fn is_exec(spec: &CommandSpec) -> bool {
     spec.flags.contains(Flags::ENDS_MULTI) && matches!(spec.handler, Handler::Unit(_))
 }
 

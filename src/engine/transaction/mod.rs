@@ -6,6 +6,7 @@ mod merge;
 mod notices;
 mod record;
 
+use bytes::Bytes;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use smallvec::SmallVec;
 
@@ -41,6 +42,8 @@ pub struct Transaction<'a> {
     /// Version of the next effect. Effects are numbered consecutively.
     next: Version,
     payload: &'a mut Vec<u8>,
+    /// The value of the last effect, if that is a `Put` which the payload has without it.
+    large_value: Option<Box<Bytes>>,
     /// Database of the record, and of the last effect in it.
     record_database: DatabaseId,
     last_database: DatabaseId,
@@ -109,6 +112,7 @@ impl<'a> Transaction<'a> {
             record_database: DatabaseId(0),
             last_database: DatabaseId(0),
             mixed: false,
+            large_value: None,
             room: 0,
             later_bytes: 0,
             undo,

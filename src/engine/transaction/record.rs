@@ -1,11 +1,12 @@
 //! The log record of a transaction's changes: how it is built, and appended or rolled back.
 
+use bytes::Bytes;
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Transaction;
 use crate::engine::watch::Notice;
 use crate::engine::{COORDINATED, EFFECTS, MANY, effects_of};
-use crate::store::effect::{Effect, encode_actor, encode_database};
+use crate::store::effect::{Effect, StringEncoding, encode_actor, encode_database};
 use crate::store::events::EventClasses;
 use crate::store::{Aside, Keyspace};
 use crate::wal::{LogOffset, RecordHeader};
@@ -40,7 +41,37 @@ impl Transaction<'_> {
 
     /// Returns the size of the changes so far, in bytes.
     pub fn changed_bytes(&self) -> usize {
-        self.payload.len()
+        self.payload.len() + self.large_value.as_ref().map_or(0, |value| value.len())
+    }
+
+    /// Sets a key to a long string. Neither the entry nor the record copies it, unless replicas merge or it may be undone.
+    pub fn put_large(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        value: Bytes,
+        expire_at: Option<u64>,
+    ) {
+        let put = |value| Effect::Put {
+            key,
+            value,
+            encoding: StringEncoding::Raw,
+            expire_at,
+        };
+        if self.is_replicated() || self.is_of_several() {
+            return self.apply(database, &put(&value));
+        }
+        self.apply(database, &put(&[]));
+        let index = self.guard(key);
+        self.guards[index].adopt_value(database, key, value.clone());
+        self.large_value = Some(Box::new(value));
+    }
+
+    /// Returns the bytes that have to follow the payload.
+    fn take_large_value(&mut self) -> Option<Box<Bytes>> {
+        self.large_value
+            .take()
+            .inspect(|value| Effect::announce_value(self.payload, value.len()))
     }
 
     /// Returns whether all changes so far are in this database.
@@ -59,6 +90,9 @@ impl Transaction<'_> {
 
     /// Begins the record if necessary, and sets the database of the next effects.
     pub(super) fn begin_record(&mut self, database: DatabaseId) {
+        if let Some(value) = self.take_large_value() {
+            self.payload.extend_from_slice(&value);
+        }
         if self.version == Version::ZERO {
             let now_ms = self.moment.now_ms;
             let guards = self.guards.iter_mut().map(|guard| {
@@ -146,14 +180,19 @@ impl Transaction<'_> {
                 .waited_keys
                 .changed(self.record_database, effects);
         }
-        let offset = self.engine.log.append(header, self.payload);
+        let large = self.take_large_value();
+        let offset = self.engine.log.append_parts(
+            header,
+            [self.payload, large.as_ref().map_or(&[], |value| value)],
+        );
         for guard in self.guards.iter_mut().filter(|guard| guard.is_ordered()) {
             let before = guard.change_copy(|copy| {
                 let before = copy.position();
                 copy.wrote(offset);
                 before
             });
-            if partition != MANY {
+            // A large change is not kept. The gap makes the next one drop those before.
+            if partition != MANY && large.is_none() {
                 let change = (offset, self.version, self.record_database);
                 guard.keep_change(before, change, self.payload, self.engine.everywhere());
             }

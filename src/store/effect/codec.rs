@@ -512,3 +512,12 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
+
+impl Effect<'_> {
+    /// Changes effects that end with a `Put` of an empty string, so that a value of this many bytes has to follow.
+    pub(crate) fn announce_value(encoded: &mut Vec<u8>, bytes: usize) {
+        let length = encoded.pop();
+        assert_eq!(length, Some(0));
+        put_varint(encoded, bytes as u64);
+    }
+}

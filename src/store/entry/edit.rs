@@ -2,6 +2,7 @@
 
 use coterie_protocol::Stamp;
 
+use super::buffer::Buffer;
 use super::raw::{ACTOR, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT};
 use super::{Entry, INLINE_VALUE_BYTES_MAX, Parts, Tail};
 use crate::store::effect::{Kind, StringEncoding};
@@ -57,6 +58,15 @@ impl Entry {
         });
     }
 
+    /// Replaces a string without copying the new one.
+    pub(in crate::store) fn adopt(&mut self, value: bytes::Bytes) {
+        self.rebuild(
+            StringEncoding::Raw,
+            self.expire_at(),
+            Some(Tail::Buffer(Box::new(Buffer::Received(value)))),
+        );
+    }
+
     /// Sets or removes the expiry, without copying a value that is in a buffer.
     pub fn set_expire_at(&mut self, expire_at: Option<u64>) {
         if let (Some(_), Some(at)) = (self.expire_at(), expire_at) {
@@ -95,15 +105,12 @@ impl Entry {
             let mut buffer = Vec::with_capacity(end);
             buffer.extend_from_slice(self.value());
             let expire_at = self.expire_at();
-            let tail = Some(Tail::Buffer(Box::new(buffer)));
+            let tail = Some(Tail::Buffer(Box::new(Buffer::Growable(buffer))));
             self.rebuild(StringEncoding::Raw, expire_at, tail);
         }
         // SAFETY: the flag BOXED is set on both paths to here; `&mut self` makes this the only reference.
         let buffer = unsafe { &mut *self.buffer() };
-        if buffer.len() < end {
-            buffer.resize(end, 0);
-        }
-        buffer[offset..end].copy_from_slice(bytes);
+        buffer.splice(offset, bytes);
         self.set_encoding(StringEncoding::Raw);
     }
 

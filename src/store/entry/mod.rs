@@ -21,12 +21,14 @@
 //! 94 against 131 bytes a key), which is why this module is one of the few with `unsafe`. Everything
 //! unsafe is private to it; the property test at its end drives it through random edits.
 
+mod buffer;
 mod edit;
 mod elements;
 mod raw;
 #[cfg(test)]
 mod tests;
 
+use self::buffer::Buffer;
 pub use self::elements::element_effect;
 use std::ptr::NonNull;
 
@@ -59,11 +61,10 @@ unsafe impl Send for Entry {}
 unsafe impl Sync for Entry {}
 
 /// The part of an entry after the key: the value or a pointer to it.
-#[allow(clippy::box_collection)] // a thin pointer is the point
 enum Tail<'a> {
     Inline(&'a [u8]),
     Packed(&'a [u8]),
-    Buffer(Box<Vec<u8>>),
+    Buffer(Box<Buffer>),
     Collection(Box<Collection>),
 }
 
@@ -71,7 +72,7 @@ impl Tail<'_> {
     /// Copies a long text into a buffer; a short one stays borrowed, to be stored inline.
     fn of(text: &[u8]) -> Tail<'_> {
         if text.len() > INLINE_VALUE_BYTES_MAX {
-            Tail::Buffer(Box::new(text.to_vec()))
+            Tail::Buffer(Box::new(Buffer::Growable(text.to_vec())))
         } else {
             Tail::Inline(text)
         }
@@ -109,7 +110,11 @@ impl Entry {
         metadata: Option<Box<Metadata>>,
     ) -> Self {
         if text.len() > INLINE_VALUE_BYTES_MAX {
-            Self::build(parts, Tail::Buffer(Box::new(text)), metadata)
+            Self::build(
+                parts,
+                Tail::Buffer(Box::new(Buffer::Growable(text))),
+                metadata,
+            )
         } else {
             Self::build(parts, Tail::Inline(&text), metadata)
         }
@@ -267,7 +272,7 @@ impl Entry {
         }
         if self.flags() & BOXED != 0 {
             // SAFETY: the flag says that a live buffer's pointer stands here; only `take_tail` gives it away.
-            return unsafe { &*self.buffer() };
+            return unsafe { &*self.buffer() }.bytes();
         }
         self.inline()
     }
@@ -320,7 +325,7 @@ impl Entry {
     /// Consumes the entry and returns its string, without copying it if it is in a buffer.
     pub(super) fn into_text(mut self) -> Vec<u8> {
         match self.take_tail() {
-            Some(Tail::Buffer(buffer)) => *buffer,
+            Some(Tail::Buffer(buffer)) => buffer.into_vec(),
             Some(_) => Vec::new(),
             None => self.value().to_vec(),
         }
@@ -373,7 +378,7 @@ impl Entry {
         if self.flags() & BOXED != 0 {
             // SAFETY: as in `value`.
             let buffer = unsafe { &*self.buffer() };
-            bytes += size_class(size_of::<Vec<u8>>()) + size_class(buffer.capacity());
+            bytes += size_class(size_of::<Buffer>()) + size_class(buffer.capacity());
         }
         if let Some(collection) = self.collection() {
             bytes += collection.allocated_bytes();

@@ -4,6 +4,7 @@ use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 
 use super::Entry;
+use super::buffer::Buffer;
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;
 use crate::store::metadata::Metadata;
@@ -99,9 +100,9 @@ impl Entry {
         usize::from(u16::from_ne_bytes(self.read(fields.value_length_at)))
     }
 
-    pub(super) fn buffer(&self) -> *mut Vec<u8> {
+    pub(super) fn buffer(&self) -> *mut Buffer {
         debug_assert!(self.flags() & BOXED != 0);
-        usize::from_ne_bytes(self.read(self.fields().value_at())) as *mut Vec<u8>
+        usize::from_ne_bytes(self.read(self.fields().value_at())) as *mut Buffer
     }
 
     pub(super) fn collection_pointer(&self) -> *mut Collection {

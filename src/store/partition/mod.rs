@@ -367,6 +367,14 @@ impl Partition {
         Some(entry)
     }
 
+    /// Completes a `Put` that was applied without its value.
+    pub fn adopt_value(&mut self, database: DatabaseId, key: &[u8], value: bytes::Bytes) {
+        let hash = self.hash(key);
+        self.change(database, |keyspace, _| {
+            keyspace.update(key, hash, |entry| entry.adopt(value))
+        });
+    }
+
     /// Swaps two databases.
     pub fn swap(&mut self, one: DatabaseId, other: DatabaseId) {
         self.make_database(one.max(other));

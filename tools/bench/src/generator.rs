@@ -360,6 +360,11 @@ impl Generator {
         let interval = 1e9 / rate;
         let mut due = self.next_due.unwrap_or(now as f64);
         while due <= now as f64 && !self.exhausted {
+            // As in a client's pool, a request takes a connection that is free, if there is one.
+            let mut turns = (self.turn..self.connections.len()).chain(0..self.turn);
+            self.turn = turns
+                .find(|id| self.connections[*id].in_flight.is_empty())
+                .unwrap_or(self.turn);
             let connection = &mut self.connections[self.turn];
             if connection.in_flight.len() >= MAX_IN_FLIGHT {
                 break;

@@ -40,7 +40,9 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         name: "zdiff",
         arity: -3,
         handler: Handler::Data(algebra::zdiff),
-        flags: Flags::READONLY.union(Flags::MOVABLEKEYS),
+        flags: Flags::READONLY
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_to_read),
         key_specs: &[KeySpec::counted(KeyFlags::RO.union(KeyFlags::ACCESS), 1)],
         docs: Docs {
@@ -56,7 +58,10 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         name: "zdiffstore",
         arity: -4,
         handler: Handler::Data(algebra::zdiffstore),
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_to_store),
         key_specs: &[
             WRITTEN,
@@ -75,7 +80,9 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         name: "zinter",
         arity: -3,
         handler: Handler::Data(algebra::zinter),
-        flags: Flags::READONLY.union(Flags::MOVABLEKEYS),
+        flags: Flags::READONLY
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_to_read),
         key_specs: &[KeySpec::counted(KeyFlags::RO.union(KeyFlags::ACCESS), 1)],
         docs: Docs {
@@ -91,7 +98,9 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         name: "zintercard",
         arity: -3,
         handler: Handler::Data(algebra::zintercard),
-        flags: Flags::READONLY.union(Flags::MOVABLEKEYS),
+        flags: Flags::READONLY
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_to_read),
         key_specs: &[KeySpec::counted(KeyFlags::RO.union(KeyFlags::ACCESS), 1)],
         docs: Docs {
@@ -111,7 +120,10 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         name: "zinterstore",
         arity: -4,
         handler: Handler::Data(algebra::zinterstore),
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_to_store),
         key_specs: &[
             WRITTEN,
@@ -136,7 +148,9 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         name: "zunion",
         arity: -3,
         handler: Handler::Data(algebra::zunion),
-        flags: Flags::READONLY.union(Flags::MOVABLEKEYS),
+        flags: Flags::READONLY
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_to_read),
         key_specs: &[KeySpec::counted(KeyFlags::RO.union(KeyFlags::ACCESS), 1)],
         docs: Docs {
@@ -152,7 +166,10 @@ pub static ALGEBRA_COMMANDS: &[CommandSpec] = &[
         name: "zunionstore",
         arity: -4,
         handler: Handler::Data(algebra::zunionstore),
-        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::MOVABLEKEYS),
+        flags: Flags::WRITE
+            .union(Flags::DENYOOM)
+            .union(Flags::MOVABLEKEYS)
+            .union(Flags::WHOLE_VALUES),
         keys: Keys::Found(algebra::keys_to_store),
         key_specs: &[
             WRITTEN,

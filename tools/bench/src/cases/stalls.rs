@@ -24,6 +24,7 @@ const METRICS: &[Metric] = &[
     hint("peak growth MB", 0),
 ];
 const RATE: f64 = 5000.0;
+const POOL: usize = 200;
 /// GETs are measured for this long after the command, too: it may leave work behind.
 const AFTERMATH: Duration = Duration::from_millis(500);
 
@@ -50,7 +51,8 @@ pub fn entries() -> Vec<Entry> {
         (SADD, &[b"SMEMBERS", b"set"]),
     ];
     let entry = |name: &str, what: &str, work| {
-        let description = format!("{RATE} GETs a second on 50 connections beside {what}");
+        let description =
+            format!("{RATE} GETs a second from a pool of {POOL} connections beside {what}");
         Entry::new(format!("stall-{name}"), description, move |settings| {
             Stall {
                 contenders: settings.contenders(&[Durability::None], Durability::Everysec),
@@ -94,6 +96,11 @@ impl Case for Stall {
             settings.launcher.start(self.contenders[contender])?,
             settings.many_keys,
         );
+        let (mut control, mut generator) =
+            (server.control()?, Generator::connect(server.port(), POOL)?);
+        let mut gets = Random::new(Template::get(), keys, Expected::Answer);
+        // Connections are accepted in order.
+        server.control()?.status(&[b"PING"])?;
         let command: &[&[u8]] = match self.work {
             Work::Command(fill, words) => {
                 send_all(&server, Sequence::of(fill, keys))?;
@@ -115,9 +122,7 @@ impl Case for Stall {
                 &[b"DBSIZE"]
             }
         };
-        let (mut control, mut generator) =
-            (server.control()?, Generator::connect(server.port(), 50)?);
-        let mut gets = Random::new(Template::get(), keys, Expected::Answer);
+
         let (is_over, before) = (AtomicBool::new(false), resident(server.pid()).total);
         let (tally, took) = std::thread::scope(|scope| {
             let took = scope.spawn(|| {

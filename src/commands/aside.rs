@@ -1,0 +1,162 @@
+//! Moves commands that take long to other threads, so that the clients of a worker don't wait for them.
+//!
+//! A handler tells how much work it has found before it does any. If that is too much for a worker, the request is
+//! executed afresh *aside*. Meanwhile, requests that need its partitions wait without blocking their threads.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coterie_protocol::Request;
+use tokio::task::JoinError;
+
+use super::delay::Delay;
+use super::error::{CommandError, CommandResult};
+use super::session::Session;
+use super::spec::{CommandSpec, Flags, Handler};
+use super::transactions;
+use crate::node::Node;
+use crate::node::long_commands::Needs;
+
+/// A worker goes through this many elements, or bytes, in about a millisecond.
+const ELEMENTS_MAX: usize = 16 * 1024;
+const BYTES_MAX: usize = 1 << 20;
+
+/// Whether a request may take its time on the thread where it is.
+#[derive(Default)]
+pub enum Haste {
+    /// It may: its caller can't move it.
+    #[default]
+    None,
+    /// Other clients share the thread.
+    Shared,
+    /// It has a thread of its own. Its arguments may lie in these bytes, which a value can keep.
+    Aside(Bytes),
+}
+
+impl Haste {
+    /// Asks to go through this many elements, before anything is changed.
+    #[inline]
+    pub fn allow_elements(&self, count: usize) -> CommandResult {
+        self.allow(count <= ELEMENTS_MAX)
+    }
+
+    /// Asks to go through this many bytes, before anything is changed.
+    #[inline]
+    pub fn allow_bytes(&self, count: usize) -> CommandResult {
+        self.allow(count <= BYTES_MAX)
+    }
+
+    #[inline]
+    fn allow(&self, is_short: bool) -> CommandResult {
+        match self {
+            Haste::Shared if !is_short => Err(CommandError::TakesLong),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns an argument without copying it, if it is long and nearly all of its request.
+    #[inline]
+    pub fn shared(&self, argument: &[u8]) -> Option<Bytes> {
+        let Haste::Aside(request) = self else {
+            return None;
+        };
+        let is_most = argument.len() > BYTES_MAX.max(request.len() - request.len() / 64);
+        (is_most && request.as_ptr_range().contains(&argument.as_ptr()))
+            .then(|| request.slice_ref(argument))
+    }
+}
+
+/// Returns the partitions that a request is going to lock, as far as it says so.
+pub(super) fn needs(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Needs {
+    let queued = session
+        .queue
+        .iter()
+        .filter(|_| transactions::is_exec(spec))
+        .flat_map(|queue| &queue.commands);
+    let mut partitions = Vec::new();
+    for (spec, request) in queued
+        .map(|it| (it.spec(), it.request()))
+        .chain([(spec, request)])
+    {
+        if spec.locks.covers_everything(request) {
+            return Needs::All;
+        }
+        partitions.extend(
+            spec.keys
+                .of(request)
+                .map(|key| node.engine.store().partition_of(key)),
+        );
+    }
+    partitions.sort_unstable();
+    partitions.dedup();
+    Needs::Some(partitions)
+}
+
+/// Returns how a request keeps out of the way of long commands, or why it is one by its size alone.
+#[inline]
+pub(super) fn delay(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Option<Delay> {
+    let is_large = request.len() > ELEMENTS_MAX
+        || spec.flags.contains(Flags::WRITE)
+            && request.iter().map(<[u8]>::len).sum::<usize>() > BYTES_MAX;
+    let is_large = is_large && matches!(spec.handler, Handler::Data(_));
+    if !(is_large || node.long_commands.is_any()) || !matches!(session.haste, Haste::Shared) {
+        return None;
+    }
+    let mut needs = needs(node, session, spec, request);
+    if is_large {
+        return Some(Delay::Aside(Some(needs)));
+    }
+    if transactions::flags(session, spec).intersects(Flags::WRITE | Flags::MAY_REPLICATE)
+        && node.engine.log().is_appending_large()
+    {
+        needs = Needs::All;
+    }
+    let end = node.long_commands.holding(&needs)?;
+    // One long command after the other would starve it. Aside, it has its place at the lock.
+    Some(
+        match std::mem::replace(&mut session.request.has_given_way, true) {
+            false => Delay::Behind(end),
+            true => Delay::Aside(None),
+        },
+    )
+}
+
+/// Lends a session and its replies to another thread. `request` is for [`Haste::Aside`].
+///
+/// # Errors
+/// `work` has panicked. Session and replies are gone then, as they are if this future is dropped.
+pub async fn run_aside<R: Send + 'static>(
+    node: &Arc<Node>,
+    (session, out): (&mut Session, &mut Vec<u8>),
+    (needs, request): (Option<Needs>, Bytes),
+    work: impl FnOnce(&Arc<Node>, &mut Session, &mut Vec<u8>) -> R + Send + 'static,
+) -> Result<R, JoinError> {
+    let (node, running) = (
+        node.clone(),
+        needs.map(|needs| node.long_commands.begin(needs)),
+    );
+    let mut lent = Box::new((
+        std::mem::replace(session, Session::of(session.origin.clone())),
+        std::mem::take(out),
+    ));
+    let done = tokio::task::spawn_blocking(move || {
+        let _running = running;
+        let haste = std::mem::replace(&mut lent.0.haste, Haste::Aside(request));
+        let result = work(&node, &mut lent.0, &mut lent.1);
+        lent.0.haste = haste;
+        (lent, result)
+    });
+    let (lent, result) = done.await?;
+    (*session, *out) = *lent;
+    Ok(result)
+}

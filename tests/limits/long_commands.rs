@@ -1,0 +1,107 @@
+//! Commands that take long run on other threads, with the same results. Judged by progress, not by time.
+
+use std::time::Duration;
+
+use crate::common::{Connection, Options, Program, Server};
+use crate::same_on_both;
+
+fn one_worker(options: Options) -> Options {
+    options.coterie_flag("threads", "1")
+}
+
+fn add_numbers(c: &mut Connection, command: &str, key: &str, count: usize) {
+    let mut words = vec![command.to_owned(), key.to_owned()];
+    words.extend((0..count).map(|n| (n * 7919 % count).to_string()));
+    assert_eq!(c.call(&words).integer(), Some(count as i64));
+}
+
+#[test]
+fn clients_of_the_same_worker_go_on_even_if_one_needs_the_key() {
+    if !Program::Subject.is_coterie() {
+        return eprintln!("not run: a Redis does stall");
+    }
+    let server = Server::start(one_worker(Options::new(Program::Subject)));
+    let [mut long, mut same_key, mut other] = [(); 3].map(|()| server.connect());
+    add_numbers(&mut long, "RPUSH", "list", 1_000_000);
+    long.send(b"SORT list ALPHA STORE sorted\r\n").unwrap();
+    let mut round_trips = 0;
+    while long.read_within(Duration::from_millis(1)).is_none() {
+        round_trips += 1;
+        assert_eq!(other.run("INCR other").integer(), Some(round_trips));
+        if round_trips == 3 {
+            same_key.send(b"LLEN list\r\n").unwrap();
+        }
+    }
+    assert!(round_trips > 10, "{round_trips}");
+    assert_eq!(same_key.read().integer(), Some(1_000_000));
+}
+
+#[test]
+fn a_pipeline_keeps_its_order_and_its_session_around_long_commands() {
+    same_on_both(one_worker, |server| {
+        let mut c = server.connect();
+        assert!(c.run("SELECT 3").is_ok());
+        add_numbers(&mut c, "SADD", "set", 100_000);
+        let requests = [
+            "WATCH copy",
+            "SADD set -1",
+            "SUNIONSTORE copy set",
+            "SREM set 0",
+            "CLIENT REPLY SKIP",
+            "SMEMBERS set",
+            "SDIFF copy set",
+            "SORT copy LIMIT 0 3",
+            "MULTI",
+            "DEL set",
+            "EXEC",
+            "DBSIZE",
+            "",
+        ];
+        c.send(requests.join("\r\n").as_bytes()).unwrap();
+        let replies: Vec<_> = (0..10).map(|_| c.read()).collect();
+        let counted = c.run("INFO commandstats").text();
+        assert!(counted.contains("cmdstat_sort:calls=1,"), "{counted}");
+        replies
+    });
+}
+
+fn peak_bytes(server: &Server) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    let line = status
+        .lines()
+        .find(|line| line.starts_with("VmHWM:"))
+        .unwrap();
+    line.split_whitespace()
+        .nth(1)
+        .unwrap()
+        .parse::<usize>()
+        .unwrap()
+        * 1024
+}
+
+#[test]
+fn a_large_value_is_not_copied_and_survives_a_kill() {
+    if !Program::Subject.is_coterie() {
+        return eprintln!("not run: it is about Coterie's log");
+    }
+    for durability in ["everysec", "always"] {
+        let mut server = Server::start(Options::new(Program::Subject).durability(durability));
+        let mut value: Vec<u8> = (0..50_000_003).map(|n| (n % 251) as u8).collect();
+        let (mut c, before) = (server.connect(), peak_bytes(&server));
+        assert!(
+            c.call(&[&b"SET"[..], b"large", &value, b"EX", b"1000"])
+                .is_ok()
+        );
+        // One copy waits for the flusher, unless the log is mapped.
+        let grown = peak_bytes(&server) - before;
+        assert!(grown < value.len() * 5 / 2, "{grown}");
+        value.push(b'!');
+        assert_eq!(c.run("APPEND large !").integer(), Some(value.len() as i64));
+        assert!(c.run("GET large").bytes() == Some(&value[..]));
+        server.kill();
+        server.restart();
+        let mut c = server.connect();
+        assert!(c.run("GET large").bytes() == Some(&value[..]));
+        assert!(c.run("TTL large").integer() > Some(0));
+    }
+}
