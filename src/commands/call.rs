@@ -120,6 +120,8 @@ fn bytes_max(effect: &Effect<'_>) -> usize {
         Effect::ElementSet { element, value, .. } => element.len() + value.len(),
         Effect::FieldUntil { field, value, .. } => field.len() + value.len(),
         Effect::ElementDelete { element, .. } => element.len(),
+        Effect::BlockSet { block, .. } => block.len(),
+        Effect::RangeDelete { first, last, .. } => first.len() + last.len(),
         Effect::AttributeSet { name, value, .. } => name.len() + value.len(),
         Effect::AttributeDelete { name, .. } => name.len(),
         _ => 0,

@@ -26,7 +26,7 @@ mod watch;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
@@ -103,6 +103,8 @@ pub struct Engine {
     waited_keys: Arc<WaitedKeys>,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
+    /// See [`Engine::set_peers_read_bulk`].
+    peers_read_bulk: AtomicBool,
     watch: Watch,
     /// Settings of LFU counters for changes from other nodes; `None` if the eviction policy does not use them.
     lfu: Mutex<Option<LfuSettings>>,
@@ -126,6 +128,11 @@ impl Engine {
     /// Sets how uses are counted for keys that other nodes write, so that they match those written here.
     pub fn count_uses(&self, lfu: Option<LfuSettings>) {
         *self.lfu.lock() = lfu;
+    }
+
+    /// Notes whether all other nodes are known to read the effects of [`Transaction::takes_bulk`].
+    pub(crate) fn set_peers_read_bulk(&self, all_do: bool) {
+        self.peers_read_bulk.store(all_do, Ordering::Relaxed);
     }
 
     fn access_at(&self, now_ms: u64) -> AccessClock {

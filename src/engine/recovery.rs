@@ -163,6 +163,7 @@ pub(super) fn open(
         log: log.into(),
         waited_keys: Arc::default(),
         everywhere: Default::default(),
+        peers_read_bulk: Default::default(),
         reclaimer: Reclaimer::start()?,
         eviction: Pool::new(options.partitions.count()),
         checkpoints,

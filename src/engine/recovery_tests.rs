@@ -62,6 +62,8 @@ enum Kind {
     Trim {
         below: u8,
     },
+    /// The elements between two are removed.
+    Cut(u8, u8),
 }
 
 /// A command within a transaction of several.
@@ -114,6 +116,7 @@ fn change() -> impl Strategy<Value = Change> {
             .prop_map(|(kind, elements)| Kind::Set { kind, elements }),
         6 => prop::collection::vec(0..ELEMENTS, 1..4).prop_map(|elements| Kind::Remove { elements }),
         2 => prop::collection::vec((0..3u8, any::<bool>()), 1..4).prop_map(|names| Kind::Attributes { names }),
+        3 => (0..ELEMENTS, 0..ELEMENTS).prop_map(|(a, b)| Kind::Cut(a.min(b), a.max(b))),
         1 => (0..=ELEMENTS).prop_map(|below| Kind::Trim { below }),
     ];
     (0..DATABASES, 0..KEYS, kind).prop_map(|(database, key, kind)| Change {
@@ -443,6 +446,20 @@ impl Change {
             Kind::Trim { below } if found == Some(store::Kind::Stream) => {
                 let below = StreamId::new(0, below.into()).to_bytes();
                 transaction.apply(database, &Effect::StreamTrim { key, below });
+            }
+            Kind::Cut(first, last) if is_there && !is_string => {
+                let kind = found.expect("a collection");
+                let [first, last] = &[first, last].map(|n| match kind {
+                    store::Kind::SortedSet => value_of(kind, n, usize::from(n) * 20),
+                    _ => element_of(kind, n),
+                });
+                let cut = Effect::RangeDelete {
+                    kind,
+                    key,
+                    first,
+                    last,
+                };
+                transaction.apply(database, &cut);
             }
             _ => {}
         }

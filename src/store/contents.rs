@@ -25,6 +25,9 @@ impl Contents {
             elements: entry.elements().map(owned).collect(),
             attributes: entry.attributes().map(owned).collect(),
         };
+        let mut visited = BTreeMap::new();
+        entry.for_each_element(|name, value, _| visited.extend([owned((name, value))]));
+        assert_eq!(visited, contents.elements);
         match contents.kind {
             Kind::SortedSet => contents.check_sorted_set(entry),
             Kind::List => {

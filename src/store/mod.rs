@@ -1,6 +1,7 @@
 //! Partitions, keys and values in memory. No I/O, no async, no knowledge of commands.
 
 pub mod access;
+mod blocks;
 mod buckets;
 mod collection;
 pub mod containers;
@@ -42,6 +43,7 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Slot};
 
 use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
+pub use blocks::Fields;
 pub use collection::{
     Attribute, Consumer, ConsumerState, Group, GroupState, HashView, ListChange, ListView, Pending,
     PendingState, Position, Score, SetView, Slice, SortedSetView, StreamId, StreamMark, StreamView,

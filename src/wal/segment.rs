@@ -5,7 +5,7 @@
 //! | bytes  | field    |                                                          |
 //! |--------|----------|----------------------------------------------------------|
 //! | 0..8   | magic    | `COTERWAL`                                               |
-//! | 8..12  | format   | version of the format, 1 or 2                            |
+//! | 8..12  | format   | version of the format, 1 to 3                            |
 //! | 12..16 | number   | of this segment, from 1                                  |
 //! | 16..32 | log id   | random, one per directory                                |
 //! | 32     | recycled | 1 if the file holds bytes of an earlier life, else zeros |

@@ -86,3 +86,19 @@ fn all_leaders_evict_for_the_node_with_the_least_memory() {
     );
     cluster.wait_until_replicas_agree(3);
 }
+
+#[test]
+fn a_trim_of_a_long_list_sends_only_its_bounds() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    cluster.wait_until_all_lead();
+    let mut client = cluster.client(0);
+    let mut logged_after = |line: &str| {
+        for_each(&mut client, 0..1, line);
+        cluster.wait_until_replicas_agree(3);
+        figure(&mut client, "log_bytes_since_checkpoint")
+    };
+    logged_after(&format!("RPUSH {{l}}a{}", " value".repeat(50_000)));
+    let before = logged_after("COPY {l}a {l}b");
+    assert!(logged_after("LTRIM {l}b 1000 1009") - before < 200_000);
+    assert_eq!(client.run("LLEN {l}b").integer(), Some(10));
+}

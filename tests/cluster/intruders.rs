@@ -282,7 +282,12 @@ fn handshakes_that_do_not_suit_are_refused() {
     let theirs = ClusterId(guarded.host.cluster.0 ^ 1);
     let far = 60_000;
     let cases = [
-        (2..=9, good.clone(), Reason::Version, "no common version"),
+        (
+            NEWEST_VERSION + 1..=9,
+            good.clone(),
+            Reason::Version,
+            "no common version",
+        ),
         (
             VERSIONS,
             with(&|who| who.cluster = theirs),

@@ -13,6 +13,7 @@ mod generated;
 mod hashes;
 mod info;
 mod intended;
+mod long_collections;
 mod mutated;
 mod newer_dumps;
 mod raw;

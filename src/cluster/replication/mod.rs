@@ -34,6 +34,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
 use crate::lock::{Mutex, place};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use coterie_protocol::internal::BULK_VERSION;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::{Notify, watch};
 
@@ -327,6 +328,7 @@ impl Replication {
         join_partitions(&self.engine, &topology, own);
         let in_force = InForce::new(routes, &self.epochs);
         self.in_force.store(Arc::new(in_force));
+        self.note_versions();
         self.teach(&before);
         self.adjust_log();
         self.epoch.send_replace(epoch);
@@ -348,6 +350,17 @@ impl Replication {
         for id in topology.members.keys().filter(|id| **id != own) {
             self.start_stream(*id);
         }
+    }
+
+    /// Tells the engine whether all members read effects in bulk. A link that breaks changes nothing, since no node can go
+    /// back to an earlier version.
+    fn note_versions(&self) {
+        let reads_bulk = |id: &NodeId| {
+            let version = self.transport.link(*id).map(|link| link.status().version);
+            *id == self.peers.own().id || version >= Some(BULK_VERSION)
+        };
+        let all_do = self.routes().topology.members.keys().all(reads_bulk);
+        self.engine.set_peers_read_bulk(all_do);
     }
 
     fn start_stream(self: &Arc<Self>, id: NodeId) {
@@ -391,6 +404,7 @@ impl Replication {
         peer.set_link(self.transport.link(id));
         if up {
             peer.lease.forget();
+            self.note_versions();
             peer.set_back_at(self.engine.log().appended());
         } else {
             self.doubt(&peer);

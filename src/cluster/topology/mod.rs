@@ -17,6 +17,7 @@ pub use consensus::{
     StartError, Status, Timing, TopologyHandle, TransportError, choose_voters,
 };
 pub use coterie_protocol::quorum::{InvalidQuorum, Quorum};
+pub(crate) use join::answer_to_outdated;
 pub use join::{JOIN_VERSION, JoinError, JoinRequest, Joined, decode_answer};
 pub use moves::waits::Wait;
 pub use plan::Progress;

@@ -45,13 +45,15 @@ fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) {
     match kind {
         Kind::String => hash.update(entry.value()),
         // Positions of list elements are left out: only their order counts.
-        Kind::List => entry
-            .elements()
-            .for_each(|(_, value)| add_text(hash, value)),
+        Kind::List => entry.for_each_element(|_, value, _| add_text(hash, value)),
         _ => {
-            let is_there = |at: &Option<u64>| at.is_none_or(|at| at >= now_ms);
-            let elements = entry.elements_until();
-            add_pairs(hash, elements.filter(|(_, _, at)| is_there(at)));
+            let mut total = Digest::default();
+            entry.for_each_element(|name, value, at| {
+                if at.is_none_or(|at| at >= now_ms) {
+                    total.add(digest_of_pair(name, value, at));
+                }
+            });
+            hash.update(total.text().as_bytes());
         }
     }
     if let Some(stream) = entry.stream() {
@@ -59,7 +61,9 @@ fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) {
         let mark = Attribute::Mark.encode();
         hash.update(&stream.mark().encode());
         let attributes = entry.attributes().filter(|(name, _)| *name != mark);
-        add_pairs(hash, attributes.map(|(name, value)| (name, value, None)));
+        let mut total = Digest::default();
+        attributes.for_each(|(name, value)| total.add(digest_of_pair(name, value, None)));
+        hash.update(total.text().as_bytes());
     }
 }
 
@@ -68,19 +72,14 @@ fn add_text(hash: &mut Xxh3, text: &[u8]) {
     hash.update(text);
 }
 
-/// Adds pairs of name and value with their expiry, independently of their order.
-fn add_pairs<'e>(hash: &mut Xxh3, pairs: impl Iterator<Item = (&'e [u8], &'e [u8], Option<u64>)>) {
-    let mut total = Digest::default();
-    for (name, value, expire_at) in pairs {
-        let mut pair = Xxh3::new();
-        add_text(&mut pair, name);
-        add_text(&mut pair, value);
-        if let Some(at) = expire_at {
-            pair.update(&at.to_le_bytes());
-        }
-        total.add(Digest::of(&pair));
+fn digest_of_pair(name: &[u8], value: &[u8], expire_at: Option<u64>) -> Digest {
+    let mut pair = Xxh3::new();
+    add_text(&mut pair, name);
+    add_text(&mut pair, value);
+    if let Some(at) = expire_at {
+        pair.update(&at.to_le_bytes());
     }
-    hash.update(total.text().as_bytes());
+    Digest::of(&pair)
 }
 
 /// Returns a checksum of the keys in a half of a partition.

@@ -185,12 +185,13 @@ fn describe(
     let entry = transaction
         .peek(database, key)
         .ok_or(CommandError::NoSuchKey)?;
-    let serialized: usize = match entry.kind() {
-        Kind::String => serialized_length(entry.value()),
-        _ => (entry.elements())
-            .map(|(element, value)| serialized_length(element) + serialized_length(value))
-            .sum(),
-    };
+    let mut serialized = 0;
+    match entry.kind() {
+        Kind::String => serialized = serialized_length(entry.value()),
+        _ => entry.for_each_element(|element, value, _| {
+            serialized += serialized_length(element) + serialized_length(value);
+        }),
+    }
     Ok(format!(
         "Value at:{:p} refcount:1 encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{}",
         entry.address(),

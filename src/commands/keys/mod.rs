@@ -9,7 +9,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::value::kind_name;
 use super::{Call, CommandError, CommandResult};
-use crate::store::effect::{Effect, Kind, StringEncoding};
+use crate::store::effect::{Effect, Effects, Kind, StringEncoding};
 use crate::store::element_effect;
 use crate::store::events::EventClasses;
 
@@ -85,11 +85,8 @@ fn rename_key(call: &mut Call<'_, '_>, replace: bool) -> Result<bool, CommandErr
     if !replace && replaces {
         return Ok(false);
     }
-    let Some(copy) = Copied::of(call, from) else {
-        return Err(CommandError::NoSuchKey);
-    };
     call.transaction.note_change(from);
-    copy.put(call, from, database, to)?;
+    copy_value(call, from, database, to)?;
     call.transaction
         .apply(database, &Effect::Delete { key: from });
     if replaces {
@@ -106,17 +103,17 @@ fn copy(call: &mut Call<'_, '_>) -> CommandResult {
     if database == call.database && from == to {
         return Err(same_object());
     }
-    let Some(copy) = Copied::of(call, from) else {
+    if call.transaction.get(call.database, from).is_none() {
         call.notify(EventClasses::MISS, "keymiss", from);
         call.reply.integer(0);
         return Ok(());
-    };
+    }
     let replaces = call.transaction.get(database, to).is_some();
     if !replace && replaces {
         call.reply.integer(0);
         return Ok(());
     }
-    copy.put(call, from, database, to)?;
+    copy_value(call, from, database, to)?;
     let transaction = &mut *call.transaction;
     if replaces {
         transaction.notify(database, EventClasses::NEW, "new", to);
@@ -160,15 +157,15 @@ fn move_key(call: &mut Call<'_, '_>) -> CommandResult {
     if target == call.database {
         return Err(same_object());
     }
-    let Some(copy) = Copied::of(call, key) else {
+    if call.transaction.get(call.database, key).is_none() {
         call.reply.integer(0);
         return Ok(());
-    };
+    }
     if call.transaction.get(target, key).is_some() {
         call.reply.integer(0);
         return Ok(());
     }
-    copy.put(call, key, target, key)?;
+    copy_value(call, key, target, key)?;
     call.transaction
         .apply(call.database, &Effect::Delete { key });
     call.notify(EventClasses::GENERIC, "move_from", key);
@@ -197,26 +194,6 @@ pub(super) enum Value {
 }
 
 impl Copied {
-    fn of(call: &mut Call<'_, '_>, key: &[u8]) -> Option<Self> {
-        let entry = call.transaction.get(call.database, key)?;
-        let owned = |(name, value): (&[u8], &[u8])| (name.to_vec(), value.to_vec());
-        let value = match entry.kind() {
-            Kind::String => Value::String(entry.value().to_vec(), entry.encoding()),
-            kind => Value::Collection(
-                kind,
-                entry
-                    .elements_until()
-                    .map(|(element, value, at)| (element.to_vec(), value.to_vec(), at))
-                    .collect(),
-                entry.attributes().map(owned).collect(),
-            ),
-        };
-        Some(Copied {
-            value,
-            expire_at: entry.expire_at(),
-        })
-    }
-
     /// Returns the effects that give a key this value and expiry, whatever it held before.
     pub fn effects<'a>(&'a self, key: &'a [u8]) -> Vec<Effect<'a>> {
         let expire_at = self.expire_at;
@@ -247,20 +224,29 @@ impl Copied {
             }
         }
     }
+}
 
-    /// Stores the copy at the key `to`. Also reserves room in the log for deleting the key `from`.
-    fn put(
-        &self,
-        call: &mut Call<'_, '_>,
-        from: &[u8],
-        database: DatabaseId,
-        to: &[u8],
-    ) -> CommandResult {
-        let effects = self.effects(to);
-        call.reserve(&effects, Effect::encoded_bytes_max(from.len(), 0))?;
-        call.transaction.apply_all(database, &effects);
-        Ok(())
+/// Gives the key `to` the value and expiry of the key `from`. Also reserves room in the log for deleting the latter.
+fn copy_value(
+    call: &mut Call<'_, '_>,
+    from: &[u8],
+    database: DatabaseId,
+    to: &[u8],
+) -> CommandResult {
+    let entry = call.transaction.find(call.database, from);
+    let entry = entry.ok_or(CommandError::NoSuchKey)?;
+    let mut encoded = Vec::with_capacity(entry.allocated_bytes());
+    if entry.kind() != Kind::String {
+        Effect::Delete { key: to }.encode(&mut encoded);
     }
+    entry.encode_as(to, call.transaction.takes_bulk(), &mut encoded);
+    let effects = Effects::new(database, &encoded).map(|read| read.map(|(_, effect)| effect));
+    let effects: Vec<Effect<'_>> = effects
+        .collect::<Result<_, _>>()
+        .map_err(CommandError::err)?;
+    call.reserve(&effects, Effect::encoded_bytes_max(from.len(), 0))?;
+    call.transaction.apply_all(database, &effects);
+    Ok(())
 }
 
 fn swapdb(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,11 +1,12 @@
 //! Changes at any position of a list: `LSET`, `LREM`, `LTRIM`, `LINSERT`.
 
-use super::{index_of, indices, integer, list, removed};
+use super::removal::Removal;
+use super::{index_of, indices, integer, list};
 use crate::commands::value::list_of;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{Kind, insert_changes};
+use crate::store::{Kind, Position, insert_changes};
 
 /// `LSET`: replaces the element at an index.
 pub fn lset(call: &mut Call<'_, '_>) -> CommandResult {
@@ -13,16 +14,15 @@ pub fn lset(call: &mut Call<'_, '_>) -> CommandResult {
     let index = integer(call, 2);
     let list = list(call)?.ok_or(CommandError::NoSuchKey)?;
     let index = index_of(index?, list.len());
-    let position = index.and_then(|index| list.position(index));
-    let position = position.ok_or(CommandError::line("ERR index out of range"))?;
-    let element = position.to_vec();
+    let found = index.and_then(|index| list.at(index));
+    let (position, _) = found.ok_or(CommandError::line("ERR index out of range"))?;
     let kind = Kind::List;
     call.transaction.apply(
         call.database,
         &Effect::ElementSet {
             kind,
             key,
-            element: &element,
+            element: position.as_bytes(),
             value,
         },
     );
@@ -41,65 +41,46 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let positions = match list(call)? {
         None => Vec::new(),
-        Some(list) if count < 0 => matching(list.positioned(0..list.len()).rev(), value, limit),
-        Some(list) => matching(list.positioned(0..list.len()), value, limit),
+        Some(list) if count < 0 => matching(list.elements(0..list.len()).rev(), value, limit),
+        Some(list) => matching(list.elements(0..list.len()), value, limit),
     };
-    remove(call, "lrem", &positions)?;
+    let mut removal = Removal::new(call);
+    positions.iter().for_each(|position| removal.add(*position));
+    removal.make(call, call.request.arg(1), "lrem")?;
     call.reply.integer(positions.len() as i64);
     Ok(())
 }
 
 /// Returns the positions of the first `limit` elements with this value.
 fn matching<'a>(
-    elements: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    elements: impl Iterator<Item = (Position, &'a [u8])>,
     value: &[u8],
     limit: usize,
-) -> Vec<Vec<u8>> {
+) -> Vec<Position> {
     let matching = elements.filter(|(_, other)| *other == value);
-    let positions = matching.map(|(position, _)| position.to_vec());
+    let positions = matching.map(|(position, _)| position);
     positions.take(limit).collect()
 }
 
 /// `LTRIM`: removes the elements outside a range of indices.
 pub fn ltrim(call: &mut Call<'_, '_>) -> CommandResult {
     let (first, last) = (integer(call, 2)?, integer(call, 3)?);
-    let positions: Vec<Vec<u8>> = match list(call)? {
-        None => {
-            call.reply.ok();
-            return Ok(());
-        }
-        Some(list) => {
-            let kept = indices(first, last, list.len());
-            let before = list.positioned(0..kept.start);
-            let after = list.positioned(kept.end..list.len());
-            let others = before.chain(after);
-            others.map(|(position, _)| position.to_vec()).collect()
-        }
+    let key = call.request.arg(1);
+    let mut removal = Removal::new(call);
+    let Some(list) = list(call)? else {
+        call.reply.ok();
+        return Ok(());
     };
-    if positions.is_empty() {
+    let kept = indices(first, last, list.len());
+    removal.add_range(list, 0..kept.start);
+    removal.add_range(list, kept.end..list.len());
+    if kept.len() == list.len() {
         // As in Redis, the command counts as a change even if no element is removed.
-        let key = call.request.arg(1);
         call.transaction.note_change(key);
         call.notify(EventClasses::LIST, "ltrim", key);
     }
-    remove(call, "ltrim", &positions)?;
+    removal.make(call, key, "ltrim")?;
     call.reply.ok();
-    Ok(())
-}
-
-/// Removes elements from the list at the call's key.
-fn remove(call: &mut Call<'_, '_>, event: &'static str, positions: &[Vec<u8>]) -> CommandResult {
-    if positions.is_empty() {
-        return Ok(());
-    }
-    let key = call.request.arg(1);
-    let effects: Vec<Effect<'_>> = positions
-        .iter()
-        .map(|position| removed(key, position))
-        .collect();
-    call.reserve(&effects, 0)?;
-    call.transaction.apply_all(call.database, &effects);
-    call.notify_taken(EventClasses::LIST, event, key);
     Ok(())
 }
 

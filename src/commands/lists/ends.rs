@@ -1,16 +1,17 @@
 //! Commands on the ends of a list: `LPUSH`, `LPOP` and similar ones.
 
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{ReplyWriter, Request};
+use coterie_protocol::{Actor, ReplyWriter, Request};
 use smallvec::SmallVec;
 
+use super::removal::Removal;
 use super::{End, list, removed};
 use crate::commands::spec::Positions;
 use crate::commands::value::list_of;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{ListView, insert_changes};
+use crate::store::{ListChange, ListView, Position, insert_changes};
 
 /// `LPUSH`: inserts elements at the start of a list, which is created if missing.
 pub fn lpush(call: &mut Call<'_, '_>) -> CommandResult {
@@ -34,18 +35,19 @@ pub fn rpushx(call: &mut Call<'_, '_>) -> CommandResult {
 
 fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> CommandResult {
     let request = call.request;
-    let length = match list(call)? {
-        None if must_exist => {
-            call.reply.integer(0);
-            return Ok(());
-        }
-        list => list.map_or(0, ListView::len),
-    };
+    let actor = call.transaction.actor();
+    let list = list(call)?;
+    if list.is_none() && must_exist {
+        call.reply.integer(0);
+        return Ok(());
+    }
+    let length = list.map_or(0, ListView::len);
     let mut values: SmallVec<[&[u8]; 1]> = request.iter().skip(2).collect();
     if end == End::Left {
         values.reverse();
     }
-    push(call, request.arg(1), end, &values)?;
+    let changes = changes_at(list, end, &values, actor);
+    apply_push(call, request.arg(1), end, &changes)?;
     call.reply.integer((length + values.len()) as i64);
     Ok(())
 }
@@ -54,11 +56,29 @@ fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> Comman
 pub fn push(call: &mut Call<'_, '_>, key: &[u8], end: End, values: &[&[u8]]) -> CommandResult {
     let actor = call.transaction.actor();
     let list = list_of(call.transaction.peek(call.database, key))?;
+    let changes = changes_at(list, end, values, actor);
+    apply_push(call, key, end, &changes)
+}
+
+fn changes_at<'v>(
+    list: Option<ListView<'_>>,
+    end: End,
+    values: &[&'v [u8]],
+    actor: Actor,
+) -> SmallVec<[ListChange<'v>; 1]> {
     let index = match end {
         End::Left => 0,
         End::Right => list.map_or(0, ListView::len),
     };
-    let changes = insert_changes(list, index, values, actor);
+    insert_changes(list, index, values, actor)
+}
+
+fn apply_push(
+    call: &mut Call<'_, '_>,
+    key: &[u8],
+    end: End,
+    changes: &[ListChange<'_>],
+) -> CommandResult {
     let effects: SmallVec<[Effect<'_>; 1]> =
         changes.iter().map(|change| change.effect(key)).collect();
     // For a single effect, the room reserved for the arguments is enough.
@@ -94,18 +114,18 @@ fn pop_argument(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         }
         _ => return Err(CommandError::Arity(request_name(end).into())),
     };
-    let length = list(call)?.map(ListView::len);
-    match (length, count) {
-        (None, None) => call.reply.null(),
-        (None, Some(_)) => call.reply.null_array(),
-        (Some(_), None) => return pop_one(call, request.arg(1), end),
-        (Some(_), Some(count)) => return pop_many(call, request.arg(1), end, count),
+    let key = request.arg(1);
+    let list = list_of(call.transaction.get(call.database, key))?;
+    if let Some(count) = count {
+        return pop_many(call, key, end, count);
     }
+    let position = write_end(call.reply, list, end);
+    remove_end(call, key, end, position);
     Ok(())
 }
 
 /// Returns the name of the command that pops from this end, which is also the name of the event.
-pub fn request_name(end: End) -> &'static str {
+fn request_name(end: End) -> &'static str {
     match end {
         End::Left => "lpop",
         End::Right => "rpop",
@@ -114,60 +134,55 @@ pub fn request_name(end: End) -> &'static str {
 
 /// Removes the element at an end of the list at a key, and writes it to the reply.
 pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
-    let Some(list) = list_of(call.transaction.peek(call.database, key))? else {
-        call.reply.null();
-        return Ok(());
-    };
-    let index = end.index(list.len());
-    let value = list.get(index).unwrap_or_default();
-    let position: SmallVec<[u8; 16]> = list.position(index).unwrap_or_default().into();
-    call.reply.bulk(value);
-    call.transaction
-        .apply(call.database, &removed(key, &position));
-    call.notify_taken(EventClasses::LIST, request_name(end), key);
+    let list = list_of(call.transaction.peek(call.database, key))?;
+    let position = write_end(call.reply, list, end);
+    remove_end(call, key, end, position);
     Ok(())
+}
+
+/// Writes the value at an end of a list, or null. Returns its position.
+fn write_end(
+    reply: &mut ReplyWriter<'_>,
+    list: Option<ListView<'_>>,
+    end: End,
+) -> Option<Position> {
+    let Some((position, value)) = list.and_then(|list| list.at(end.index(list.len()))) else {
+        reply.null();
+        return None;
+    };
+    reply.bulk(value);
+    Some(position)
+}
+
+/// Removes the element that was popped from an end, if there is one.
+pub fn remove_end(call: &mut Call<'_, '_>, key: &[u8], end: End, position: Option<Position>) {
+    if let Some(position) = position {
+        call.transaction
+            .apply(call.database, &removed(key, position.as_bytes()));
+        call.notify_taken(EventClasses::LIST, request_name(end), key);
+    }
 }
 
 /// Removes up to `count` elements at an end of the list at a key, and writes them as an array, the outermost first.
 pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> CommandResult {
+    let mut removal = Removal::new(call);
     let Some(list) = list_of(call.transaction.peek(call.database, key))? else {
         call.reply.null_array();
         return Ok(());
     };
     let count = count.min(list.len());
-    let positions: Vec<SmallVec<[u8; 16]>> = match end {
-        End::Left => write_all(call.reply, count, list.positioned(0..count)),
-        End::Right => {
-            let range = list.len() - count..list.len();
-            write_all(call.reply, count, list.positioned(range).rev())
-        }
+    let indices = match end {
+        End::Left => 0..count,
+        End::Right => list.len() - count..list.len(),
     };
-    if positions.is_empty() {
-        return Ok(());
+    let values = list.range(indices.clone());
+    call.reply.array(count);
+    match end {
+        End::Left => values.for_each(|value| call.reply.bulk(value)),
+        End::Right => values.rev().for_each(|value| call.reply.bulk(value)),
     }
-    let effects: Vec<Effect<'_>> = positions
-        .iter()
-        .map(|position| removed(key, position))
-        .collect();
-    call.reserve(&effects, 0)?;
-    call.transaction.apply_all(call.database, &effects);
-    call.notify_taken(EventClasses::LIST, request_name(end), key);
-    Ok(())
-}
-
-/// Writes the values of elements. Returns their positions.
-fn write_all<'a>(
-    reply: &mut ReplyWriter<'_>,
-    count: usize,
-    elements: impl Iterator<Item = (&'a [u8], &'a [u8])>,
-) -> Vec<SmallVec<[u8; 16]>> {
-    reply.array(count);
-    elements
-        .map(|(position, value)| {
-            reply.bulk(value);
-            position.into()
-        })
-        .collect()
+    removal.add_range(list, indices);
+    removal.make(call, key, request_name(end))
 }
 
 /// `LMPOP`: removes and returns elements of the first list that exists.

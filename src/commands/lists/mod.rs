@@ -5,6 +5,7 @@ mod blocking_table;
 mod change;
 mod ends;
 mod lookup;
+mod removal;
 mod table;
 mod transfer;
 

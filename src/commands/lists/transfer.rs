@@ -1,14 +1,11 @@
 //! Moving elements between lists: `LMOVE`, `RPOPLPUSH`.
 
-use smallvec::SmallVec;
-
-use super::ends::{push, request_name};
+use super::ends::{push, remove_end};
 use super::{End, removed};
 use crate::commands::value::list_of;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::Kind;
 use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 
 /// `LMOVE`: moves an element from one end of a list to one end of another.
 pub fn lmove(call: &mut Call<'_, '_>) -> CommandResult {
@@ -56,19 +53,14 @@ pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool,
     // Source and destination may be the same list, which then already contains the new element.
     let list = list_of(call.transaction.peek(database, source))?;
     let is_same = source == destination;
-    let position: SmallVec<[u8; 16]> = list
-        .and_then(|list| {
-            let index = match from {
-                End::Left => usize::from(is_same && to == End::Left),
-                End::Right => list.len() - 1 - usize::from(is_same && to == End::Right),
-            };
-            list.position(index)
-        })
-        .unwrap_or_default()
-        .into();
-    call.transaction
-        .apply(database, &removed(source, &position));
-    call.notify_taken(EventClasses::LIST, request_name(from), source);
+    let position = list.and_then(|list| {
+        let index = match from {
+            End::Left => usize::from(is_same && to == End::Left),
+            End::Right => list.len() - 1 - usize::from(is_same && to == End::Right),
+        };
+        list.at(index).map(|(position, _)| position)
+    });
+    remove_end(call, source, from, position);
     call.reply.bulk(&value);
     Ok(true)
 }

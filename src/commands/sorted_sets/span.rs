@@ -6,6 +6,7 @@ use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
 use crate::commands::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+use crate::store::{Kind, Score, SortedSetView};
 
 /// `ZCOUNT`: counts the members in a range of scores.
 pub fn zcount(call: &mut Call<'_, '_>) -> CommandResult {
@@ -49,15 +50,37 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
     let [key, min, max] = [1, 2, 3].map(|index| call.request.arg(index));
     let span = Span::parse(by, min, max)?;
     let config = call.node.config.load();
-    let set = sorted_set_of(call.transaction.get(call.database, key))?;
-    let members: Vec<Vec<u8>> = set.map_or_else(Vec::new, |set| {
-        let is_compact = is_compact_sorted_set(set, &config);
-        let found = set.range(span.ranks(set, is_compact, false));
-        found.map(|(member, _)| member.to_vec()).collect()
-    });
-    let effects: Vec<Effect<'_>> = members.iter().map(|member| removed(key, member)).collect();
-    change(call, &effects)?;
-    if !effects.is_empty() {
+    let takes_bulk = call.transaction.takes_bulk();
+    let Some(set) = sorted_set_of(call.transaction.get(call.database, key))? else {
+        call.reply.integer(0);
+        return Ok(());
+    };
+    let ranks = span.ranks(set, is_compact_sorted_set(set, &config), false);
+    let count = ranks.len();
+    if takes_bulk && count > 1 {
+        let (kind, first, last) = (
+            Kind::SortedSet,
+            &bound(set, ranks.start),
+            &bound(set, ranks.end - 1),
+        );
+        change(
+            call,
+            &[Effect::RangeDelete {
+                kind,
+                key,
+                first,
+                last,
+            }],
+        )?;
+    } else {
+        let members: Vec<Vec<u8>> = set
+            .range(ranks)
+            .map(|(member, _)| member.to_vec())
+            .collect();
+        let effects: Vec<Effect<'_>> = members.iter().map(|member| removed(key, member)).collect();
+        change(call, &effects)?;
+    }
+    if count > 0 {
         let event = match by {
             By::Rank => "zremrangebyrank",
             By::Score => "zremrangebyscore",
@@ -65,6 +88,14 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
         };
         call.notify_taken(EventClasses::SORTED_SET, event, key);
     }
-    call.reply.integer(members.len() as i64);
+    call.reply.integer(count as i64);
     Ok(())
+}
+
+/// Returns the member at a rank as a bound of [`Effect::RangeDelete`].
+fn bound(set: SortedSetView<'_>, rank: usize) -> Vec<u8> {
+    let found = set.range(rank..rank + 1).next();
+    found.map_or_else(Vec::new, |(member, score)| {
+        [&Score::encode(score), member].concat()
+    })
 }

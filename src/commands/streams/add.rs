@@ -39,12 +39,13 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     }
     let mut mark = stream.map_or(StreamMark::default(), StreamView::mark);
     let id = id_of(options.id, mark.last_id, now_ms, actor)?;
-    if fields.iter().map(<[u8]>::len).sum::<usize>() > ENTRY_BYTES_MAX {
+    let bytes: usize = fields.iter().map(<[u8]>::len).sum();
+    if bytes > ENTRY_BYTES_MAX {
         return Err(CommandError::line(
             "ERR Elements are too large to be stored",
         ));
     }
-    let mut value = Vec::new();
+    let mut value = Vec::with_capacity(bytes + fields.len() * size_of::<u32>());
     encode_fields(fields.iter(), &mut value);
     mark.last_id = id;
     mark.entries_added = mark.entries_added.wrapping_add(1);

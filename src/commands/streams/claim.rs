@@ -11,7 +11,7 @@ use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
-use crate::store::{ConsumerState, Group, PendingState, StreamId, StreamView};
+use crate::store::{ConsumerState, Fields, Group, PendingState, StreamId, StreamView};
 
 /// Number of pending entries that `XAUTOCLAIM` examines for each one that it may return.
 const ATTEMPTS: usize = 10;
@@ -48,7 +48,7 @@ impl Terms {
         self.min_idle_ms == 0 || idle_ms >= self.min_idle_ms
     }
 
-    fn write(&self, reply: &mut ReplyWriter<'_>, entry: (StreamId, &[u8])) {
+    fn write(&self, reply: &mut ReplyWriter<'_>, entry: (StreamId, Fields<'_>)) {
         if self.ids_only {
             write_id(reply, entry.0);
         } else {
@@ -207,7 +207,7 @@ impl Claim {
                 let pending = group.pending().get(&id)?;
                 Some((pending.delivered_ms, pending.deliveries))
             });
-            let Some(fields) = stream.get(id) else {
+            let Some(fields) = stream.fields(id) else {
                 if known.is_some() {
                     claimed.changed.insert(id, None);
                 }
@@ -316,7 +316,7 @@ impl Walk<'_> {
             let Some((&id, state)) = pending.next() else {
                 break;
             };
-            let Some(fields) = stream.get(id) else {
+            let Some(fields) = stream.fields(id) else {
                 self.change.settle(self.name, id);
                 deleted.push(id);
                 continue;
@@ -337,7 +337,7 @@ impl Walk<'_> {
         write_id(reply, pending.next().map_or(StreamId::MIN, |(id, _)| *id));
         reply.array(claimed.len());
         for entry in &claimed {
-            self.terms.write(reply, *entry);
+            self.terms.write(reply, entry.clone());
         }
         reply.array(deleted.len());
         deleted.iter().for_each(|id| write_id(reply, *id));

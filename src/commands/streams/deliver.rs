@@ -136,7 +136,9 @@ impl Delivery<'_> {
             return Ok(false);
         };
         let last_delivered = group.state().last_delivered;
-        let is_behind = stream.last().is_some_and(|(last, _)| last > last_delivered);
+        let is_behind = stream
+            .last_entry()
+            .is_some_and(|(last, _)| last > last_delivered);
         if wanted == Wanted::New && !is_behind {
             return Ok(false);
         }
@@ -182,11 +184,11 @@ impl Delivery<'_> {
         };
         let mark = reply.begin_array();
         let mut count = 0;
-        for entry in stream.range(new).take(self.limit) {
-            progress.advance(&mut state, entry.0);
-            write_entry(reply, entry);
+        for (id, fields) in stream.entries(new).take(self.limit) {
+            progress.advance(&mut state, id);
+            write_entry(reply, (id, fields));
             if !self.no_ack {
-                change.pending(self.group, entry.0, &pending);
+                change.pending(self.group, id, &pending);
             }
             count += 1;
         }
@@ -214,7 +216,7 @@ impl Delivery<'_> {
         });
         for &id in ids.take(self.limit) {
             count += 1;
-            let Some(fields) = stream.get(id) else {
+            let Some(fields) = stream.fields(id) else {
                 // The entry was deleted: only its id is returned.
                 reply.array(2);
                 write_id(reply, id);

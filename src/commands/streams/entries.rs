@@ -50,7 +50,7 @@ fn range(call: &mut Call<'_, '_>, (first, last): (usize, usize), reverse: bool) 
         return Ok(());
     }
     let (first, last) = between(first, last);
-    let entries = stream.range(stream.indices(first, last));
+    let entries = stream.entries(stream.indices(first, last));
     let count = count.unwrap_or(usize::MAX);
     if reverse {
         write_entries(call.reply, entries.rev().take(count));
@@ -72,7 +72,7 @@ pub fn xdel(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let named = request.iter().skip(2).map(id);
     let named: BTreeSet<StreamId> = named.collect::<Result<_, _>>()?;
-    let is_here = |id: &StreamId| stream.get(*id).is_some();
+    let is_here = |id: &StreamId| stream.fields(*id).is_some();
     let here: BTreeSet<StreamId> = named.iter().copied().filter(is_here).collect();
     let mut change = Change::default();
     if let Some(last) = here.last() {
@@ -124,7 +124,7 @@ pub fn xsetid(call: &mut Call<'_, '_>) -> CommandResult {
         return Err(CommandError::NoSuchKey);
     };
     let mut mark = stream.mark();
-    if stream.last().is_some_and(|(last, _)| last_id < last) {
+    if stream.last_entry().is_some_and(|(last, _)| last_id < last) {
         return refusal(
             "ERR The ID specified in XSETID is smaller than the target stream top item",
         );

@@ -141,7 +141,7 @@ fn write_numbers(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>, node: u64)
     reply.bulk(b"entries-added");
     reply.integer(mark.entries_added as i64);
     reply.bulk(b"recorded-first-entry-id");
-    write_id(reply, stream.first().map(|(id, _)| id).unwrap_or_default());
+    write_id(reply, stream.entry(0).map(|(id, _)| id).unwrap_or_default());
 }
 
 /// Returns how many nodes Redis would store the entries in, if none was deleted between them.
@@ -158,8 +158,8 @@ fn write_ends(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>) {
     reply.bulk(b"groups");
     reply.integer(stream.groups().count() as i64);
     for (name, entry) in [
-        ("first-entry", stream.first()),
-        ("last-entry", stream.last()),
+        ("first-entry", stream.entry(0)),
+        ("last-entry", stream.last_entry()),
     ] {
         reply.bulk(name.as_bytes());
         match entry {
@@ -172,7 +172,7 @@ fn write_ends(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>) {
 fn write_full(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>, count: usize) {
     let progress = Progress::of(stream);
     reply.bulk(b"entries");
-    write_entries(reply, stream.range(0..stream.len()).take(count));
+    write_entries(reply, stream.entries(0..stream.len()).take(count));
     reply.bulk(b"groups");
     reply.array(stream.groups().count());
     for (name, group) in stream.groups() {

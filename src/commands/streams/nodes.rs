@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use crate::config::Config;
 use crate::store::rdb::{listpack_bytes, listpack_bytes_of_number as bytes_of};
-use crate::store::{StreamId, decode_fields};
+use crate::store::{Fields, StreamId};
 
 /// Maximum size of a node in bytes, whatever the settings say.
 const BYTES_MAX: u64 = 1 << 30;
@@ -49,6 +49,8 @@ pub struct Seen {
     first: StreamId,
     /// Address of the first entry in memory.
     place: usize,
+    /// Length of its fields and values.
+    first_bytes: usize,
     deleted: u64,
     entries: u64,
     bytes: u64,
@@ -80,7 +82,7 @@ pub struct Node<'a> {
     limits: Limits,
     first: StreamId,
     /// Fields of the first entry. Entries with the same field names do not repeat the names.
-    fields: &'a [u8],
+    fields: Fields<'a>,
     entries: u64,
     /// Number of entries that were deleted from the start of this node.
     deleted: u64,
@@ -91,28 +93,28 @@ pub struct Node<'a> {
 
 impl<'a> Node<'a> {
     /// Creates a node that begins with this entry.
-    pub fn new(limits: Limits, (first, fields): (StreamId, &'a [u8])) -> Self {
-        let names = decode_fields(fields).step_by(2);
+    pub fn new(limits: Limits, (first, fields): (StreamId, Fields<'a>)) -> Self {
+        let names = fields.clone().step_by(2);
         let names: u64 = names.map(listpack_bytes).sum();
         // Number of entries, number of deleted ones, number of fields, the field names, and a final 0.
         let head_bytes = HEADER_BYTES + 4 * bytes_of(0) + names;
         let mut node = Node {
             limits,
             first,
-            fields,
+            fields: fields.clone(),
             entries: 0,
             deleted: 0,
             head_bytes,
             bytes: head_bytes,
         };
-        node.put(first, fields);
+        node.put(first, &fields);
         node
     }
 
     /// Returns the first node of a stream, which begins with its first remaining entry. `deleted` entries were removed
     /// from the start of the stream. If all nodes were full by number of entries, the remainder of `deleted` was
     /// removed from this node. The node already contains the entries that the cache knows of.
-    pub fn first(limits: Limits, deleted: u64, entry: (StreamId, &'a [u8])) -> Self {
+    pub fn first(limits: Limits, deleted: u64, entry: (StreamId, Fields<'a>)) -> Self {
         let mut node = Node {
             deleted: deleted % limits.entries,
             ..Node::new(limits, entry)
@@ -130,7 +132,8 @@ impl<'a> Node<'a> {
         Seen {
             limits: self.limits,
             first: self.first,
-            place: self.fields.as_ptr() as usize,
+            place: self.fields.address(),
+            first_bytes: self.fields.clone().map(<[u8]>::len).sum(),
             deleted: self.deleted,
             entries: self.entries,
             bytes: self.bytes,
@@ -143,8 +146,8 @@ impl<'a> Node<'a> {
     }
 
     /// Adds the next entry. Returns false if it does not fit and therefore begins another node.
-    pub fn add(&mut self, id: StreamId, fields: &[u8]) -> bool {
-        let texts = decode_fields(fields).map(|text| text.len() as u64).sum();
+    pub fn add(&mut self, id: StreamId, fields: &Fields<'_>) -> bool {
+        let texts = fields.clone().map(|text| text.len() as u64).sum();
         let is_full = self.entries >= self.limits.entries
             || self.bytes + texts >= self.limits.bytes
             || self.entries + self.deleted == self.limits.entries && self.fills_by_number(texts);
@@ -163,7 +166,7 @@ impl<'a> Node<'a> {
         others.saturating_add(self.head_bytes + texts) < self.limits.bytes
     }
 
-    fn put(&mut self, id: StreamId, fields: &[u8]) {
+    fn put(&mut self, id: StreamId, fields: &Fields<'_>) {
         let count = self.entries as i64;
         self.bytes += self.entry_bytes(id, fields) + bytes_of(count + 1) - bytes_of(count);
         self.entries += 1;
@@ -171,11 +174,11 @@ impl<'a> Node<'a> {
 
     /// Returns the size of an entry in bytes: flags, difference between its id and the first one, fields and values,
     /// and the number of these elements.
-    fn entry_bytes(&self, id: StreamId, fields: &[u8]) -> u64 {
-        let texts = decode_fields(fields);
+    fn entry_bytes(&self, id: StreamId, fields: &Fields<'_>) -> u64 {
+        let texts = fields.clone();
         let names = texts.clone().step_by(2);
         let count = texts.clone().count() as i64;
-        let are_same = names.eq(decode_fields(self.fields).step_by(2));
+        let are_same = names.eq(self.fields.clone().step_by(2));
         let (texts, count) = if are_same {
             let values = texts.skip(1).step_by(2);
             (values.map(listpack_bytes).sum(), bytes_of(count / 2 + 3))

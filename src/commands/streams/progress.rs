@@ -18,7 +18,7 @@ impl Progress {
         Progress {
             mark: stream.mark(),
             length: stream.len() as u64,
-            first: stream.first().map_or(StreamId::MIN, |(id, _)| id),
+            first: stream.entry(0).map_or(StreamId::MIN, |(id, _)| id),
         }
     }
 

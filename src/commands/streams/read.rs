@@ -223,7 +223,7 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
             return Ok(false);
         }
         reply.bulk(key);
-        write_entries(reply, stream.range(new).take(limit));
+        write_entries(reply, stream.entries(new).take(limit));
         Ok::<bool, CommandError>(true)
     })?;
     if served {

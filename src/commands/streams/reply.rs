@@ -3,7 +3,7 @@
 use coterie_protocol::{ReplyWriter, RespVersion};
 use smallvec::SmallVec;
 
-use crate::store::{StreamId, decode_fields};
+use crate::store::{Fields, StreamId};
 
 /// Writes an id as a bulk string, `ms-sequence`.
 pub fn write_id(reply: &mut ReplyWriter<'_>, id: StreamId) {
@@ -16,10 +16,9 @@ pub fn write_id(reply: &mut ReplyWriter<'_>, id: StreamId) {
 }
 
 /// Writes an entry as an array of its id and an array of its fields and values.
-pub fn write_entry(reply: &mut ReplyWriter<'_>, (id, fields): (StreamId, &[u8])) {
+pub fn write_entry(reply: &mut ReplyWriter<'_>, (id, fields): (StreamId, Fields<'_>)) {
     reply.array(2);
     write_id(reply, id);
-    let fields = decode_fields(fields);
     reply.array(fields.clone().count());
     fields.for_each(|text| reply.bulk(text));
 }
@@ -27,7 +26,7 @@ pub fn write_entry(reply: &mut ReplyWriter<'_>, (id, fields): (StreamId, &[u8]))
 /// Writes entries as one array.
 pub fn write_entries<'a>(
     reply: &mut ReplyWriter<'_>,
-    entries: impl Iterator<Item = (StreamId, &'a [u8])>,
+    entries: impl Iterator<Item = (StreamId, Fields<'a>)>,
 ) {
     let mark = reply.begin_array();
     let mut count = 0;

@@ -12,7 +12,7 @@ use super::stream;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::config::Config;
 use crate::store::events::EventClasses;
-use crate::store::{StreamId, StreamMark, StreamView};
+use crate::store::{Fields, StreamId, StreamMark, StreamView};
 
 /// Maximum number of nodes that one command removes without `LIMIT`.
 const NODES_FREED_MAX: u64 = 100;
@@ -168,10 +168,17 @@ impl Whole<'_> {
         self.stream.map_or(0, StreamView::len) + usize::from(self.added.is_some())
     }
 
+    fn added(&self) -> Option<(StreamId, Fields<'_>)> {
+        self.added.map(|(id, fields)| (id, Fields::encoded(fields)))
+    }
+
+    fn entry(&self, index: usize) -> Option<(StreamId, Fields<'_>)> {
+        let there = self.stream.and_then(|stream| stream.entry(index));
+        there.or_else(|| self.added())
+    }
+
     fn id(&self, index: usize) -> Option<StreamId> {
-        let mut entries = self.stream.map(|stream| stream.range(index..index + 1));
-        let there = entries.as_mut().and_then(Iterator::next);
-        there.or(self.added).map(|(id, _)| id)
+        self.entry(index).map(|(id, _)| id)
     }
 
     /// Returns how many entries to remove from the start.
@@ -206,24 +213,19 @@ impl Whole<'_> {
             return most;
         }
         let limits = Limits::of(config);
-        let there = self.stream.map_or(0, StreamView::len);
-        let entries = |from| {
-            let until = (most + 1).max(from);
-            let there = self.stream.map(|stream| stream.range(from..until));
-            there.into_iter().flatten().chain(self.added)
-        };
-        let Some(first) = entries(0).next() else {
+        let (Some(stream), Some(first)) = (self.stream, self.entry(0)) else {
             return 0;
         };
         let deleted = self.mark.entries_added.saturating_sub(self.len() as u64);
         let mut node = Node::first(limits, deleted, first);
         let (known, mut whole) = (node.len(), 0);
         let mut seen = node.seen();
-        for (index, (id, fields)) in (known..=most).zip(entries(known)) {
-            if !node.add(id, fields) {
+        let entries = stream.entries(known..most + 1).chain(self.added());
+        for (index, (id, fields)) in (known..=most).zip(entries) {
+            if !node.add(id, &fields) {
                 node = Node::new(limits, (id, fields));
                 whole = index;
-            } else if whole == 0 && index < there {
+            } else if whole == 0 && index < stream.len() {
                 seen = node.seen();
             }
         }

@@ -318,7 +318,7 @@ fn encode_whole(
         if partition.is_replicated() {
             partition.encode_entry(database, entry, is_live, block);
         } else {
-            entry.encode(block);
+            entry.encode_as(entry.key(), true, block);
         }
     });
 }

@@ -1,5 +1,7 @@
 //! Changes of keys and of whole databases.
 
+use std::sync::atomic::Ordering;
+
 use coterie_protocol::{DatabaseId, Stamp, Version};
 
 use super::Transaction;
@@ -19,6 +21,13 @@ impl Transaction<'_> {
             self.room = bytes;
         }
         Ok(())
+    }
+
+    /// Returns whether [`Effect::BlockSet`] and [`Effect::RangeDelete`] may be applied: they can't be merged, and nodes of
+    /// earlier versions can't read them.
+    pub fn takes_bulk(&self) -> bool {
+        !self.is_limited()
+            || !self.is_replicated() && self.engine.peers_read_bulk.load(Ordering::Relaxed)
     }
 
     /// Applies a change to a key.

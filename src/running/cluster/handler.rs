@@ -5,9 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use coterie_protocol::NodeId;
+use coterie_protocol::internal::BULK_VERSION;
 
 use super::{ClusterNode, search};
 use crate::cluster::replication::ordered::wire::LEASE;
+use crate::cluster::topology::answer_to_outdated;
 use crate::cluster::topology::{BoxFuture, Channel, RaftTransport, TransportError};
 use crate::cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 use crate::commands::{self, Executors, NativeClients};
@@ -53,6 +55,7 @@ impl Handler for Dispatch {
                 tokio::spawn(async move {
                     let answer = match service {
                         Service::Raft => topology.handle_raft(from.node(), &body).await,
+                        Service::Join if from.version() < BULK_VERSION => answer_to_outdated(),
                         Service::Join => topology.handle_join(&body).await,
                         _ => topology.handle_topology(from.node(), &body).await,
                     };

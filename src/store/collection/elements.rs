@@ -1,11 +1,13 @@
-//! The container of a collection's elements: a hash table, a hash table with an order by score, or a sequence
-//! in order of the elements' bytes.
+//! The container of a collection's elements: a hash table, a hash table with an order by score, a sequence
+//! in order of the elements' bytes, or blocks.
 //!
 //! New containers are added here: hardly any other code depends on which one is used.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::lent::{Lending, entries_of};
 use super::views::Score;
+use crate::store::blocks::Blocks;
 use crate::store::containers::{Keyed, Scored, Sequence, SortedSet};
 use crate::store::effect::Kind;
 use crate::store::entry::Entry;
@@ -18,8 +20,11 @@ pub enum Elements {
     Table(Box<Table<Entry>>),
     /// For sorted sets.
     Sorted(Box<SortedSet<Entry>>),
-    /// For lists and streams.
+    /// For lists and streams that replicas merge, whose elements have stamps.
     Sequence(Box<Sequence<Entry>>),
+    /// For other lists and streams. They have no entries: the collection changes the blocks itself, and methods that
+    /// return entries need a copy of all.
+    Blocks(Box<Lending>),
 }
 
 /// Positions of lists and IDs of streams have at most 16 bytes, so that their order is that of a `u128`.
@@ -88,6 +93,22 @@ impl Elements {
         }
     }
 
+    /// An empty container for elements without stamps.
+    pub fn plain(kind: Kind, seed: u64) -> Self {
+        match kind {
+            Kind::List | Kind::Stream => Elements::Blocks(Lending::new(Blocks::new(kind))),
+            _ => Elements::new(kind, seed),
+        }
+    }
+
+    /// The entries of a list or stream, which are a copy if it is in blocks.
+    pub fn lent(&self) -> Option<&Sequence<Entry>> {
+        match self {
+            Elements::Blocks(blocks) => Some(blocks.entries()),
+            _ => self.sequence(),
+        }
+    }
+
     /// The sequence, if it is one.
     pub fn sequence(&self) -> Option<&Sequence<Entry>> {
         match self {
@@ -110,6 +131,7 @@ impl Elements {
             Elements::Table(table) => table.len(),
             Elements::Sorted(sorted) => sorted.len(),
             Elements::Sequence(sequence) => sequence.len(),
+            Elements::Blocks(blocks) => blocks.len(),
         }
     }
 
@@ -123,7 +145,10 @@ impl Elements {
             Elements::Sorted(sorted) => {
                 sorted.find(xxh3_64_with_seed(element, sorted.seed()), element)
             }
-            Elements::Sequence(sequence) => sequence.get(place_in(sequence, element)?),
+            Elements::Sequence(_) | Elements::Blocks(_) => {
+                let sequence = self.lent()?;
+                sequence.get(place_in(sequence, element)?)
+            }
         }
     }
 
@@ -144,6 +169,7 @@ impl Elements {
                 let index = place_in(sequence, element)?;
                 sequence.get_mut(index).map(change)
             }
+            Elements::Blocks(_) => None,
         }
     }
 
@@ -159,6 +185,7 @@ impl Elements {
                 sorted.insert(hash, entry);
             }
             Elements::Sequence(sequence) => sequence.insert(entry),
+            Elements::Blocks(_) => debug_assert!(false, "blocks have no entries"),
         }
     }
 
@@ -177,6 +204,7 @@ impl Elements {
                 let index = place_in(sequence, element)?;
                 sequence.remove(index)
             }
+            Elements::Blocks(_) => None,
         }
     }
 
@@ -187,6 +215,7 @@ impl Elements {
             Elements::Table(all) => table = Some(all.iter()),
             Elements::Sorted(all) => sorted = Some(all.iter()),
             Elements::Sequence(all) => sequence = Some(all.iter()),
+            Elements::Blocks(all) => sequence = Some(all.entries().iter()),
         }
         let tables = table.into_iter().flatten();
         tables
@@ -201,6 +230,7 @@ impl Elements {
             Elements::Table(all) => table = Some(all.into_elements()),
             Elements::Sorted(all) => sorted = Some(all.into_elements()),
             Elements::Sequence(all) => sequence = Some(all.into_elements()),
+            Elements::Blocks(all) => sequence = Some(entries_of(&all).into_elements()),
         }
         let tables = table.into_iter().flatten();
         tables
@@ -214,7 +244,7 @@ impl Elements {
         match self {
             Elements::Table(table) => table.scan(from, count, visit),
             Elements::Sorted(sorted) => sorted.scan(from, count, visit),
-            Elements::Sequence(_) => None,
+            Elements::Sequence(_) | Elements::Blocks(_) => None,
         }
     }
 
@@ -226,7 +256,7 @@ impl Elements {
                 let hash = xxh3_64_with_seed(element, sorted.seed());
                 sorted.position(hash).into()
             }
-            Elements::Sequence(_) => order_of(element),
+            Elements::Sequence(_) | Elements::Blocks(_) => order_of(element),
         }
     }
 
@@ -240,6 +270,7 @@ impl Elements {
                 return next.map(u128::from);
             }
             Elements::Sequence(sequence) => sequence,
+            Elements::Blocks(blocks) => blocks.entries(),
         };
         let rest = sequence.first_at(from)..sequence.len();
         let mut rest = sequence.range(rest);
@@ -253,7 +284,7 @@ impl Elements {
         match self {
             Elements::Table(table) => table.sample(random, count, visit),
             Elements::Sorted(sorted) => sorted.sample(random, count, visit),
-            Elements::Sequence(_) => {}
+            Elements::Sequence(_) | Elements::Blocks(_) => {}
         }
     }
 
@@ -269,6 +300,7 @@ impl Elements {
             Elements::Sequence(sequence) => {
                 size_class(size_of::<Sequence<Entry>>()) + sequence.allocated_bytes()
             }
+            Elements::Blocks(blocks) => size_class(size_of::<Lending>()) + blocks.allocated_bytes(),
         }
     }
 }

@@ -63,7 +63,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// Elements with their values: of lists and streams in order, of other kinds in no particular order.
+    /// Elements with their values, in no particular order. Not for lists.
     pub fn iter(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         let small = self.small().into_iter().flat_map(Small::iter);
         small.chain(self.object().into_iter().flat_map(Collection::iter))

@@ -15,9 +15,10 @@
 use coterie_protocol::{Stamp, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Collection;
-use super::elements::order_of;
+use super::elements::{Elements, order_of};
+use super::{Collection, plain_register};
 use crate::store::Merged;
+use crate::store::blocks::name_of;
 use crate::store::digest::{Item, Sums, name_of_element, plain_item};
 use crate::store::effect::{Kind, StringEncoding};
 use crate::store::entry::{Entry, Parts};
@@ -204,7 +205,9 @@ impl Collection {
     /// Removes the history and with it all hidden elements.
     pub fn end_history(&mut self) {
         self.history = None;
-        for entry in self.take_entries() {
+        let entries = self.take_entries();
+        self.elements = Elements::plain(self.kind, self.seed);
+        for entry in entries {
             self.set_until(entry.key(), entry.value(), entry.expire_at());
         }
         if let Some(attributes) = &mut self.attributes {
@@ -501,6 +504,12 @@ impl Collection {
 
     /// Returns a copy of an element's register.
     pub fn register(&self, element: &[u8]) -> Register {
+        if let Some(blocks) = self.blocks() {
+            let Some(item) = name_of(self.kind, element).and_then(|name| blocks.find(name)) else {
+                return Register::default();
+            };
+            return item.spell(self.kind, &mut Vec::new(), |_, value| plain_register(value));
+        }
         if let Some(entry) = self.elements.find(element) {
             return register_of(entry.duplicate(), false);
         }

@@ -12,12 +12,13 @@ use coterie_protocol::Actor;
 use smallvec::SmallVec;
 
 use super::Form;
+use super::elements::order_of;
+use super::lent::lent_position;
+use crate::store::blocks::{BlockView, Items, LIST_STEP as STEP};
 use crate::store::containers::Sequence;
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::Entry;
 
-/// Distance between elements that were pushed one after the other: enough for 20 insertions at one place.
-const STEP: i64 = 1 << 20;
 /// Minimum distance between elements that were moved to make room.
 const STEP_MIN: i64 = 1 << 10;
 /// Number of elements to move at first on each side of an insertion that has no room.
@@ -37,8 +38,17 @@ impl Position {
         Position(bytes)
     }
 
-    fn order_of(bytes: &[u8]) -> i64 {
-        let order = bytes.first_chunk().copied().unwrap_or_default();
+    fn of_name(name: u128) -> Self {
+        Position(
+            name.to_be_bytes()
+                .first_chunk()
+                .copied()
+                .unwrap_or_default(),
+        )
+    }
+
+    fn order(self) -> i64 {
+        let order = self.0.first_chunk().copied().unwrap_or_default();
         i64::from_be_bytes(order) ^ i64::MIN
     }
 
@@ -97,32 +107,68 @@ impl<'a> ListView<'a> {
         self.at(index).map(|(_, value)| value)
     }
 
-    /// Position of the element at an index, which `ElementSet` (`LSET`) and `ElementDelete` refer to.
-    pub fn position(self, index: usize) -> Option<&'a [u8]> {
-        self.at(index).map(|(position, _)| position)
+    /// Position and value of the element at an index. `ElementSet` (`LSET`) and `ElementDelete` refer to the position.
+    #[inline]
+    pub fn at(self, index: usize) -> Option<(Position, &'a [u8])> {
+        if let Some(sequence) = self.sequence() {
+            return sequence.get(index).map(element_of);
+        }
+        let (block, index) = self.block_at(index)?;
+        let item = block.get(index)?;
+        Some((Position::of_name(item.name), item.value))
     }
 
-    fn at(self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
-        if let Form::Small(small) = self.0 {
-            return small.at(index);
+    fn order_at(self, index: usize) -> Option<i64> {
+        self.at(index).map(|(position, _)| position.order())
+    }
+
+    #[inline]
+    fn block_at(self, index: usize) -> Option<(BlockView<'a>, usize)> {
+        match self.0 {
+            Form::Small(small) => Some((small.block()?, index)),
+            Form::Object(collection) => collection.blocks()?.block_at(index),
         }
-        let entry = self.sequence()?.get(index)?;
-        Some((entry.key(), entry.value()))
     }
 
     /// Values in a range of indices, double-ended.
     pub fn range(self, indices: Range<usize>) -> impl DoubleEndedIterator<Item = &'a [u8]> {
-        self.positioned(indices).map(|(_, value)| value)
+        self.elements(indices).map(|(_, value)| value)
     }
 
     /// Positions and values in a range of indices, double-ended.
+    pub fn elements(
+        self,
+        indices: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = (Position, &'a [u8])> {
+        let indices = indices.start..indices.end.min(self.len());
+        let entries = self
+            .sequence()
+            .map(|sequence| sequence.range(indices.clone()));
+        let items = Items::new(indices, move |index| self.block_at(index));
+        let items = items.map(|item| (Position::of_name(item.name), item.value));
+        items.chain(entries.into_iter().flatten().map(element_of))
+    }
+
+    /// Position of the element at an index. Prefer [`ListView::at`]: this needs a copy of the list.
+    pub fn position(self, index: usize) -> Option<&'a [u8]> {
+        let found = self.positioned(index..index.saturating_add(1)).next();
+        found.map(|(position, _)| position)
+    }
+
+    /// Positions and values in a range of indices, double-ended. Prefer [`ListView::elements`]: this needs a copy of
+    /// the list.
     pub fn positioned(
         self,
         indices: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (&'a [u8], &'a [u8])> {
-        let small = self.0.few(indices.clone()).into_iter();
-        let entries = self.sequence().map(|sequence| sequence.range(indices));
-        let entries = entries.into_iter().flatten();
+        let lent = self.0.object().and_then(|list| list.elements.lent());
+        let small = self.elements(if lent.is_none() {
+            indices.clone()
+        } else {
+            0..0
+        });
+        let small = small.map(|(position, value)| (lent_position(position), value));
+        let entries = lent.map(|lent| lent.range(indices)).into_iter().flatten();
         small.chain(entries.map(|entry| (entry.key(), entry.value())))
     }
 
@@ -130,6 +176,10 @@ impl<'a> ListView<'a> {
     pub fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> {
         self.range(0..self.len())
     }
+}
+
+fn element_of(entry: &Entry) -> (Position, &[u8]) {
+    (Position::of_name(order_of(entry.key())), entry.value())
 }
 
 /// Returns the changes that insert values, in this order, before the element at an index, or at the end if the
@@ -141,10 +191,7 @@ pub fn insert_changes<'v>(
     values: &[&'v [u8]],
     actor: Actor,
 ) -> SmallVec<[ListChange<'v>; 1]> {
-    let order = |index: Option<usize>| {
-        let position = list?.position(index?)?;
-        Some(Position::order_of(position))
-    };
+    let order = |index: Option<usize>| list?.order_at(index?);
     let (low, high) = (order(index.checked_sub(1)), order(Some(index)));
     match orders(low, high, values.len()) {
         Some(orders) => (values.iter().zip(orders))
@@ -196,7 +243,7 @@ fn renumbered<'v>(
     let Some(list) = list else {
         return SmallVec::new();
     };
-    let order = |index: usize| list.position(index).map(Position::order_of);
+    let order = |index: usize| list.order_at(index);
     let mut reach = NEIGHBOURS;
     loop {
         let window = index.saturating_sub(reach)..index.saturating_add(reach).min(list.len());
@@ -239,9 +286,9 @@ fn moved<'v>(
     orders: impl Iterator<Item = i64>,
     actor: Actor,
 ) -> SmallVec<[ListChange<'v>; 1]> {
-    let owned = |(_, value): (&[u8], &[u8])| Cow::Owned(value.to_vec());
-    let before = list.positioned(window.start..index).map(owned);
-    let after = list.positioned(index..window.end).map(owned);
+    let owned = |(_, value): (Position, &[u8])| Cow::Owned(value.to_vec());
+    let before = list.elements(window.start..index).map(owned);
+    let after = list.elements(index..window.end).map(owned);
     let new = values.iter().map(|value| Cow::Borrowed(*value));
     let mut changes: SmallVec<[ListChange<'v>; 1]> = (before.chain(new).chain(after).zip(orders))
         .map(|(value, order)| set(order, actor, value))
@@ -253,9 +300,9 @@ fn moved<'v>(
         })
         .collect();
     // Deletions come last: if they came first, the list could be empty in between, which would remove the key.
-    let left = list.positioned(window).map(|(position, _)| position);
-    let left = left.filter(|position| !taken.contains(*position));
-    changes.extend(left.map(|position| ListChange::Delete(position.to_vec())));
+    let left = list.elements(window).map(|(position, _)| position);
+    let left = left.filter(|position| !taken.contains(&position.0));
+    changes.extend(left.map(|position| ListChange::Delete(position.0.to_vec())));
     changes
 }
 
@@ -268,7 +315,7 @@ fn renumbered_all<'v>(
 ) -> SmallVec<[ListChange<'v>; 1]> {
     let length = list.len();
     let count = length + values.len();
-    let order = |index: usize| list.position(index).map(Position::order_of);
+    let order = |index: usize| list.order_at(index);
     let (first, last) = (order(0), length.checked_sub(1).and_then(order));
     // There is always room on one side: a list that reaches both ends of the range of numbers would not fit in
     // memory.
@@ -287,7 +334,7 @@ mod tests {
 
     #[test]
     fn insertions_at_one_place_move_few_elements() {
-        let mut list = Collection::new(Kind::List, 1);
+        let mut list = Collection::plain(Kind::List, 1);
         let mut changes = 0;
         let mut insert = |list: &mut Collection, index: usize| {
             for change in
@@ -315,7 +362,7 @@ mod tests {
         fn insertions_are_those_of_a_vector(
             steps in prop::collection::vec((any::<prop::sample::Index>(), 1..4usize, any::<bool>(), 0..3u16), 1..200),
         ) {
-            let (mut list, mut plain) = (Collection::new(Kind::List, 1), Vec::<Vec<u8>>::new());
+            let (mut list, mut plain) = (Collection::plain(Kind::List, 1), Vec::<Vec<u8>>::new());
             for (number, (at, count, same_place, actor)) in steps.iter().enumerate() {
                 let index = if *same_place { plain.len() / 2 } else { at.index(plain.len() + 1) };
                 let values: Vec<Vec<u8>> = (0..*count).map(|n| format!("{number}:{n}").into_bytes()).collect();

@@ -1,7 +1,7 @@
 //! The value of a key that is a hash, a set, a sorted set, a list or a stream.
 //!
-//! All kinds share one mechanism: elements with values, each an [`Entry`] of its own, in a container that suits
-//! the kind. Stream groups have an index besides, and in a replicated database there is a history. Commands
+//! All kinds share one mechanism: elements with values in a container that suits the kind, packed in blocks or each an
+//! [`Entry`] of its own. Stream groups have an index besides, and in a replicated database there is a history. Commands
 //! read a collection through the view of its kind.
 
 mod elements;
@@ -9,7 +9,9 @@ mod expiry;
 mod form;
 mod groups;
 mod history;
+mod lent;
 mod list;
+mod ranges;
 mod reading;
 mod small;
 mod stream;
@@ -17,14 +19,16 @@ mod telling;
 mod views;
 
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{Actor, Version};
+use coterie_protocol::{Actor, Stamp, Version};
 
-use self::elements::{Elements, order_of};
+use self::elements::Elements;
 use self::expiry::Expiries;
 use self::groups::Groups;
 use self::history::History;
 pub(super) use self::history::Trims;
+use self::lent::Lending;
 use self::reading::Reading;
+use super::blocks::{BlockView, Blocks, name_of};
 use super::entry::{Entry, Parts};
 use super::register::Register;
 use super::size_class::size_class;
@@ -33,6 +37,7 @@ use crate::store::effect::{Kind, StringEncoding};
 pub(super) use form::Form;
 pub use groups::{Consumer, Group, Pending};
 pub use list::{ListChange, ListView, Position, insert_changes};
+pub(super) use ranges::Bounds;
 pub use reading::{Reader, Slice};
 pub(super) use small::{Small, can_be_small};
 pub use stream::{
@@ -91,12 +96,39 @@ impl Extent {
     }
 }
 
+/// The entry of an element without a stamp.
+fn plain_entry(element: &[u8], value: &[u8], expire_at: Option<u64>) -> Entry {
+    Entry::new(&Parts {
+        key: element,
+        value,
+        encoding: StringEncoding::Raw,
+        expire_at,
+        version: Version::ZERO,
+        actor: Actor::default(),
+        access: 0,
+    })
+}
+
+/// The register of an element without a stamp.
+fn plain_register(value: &[u8]) -> Register {
+    Register::of_text(Stamp::ZERO, value.to_vec(), StringEncoding::Raw)
+}
+
 impl Collection {
-    /// An empty collection. The seed determines the order of elements in hash tables.
+    /// An empty collection whose elements can have stamps. The seed determines the order of elements in hash tables.
     pub fn new(kind: Kind, seed: u64) -> Self {
+        Collection::of(kind, Elements::new(kind, seed), seed)
+    }
+
+    /// An empty collection for a database that is not replicated.
+    pub fn plain(kind: Kind, seed: u64) -> Self {
+        Collection::of(kind, Elements::plain(kind, seed), seed)
+    }
+
+    fn of(kind: Kind, elements: Elements, seed: u64) -> Self {
         Collection {
             kind,
-            elements: Elements::new(kind, seed),
+            elements,
             element_bytes: 0,
             extent: Extent::default(),
             seed,
@@ -133,10 +165,19 @@ impl Collection {
         self.elements.len() == 0 && attributes.is_none_or(|attributes| attributes.is_empty())
     }
 
-    /// Approximate number of heap allocations.
+    /// Number of elements and attributes, which the number of heap allocations hardly exceeds.
     pub fn allocations(&self) -> usize {
         let attributes = self.attributes.as_ref();
         self.len() + attributes.map_or(0, |attributes| attributes.len())
+    }
+
+    /// The elements, if they are in blocks.
+    #[inline]
+    pub fn blocks(&self) -> Option<&Blocks> {
+        match &self.elements {
+            Elements::Blocks(blocks) => Some(blocks),
+            _ => None,
+        }
     }
 
     /// Largest size of the collection so far.
@@ -202,6 +243,12 @@ impl Collection {
 
     /// Like [`Collection::set`], with an optional time of expiry in Unix milliseconds.
     pub fn set_until(&mut self, element: &[u8], value: &[u8], expire_at: Option<u64>) {
+        if let Elements::Blocks(blocks) = &mut self.elements {
+            if let Some(name) = name_of(self.kind, element) {
+                blocks.set(name, value);
+            }
+            return;
+        }
         self.keep(element);
         self.note(element, value);
         let replaced = self.elements.update(element, |entry| {
@@ -219,21 +266,22 @@ impl Collection {
             }
             return;
         }
-        let entry = Entry::new(&Parts {
-            key: element,
-            value,
-            encoding: StringEncoding::Raw,
-            expire_at,
-            version: Version::ZERO,
-            actor: Actor::default(),
-            access: 0,
-        });
-        self.insert(entry);
+        self.insert(plain_entry(element, value, expire_at));
+    }
+
+    /// Sets all elements of a block. Only for databases that are not replicated.
+    pub fn set_block(&mut self, block: BlockView<'_>) {
+        if let Elements::Blocks(blocks) = &mut self.elements {
+            blocks.set_all(block);
+        }
     }
 
     /// Removes an element. Only for databases that are not replicated.
     pub fn remove(&mut self, element: &[u8]) {
-        self.take_entry(element);
+        match (&mut self.elements, name_of(self.kind, element)) {
+            (Elements::Blocks(blocks), Some(name)) => blocks.remove(name),
+            _ => drop(self.take_entry(element)),
+        }
     }
 
     /// Sets an attribute. Only for databases that are not replicated.
@@ -245,19 +293,6 @@ impl Collection {
     pub fn remove_attribute(&mut self, name: &[u8]) {
         if let Some(attributes) = &mut self.attributes {
             attributes.remove(name);
-        }
-    }
-
-    /// Removes all elements below this one. Only for databases that are not replicated.
-    pub fn remove_below(&mut self, below: &[u8]) {
-        let sequence = self.elements.sequence();
-        let count = sequence.map_or(0, |sequence| sequence.first_at(order_of(below)));
-        self.keep_first(count);
-        if let Elements::Sequence(sequence) = &mut self.elements {
-            let bytes = sequence
-                .drain_first(count)
-                .map(|entry| entry.allocated_bytes());
-            self.element_bytes -= bytes.sum::<usize>();
         }
     }
 
@@ -308,8 +343,12 @@ impl Collection {
     pub fn duplicate(&self) -> Self {
         let mut copy = Collection::new(self.kind, self.seed);
         copy.groups = self.groups.as_ref().map(|_| Box::default());
-        for entry in self.elements.iter() {
-            copy.insert(entry.duplicate());
+        match self.blocks() {
+            Some(blocks) => copy.elements = Elements::Blocks(Lending::new(blocks.clone())),
+            None => self
+                .elements
+                .iter()
+                .for_each(|entry| copy.insert(entry.duplicate())),
         }
         copy.extent = self.extent;
         let attributes = self.attributes.as_ref();
@@ -324,9 +363,9 @@ impl Collection {
         if self.history.is_some() {
             self.replace_register(element, register);
         } else {
-            self.take_entry(element);
-            if let Some(entry) = history::plain_entry_of(element, register) {
-                self.insert(entry);
+            match history::plain_entry_of(element, register) {
+                Some(entry) => self.set_until(element, entry.value(), entry.expire_at()),
+                None => self.remove(element),
             }
         }
         self.extent = extent;

@@ -5,15 +5,45 @@
 //! yet, its old value is saved there. If the collection is removed, the state goes with it, which the reader
 //! notices; the state of a reader that was dropped is removed by the next change. Only for databases that are
 //! not replicated: replicated states can be sent in any order and need no snapshot.
+//!
+//! Of blocks the reader has a clone instead, which shares their memory until it changes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use super::Collection;
+use crate::store::blocks::{BlockView, Blocks};
 
 /// Identifies one reader of a collection. Dropping it ends the reading.
 #[derive(Default)]
-pub struct Reader(Arc<()>);
+pub struct Reader {
+    identity: Arc<()>,
+    /// The snapshot of elements in blocks, and the index of the next one to read.
+    blocks: Option<(Blocks, usize)>,
+}
+
+impl Reader {
+    /// Reads the next slice of elements in blocks, if there are any. Returns whether there are more.
+    pub(in crate::store) fn read_blocks(
+        &mut self,
+        mut slice: Slice,
+        mut visit: impl FnMut(BlockView<'_>),
+    ) -> bool {
+        let Some((blocks, next)) = &mut self.blocks else {
+            return false;
+        };
+        while let Some((block, _)) = blocks.block_at(*next) {
+            visit(block);
+            let is_enough = slice.is_enough_with(block.bytes());
+            *next += block.len();
+            *next -= blocks.release(*next);
+            if is_enough {
+                break;
+            }
+        }
+        *next < blocks.len()
+    }
+}
 
 /// A reader's progress, and the old values that it still needs.
 pub(super) struct Reading {
@@ -46,11 +76,14 @@ impl Slice {
 }
 
 impl Collection {
-    /// Starts a snapshot of this moment, which [`Collection::read`] then returns in slices.
-    pub fn begin_reading(&mut self, reader: &Reader) {
+    /// Starts a snapshot of this moment, which [`Collection::read`] and [`Reader::read_blocks`] then return in slices.
+    pub fn begin_reading(&mut self, reader: &mut Reader) {
+        if let Some(blocks) = self.blocks() {
+            reader.blocks = Some((blocks.clone(), 0));
+        }
         self.reading = Some(Box::new(Reading {
-            reader: Arc::downgrade(&reader.0),
-            from: Some(0),
+            reader: Arc::downgrade(&reader.identity),
+            from: self.blocks().is_none().then_some(0),
             before: BTreeMap::new(),
         }));
         if let Some(attributes) = &mut self.attributes {
@@ -66,7 +99,8 @@ impl Collection {
         slice: Slice,
         visit: impl FnMut(&[u8], &[u8], Option<u64>),
     ) -> Option<bool> {
-        let is_it = |reading: &mut Box<Reading>| reading.reader.as_ptr() == Arc::as_ptr(&reader.0);
+        let is_it =
+            |reading: &mut Box<Reading>| reading.reader.as_ptr() == Arc::as_ptr(&reader.identity);
         let mut reading = self.reading.take_if(is_it)?;
         let has_more = self.read_on(&mut reading, slice, visit);
         // Kept even when everything was read, so that later calls still recognize the reader.
@@ -155,16 +189,5 @@ impl Collection {
         let found = self.elements.find(element);
         let value = found.map(|entry| (entry.value().into(), entry.expire_at()));
         reading.before.insert(element.into(), value);
-    }
-
-    /// Like [`Collection::keep`], for the first `count` elements of a sequence.
-    pub(super) fn keep_first(&mut self, count: usize) {
-        if self.reading.is_none() {
-            return;
-        }
-        let sequence = self.elements.sequence().into_iter();
-        let first = sequence.flat_map(|sequence| sequence.range(0..count));
-        let names: Vec<Vec<u8>> = first.map(|entry| entry.key().to_vec()).collect();
-        names.iter().for_each(|name| self.keep(name));
     }
 }

@@ -9,31 +9,35 @@
 //! | 1 | kind; the high bit is set if a set has ever had a member that is not an integer |
 //! | 1 | highest number of elements so far |
 //! | 1 | length of the longest element or value so far, as in [`Extent`] |
-//! | … | the elements, as [`Packed`] lays them out: those of lists by position, of sorted sets by score |
+//! | … | the elements, as [`Packed`] lays them out: those of sorted sets by score. A list is one block: [`BlockView`] |
 
 use std::cmp::Ordering;
 
 use super::views::Score;
-use super::{Collection, Extent};
+use super::{Bounds, Collection, Extent};
+use crate::store::blocks::{Block, BlockView, name_of};
 use crate::store::containers::{Element, Packed, PackedView};
 use crate::store::effect::Kind;
 
 /// Maximum number of elements.
 const LEN_MAX: usize = if cfg!(test) { 2 } else { 128 };
-/// Maximum length of an element or value, in bytes.
+/// Maximum length of an element or value, in bytes. Not for lists, which are not searched.
 const ELEMENT_BYTES_MAX: usize = 64;
 /// Maximum length of all elements together, in bytes: each change copies them.
 const BYTES_MAX: usize = 8 << 10;
 
 const HEADER_BYTES: usize = 3;
 const HAS_TEXT: u8 = 0x80;
+/// Lists have one encoding for clients, and need no extent.
+const LIST_HEADER: [u8; HEADER_BYTES] = [Kind::List as u8, 0, 0];
 
 /// Read-only view of a packed collection in borrowed bytes.
 #[derive(Clone, Copy)]
 pub struct Small<'a> {
     kind: Kind,
     extent: Extent,
-    elements: PackedView<'a>,
+    /// The bytes after the header.
+    body: &'a [u8],
 }
 
 /// Whether collections of a kind can be packed.
@@ -49,7 +53,6 @@ fn element<'a>(name: &'a [u8], value: &'a [u8]) -> Element<'a> {
 /// Order of elements of a kind. Those of hashes and sets stay in order of insertion.
 fn order(kind: Kind, one: &Element<'_>, other: &Element<'_>) -> Ordering {
     match kind {
-        Kind::List => one.name.cmp(other.name),
         Kind::SortedSet => {
             let scores = [one, other].map(|element| Score::decode(element.value));
             let by_score = scores[0].partial_cmp(&scores[1]);
@@ -74,10 +77,15 @@ fn encode(kind: Kind, extent: Extent, packed: &Packed) -> Option<Vec<u8>> {
     Some([&header[..], bytes].concat())
 }
 
+fn encode_list(block: BlockView<'_>) -> Option<Vec<u8>> {
+    let fits = block.len() <= LEN_MAX && block.bytes() <= BYTES_MAX;
+    fits.then(|| block.encoded(&LIST_HEADER))
+}
+
 impl<'a> Small<'a> {
     /// Reads the header of a packed collection.
     pub fn of(bytes: &'a [u8]) -> Self {
-        let (header, elements) = bytes
+        let (header, body) = bytes
             .split_first_chunk()
             .unwrap_or((&[0; HEADER_BYTES], &[0]));
         Small {
@@ -87,7 +95,7 @@ impl<'a> Small<'a> {
                 longest_bytes: header[2].into(),
                 has_text: header[0] & HAS_TEXT != 0,
             },
-            elements: PackedView::new(elements),
+            body,
         }
     }
 
@@ -102,11 +110,18 @@ impl<'a> Small<'a> {
         if !can_be_small(kind) || collection.expires() || extent.peak_len as usize > LEN_MAX {
             return None;
         }
+        if let Some(blocks) = collection.blocks() {
+            let only = blocks
+                .views()
+                .next()
+                .filter(|first| first.len() == blocks.len());
+            return encode_list(only?);
+        }
         let mut packed = Packed::new(false);
         let mut elements: Vec<_> = collection.iter().map(|(n, v)| element(n, v)).collect();
         elements.sort_by(|one, other| match kind {
             Kind::SortedSet => order(kind, one, other),
-            // Lists are sorted already, and other kinds have no order.
+            // Other kinds have no order.
             _ => Ordering::Equal,
         });
         for (index, element) in elements.into_iter().enumerate() {
@@ -117,7 +132,10 @@ impl<'a> Small<'a> {
 
     /// Copies the elements into a [`Collection`]. The seed is the partition's.
     pub fn unpack(self, seed: u64) -> Collection {
-        let mut collection = Collection::new(self.kind, seed);
+        let mut collection = Collection::plain(self.kind, seed);
+        if let Some(block) = self.block() {
+            collection.set_block(block);
+        }
         for (name, value) in self.iter() {
             collection.set(name, value);
         }
@@ -127,6 +145,15 @@ impl<'a> Small<'a> {
 
     /// Returns the encoding with an element set; `None` if it would exceed the limits.
     pub fn with(self, name: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+        if self.kind == Kind::List {
+            let name = name_of(self.kind, name).filter(|_| value.len() <= BYTES_MAX)?;
+            let copy = self
+                .block()
+                .map(|block| Block::copy_of(&block, value.len() + 2));
+            let mut block = copy.unwrap_or_else(|| Block::new(Kind::List));
+            block.set(name, value);
+            return encode_list(block.view());
+        }
         if name.len().max(value.len()) > ELEMENT_BYTES_MAX {
             return None;
         }
@@ -150,8 +177,11 @@ impl<'a> Small<'a> {
         encode(self.kind, extent, &packed)
     }
 
-    /// Returns the encoding without an element; `None` if the element does not exist.
+    /// Returns the encoding without an element; `None` if nothing changes.
     pub fn without(self, name: &[u8]) -> Option<Vec<u8>> {
+        if let Some(name) = name_of(self.kind, name) {
+            return self.without_range(Bounds::Names(name, name));
+        }
         let mut packed = self.to_packed();
         if !packed.remove(name) {
             return None;
@@ -159,8 +189,45 @@ impl<'a> Small<'a> {
         encode(self.kind, self.extent, &packed)
     }
 
+    /// Returns the encoding without the elements within bounds; `None` if nothing changes.
+    pub fn without_range(self, bounds: Bounds<'_>) -> Option<Vec<u8>> {
+        match bounds {
+            Bounds::Names(first, last) => {
+                let mut block = Block::copy_of(&self.block()?, 0);
+                block.remove(first, last);
+                // No limit applies: a gap may be longer than the element whose place it takes.
+                Some(block.view().encoded(&LIST_HEADER))
+            }
+            Bounds::Members(first, last) => {
+                let mut packed = self.to_packed();
+                for (member, score) in self.iter() {
+                    if (first..=last).contains(&(Score::decode(score), member)) {
+                        packed.remove(member);
+                    }
+                }
+                encode(self.kind, self.extent, &packed)
+            }
+        }
+    }
+
+    /// The elements of a list, unless there are none.
+    #[inline]
+    pub fn block(self) -> Option<BlockView<'a>> {
+        BlockView::of(self.kind, self.body)
+    }
+
+    /// The elements of other kinds than lists.
+    #[inline]
+    fn elements(self) -> PackedView<'a> {
+        PackedView::new(if self.kind == Kind::List {
+            &[]
+        } else {
+            self.body
+        })
+    }
+
     fn to_packed(self) -> Packed {
-        Packed::from_bytes(self.elements.as_bytes().to_vec())
+        Packed::from_bytes(self.elements().as_bytes().to_vec())
     }
 
     /// Type of the key's value.
@@ -170,7 +237,10 @@ impl<'a> Small<'a> {
 
     /// Number of elements.
     pub fn len(self) -> usize {
-        self.elements.len()
+        match self.kind {
+            Kind::List => BlockView::len_of(self.body),
+            _ => self.elements().len(),
+        }
     }
 
     /// Largest size of the collection so far.
@@ -180,23 +250,17 @@ impl<'a> Small<'a> {
 
     /// The value of an element.
     pub fn get(self, name: &[u8]) -> Option<&'a [u8]> {
-        self.elements.find(name).map(|element| element.value)
+        self.elements().find(name).map(|element| element.value)
     }
 
     /// The index of an element.
     pub fn index_of(self, name: &[u8]) -> Option<usize> {
-        self.elements.position(name).map(|(index, _)| index)
+        self.elements().position(name).map(|(index, _)| index)
     }
 
-    /// Element and value at an index.
-    pub fn at(self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
-        let found = self.elements.get(index);
-        found.map(|element| (element.name, element.value))
-    }
-
-    /// Elements with their values: of lists by position, of sorted sets by score.
+    /// Elements with their values, those of sorted sets by score. For lists see [`Small::block`].
     pub fn iter(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        let elements = self.elements.iter();
+        let elements = self.elements().iter();
         elements.map(|element| (element.name, element.value))
     }
 
@@ -293,7 +357,7 @@ mod tests {
                 if kind == Kind::Hash || !is_small {
                     prop_assert_eq!(entry.small().is_some(), is_small);
                 }
-                if let Some(small) = entry.small() {
+                if let Some(small) = entry.small().filter(|_| kind != Kind::List) {
                     prop_assert_eq!(small.extent().peak_len, extent.peak_len);
                     prop_assert_eq!(small.extent().longest_bytes, extent.longest_bytes);
                     prop_assert_eq!(small.extent().has_text, extent.has_text);

@@ -3,8 +3,8 @@
 use std::ops::{Bound, Range};
 
 use super::Collection;
-use super::elements::order_of;
 use super::groups::{Group, Groups};
+use crate::store::blocks::{Fields, Item, Items};
 use crate::store::containers::Sequence;
 use crate::store::entry::Entry;
 
@@ -43,6 +43,10 @@ impl StreamId {
             (Some(ms), Some(sequence)) => StreamId { ms, sequence },
             _ => StreamId::MIN,
         }
+    }
+
+    fn name(self) -> u128 {
+        u128::from(self.ms) << 64 | u128::from(self.sequence)
     }
 
     /// The next higher ID; `None` after the highest.
@@ -201,11 +205,14 @@ pub enum Attribute<'a> {
     Pending(&'a [u8], StreamId),
 }
 
+/// The encoded [`Attribute::Mark`].
+const MARK: &[u8] = &[0];
+
 impl<'a> Attribute<'a> {
     /// Encodes the name for an effect: a tag, then the length of the group's name and the name, then the rest.
     pub fn encode(&self) -> Vec<u8> {
         let (tag, group, rest) = match self {
-            Attribute::Mark => return vec![0],
+            Attribute::Mark => return MARK.to_vec(),
             Attribute::Group(group) => (1, *group, Vec::new()),
             Attribute::Consumer(group, consumer) => (2, *group, consumer.to_vec()),
             Attribute::Pending(group, id) => (3, *group, id.to_bytes().to_vec()),
@@ -246,13 +253,20 @@ pub fn encode_fields<'f>(fields: impl Iterator<Item = &'f [u8]>, out: &mut Vec<u
 }
 
 /// Decodes the fields and values of an entry, which alternate.
-pub fn decode_fields(mut encoded: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
-    std::iter::from_fn(move || {
-        let (length, rest) = encoded.split_first_chunk()?;
-        let (text, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-        encoded = rest;
-        Some(text)
-    })
+pub fn decode_fields(encoded: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+    Fields::encoded(encoded)
+}
+
+fn of_item(item: Item<'_>) -> (StreamId, Fields<'_>) {
+    let id = StreamId::new((item.name >> 64) as u64, item.name as u64);
+    (id, item.fields())
+}
+
+fn of_entry(entry: &Entry) -> (StreamId, Fields<'_>) {
+    (
+        StreamId::from_bytes(entry.key()),
+        Fields::encoded(entry.value()),
+    )
 }
 
 /// The entries of a stream, and its groups.
@@ -280,64 +294,108 @@ impl<'a> StreamView<'a> {
 
     /// The mark, updated with the entries that were added since it was written.
     pub fn mark(self) -> StreamMark {
-        let mark = Attribute::Mark.encode();
-        let attributes = self.0.attributes.as_ref();
-        let value = attributes.and_then(|attributes| attributes.get(&mark));
-        let mut mark = value.and_then(StreamMark::decode).unwrap_or_default();
-        let since = (Bound::Excluded(mark.last_id), Bound::Unbounded);
-        mark.entries_added += self.indices(since.0, since.1).len() as u64;
-        let last_id = self.last().map_or(StreamId::MIN, |(id, _)| id);
-        mark.last_id = mark.last_id.max(last_id);
+        let mut mark = self.written_mark();
+        let since = self.indices(Bound::Excluded(mark.last_id), Bound::Unbounded);
+        mark.entries_added += since.len() as u64;
+        mark.last_id = mark.last_id.max(self.top_id());
         mark
+    }
+
+    fn written_mark(self) -> StreamMark {
+        let attributes = self.0.attributes.as_ref();
+        let value = attributes.and_then(|attributes| attributes.get(MARK));
+        value.and_then(StreamMark::decode).unwrap_or_default()
+    }
+
+    fn top_id(self) -> StreamId {
+        self.last_entry().map_or(StreamId::MIN, |(id, _)| id)
     }
 
     /// Highest ID that the stream has ever had.
     pub fn last_id(self) -> StreamId {
-        self.mark().last_id
+        self.written_mark().last_id.max(self.top_id())
     }
 
-    /// The encoded fields of an entry.
+    /// The fields of an entry.
+    pub fn fields(self, id: StreamId) -> Option<Fields<'a>> {
+        match self.0.blocks() {
+            Some(blocks) => blocks.find(id.name()).map(Item::fields),
+            None => self.get(id).map(Fields::encoded),
+        }
+    }
+
+    /// The entry at an index.
+    #[inline]
+    pub fn entry(self, index: usize) -> Option<(StreamId, Fields<'a>)> {
+        match self.0.blocks() {
+            Some(blocks) => blocks.get(index).map(of_item),
+            None => self.sequence()?.get(index).map(of_entry),
+        }
+    }
+
+    /// The entry with the highest ID.
+    pub fn last_entry(self) -> Option<(StreamId, Fields<'a>)> {
+        self.entry(self.len().checked_sub(1)?)
+    }
+
+    /// The entries in a range of indices, double-ended.
+    pub fn entries(
+        self,
+        indices: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = (StreamId, Fields<'a>)> {
+        let indices = indices.start..indices.end.min(self.len());
+        let entries = self
+            .sequence()
+            .map(|sequence| sequence.range(indices.clone()));
+        let items = Items::new(indices, move |index| self.0.blocks()?.block_at(index));
+        items
+            .map(of_item)
+            .chain(entries.into_iter().flatten().map(of_entry))
+    }
+
+    /// The encoded fields of an entry. Prefer [`StreamView::fields`]: this needs a copy of the stream.
     pub fn get(self, id: StreamId) -> Option<&'a [u8]> {
         self.0.get(&id.to_bytes())
     }
 
-    /// The first entry and its encoded fields.
+    /// The first entry and its encoded fields. Prefer [`StreamView::entry`]: this needs a copy of the stream.
     pub fn first(self) -> Option<(StreamId, &'a [u8])> {
         self.range(0..self.len().min(1)).next()
     }
 
-    /// The last entry and its encoded fields.
+    /// The last entry and its encoded fields. Prefer [`StreamView::last_entry`]: this needs a copy of the stream.
     pub fn last(self) -> Option<(StreamId, &'a [u8])> {
         self.range(self.len().saturating_sub(1)..self.len()).next()
     }
 
     /// Indices of the entries with IDs within these bounds.
     pub fn indices(self, min: Bound<StreamId>, max: Bound<StreamId>) -> Range<usize> {
-        let Some(sequence) = self.sequence() else {
-            return 0..0;
-        };
         // Index of the first entry at or after an ID, and of the first entry after it.
-        let at = |id: StreamId| sequence.first_at(order_of(&id.to_bytes()));
-        let behind = |id: StreamId| sequence.first_above(order_of(&id.to_bytes()));
+        let at = |id: StreamId| match self.0.blocks() {
+            Some(blocks) => blocks.count_below(id.name()),
+            None => self.sequence().map_or(0, |all| all.first_at(id.name())),
+        };
+        let behind = |id: StreamId| id.next().map_or(self.len(), at);
         let start = match min {
             Bound::Unbounded => 0,
             Bound::Included(min) => at(min),
             Bound::Excluded(min) => behind(min),
         };
         let end = match max {
-            Bound::Unbounded => sequence.len(),
+            Bound::Unbounded => self.len(),
             Bound::Included(max) => behind(max),
             Bound::Excluded(max) => at(max),
         };
         start..end.max(start)
     }
 
-    /// IDs and encoded fields in a range of indices, double-ended.
+    /// IDs and encoded fields in a range of indices, double-ended. Prefer [`StreamView::entries`]: this needs a copy of
+    /// the stream.
     pub fn range(
         self,
         indices: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (StreamId, &'a [u8])> {
-        let entries = self.sequence().map(|sequence| sequence.range(indices));
+        let entries = self.0.elements.lent().map(|lent| lent.range(indices));
         let entries = entries.into_iter().flatten();
         entries.map(|entry: &Entry| (StreamId::from_bytes(entry.key()), entry.value()))
     }

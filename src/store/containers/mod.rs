@@ -27,12 +27,12 @@ pub use sorted_set::{Scored, SortedSet};
 use super::size_class::size_class;
 
 /// Memory of a vector's buffer, in bytes.
-fn buffer_bytes<T>(vector: &Vec<T>) -> usize {
+pub(super) fn buffer_bytes<T>(vector: &Vec<T>) -> usize {
     size_class(vector.capacity() * size_of::<T>())
 }
 
 /// Reserves room for `more` elements, rounded up to what the allocator's size class holds anyway.
-fn reserve_to_class<T>(vector: &mut Vec<T>, more: usize) {
+pub(super) fn reserve_to_class<T>(vector: &mut Vec<T>, more: usize) {
     let length = vector.len() + more;
     if length > vector.capacity() {
         let fits = size_class(length * size_of::<T>()) / size_of::<T>();
@@ -41,9 +41,24 @@ fn reserve_to_class<T>(vector: &mut Vec<T>, more: usize) {
 }
 
 /// Shrinks a vector's buffer once more than half of it is unused.
-fn give_back<T>(vector: &mut Vec<T>) {
+pub(super) fn give_back<T>(vector: &mut Vec<T>) {
     if vector.len() * 2 < vector.capacity() {
         let fits = size_class(vector.len() * size_of::<T>()) / size_of::<T>();
         vector.shrink_to(fits);
     }
+}
+
+/// Replaces a range of bytes with others, which may be of another length.
+#[inline]
+pub(super) fn splice(bytes: &mut Vec<u8>, place: std::ops::Range<usize>, new: &[u8]) {
+    let (old_length, gone) = (bytes.len(), place.len());
+    if new.len() > gone {
+        reserve_to_class(bytes, new.len() - gone);
+        bytes.extend_from_slice(&new[gone..]);
+    }
+    if new.len() != gone {
+        bytes.copy_within(place.end..old_length, place.start + new.len());
+    }
+    bytes[place.start..][..new.len()].copy_from_slice(new);
+    bytes.truncate(old_length + new.len() - gone);
 }

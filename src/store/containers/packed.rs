@@ -358,19 +358,8 @@ impl Packed {
 
     /// Replaces a range of bytes with others, which may be of another length.
     fn splice(&mut self, place: std::ops::Range<usize>, new: &[u8]) {
-        let (old_length, gone) = (self.bytes.len(), place.len());
-        if new.len() > gone {
-            let more = new.len() - gone;
-            reserve_to_class(&mut self.bytes, more);
-            self.bytes.resize(old_length + more, 0);
-        }
-        self.bytes
-            .copy_within(place.end..old_length, place.start + new.len());
-        self.bytes[place.start..][..new.len()].copy_from_slice(new);
-        if new.len() < gone {
-            self.bytes.truncate(old_length + new.len() - gone);
-            give_back(&mut self.bytes);
-        }
+        super::splice(&mut self.bytes, place, new);
+        give_back(&mut self.bytes);
     }
 }
 

@@ -99,8 +99,18 @@ impl ScoreIndex {
     /// O(log n).
     pub fn rank(&self, score: f64, member: &[u8], members: &impl Members) -> usize {
         debug_assert!(!score.is_nan());
+        self.count_while((score, member), Ordering::is_lt, members)
+    }
+
+    /// Number of elements from the first on whose order relative to a score and member is accepted. O(log n).
+    pub(super) fn count_while(
+        &self,
+        (score, member): (f64, &[u8]),
+        accepts: impl Fn(Ordering) -> bool,
+        members: &impl Members,
+    ) -> usize {
         self.tree
-            .partition_point(|item| compare(item, score, member, members).is_lt())
+            .partition_point(|item| accepts(compare(item, score, member, members)))
     }
 
     /// Number of elements before a bound, which is the rank of the first one after it. O(log n).

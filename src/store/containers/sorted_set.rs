@@ -9,6 +9,8 @@
 //! With 16-byte members in an `Entry` of 48 bytes this is 91 bytes per element at a million elements, all
 //! included, where Redis 7.0 takes 126.
 
+use std::cmp::Ordering;
+
 use super::chunked::Chunked;
 use super::score_index::{Bound, Entries, Members, ScoreIndex};
 use crate::store::table::{Hashed, Table, position};
@@ -206,6 +208,15 @@ impl<E: Scored> SortedSet<E> {
     /// Number of elements before a bound, which is the rank of the first one after it. O(log n).
     pub fn rank_at(&self, bound: Bound<'_>) -> usize {
         self.order.rank_at(bound, &self.elements)
+    }
+
+    /// Number of elements from the first on whose order relative to a score and member is accepted. O(log n).
+    pub(crate) fn count_while(
+        &self,
+        bound: (f64, &[u8]),
+        accepts: impl Fn(Ordering) -> bool,
+    ) -> usize {
+        self.order.count_while(bound, accepts, &self.elements)
     }
 
     /// The element at a rank. O(log n).

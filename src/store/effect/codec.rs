@@ -30,12 +30,15 @@
 //! | 22 | `Sketch` | base, key, value |
 //! | 23 | `FieldUntil` | expiry, key, field, value |
 //! | 24 | `Anew` | version (8 bytes), key |
+//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`) |
+//! | 26 | `RangeDelete` | kind byte, key, first, last |
 //!
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding};
+use crate::store::blocks::BlockView;
 
 impl Effect<'_> {
     /// Appends the encoded effect.
@@ -105,6 +108,22 @@ impl Effect<'_> {
                 out.extend_from_slice(&[12, kind as u8]);
                 put_bytes(out, key);
                 put_bytes(out, element);
+            }
+            Effect::BlockSet { kind, key, block } => {
+                out.extend_from_slice(&[25, kind as u8]);
+                put_bytes(out, key);
+                put_bytes(out, block);
+            }
+            Effect::RangeDelete {
+                kind,
+                key,
+                first,
+                last,
+            } => {
+                out.extend_from_slice(&[26, kind as u8]);
+                put_bytes(out, key);
+                put_bytes(out, first);
+                put_bytes(out, last);
             }
             Effect::AttributeSet { key, name, value } => {
                 out.push(17);
@@ -390,6 +409,18 @@ impl<'a> Effects<'a> {
                     key: self.bytes()?,
                     field: self.bytes()?,
                     value: self.bytes()?,
+                },
+                25 => {
+                    let kind = Kind::from_u8(self.byte()?)?;
+                    let (key, block) = (self.bytes()?, self.bytes()?);
+                    BlockView::checked(kind, block)?;
+                    Effect::BlockSet { kind, key, block }
+                }
+                26 => Effect::RangeDelete {
+                    kind: Kind::from_u8(self.byte()?).filter(|kind| *kind != Kind::String)?,
+                    key: self.bytes()?,
+                    first: self.bytes()?,
+                    last: self.bytes()?,
                 },
                 _ => return None,
             };

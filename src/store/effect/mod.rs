@@ -192,6 +192,30 @@ pub enum Effect<'a> {
         /// The element, as in [`Effect::ElementSet`].
         element: &'a [u8],
     },
+    /// Neighbouring elements of a list or stream are set, each as by [`Effect::ElementSet`]. Not in replicated
+    /// partitions.
+    BlockSet {
+        /// Type of the collection.
+        kind: Kind,
+        /// The key.
+        key: &'a [u8],
+        /// The elements, packed as in memory.
+        block: &'a [u8],
+    },
+    /// All elements of a list, stream or sorted set within two bounds are deleted, and the key with the last one. Not
+    /// in replicated partitions.
+    ///
+    /// The bounds are not indices: a replay over a checkpoint that lacks the key sees only some of its elements.
+    RangeDelete {
+        /// Type of the collection.
+        kind: Kind,
+        /// The key.
+        key: &'a [u8],
+        /// The lowest element, as in [`Effect::ElementSet`]; in a sorted set with its score in front.
+        first: &'a [u8],
+        /// The highest element, in the same form.
+        last: &'a [u8],
+    },
     /// An attribute of a stream holds exactly this value. Attributes are what a stream has besides its entries: its
     /// mark, groups, consumers and pending entries, see [`Attribute`](crate::store::Attribute). A key that is no stream
     /// becomes one, which may be without entries.
@@ -321,6 +345,7 @@ impl<'a> Effect<'a> {
                 | Effect::PutPadded { .. }
                 | Effect::Splice { .. }
                 | Effect::ElementSet { .. }
+                | Effect::BlockSet { .. }
                 | Effect::FieldUntil { .. }
                 | Effect::AttributeSet { .. }
                 | Effect::Count { .. }
@@ -339,6 +364,8 @@ impl<'a> Effect<'a> {
             | Effect::ElementSet { key, .. }
             | Effect::FieldUntil { key, .. }
             | Effect::ElementDelete { key, .. }
+            | Effect::BlockSet { key, .. }
+            | Effect::RangeDelete { key, .. }
             | Effect::AttributeSet { key, .. }
             | Effect::AttributeDelete { key, .. }
             | Effect::StreamTrim { key, .. }

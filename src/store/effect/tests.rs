@@ -17,6 +17,7 @@ enum Owned {
     ElementDelete(u8, Vec<u8>, Vec<u8>),
     AttributeSet(Vec<u8>, Vec<u8>, Vec<u8>),
     AttributeDelete(Vec<u8>, Vec<u8>),
+    RangeDelete(Vec<u8>, Vec<u8>, Vec<u8>),
     StreamTrim(Vec<u8>, [u8; 16]),
     Assertion(Vec<u8>, u8),
     Count(Vec<u8>, Stamp, i64),
@@ -69,6 +70,12 @@ impl Owned {
             },
             Owned::AttributeSet(key, name, value) => Effect::AttributeSet { key, name, value },
             Owned::AttributeDelete(key, name) => Effect::AttributeDelete { key, name },
+            Owned::RangeDelete(key, first, last) => Effect::RangeDelete {
+                kind: Kind::SortedSet,
+                key,
+                first,
+                last,
+            },
             Owned::StreamTrim(key, below) => Effect::StreamTrim { key, below: *below },
             Owned::Assertion(key, kind) => Effect::Assertion {
                 key,
@@ -150,6 +157,7 @@ fn effect() -> impl Strategy<Value = Owned> {
         (element(), bytes()).prop_map(|((c, e), k)| Owned::ElementDelete(c, k, e)),
         (bytes(), bytes(), bytes()).prop_map(|(k, n, v)| Owned::AttributeSet(k, n, v)),
         (bytes(), bytes()).prop_map(|(k, n)| Owned::AttributeDelete(k, n)),
+        (bytes(), bytes(), bytes()).prop_map(|(k, a, b)| Owned::RangeDelete(k, a, b)),
         (bytes(), any::<[u8; 16]>()).prop_map(|(k, id)| Owned::StreamTrim(k, id)),
         (bytes(), 0..6u8).prop_map(|(k, c)| Owned::Assertion(k, c)),
         (bytes(), any::<u64>()).prop_map(|(k, v)| Owned::Anew(k, v)),

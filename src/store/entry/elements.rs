@@ -1,8 +1,10 @@
 //! Access to entries that are collections, packed or not.
 
 use super::{Entry, Parts, Tail};
+use crate::store::blocks::{BlockView, Blocks};
 use crate::store::collection::{
-    Collection, Form, HashView, ListView, SetView, Small, SortedSetView, StreamView, can_be_small,
+    Bounds, Collection, Form, HashView, ListView, SetView, Small, SortedSetView, StreamView,
+    can_be_small,
 };
 use crate::store::effect::{Effect, Kind, StringEncoding};
 
@@ -34,7 +36,7 @@ impl Entry {
         if can_be_small(kind) {
             Self::build(parts, Tail::Packed(&Small::empty(kind)), None)
         } else {
-            Self::with_collection(parts, Box::new(Collection::new(kind, seed)), None)
+            Self::with_collection(parts, Box::new(Collection::plain(kind, seed)), None)
         }
     }
 
@@ -118,6 +120,28 @@ impl Entry {
         }
     }
 
+    /// Sets all elements of a block. Only for databases that are not replicated.
+    pub(in crate::store) fn set_block(&mut self, block: BlockView<'_>, seed: u64) {
+        if let Some(small) = self.small() {
+            let mut collection = Box::new(small.unpack(seed));
+            collection.set_block(block);
+            *self = Self::with_packed(&self.parts(), collection);
+        } else if let Some(collection) = self.collection_mut() {
+            collection.set_block(block);
+        }
+    }
+
+    /// Removes the elements within bounds. Returns those that are still to be freed. Only for databases that are not
+    /// replicated.
+    pub(in crate::store) fn remove_range(&mut self, bounds: Bounds<'_>) -> Option<Entry> {
+        if let Some(small) = self.small() {
+            self.replace_packed(&small.without_range(bounds)?);
+            return None;
+        }
+        let cut = self.collection_mut()?.remove_range(bounds)?;
+        Some(Self::with_collection(&self.parts(), Box::new(cut), None))
+    }
+
     /// Whether the value is a collection of which clients see nothing.
     pub(in crate::store) fn is_empty_collection(&self) -> bool {
         match self.form() {
@@ -127,9 +151,13 @@ impl Entry {
         }
     }
 
-    /// Appends the effects that recreate the key, but not its version and access bits.
+    /// Appends the effects that recreate the key, but not its version and access bits. Nodes of all versions can read them.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let key = self.key();
+        self.encode_as(self.key(), false, out);
+    }
+
+    /// Appends the effects that give a missing key this value and expiry. With `in_bulk`, blocks stay whole.
+    pub(crate) fn encode_as(&self, key: &[u8], in_bulk: bool, out: &mut Vec<u8>) {
         let Some(form) = self.form() else {
             let put = Effect::Put {
                 key,
@@ -140,8 +168,11 @@ impl Entry {
             return put.encode(out);
         };
         let kind = form.kind();
-        for (element, value, at) in self.elements_until() {
-            element_effect(kind, key, (element, value, at)).encode(out);
+        match self.blocks().filter(|_| in_bulk) {
+            Some(blocks) => blocks.for_each(|block| block.encode_effect(key, out)),
+            None => self.for_each_element(|element, value, at| {
+                element_effect(kind, key, (element, value, at)).encode(out);
+            }),
         }
         for (name, value) in self.attributes() {
             Effect::AttributeSet { key, name, value }.encode(out);
@@ -197,14 +228,39 @@ impl Entry {
         }
     }
 
-    /// Elements of a collection with their values, named as in effects; empty for a string.
-    pub fn elements(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.form().into_iter().flat_map(Form::iter)
+    /// The blocks of a list or stream; `None` if the elements are kept otherwise.
+    fn blocks(&self) -> Option<impl Iterator<Item = BlockView<'_>>> {
+        let one = self.small().and_then(Small::block);
+        let many = self.collection().and_then(Collection::blocks);
+        let all = one
+            .into_iter()
+            .chain(many.into_iter().flat_map(Blocks::views));
+        (one.is_some() || many.is_some()).then_some(all)
     }
 
-    /// Elements with their values and, for hash fields, the time of expiry in Unix milliseconds.
+    /// Visits the elements of a collection with their values, named as in effects, and for hash fields the time of
+    /// expiry in Unix milliseconds.
+    pub fn for_each_element(&self, mut visit: impl FnMut(&[u8], &[u8], Option<u64>)) {
+        match self.blocks() {
+            Some(blocks) => blocks
+                .for_each(|block| block.for_each(|element, value| visit(element, value, None))),
+            None => self
+                .elements_until()
+                .for_each(|(element, value, at)| visit(element, value, at)),
+        }
+    }
+
+    /// Like [`Entry::elements_until`], without the times.
+    pub fn elements(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.elements_until()
+            .map(|(element, value, _)| (element, value))
+    }
+
+    /// The elements that [`Entry::for_each_element`] visits. Prefer that: this needs a copy of a list or stream.
     pub fn elements_until(&self) -> impl Iterator<Item = (&[u8], &[u8], Option<u64>)> {
-        let small = self.small().into_iter().flat_map(Small::iter);
+        let list = self.list().filter(|_| self.is_packed());
+        let list = list.map_or_else(Vec::new, |list| list.positioned(0..list.len()).collect());
+        let small = self.small().into_iter().flat_map(Small::iter).chain(list);
         let object = self.collection().into_iter();
         let small = small.map(|(element, value)| (element, value, None));
         small.chain(object.flat_map(Collection::iter_until))

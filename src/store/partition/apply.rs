@@ -4,6 +4,8 @@ use coterie_protocol::{Actor, DatabaseId, Version};
 
 use super::{Garbage, Partition, discard, note_gone};
 use crate::store::access::AccessClock;
+use crate::store::blocks::BlockView;
+use crate::store::collection::Bounds;
 use crate::store::effect::{Effect, Effects, Kind, MalformedEffect, StringEncoding};
 use crate::store::entry::{Entry, Parts};
 use crate::store::keyspace::Keyspace;
@@ -59,6 +61,7 @@ impl Partition {
                 });
             }
             Effect::ElementSet { key, .. }
+            | Effect::BlockSet { key, .. }
             | Effect::FieldUntil { key, .. }
             | Effect::AttributeSet { key, .. } => {
                 self.remove_expired(database, key, version);
@@ -77,12 +80,11 @@ impl Partition {
                     stream.for_each(|stream| stream.remove_attribute(name));
                 });
             }
-            Effect::StreamTrim { key, below } => {
-                self.remove_expired(database, key, version);
-                self.take_from(database, key, Kind::Stream, version, |entry| {
-                    let stream = entry.collection_mut().into_iter();
-                    stream.for_each(|stream| stream.remove_below(&below));
-                });
+            Effect::StreamTrim { key, .. } => {
+                self.remove_range(database, (key, Kind::Stream), effect, version)
+            }
+            Effect::RangeDelete { kind, key, .. } => {
+                self.remove_range(database, (key, kind), effect, version)
             }
             Effect::Count { .. }
             | Effect::HashCount { .. }
@@ -129,6 +131,24 @@ impl Partition {
         self.lapse_fields(database, key, hash, now_ms);
     }
 
+    /// Applies an effect that deletes a range of elements.
+    fn remove_range(
+        &mut self,
+        database: DatabaseId,
+        (key, kind): (&[u8], Kind),
+        effect: &Effect<'_>,
+        version: Version,
+    ) {
+        self.remove_expired(database, key, version);
+        let mut cut = None;
+        self.take_from(database, key, kind, version, |entry| {
+            cut = Bounds::of(effect).and_then(|bounds| entry.remove_range(bounds));
+        });
+        if let Some(cut) = cut {
+            discard(&mut self.garbage, cut);
+        }
+    }
+
     /// Applies an effect that adds to a collection; returns `false` for any other effect.
     fn add(
         &mut self,
@@ -154,6 +174,13 @@ impl Partition {
             } => self.add_to(database, key, Kind::Hash, change, |entry| {
                 entry.set_field(field, value, at, seed);
             }),
+            Effect::BlockSet { kind, key, block } => {
+                if let Some(block) = BlockView::checked(kind, block) {
+                    self.add_to(database, key, kind, change, |entry| {
+                        entry.set_block(block, seed);
+                    });
+                }
+            }
             Effect::AttributeSet { key, name, value } => {
                 self.add_to(database, key, Kind::Stream, change, |entry| {
                     let stream = entry.collection_mut().into_iter();

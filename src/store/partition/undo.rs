@@ -3,10 +3,13 @@
 use coterie_protocol::{DatabaseId, Stamp, Version};
 
 use super::{Partition, discard};
-use crate::store::collection::{Collection, Extent, Trims};
+use crate::store::collection::{Bounds, Collection, Extent, Trims};
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::Entry;
 use crate::store::register::Register;
+
+/// Number of elements in blocks that take about as long to save one by one as a clone of all takes to change.
+const CLONE_ELEMENTS: usize = if cfg!(test) { 1 } else { 256 };
 
 /// State before a change: that of the whole key, or only of the elements that the change affects.
 pub struct Aside(Before);
@@ -60,7 +63,11 @@ impl ElementsBefore {
             Effect::AttributeSet { name, .. } | Effect::AttributeDelete { name, .. } => {
                 (Kind::Stream, vec![attribute(name)])
             }
-            Effect::StreamTrim { below, .. } => (Kind::Stream, collection.registers_below(&below)),
+            Effect::StreamTrim { below, .. } if collection.history.is_some() => {
+                (Kind::Stream, collection.registers_below(&below))
+            }
+            Effect::StreamTrim { .. } => (Kind::Stream, registers_in_range(collection, effect)?),
+            Effect::RangeDelete { kind, .. } => (kind, registers_in_range(collection, effect)?),
             _ => return None,
         };
         let takes = matches!(
@@ -68,6 +75,7 @@ impl ElementsBefore {
             Effect::ElementDelete { .. }
                 | Effect::AttributeDelete { .. }
                 | Effect::StreamTrim { .. }
+                | Effect::RangeDelete { .. }
         );
         if collection.kind() != kind || takes && collection.allocations() <= registers.len() {
             // The change replaces the key, or removes it with its last element: the whole key is needed.
@@ -108,6 +116,17 @@ impl ElementsBefore {
             }
         }
     }
+}
+
+/// Names and registers of the range that an effect deletes; `None` if a copy of the whole collection is cheaper.
+fn registers_in_range(
+    collection: &Collection,
+    effect: &Effect<'_>,
+) -> Option<Vec<(Vec<u8>, Register)>> {
+    let indices = Bounds::of(effect).map_or(0..0, |bounds| collection.indices(bounds));
+    let attributes = collection.attributes().map_or(0, Collection::len);
+    let is_cloned = collection.blocks().is_some() && indices.len() > CLONE_ELEMENTS + attributes;
+    (!is_cloned).then(|| collection.registers_at(indices))
 }
 
 impl Aside {
@@ -155,7 +174,9 @@ impl Partition {
                 entry.is_costly_to_free() || entry.kind() != Kind::String
             }
             // The key is of another type, which the change replaces.
-            Effect::ElementSet { kind, .. } => entry.kind() != *kind,
+            Effect::ElementSet { kind, .. } | Effect::BlockSet { kind, .. } => {
+                entry.kind() != *kind
+            }
             Effect::FieldUntil { .. } => entry.kind() != Kind::Hash,
             Effect::AttributeSet { .. } => entry.kind() != Kind::Stream,
             _ => false,

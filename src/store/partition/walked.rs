@@ -162,14 +162,15 @@ fn read_plain(
     let kind = entry.kind();
     let collection = entry.collection_mut()?;
     let reader = slices.reader.get_or_insert_with(|| {
-        let reader = Reader::default();
-        collection.begin_reading(&reader);
+        let mut reader = Reader::default();
+        collection.begin_reading(&mut reader);
         reader
     });
     let has_more = collection.read(reader, slice, |element, value, at| {
         element_effect(kind, key, (element, value, at)).encode(out);
     })?;
     let has_more = has_more
+        || reader.read_blocks(slice, |block| block.encode_effect(key, out))
         || collection.read_attributes(reader, slice, |name, value| {
             Effect::AttributeSet { key, name, value }.encode(out);
         });

@@ -12,8 +12,8 @@ use super::write::{put_number, put_string};
 use super::{Elements, Pairs, Value};
 use crate::store::effect::Kind;
 use crate::store::{
-    Attribute, ConsumerState, Group, GroupState, PendingState, StreamId, StreamMark, StreamView,
-    decode_fields, encode_fields,
+    Attribute, ConsumerState, Fields, Group, GroupState, PendingState, StreamId, StreamMark,
+    StreamView, encode_fields,
 };
 
 /// Flags of an entry.
@@ -284,7 +284,7 @@ pub fn encode(stream: StreamView<'_>, out: &mut Vec<u8>) {
     let mark = stream.mark();
     put_number(stream.len() as u64, out);
     put_id(mark.last_id, out);
-    put_id(stream.first().map_or(StreamId::MIN, |(id, _)| id), out);
+    put_id(stream.entry(0).map_or(StreamId::MIN, |(id, _)| id), out);
     put_id(mark.max_deleted_id, out);
     put_number(mark.entries_added, out);
     put_number(stream.groups().count() as u64, out);
@@ -329,15 +329,18 @@ fn encode_group(group: &Group, out: &mut Vec<u8>) {
 /// Splits the entries into listpacks. Returns each with the id of its first entry.
 fn nodes(stream: StreamView<'_>) -> Vec<(StreamId, Vec<u8>)> {
     let mut nodes = Vec::new();
-    let mut entries = stream.range(0..stream.len()).peekable();
-    while let Some((first, _)) = entries.peek().copied() {
+    let mut entries = stream.entries(0..stream.len()).peekable();
+    while let Some(&(first, _)) = entries.peek() {
         let mut node = Vec::new();
         let mut bytes = 0;
         while node.len() < NODE_ENTRIES_MAX && bytes < NODE_BYTES_MAX {
             let Some((id, fields)) = entries.next() else {
                 break;
             };
-            bytes += fields.len();
+            bytes += fields
+                .clone()
+                .map(|text| text.len() + size_of::<u32>())
+                .sum::<usize>();
             node.push((id, fields));
         }
         nodes.push((first, encode_node(first, &node)));
@@ -345,28 +348,31 @@ fn nodes(stream: StreamView<'_>) -> Vec<(StreamId, Vec<u8>)> {
     nodes
 }
 
-fn encode_node(first: StreamId, entries: &[(StreamId, &[u8])]) -> Vec<u8> {
+fn encode_node(first: StreamId, entries: &[(StreamId, Fields<'_>)]) -> Vec<u8> {
     let mut pack = Builder::new();
     pack.push_number(entries.len() as i64);
     pack.push_number(0);
-    let encoded = entries.first().map_or(&b""[..], |(_, fields)| *fields);
-    let master: Vec<&[u8]> = decode_fields(encoded).step_by(2).collect();
+    let texts = entries
+        .iter()
+        .take(1)
+        .flat_map(|(_, fields)| fields.clone());
+    let master: Vec<&[u8]> = texts.step_by(2).collect();
     pack.push_number(master.len() as i64);
     master.iter().for_each(|field| pack.push(field));
     pack.push_number(0);
     for (id, fields) in entries {
-        let names = decode_fields(fields).step_by(2);
+        let names = fields.clone().step_by(2);
         let are_same = names.eq(master.iter().copied());
         pack.push_number(if are_same { SAME_FIELDS } else { 0 });
         pack.push_number(id.ms.wrapping_sub(first.ms) as i64);
         pack.push_number(id.sequence.wrapping_sub(first.sequence) as i64);
         if are_same {
-            (decode_fields(fields).skip(1).step_by(2)).for_each(|value| pack.push(value));
+            (fields.clone().skip(1).step_by(2)).for_each(|value| pack.push(value));
             pack.push_number(master.len() as i64 + 3);
         } else {
-            let count = decode_fields(fields).count() / 2;
+            let count = fields.clone().count() / 2;
             pack.push_number(count as i64);
-            decode_fields(fields).for_each(|text| pack.push(text));
+            fields.clone().for_each(|text| pack.push(text));
             pack.push_number(2 * count as i64 + 4);
         }
     }

@@ -210,6 +210,8 @@ impl KeyState {
             Effect::Delete { .. } => self.delete(stamp, context),
             Effect::PutPadded { .. }
             | Effect::Splice { .. }
+            | Effect::BlockSet { .. }
+            | Effect::RangeDelete { .. }
             | Effect::Clear
             | Effect::Operation { .. }
             | Effect::Swap { .. } => {

@@ -179,14 +179,14 @@ fn a_newer_format_is_refused() {
     drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
     let path = directory.path().join("FORMAT");
     let format = fs::read_to_string(&path).unwrap();
-    fs::write(&path, format.replace("version 2", "version 3\nnew: things")).unwrap();
+    fs::write(&path, format.replace("version 3", "version 4\nnew: things")).unwrap();
     let error = Log::open(options(directory.path(), Durability::Os), START).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 3,
-                supported: 2,
+                found: 4,
+                supported: 3,
                 ..
             }
         ),
@@ -208,9 +208,12 @@ fn an_older_format_is_raised_so_that_its_program_refuses_the_directory() {
     drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
     let path = directory.path().join("FORMAT");
     let format = fs::read_to_string(&path).unwrap();
-    fs::write(&path, format!("coterie log\nversion 1\nid {:032x}\n", 7)).unwrap();
-    drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
-    assert_eq!(fs::read_to_string(&path).unwrap(), format);
+    for version in [1, 2] {
+        let older = format!("coterie log\nversion {version}\nid {:032x}\n", 7);
+        fs::write(&path, older).unwrap();
+        drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
+        assert_eq!(fs::read_to_string(&path).unwrap(), format);
+    }
 }
 
 #[test]

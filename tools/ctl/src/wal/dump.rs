@@ -129,6 +129,18 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
             let (key, element) = (text(key), text(element));
             write!(output, " remove {kind:?} {key} {element}")
         }
+        Effect::BlockSet { kind, key, block } => {
+            write!(output, " set-block {kind:?} {} {}", text(key), text(block))
+        }
+        Effect::RangeDelete {
+            kind,
+            key,
+            first,
+            last,
+        } => {
+            let (key, first, last) = (text(key), text(first), text(last));
+            write!(output, " remove-range {kind:?} {key} {first} {last}")
+        }
         Effect::AttributeSet { key, name, value } => {
             let (key, name, value) = (text(key), text(name), text(value));
             write!(output, " set-attribute {key} {name} {value}")

@@ -1,0 +1,215 @@
+//! A block that owns its bytes, and its changes.
+
+use smallvec::SmallVec;
+
+use super::view::{BlockView, Cursor, put_gap};
+use super::{fields, name_of, step, varint};
+use crate::store::containers::{buffer_bytes, give_back, splice};
+use crate::store::effect::Kind;
+use crate::store::size_class::size_class;
+
+/// A block with this many elements only fills up its allocation. Searches within a block are linear.
+const LEN_FULL: usize = if cfg!(test) { 12 } else { 256 };
+const LEN_MAX: usize = 2 * LEN_FULL;
+/// Size in bytes that only a block of one element exceeds. A change moves up to that much.
+const BYTES_MAX: usize = if cfg!(test) { 512 } else { 8192 };
+/// Bytes that a head and a gap rarely exceed.
+const HEAD_BYTES: usize = 8;
+
+/// Neighbouring elements of a list or stream in one allocation.
+pub struct Block {
+    pub(super) first: u128,
+    pub(super) last: u128,
+    /// Shared names, values and heads, as in [`BlockView`].
+    bytes: Vec<u8>,
+    len: u16,
+    shared_bytes: u16,
+    head_bytes: u16,
+    kind: Kind,
+}
+
+/// A clone has the same capacity, so that it can take the original's place in memory accounts.
+impl Clone for Block {
+    fn clone(&self) -> Self {
+        Block::copy_of(&self.view(), self.bytes.capacity() - self.bytes.len())
+    }
+}
+
+impl Block {
+    /// An empty block.
+    pub fn new(kind: Kind) -> Self {
+        Block {
+            first: 0,
+            last: 0,
+            bytes: Vec::new(),
+            len: 0,
+            shared_bytes: 0,
+            head_bytes: 0,
+            kind,
+        }
+    }
+
+    /// Copies a block, with room for `more` bytes.
+    pub fn copy_of(view: &BlockView<'_>, more: usize) -> Self {
+        let mut bytes = Vec::with_capacity(size_class(view.bytes() + more));
+        for part in [view.shared, view.values, view.heads] {
+            bytes.extend_from_slice(part);
+        }
+        Block {
+            first: view.first,
+            last: view.last,
+            bytes,
+            len: view.len as u16,
+            shared_bytes: view.shared.len() as u16,
+            head_bytes: view.heads.len() as u16,
+            kind: view.kind,
+        }
+    }
+
+    /// The block to read.
+    #[inline]
+    pub fn view(&self) -> BlockView<'_> {
+        let (shared, rest) = self.bytes.split_at(self.shared_bytes.into());
+        let (values, heads) = rest.split_at(rest.len() - usize::from(self.head_bytes));
+        BlockView {
+            kind: self.kind,
+            len: self.len(),
+            first: self.first,
+            last: self.last,
+            shared,
+            values,
+            heads,
+        }
+    }
+
+    /// Number of elements.
+    pub fn len(&self) -> usize {
+        self.len.into()
+    }
+
+    pub(super) fn allocated_bytes(&self) -> usize {
+        buffer_bytes(&self.bytes)
+    }
+
+    /// Whether a value of this length should be added at an end, and not begin another block.
+    pub(super) fn has_room(&self, length: usize) -> bool {
+        let most = match self.len() {
+            ..LEN_FULL => BYTES_MAX,
+            LEN_FULL..LEN_MAX => self.bytes.capacity().min(BYTES_MAX),
+            _ => 0,
+        };
+        self.bytes.len() + length + HEAD_BYTES <= most
+    }
+
+    pub(super) fn is_oversized(&self) -> bool {
+        self.len() > LEN_MAX || self.len > 1 && self.bytes.len() > BYTES_MAX
+    }
+
+    /// Whether two blocks together are at most half full.
+    pub(super) fn is_sparse_with(&self, other: &Block) -> bool {
+        self.len() + other.len() <= LEN_FULL / 2
+            && self.bytes.len() + other.bytes.len() <= BYTES_MAX / 2
+    }
+
+    /// Sets an element to a value as effects have it.
+    pub fn set(&mut self, name: u128, value: &[u8]) {
+        if self.kind == Kind::List {
+            return self.replace(name, name, Some(value));
+        }
+        if self.len == 0 {
+            self.bytes = fields::shared_of(value).to_vec();
+            self.shared_bytes = self.bytes.len() as u16;
+        }
+        let mut packed = fields::Buffer::new();
+        fields::pack(self.view().shared, value, &mut packed);
+        self.replace(name, name, Some(&packed));
+    }
+
+    /// Removes the elements from one name to another, both included.
+    pub fn remove(&mut self, first: u128, last: u128) {
+        if first <= last {
+            self.replace(first, last, None);
+        }
+    }
+
+    /// Replaces the elements from one name to another with nothing, or with one that has the first name.
+    fn replace(&mut self, first: u128, last: u128, value: Option<&[u8]>) {
+        let view = self.view();
+        let (before, after) = (
+            view.before(first),
+            last.checked_add(1).and_then(|name| view.seek(name)),
+        );
+        let ends = |it: &Cursor| (it.index + 1, it.head.end, it.value.end);
+        let starts = |it: &Cursor| (it.index, it.head.start, it.value.start);
+        let from = before.as_ref().map_or((0, 0, 0), ends);
+        let to = after
+            .as_ref()
+            .map_or((view.len, view.heads.len(), view.values.len()), starts);
+        let (values_at, heads_at) = (view.shared.len(), view.shared.len() + view.values.len());
+
+        let (before, after) = (before.map(|it| it.name), after.map(|it| it.name));
+        let new = value.map(|_| first);
+        let mut heads = SmallVec::<[u8; 64]>::new();
+        if let Some(value) = value {
+            self.link(before, new, &mut heads);
+            varint::put(&mut heads, (value.len() as u128) << 1);
+        }
+        self.link(new.or(before), after, &mut heads);
+
+        if before.is_none() {
+            self.first = new.or(after).unwrap_or(0);
+        }
+        if after.is_none() {
+            self.last = new.or(before).unwrap_or(0);
+        }
+        self.len = self.len + u16::from(new.is_some()) - (to.0 - from.0) as u16;
+        self.head_bytes = self.head_bytes + heads.len() as u16 - (to.1 - from.1) as u16;
+        splice(&mut self.bytes, heads_at + from.1..heads_at + to.1, &heads);
+        splice(
+            &mut self.bytes,
+            values_at + from.2..values_at + to.2,
+            value.unwrap_or_default(),
+        );
+        give_back(&mut self.bytes);
+    }
+
+    /// Appends the gap between two neighbours, if they exist and need one.
+    #[inline]
+    fn link(&self, from: Option<u128>, to: Option<u128>, out: &mut impl Extend<u8>) {
+        if let (Some(from), Some(to)) = (from, to)
+            && to - from != step(self.kind)
+        {
+            put_gap(out, from, to);
+        }
+    }
+
+    /// Adds the elements of the following block.
+    pub(super) fn append(&mut self, next: &Block) {
+        next.view().for_each(|element, value| {
+            if let Some(name) = name_of(self.kind, element) {
+                self.set(name, value);
+            }
+        });
+    }
+
+    /// Moves about the second half of the bytes to a new block. There must be at least two elements.
+    pub(super) fn split(&mut self) -> Block {
+        let view = self.view();
+        let half = (view.values.len() + view.heads.len()) / 2;
+        let mut cut = view.front();
+        while cut.index == 0 || cut.index + 1 < view.len && cut.value.end + cut.head.end <= half {
+            view.advance(&mut cut);
+        }
+        let rest = BlockView {
+            len: view.len - cut.index,
+            first: cut.name,
+            values: &view.values[cut.value.start..],
+            heads: &view.heads[cut.head.start..],
+            ..view
+        };
+        let rest = Block::copy_of(&rest, 0);
+        self.remove(cut.name, u128::MAX);
+        self.bytes.shrink_to(size_class(self.bytes.len()));
+        rest
+    }
+}

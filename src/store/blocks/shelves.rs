@@ -1,0 +1,364 @@
+//! The index of a list's or stream's blocks: a vector of *shelves*, each a vector of some dozen blocks.
+//!
+//! Names are found by binary search, indices by adding up lengths from the nearer end: at ten million elements at most
+//! some 500 numbers. A clone shares the shelves until one side changes them, so it serves as a snapshot for a
+//! checkpoint or a rollback.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{Block, BlockView, Item, Items, name_of};
+use crate::store::containers::{buffer_bytes, give_back, reserve_to_class};
+use crate::store::effect::Kind;
+
+/// Limits of a shelf of several blocks. They bound the copy that the first change after a clone makes.
+const SHELF_BLOCKS_MAX: usize = if cfg!(test) { 4 } else { 64 };
+const SHELF_BYTES_MAX: usize = if cfg!(test) { 4096 } else { 512 << 10 };
+/// Memory of an `Arc` with a vector, in bytes.
+const ARC_BYTES: usize = 48;
+
+/// The elements of a list or stream, in order of their names.
+#[derive(Clone)]
+pub struct Blocks {
+    /// No shelf is empty, and no block.
+    shelves: Vec<Shelf>,
+    len: usize,
+    /// Memory of the shelves' contents.
+    bytes: usize,
+    kind: Kind,
+}
+
+#[derive(Clone)]
+struct Shelf {
+    blocks: Arc<Vec<Block>>,
+    /// Number of elements.
+    len: usize,
+    bytes: usize,
+}
+
+impl Shelf {
+    fn of(mut blocks: Vec<Block>) -> Self {
+        // A copy of the vector has no spare capacity, and must take as much memory.
+        blocks.shrink_to_fit();
+        let bytes: usize = blocks.iter().map(Block::allocated_bytes).sum();
+        Shelf {
+            len: blocks.iter().map(Block::len).sum(),
+            bytes: bytes + buffer_bytes(&blocks) + ARC_BYTES,
+            blocks: Arc::new(blocks),
+        }
+    }
+}
+
+/// The last of some parts that begins at or before a name, or else the first.
+#[inline]
+fn part_with<T>(parts: &[T], name: u128, first: impl Fn(&T) -> u128) -> usize {
+    match parts {
+        [] | [_] => 0,
+        [.., last] if first(last) <= name => parts.len() - 1,
+        [_, second, ..] if name < first(second) => 0,
+        [_, rest @ ..] => rest.partition_point(|part| first(part) <= name),
+    }
+}
+
+/// The part with the element at an index, and the index within it. All parts have `total` elements together.
+#[inline]
+fn part_at<T>(
+    parts: &[T],
+    total: usize,
+    index: usize,
+    len: impl Fn(&T) -> usize,
+) -> Option<(&T, usize)> {
+    if index < total / 2 {
+        let mut end = 0;
+        parts.iter().find_map(|part| {
+            end += len(part);
+            (index < end).then(|| (part, index + len(part) - end))
+        })
+    } else {
+        let mut start = total;
+        parts.iter().rev().find_map(|part| {
+            start -= len(part);
+            Some((part, index.checked_sub(start)?))
+        })
+    }
+}
+
+/// Number of elements before a part. All parts have `total` elements together.
+fn len_before<T>(parts: &[T], total: usize, at: usize, len: impl Fn(&T) -> usize) -> usize {
+    match at < parts.len() / 2 {
+        true => parts[..at].iter().map(len).sum(),
+        false => total - parts[at..].iter().map(len).sum::<usize>(),
+    }
+}
+
+/// Removes empty blocks, joins sparse ones, and splits those that are too large.
+fn tidy(blocks: &mut Vec<Block>) {
+    blocks.retain(|block| block.len() > 0);
+    blocks.dedup_by(|next, block| {
+        let is_sparse = block.is_sparse_with(next);
+        if is_sparse {
+            block.append(next);
+        }
+        is_sparse
+    });
+    let mut at = 0;
+    while let Some(block) = blocks.get_mut(at) {
+        if block.is_oversized() {
+            let rest = block.split();
+            blocks.insert(at + 1, rest);
+        } else {
+            at += 1;
+        }
+    }
+}
+
+impl Blocks {
+    /// An empty list or stream.
+    pub fn new(kind: Kind) -> Self {
+        Blocks {
+            shelves: Vec::new(),
+            len: 0,
+            bytes: 0,
+            kind,
+        }
+    }
+
+    /// Whether these are the elements of a list or of a stream.
+    #[cfg(test)]
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// Number of elements.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Memory of the blocks and their index, in bytes, including what is shared with clones. O(1).
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes + buffer_bytes(&self.shelves)
+    }
+
+    /// All blocks, in order.
+    pub fn views(&self) -> impl Iterator<Item = BlockView<'_>> {
+        self.shelves
+            .iter()
+            .flat_map(|shelf| shelf.blocks.iter().map(Block::view))
+    }
+
+    /// The block with the element at an index, and the index within it.
+    #[inline]
+    pub fn block_at(&self, index: usize) -> Option<(BlockView<'_>, usize)> {
+        if index >= self.len {
+            return None;
+        }
+        let (shelf, index) = part_at(&self.shelves, self.len, index, |shelf| shelf.len)?;
+        let (block, index) = part_at(&shelf.blocks, shelf.len, index, Block::len)?;
+        Some((block.view(), index))
+    }
+
+    /// The element at an index.
+    #[inline]
+    pub fn get(&self, index: usize) -> Option<Item<'_>> {
+        let (block, index) = self.block_at(index)?;
+        block.get(index)
+    }
+
+    /// The elements at these indices; indices beyond the end are ignored.
+    pub fn range(&self, indices: Range<usize>) -> impl DoubleEndedIterator<Item = Item<'_>> {
+        Items::new(indices.start..indices.end.min(self.len), |index| {
+            self.block_at(index)
+        })
+    }
+
+    /// Numbers of the shelf and of its block in which a name belongs; `None` if there are no elements.
+    #[inline]
+    fn place_of(&self, name: u128) -> Option<(usize, usize)> {
+        let shelf = part_with(&self.shelves, name, |shelf| shelf.blocks[0].first);
+        let blocks = &self.shelves.get(shelf)?.blocks;
+        Some((shelf, part_with(blocks, name, |block| block.first)))
+    }
+
+    /// The element with a name.
+    pub fn find(&self, name: u128) -> Option<Item<'_>> {
+        let (shelf, at) = self.place_of(name)?;
+        let block = self.shelves[shelf].blocks[at].view();
+        let found = block.seek(name).filter(|found| found.name == name)?;
+        Some(block.item(&found))
+    }
+
+    /// Number of elements with a lower name.
+    pub fn count_below(&self, name: u128) -> usize {
+        let Some((shelf, at)) = self.place_of(name) else {
+            return 0;
+        };
+        let Shelf { blocks, len, .. } = &self.shelves[shelf];
+        let block = blocks[at].view();
+        len_before(&self.shelves, self.len, shelf, |shelf| shelf.len)
+            + len_before(blocks, *len, at, Block::len)
+            + block.seek(name).map_or(block.len, |found| found.index)
+    }
+
+    /// Sets an element to a value as effects have it.
+    pub fn set(&mut self, name: u128, value: &[u8]) {
+        if let Some((shelf, at)) = self.place_of(name) {
+            let block = &self.shelves[shelf].blocks[at];
+            if block.has_room(value.len()) || (block.first..=block.last).contains(&name) {
+                return self.change_block(shelf, at, |block| block.set(name, value));
+            }
+        }
+        let mut block = Block::new(self.kind);
+        block.set(name, value);
+        self.insert(block);
+    }
+
+    /// Sets all elements of a block: at once if they are above all present ones.
+    pub fn set_all(&mut self, new: BlockView<'_>) {
+        if self.count_below(new.first) == self.len {
+            return self.insert(Block::copy_of(&new, 0));
+        }
+        new.for_each(|element, value| {
+            if let Some(name) = name_of(self.kind, element) {
+                self.set(name, value);
+            }
+        });
+    }
+
+    /// Adds a block that overlaps no other.
+    fn insert(&mut self, block: Block) {
+        match self.place_of(block.first) {
+            Some((shelf, at)) => self.change_shelf(shelf, |blocks| {
+                let at = at + usize::from(blocks[at].first < block.first);
+                blocks.insert(at, block);
+            }),
+            None => self.insert_shelves(0, vec![block]),
+        }
+    }
+
+    /// Removes an element, if it exists.
+    pub fn remove(&mut self, name: u128) {
+        if let Some((shelf, at)) = self.place_of(name) {
+            self.change_block(shelf, at, |block| block.remove(name, name));
+        }
+    }
+
+    /// Removes the elements from one name to another, both included. Returns the whole shelves among them, which may
+    /// take long to free.
+    pub fn remove_range(&mut self, first: u128, last: u128) -> Blocks {
+        let (from, to) = match (self.place_of(first), self.place_of(last)) {
+            (Some(from), Some(to)) if first <= last => (from, to),
+            _ => return Blocks::new(self.kind),
+        };
+        let cut = self.take_shelves((from.0 + 1).min(to.0)..to.0);
+        if from == to {
+            self.change_block(from.0, from.1, |block| block.remove(first, last));
+            return cut;
+        }
+        for shelf in (from.0..=to.0.min(from.0 + 1)).rev() {
+            self.change_shelf(shelf, |blocks| {
+                blocks.retain(|block| block.first < first || last < block.last);
+                let touched = blocks
+                    .iter_mut()
+                    .filter(|block| block.first <= last && first <= block.last);
+                touched.for_each(|block| block.remove(first, last));
+            });
+        }
+        cut
+    }
+
+    /// Drops the first shelf if it has at most this many elements. Returns the number of dropped elements.
+    pub fn release(&mut self, most: usize) -> usize {
+        let is_within = self.shelves.first().is_some_and(|shelf| shelf.len <= most);
+        self.take_shelves(0..usize::from(is_within)).len
+    }
+
+    fn take_shelves(&mut self, numbers: Range<usize>) -> Blocks {
+        let shelves: Vec<Shelf> = self.shelves.drain(numbers).collect();
+        give_back(&mut self.shelves);
+        let len = shelves.iter().map(|shelf| shelf.len).sum();
+        let bytes = shelves.iter().map(|shelf| shelf.bytes).sum();
+        self.len -= len;
+        self.bytes -= bytes;
+        Blocks {
+            shelves,
+            len,
+            bytes,
+            kind: self.kind,
+        }
+    }
+
+    #[inline]
+    fn change_block(&mut self, number: usize, at: usize, change: impl FnOnce(&mut Block)) {
+        let shelf = &mut self.shelves[number];
+        let blocks = Arc::make_mut(&mut shelf.blocks);
+        let size = |block: &Block| (block.len(), block.allocated_bytes());
+        let old = size(&blocks[at]);
+        change(&mut blocks[at]);
+        let (block, new) = (&blocks[at], size(&blocks[at]));
+        (shelf.len, shelf.bytes) = (shelf.len + new.0 - old.0, shelf.bytes + new.1 - old.1);
+        (self.len, self.bytes) = (self.len + new.0 - old.0, self.bytes + new.1 - old.1);
+        let joins = |at: usize| {
+            blocks
+                .get(at)
+                .is_some_and(|other| block.is_sparse_with(other))
+        };
+        let is_sparse = new.0 < old.0 && (new.0 == 0 || joins(at + 1) || joins(at.wrapping_sub(1)));
+        if is_sparse || block.is_oversized() {
+            self.change_shelf(number, |_| {});
+        }
+    }
+
+    /// Changes the blocks of a shelf in any way that keeps their order.
+    fn change_shelf(&mut self, number: usize, change: impl FnOnce(&mut Vec<Block>)) {
+        let shelf = &mut self.shelves[number];
+        let mut blocks = std::mem::take(Arc::make_mut(&mut shelf.blocks));
+        change(&mut blocks);
+        tidy(&mut blocks);
+        if blocks.is_empty() || overflow(&blocks) {
+            self.take_shelves(number..number + 1);
+            return self.insert_shelves(number, blocks);
+        }
+        let new = Shelf::of(blocks);
+        self.len = self.len + new.len - shelf.len;
+        self.bytes = self.bytes + new.bytes - shelf.bytes;
+        *shelf = new;
+    }
+
+    /// Inserts as many shelves as these blocks need.
+    fn insert_shelves(&mut self, number: usize, mut blocks: Vec<Block>) {
+        while overflow(&blocks) {
+            self.insert_shelves(number, blocks.split_off(blocks.len() / 2));
+        }
+        if !blocks.is_empty() {
+            let shelf = Shelf::of(blocks);
+            self.len += shelf.len;
+            self.bytes += shelf.bytes;
+            reserve_to_class(&mut self.shelves, 1);
+            self.shelves.insert(number, shelf);
+        }
+    }
+
+    /// Panics if a count or a limit is wrong.
+    #[cfg(test)]
+    pub(super) fn check(&self) {
+        for shelf in &self.shelves {
+            let counted = Shelf::of(shelf.blocks.to_vec());
+            assert_eq!((shelf.len, shelf.bytes), (counted.len, counted.bytes));
+            assert!((1..=SHELF_BLOCKS_MAX).contains(&shelf.blocks.len()));
+            assert!(
+                shelf
+                    .blocks
+                    .iter()
+                    .all(|block| block.len() > 0 && !block.is_oversized())
+            );
+        }
+        let counted = self.clone().take_shelves(0..self.shelves.len());
+        assert_eq!((self.len, self.bytes), (counted.len, counted.bytes));
+    }
+}
+
+/// Whether these blocks are too much for one shelf.
+fn overflow(blocks: &[Block]) -> bool {
+    let bytes: usize = blocks.iter().map(Block::allocated_bytes).sum();
+    blocks.len() > SHELF_BLOCKS_MAX || blocks.len() > 1 && bytes > SHELF_BYTES_MAX
+}
