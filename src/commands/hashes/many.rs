@@ -12,12 +12,15 @@ use crate::store::{HashView, Kind};
 pub fn hset(call: &mut Call<'_, '_>) -> CommandResult {
     check_pairs(call, "hset")?;
     let fields = call.request.iter().skip(2).step_by(2);
-    let created = match hash(call)? {
+    let merges = call.transaction.is_replicated();
+    let missing = match hash(call)? {
+        _ if !merges => 0,
         Some(hash) => count_distinct(fields.filter(|field| hash.get(field).is_none())),
         None => count_distinct(fields),
     };
-    set_pairs(call)?;
-    call.reply.integer(created as i64);
+    let added = set_pairs(call)?;
+    call.reply
+        .integer(if merges { missing } else { added } as i64);
     Ok(())
 }
 
@@ -39,7 +42,7 @@ fn check_pairs(call: &Call<'_, '_>, command: &'static str) -> CommandResult {
     }
 }
 
-fn set_pairs(call: &mut Call<'_, '_>) -> CommandResult {
+fn set_pairs(call: &mut Call<'_, '_>) -> Result<usize, CommandError> {
     let request = call.request;
     let pairs = (2..request.len())
         .step_by(2)

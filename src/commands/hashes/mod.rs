@@ -15,7 +15,7 @@ pub use table::COMMANDS;
 use smallvec::SmallVec;
 
 use super::value::hash_of;
-use super::{Call, CommandError, CommandResult};
+use super::{Call, CommandError};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{HashView, Kind};
@@ -25,12 +25,13 @@ fn hash<'t>(call: &'t mut Call<'_, '_>) -> Result<Option<HashView<'t>>, CommandE
     hash_of(call.transaction.get(call.database, call.request.arg(1)))
 }
 
-/// Sets fields of the hash at the call's key, which is created if missing, and sends `event`.
+/// Sets fields of the hash at the call's key, which is created if missing, and sends `event`. Returns the number of
+/// new fields; 0 where replicas merge.
 fn set_fields<'a>(
     call: &mut Call<'_, '_>,
     pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     event: &'static str,
-) -> CommandResult {
+) -> Result<usize, CommandError> {
     let key = call.request.arg(1);
     let kind = Kind::Hash;
     let sets = pairs.map(|(element, value)| Effect::ElementSet {
@@ -42,7 +43,7 @@ fn set_fields<'a>(
     let effects: SmallVec<[Effect<'_>; 1]> = sets.collect();
     // The log repeats the key for each field, so more room may be needed than was reserved for the arguments.
     call.reserve(&effects, 0)?;
-    call.transaction.apply_all(call.database, &effects);
+    let added = call.transaction.apply_counting(call.database, &effects);
     call.notify(EventClasses::HASH, event, key);
-    Ok(())
+    Ok(added)
 }

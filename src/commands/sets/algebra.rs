@@ -21,6 +21,35 @@ enum Operation {
     Difference,
 }
 
+/// Copies of members in one buffer.
+#[derive(Default)]
+struct Members {
+    bytes: Vec<u8>,
+    places: Vec<std::ops::Range<usize>>,
+}
+
+impl Members {
+    fn len(&self) -> usize {
+        self.places.len()
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        self.places.iter().map(|place| &self.bytes[place.clone()])
+    }
+}
+
+impl<'a> FromIterator<&'a [u8]> for Members {
+    fn from_iter<I: IntoIterator<Item = &'a [u8]>>(members: I) -> Self {
+        let mut all = Members::default();
+        members.into_iter().for_each(|member| {
+            let start = all.bytes.len();
+            all.bytes.extend_from_slice(member);
+            all.places.push(start..all.bytes.len());
+        });
+        all
+    }
+}
+
 /// `SINTER`: returns the members that all sets have in common.
 pub fn sinter(call: &mut Call<'_, '_>) -> CommandResult {
     answer(call, Operation::Intersection)
@@ -128,7 +157,7 @@ fn combine(
     keys: std::ops::Range<usize>,
     operation: Operation,
     limit: usize,
-) -> Result<Vec<Vec<u8>>, CommandError> {
+) -> Result<Members, CommandError> {
     let (database, request) = (call.database, call.request);
     // Every key is checked, even if the first one decides the result: any of them may hold another type.
     for index in keys.clone() {
@@ -138,33 +167,40 @@ fn combine(
     let mut sets = keys.map(|index| transaction.find(database, request.arg(index))?.set());
     Ok(match operation {
         Operation::Intersection => intersection(sets.collect(), limit),
-        Operation::Union => {
-            let mut seen = HashSet::new();
-            let members = sets.flatten().flat_map(SetView::iter);
-            let new = members.filter(|member| seen.insert(*member));
-            new.map(<[u8]>::to_vec).collect()
-        }
+        Operation::Union => union(sets.flatten().collect()),
         Operation::Difference => {
             let Some(first) = sets.next().flatten() else {
-                return Ok(Vec::new());
+                return Ok(Members::default());
             };
             let others: Vec<SetView<'_>> = sets.flatten().collect();
             let is_left = |member: &&[u8]| !others.iter().any(|set| set.contains(member));
-            first.iter().filter(is_left).map(<[u8]>::to_vec).collect()
+            first.iter().filter(is_left).collect()
         }
     })
 }
 
-fn intersection(sets: Option<Vec<SetView<'_>>>, limit: usize) -> Vec<Vec<u8>> {
+fn union(mut sets: Vec<SetView<'_>>) -> Members {
+    sets.sort_by_key(|set| set.len());
+    let Some((largest, others)) = sets.split_last() else {
+        return Members::default();
+    };
+    let mut seen = HashSet::new();
+    let more = others.iter().flat_map(|set| set.iter());
+    let more = more
+        .filter(|member| !largest.contains(member) && (others.len() == 1 || seen.insert(*member)));
+    largest.iter().chain(more).collect()
+}
+
+fn intersection(sets: Option<Vec<SetView<'_>>>, limit: usize) -> Members {
     let Some(mut sets) = sets else {
-        return Vec::new();
+        return Members::default();
     };
     sets.sort_by_key(|set| set.len());
     let Some((smallest, others)) = sets.split_first() else {
-        return Vec::new();
+        return Members::default();
     };
     let common = smallest
         .iter()
         .filter(|member| others.iter().all(|set| set.contains(member)));
-    common.take(limit).map(<[u8]>::to_vec).collect()
+    common.take(limit).collect()
 }

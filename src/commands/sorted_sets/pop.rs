@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{Request, RespVersion};
+use smallvec::SmallVec;
 
 use super::{Form, Scored, borrowed, change, removed};
 use crate::commands::spec::Positions;
@@ -21,6 +22,15 @@ pub enum End {
     Max,
 }
 
+impl End {
+    fn event(self) -> &'static str {
+        match self {
+            End::Min => "zpopmin",
+            End::Max => "zpopmax",
+        }
+    }
+}
+
 /// `ZPOPMIN`: removes and returns the members with the lowest scores.
 pub fn zpopmin(call: &mut Call<'_, '_>) -> CommandResult {
     pop_some(call, End::Min)
@@ -33,20 +43,34 @@ pub fn zpopmax(call: &mut Call<'_, '_>) -> CommandResult {
 
 fn pop_some(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     let count = match call.request.len() {
-        2 => None,
+        2 => return pop_one(call, end),
         3 => {
             let count = parse_i64(call.request.arg(2)).ok_or(CommandError::NotPositive)?;
-            Some(usize::try_from(count).map_err(|_| CommandError::NotPositive)?)
+            usize::try_from(count).map_err(|_| CommandError::NotPositive)?
         }
         _ => return Err(CommandError::Syntax),
     };
     let key = call.request.arg(1);
-    let members = pop(call, key, end, count.unwrap_or(1))?;
-    let form = match count {
-        Some(_) if call.reply.version() == RespVersion::Resp3 => Form::Pairs,
-        _ => Form::Flat,
-    };
+    let members = pop(call, key, end, count)?;
+    let form = Form::new(true, call.reply.version());
     form.write(call.reply, members.len(), borrowed(&members));
+    Ok(())
+}
+
+/// Removes one member, and writes it with its score as a flat array.
+fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
+    let key = call.request.arg(1);
+    let set = sorted_set_of(call.transaction.get(call.database, key))?;
+    let found = set.and_then(|set| match end {
+        End::Min => set.at(0),
+        End::Max => set.at(set.len().checked_sub(1)?),
+    });
+    Form::Flat.write(call.reply, found.iter().len(), found.into_iter());
+    if let Some((member, _)) = found {
+        let member = SmallVec::<[u8; 64]>::from_slice(member);
+        change(call, &[removed(key, &member)])?;
+        call.notify_taken(EventClasses::SORTED_SET, end.event(), key);
+    }
     Ok(())
 }
 
@@ -71,11 +95,7 @@ pub fn pop(
         .collect();
     change(call, &effects)?;
     if !effects.is_empty() {
-        let event = match end {
-            End::Min => "zpopmin",
-            End::Max => "zpopmax",
-        };
-        call.notify_taken(EventClasses::SORTED_SET, event, key);
+        call.notify_taken(EventClasses::SORTED_SET, end.event(), key);
     }
     Ok(members)
 }

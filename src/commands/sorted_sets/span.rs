@@ -94,7 +94,7 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
 
 /// Returns the member at a rank as a bound of [`Effect::RangeDelete`].
 fn bound(set: SortedSetView<'_>, rank: usize) -> Vec<u8> {
-    let found = set.range(rank..rank + 1).next();
+    let found = set.at(rank);
     found.map_or_else(Vec::new, |(member, score)| {
         [&Score::encode(score), member].concat()
     })

@@ -38,9 +38,15 @@ impl Transaction<'_> {
 
     /// Applies a change to a key that consists of several effects.
     pub fn apply_all(&mut self, database: DatabaseId, effects: &[Effect<'_>]) {
+        self.apply_counting(database, effects);
+    }
+
+    /// Like [`Transaction::apply_all`]. Returns how many [`Effect::ElementSet`]s have added an element; 0 where replicas
+    /// merge.
+    pub(crate) fn apply_counting(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
         let Some(key) = effects.first().and_then(Effect::key) else {
             debug_assert!(false, "use apply_everywhere");
-            return;
+            return 0;
         };
         debug_assert!(effects.iter().all(|effect| effect.key() == Some(key)));
         let index = self.guard(key);
@@ -50,34 +56,52 @@ impl Transaction<'_> {
         );
         self.is_whole_aside = false;
         let is_new = !self.wanted.is_nothing() && self.note_effects(index, database, key);
+        let mut added = 0;
         if let Some(actor) = self.actor {
             self.merge_all(index, database, effects, actor);
         } else {
-            self.change_all(index, database, effects);
+            added = self.change_all(index, database, effects);
         }
         if is_new {
             self.note_new(index, database, key);
         }
+        added
     }
 
     /// Applies effects to a key of a partition that is not replicated. All are recorded before the first is applied.
-    fn change_all(&mut self, index: usize, database: DatabaseId, effects: &[Effect<'_>]) {
+    fn change_all(&mut self, index: usize, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
         let Some(first) = effects.first() else {
-            return;
+            return 0;
         };
         let mut version = self.record(database, first);
         for effect in &effects[1..] {
             self.record(database, effect);
         }
-        for effect in effects {
+        let (mut rest, mut added) = (effects, 0);
+        while let Some(effect) = rest.first() {
             debug_assert!(
                 version >= self.guards[index].version(),
                 "versions of a partition never fall"
             );
             self.set_aside(index, database, effect, version);
-            self.guards[index].apply(database, effect, version, &self.moment.access);
-            version = version.successor();
+            let (guard, access) = (&mut self.guards[index], &self.moment.access);
+            let mut count = 1;
+            if let Effect::ElementSet { kind, .. } = effect {
+                let is_saved = self.undo.is_none() || self.is_whole_aside;
+                while is_saved
+                    && let Some(Effect::ElementSet { kind: next, .. }) = rest.get(count)
+                    && next == kind
+                    && version.successor().millis() == version.millis()
+                {
+                    (count, version) = (count + 1, version.successor());
+                }
+                added += guard.set_elements(database, &rest[..count], version, access);
+            } else {
+                guard.apply(database, effect, version, access);
+            }
+            (rest, version) = (&rest[count..], version.successor());
         }
+        added
     }
 
     /// Saves what the next effect on a key changes, for a rollback, unless the current change has already saved the

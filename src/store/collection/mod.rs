@@ -250,13 +250,13 @@ impl Collection {
             return;
         }
         self.keep(element);
-        self.note(element, value);
         let replaced = self.elements.update(element, |entry| {
             let before = (entry.allocated_bytes(), entry.expire_at());
             entry.replace(value, StringEncoding::Raw, expire_at);
             (before, entry.allocated_bytes())
         });
         if let Some(((before, expired_at), after)) = replaced {
+            self.note(element, value);
             self.element_bytes = self.element_bytes - before + after;
             self.forget_expiry(element, expired_at);
             self.note_expiry(element, expire_at);

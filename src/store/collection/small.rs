@@ -27,6 +27,8 @@ const ELEMENT_BYTES_MAX: usize = 64;
 const BYTES_MAX: usize = 8 << 10;
 
 const HEADER_BYTES: usize = 3;
+/// Room for a header.
+const NO_HEADER: &[u8] = &[0; HEADER_BYTES];
 const HAS_TEXT: u8 = 0x80;
 /// Lists have one encoding for clients, and need no extent.
 const LIST_HEADER: [u8; HEADER_BYTES] = [Kind::List as u8, 0, 0];
@@ -65,16 +67,21 @@ fn order(kind: Kind, one: &Element<'_>, other: &Element<'_>) -> Ordering {
 }
 
 fn encode(kind: Kind, extent: Extent, packed: &Packed) -> Option<Vec<u8>> {
-    let bytes = packed.as_bytes();
+    with_header(kind, extent, [NO_HEADER, packed.as_bytes()].concat())
+}
+
+/// Fills in the header; `None` if the collection exceeds the limits.
+fn with_header(kind: Kind, extent: Extent, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     let fits = extent.peak_len as usize <= LEN_MAX
         && extent.longest_bytes as usize <= ELEMENT_BYTES_MAX
-        && bytes.len() <= BYTES_MAX;
+        && bytes.len() <= HEADER_BYTES + BYTES_MAX;
     if !fits {
         return None;
     }
     let tag = kind as u8 | if extent.has_text { HAS_TEXT } else { 0 };
     let header = [tag, extent.peak_len as u8, extent.longest_bytes as u8];
-    Some([&header[..], bytes].concat())
+    bytes[..HEADER_BYTES].copy_from_slice(&header);
+    Some(bytes)
 }
 
 fn encode_list(block: BlockView<'_>) -> Option<Vec<u8>> {
@@ -158,23 +165,22 @@ impl<'a> Small<'a> {
             return None;
         }
         let new = element(name, value);
-        let mut packed = self.to_packed();
-        match self.kind {
-            Kind::Hash | Kind::Set => {
-                packed.set(new);
-            }
-            kind => {
-                packed.remove(name);
-                let elements = packed.view();
-                let before = |other: &Element<'_>| order(kind, other, &new).is_lt();
-                let index = elements.iter().take_while(before).count();
-                packed.insert(index, new);
-            }
-        }
+        let (bytes, length) = if self.kind == Kind::SortedSet {
+            let without = self.without(name);
+            let others = without.as_deref().map_or(self, Small::of).elements();
+            others.replaced(
+                NO_HEADER,
+                |other| order(self.kind, other, &new).is_ge(),
+                |next| [Some(new), next],
+            )
+        } else {
+            self.elements()
+                .replaced(NO_HEADER, |old| old.name == name, |_| [Some(new), None])
+        };
         let mut extent = self.extent;
         extent.note(self.kind, name, value);
-        extent.peak_len = extent.peak_len.max(packed.view().len() as u32);
-        encode(self.kind, extent, &packed)
+        extent.peak_len = extent.peak_len.max(length as u32);
+        with_header(self.kind, extent, bytes)
     }
 
     /// Returns the encoding without an element; `None` if nothing changes.
@@ -182,11 +188,9 @@ impl<'a> Small<'a> {
         if let Some(name) = name_of(self.kind, name) {
             return self.without_range(Bounds::Names(name, name));
         }
-        let mut packed = self.to_packed();
-        if !packed.remove(name) {
-            return None;
-        }
-        encode(self.kind, self.extent, &packed)
+        let elements = self.elements();
+        let (bytes, length) = elements.replaced(NO_HEADER, |old| old.name == name, |_| [None; 2]);
+        with_header(self.kind, self.extent, bytes).filter(|_| length < elements.len())
     }
 
     /// Returns the encoding without the elements within bounds; `None` if nothing changes.

@@ -144,6 +144,18 @@ impl<'a> SortedSetView<'a> {
         sorted.rank(xxh3_64_with_seed(member, sorted.seed()), member)
     }
 
+    /// The member at a rank, and its score.
+    pub fn at(self, rank: usize) -> Option<(&'a [u8], f64)> {
+        let (member, value) = match self.0 {
+            Form::Small(small) => small.iter().nth(rank)?,
+            Form::Object(_) => self
+                .sorted()?
+                .nth(rank)
+                .map(|entry| (entry.key(), entry.value()))?,
+        };
+        Some((member, Score::decode(value)))
+    }
+
     /// Members and scores in a range of ranks, double-ended.
     pub fn range(self, ranks: Range<usize>) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> {
         let small = self.0.few(ranks.clone()).into_iter();

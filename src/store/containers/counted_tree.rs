@@ -192,11 +192,14 @@ impl<T: Keyed> CountedTree<T> {
 
     /// The leaf that contains a rank, and the index in it. The rank must be below the length.
     fn leaf_at(&self, rank: usize) -> (&[T], usize) {
+        let is_last = rank + 1 == self.length;
         let mut node = &self.root;
         let mut rank = rank;
         loop {
             match node {
+                Node::Leaf(items) if is_last => return (items, items.len() - 1),
                 Node::Leaf(items) => return (items, rank),
+                Node::Inner(branches) if is_last => node = &branches[branches.len() - 1].node,
                 Node::Inner(branches) => {
                     let (at, rest) = child_at(branches, rank);
                     node = &branches[at].node;

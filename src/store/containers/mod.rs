@@ -12,6 +12,7 @@
 
 mod chunked;
 mod counted_tree;
+mod numbered;
 mod packed;
 mod score_index;
 mod sequence;

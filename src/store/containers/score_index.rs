@@ -135,6 +135,12 @@ impl ScoreIndex {
         Some((item.score, item.handle))
     }
 
+    /// Rank of the element with a handle, if it is the first or the last: pops need no comparison of members.
+    pub(super) fn rank_at_an_end(&self, handle: u32) -> Option<usize> {
+        let is_it = |rank: &usize| self.nth(*rank).is_some_and(|(_, other)| other == handle);
+        [0, self.len().checked_sub(1)?].into_iter().find(is_it)
+    }
+
     /// Replaces the handle of the element at a rank; the member stays the same. O(log n).
     pub fn set_handle(&mut self, rank: usize, handle: u32) {
         self.tree.update(rank, |item| item.handle = handle);

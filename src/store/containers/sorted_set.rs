@@ -1,10 +1,9 @@
 //! A sorted set: elements found by the hash of their member, and in the order of their scores.
 //!
-//! The elements are in a [`Chunked`] vector. Both the hash table and the order refer to them by their number in
+//! The elements are in a [`Numbered`] vector. Both the hash table and the order refer to them by their number in
 //! it. A slot of the table takes eight bytes, including 32 bits of the member's hash, so that probes and splits
-//! of the table rarely read the elements themselves; an item of the order takes twelve. Numbers are dense: the
-//! last element takes the number of a removed one, so memory follows the length without a free list or
-//! compaction.
+//! of the table rarely read the elements themselves; an item of the order takes twelve. A new number costs
+//! a search of the order, so elements get one only when most of the vector is vacant: a few with each removal.
 //!
 //! With 16-byte members in an `Entry` of 48 bytes this is 91 bytes per element at a million elements, all
 //! included, where Redis 7.0 takes 126.
@@ -12,9 +11,13 @@
 use std::cmp::Ordering;
 
 use super::chunked::Chunked;
+use super::numbered::Numbered;
 use super::score_index::{Bound, Entries, Members, ScoreIndex};
 use crate::store::table::{Hashed, Table, position};
 use std::num::NonZeroU32;
+
+/// Steps of compaction with each removal: more than it takes to keep up with removals.
+const COMPACTION_STEPS: usize = 12;
 
 /// An element of a sorted set.
 pub trait Scored: Hashed {
@@ -57,6 +60,12 @@ impl Hashed for Slot {
 
 impl<E: Scored> Members for Chunked<E> {
     fn member(&self, handle: u32) -> &[u8] {
+        self.get(handle as usize).map_or(&[], Scored::member)
+    }
+}
+
+impl<E: Scored> Members for Numbered<E> {
+    fn member(&self, handle: u32) -> &[u8] {
         // Every handle in the index is the number of an element; an unknown one would read as an empty member.
         let element = self.get(handle as usize);
         debug_assert!(element.is_some());
@@ -66,7 +75,7 @@ impl<E: Scored> Members for Chunked<E> {
 
 /// A sorted set of at most 2^32 elements. All `hash` parameters are hashes of members with the set's seed.
 pub struct SortedSet<E> {
-    elements: Chunked<E>,
+    elements: Numbered<E>,
     table: Table<Slot>,
     order: ScoreIndex,
     seed: u64,
@@ -76,7 +85,7 @@ impl<E: Scored> SortedSet<E> {
     /// An empty set. The seed determines the order of [`SortedSet::scan`].
     pub fn new(seed: u64) -> Self {
         SortedSet {
-            elements: Chunked::default(),
+            elements: Numbered::new(),
             table: Table::new(seed),
             order: ScoreIndex::new(),
             seed,
@@ -95,7 +104,7 @@ impl<E: Scored> SortedSet<E> {
 
     /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
-        self.elements.is_empty()
+        self.len() == 0
     }
 
     /// Memory of the set, in bytes, without the heap memory that its elements point to. O(1).
@@ -122,14 +131,14 @@ impl<E: Scored> SortedSet<E> {
     pub fn insert(&mut self, hash: u64, element: E) {
         debug_assert_eq!(hash, element.hash_with(self.seed));
         debug_assert!(self.find(hash, element.member()).is_none());
-        let slot = Slot::new(hash, self.elements.len());
+        let slot = Slot::new(hash, self.elements.vacancy());
         self.order.insert(
             element.score(),
             element.member(),
             slot.number,
             &self.elements,
         );
-        self.elements.push(element);
+        self.elements.put(slot.number as usize, element);
         self.table.insert(slot.spread(), slot);
     }
 
@@ -163,40 +172,53 @@ impl<E: Scored> SortedSet<E> {
     pub fn remove(&mut self, hash: u64, member: &[u8]) -> Option<E> {
         let slot = self.slot(hash, member)?;
         let score = self.elements.get(slot.number as usize)?.score();
-        let rank = self.order.rank(score, member, &self.elements);
-        self.take(slot, rank)
+        let rank = self
+            .order
+            .rank_at_an_end(slot.number)
+            .unwrap_or_else(|| self.order.rank(score, member, &self.elements));
+        let removed = self.order.remove(rank);
+        debug_assert_eq!(removed.map(|(_, handle)| handle), Some(slot.number));
+        self.take(slot)
     }
 
     /// Removes and returns the element at a rank. O(log n).
     pub fn remove_nth(&mut self, rank: usize) -> Option<E> {
-        let (_, number) = self.order.nth(rank)?;
+        let (_, number) = self.order.remove(rank)?;
         let hash = self.elements.get(number as usize)?.hash_with(self.seed);
-        self.take(Slot::new(hash, number as usize), rank)
+        self.take(Slot::new(hash, number as usize))
     }
 
-    /// Removes an element from the table, the order and the vector, and gives its number to the last element.
-    fn take(&mut self, slot: Slot, rank: usize) -> Option<E> {
-        let removed = self.order.remove(rank);
-        debug_assert_eq!(removed.map(|(_, handle)| handle), Some(slot.number));
+    /// Removes an element that has left the order from the table and the vector.
+    fn take(&mut self, slot: Slot) -> Option<E> {
         self.table
             .remove(slot.spread(), |other| other.number == slot.number);
-        let last = self.elements.len() - 1;
-        if slot.number as usize != last {
-            let moved = self.elements.get(last)?;
-            let old = Slot::new(moved.hash_with(self.seed), last);
-            let rank = self
-                .order
-                .rank(moved.score(), moved.member(), &self.elements);
-            self.order.set_handle(rank, slot.number);
-            let entry = self
-                .table
-                .find_mut(old.spread(), |other| other.number == old.number);
-            debug_assert!(entry.is_some());
-            if let Some(entry) = entry {
-                entry.number = slot.number;
+        let element = self.elements.take(slot.number as usize);
+        for _ in 0..COMPACTION_STEPS {
+            if !self.elements.is_sparse() {
+                break;
+            }
+            if let Some((old, new)) = self.elements.shrink() {
+                let done = self.renumber(old, new);
+                debug_assert!(done.is_some());
             }
         }
-        self.elements.swap_remove(slot.number as usize)
+        element
+    }
+
+    fn renumber(&mut self, old: usize, new: usize) -> Option<()> {
+        let moved = self.elements.get(old)?;
+        let slot = Slot::new(moved.hash_with(self.seed), old);
+        let rank = self
+            .order
+            .rank(moved.score(), moved.member(), &self.elements);
+        self.order.set_handle(rank, new as u32);
+        let found = self
+            .table
+            .find_mut(slot.spread(), |other| other.number == slot.number);
+        found?.number = new as u32;
+        let moved = self.elements.take(old)?;
+        self.elements.put(new, moved);
+        Some(())
     }
 
     /// Rank of an element, counting from 0. O(log n).
@@ -259,9 +281,9 @@ impl<E: Scored> SortedSet<E> {
         })
     }
 
-    /// Maps a uniformly random number below the length to an element, each equally likely. O(1).
+    /// Maps a uniformly random number below the length to an element, each equally likely. O(log n).
     pub fn at_random(&self, number: usize) -> Option<&E> {
-        self.elements.get(number)
+        self.nth(number)
     }
 
     /// Visits up to `count` different elements, starting at a random one; at least one unless the set is empty.
@@ -269,7 +291,7 @@ impl<E: Scored> SortedSet<E> {
         let length = self.len();
         for step in 0..count.min(length) {
             let number = (random as usize % length + step) % length;
-            self.elements.get(number).into_iter().for_each(&mut visit);
+            self.nth(number).into_iter().for_each(&mut visit);
         }
     }
 
@@ -286,7 +308,7 @@ impl<E: Scored> SortedSet<E> {
 
 /// Elements in order; see [`SortedSet::range`].
 pub struct Ordered<'a, E> {
-    elements: &'a Chunked<E>,
+    elements: &'a Numbered<E>,
     entries: Entries<'a>,
 }
 

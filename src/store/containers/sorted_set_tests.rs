@@ -208,9 +208,27 @@ fn takes_less_than_forty_bytes_an_element() {
         let number = Number(n.to_le_bytes(), score as f64);
         set.insert(number.hash_with(SEED), number);
     }
-    let own = set.allocated_bytes() / set.len() - size_of::<Number>();
+    let own = set.allocated_bytes() / set.len() - size_of::<Option<Number>>();
     assert!(own < 40, "{own} bytes");
     while set.remove_nth(set.len() / 3).is_some() {}
     assert_eq!(set.order.allocated_bytes(), 0);
     assert!(set.elements.allocated_bytes() < 1000);
+}
+
+#[test]
+fn a_queue_takes_the_places_that_it_has_left() {
+    let mut set = SortedSet::new(SEED);
+    for n in 0..50_000u64 {
+        let number = Number(n.to_le_bytes(), n as f64);
+        set.insert(number.hash_with(SEED), number);
+        if let Some(oldest) = n.checked_sub(3000) {
+            let member = oldest.to_le_bytes();
+            let hash = Number(member, 0.0).hash_with(SEED);
+            assert_eq!(
+                set.remove(hash, &member).map(|it| it.1),
+                Some(oldest as f64)
+            );
+        }
+    }
+    assert!(set.elements.allocated_bytes() < 2 * set.len() * size_of::<Option<Number>>());
 }

@@ -142,6 +142,11 @@ impl Entry {
         Some(Self::with_collection(&self.parts(), Box::new(cut), None))
     }
 
+    /// Number of elements; 0 for a string.
+    pub(in crate::store) fn element_count(&self) -> usize {
+        self.form().map_or(0, Form::len)
+    }
+
     /// Whether the value is a collection of which clients see nothing.
     pub(in crate::store) fn is_empty_collection(&self) -> bool {
         match self.form() {

@@ -115,9 +115,40 @@ impl Partition {
         self.clock.observe(version);
     }
 
+    /// Applies [`Effect::ElementSet`]s of one key and kind with one lookup of the key. Their versions end with `last`, and
+    /// must be of one millisecond, so that nothing expires between them. Returns the number of new elements.
+    pub(crate) fn set_elements(
+        &mut self,
+        database: DatabaseId,
+        effects: &[Effect<'_>],
+        last: Version,
+        access: &AccessClock,
+    ) -> usize {
+        let Some(&Effect::ElementSet { kind, key, .. }) = effects.first() else {
+            return 0;
+        };
+        let (seed, mut added) = (self.seed, 0);
+        self.remove_expired(database, key, last);
+        self.add_to(database, key, kind, (last, access), |entry| {
+            let before = entry.element_count();
+            for effect in effects {
+                if let Effect::ElementSet { element, value, .. } = effect {
+                    entry.set_element(element, value, seed);
+                }
+            }
+            added = entry.element_count() - before;
+        });
+        self.clock.observe(last);
+        added
+    }
+
     /// Removes the key or fields that have expired at this version. Removals by expiry are not logged, so a
     /// replay may find what no longer existed when the change was made.
     fn remove_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
+        let expires = |keyspace: &Keyspace| keyspace.volatile_len() > 0 || keyspace.has_lapsing();
+        if !self.keyspace(database).is_some_and(expires) {
+            return;
+        }
         let (hash, now_ms) = (self.hash(key), self.time_of(version));
         let expired = self.change(database, |keyspace, _| {
             let found = keyspace.find(key, hash);
@@ -199,7 +230,7 @@ impl Partition {
         key: &[u8],
         kind: Kind,
         (version, access): (Version, &AccessClock),
-        add: impl Fn(&mut Entry),
+        mut add: impl FnMut(&mut Entry),
     ) {
         let (hash, seed) = (self.hash(key), self.seed);
         let parts = Parts {
