@@ -8,6 +8,7 @@ use std::cell::Cell;
 thread_local! {
     /// While this thread holds wakeups back: whether it owes one.
     static OWED: Cell<Option<bool>> = const { Cell::new(None) };
+    static IS_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs `work`, whose appends to the log and calls to other nodes wake nobody.
@@ -29,4 +30,15 @@ pub fn is_held_back() -> bool {
     let is_held = OWED.get().is_some();
     OWED.set(is_held.then_some(true));
     is_held
+}
+
+/// Declares that every future of this thread is polled when it is woken, so that one may wake the others. A program that
+/// embeds a node need not do that.
+pub fn become_worker() {
+    IS_WORKER.set(true);
+}
+
+/// Returns whether this thread has declared that.
+pub fn is_worker() -> bool {
+    IS_WORKER.get()
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: [&str; 25] = [
+const LAYERS: [&str; 26] = [
     "simulation",
     "main",
     "embed",

@@ -112,14 +112,16 @@ pub(super) fn delay(
     if !(is_large || node.long_commands.is_any()) || !matches!(session.haste, Haste::Shared) {
         return None;
     }
-    let mut needs = needs(node, session, spec, request);
+    let needs = needs(node, session, spec, request);
     if is_large {
         return Some(Delay::Aside(Some(needs)));
     }
     if transactions::flags(session, spec).intersects(Flags::WRITE | Flags::MAY_REPLICATE)
         && node.engine.log().is_appending_large()
+        && session.request.log_waits < u8::MAX
     {
-        needs = Needs::All;
+        session.request.log_waits += 1;
+        return Some(Delay::Append);
     }
     let end = node.long_commands.holding(&needs)?;
     // One long command after the other would starve it. Aside, it has its place at the lock.
@@ -141,6 +143,11 @@ pub async fn run_aside<R: Send + 'static>(
     (needs, request): (Option<Needs>, Bytes),
     work: impl FnOnce(&Arc<Node>, &mut Session, &mut Vec<u8>) -> R + Send + 'static,
 ) -> Result<R, JoinError> {
+    // Each peer has one request here at most, and all its others wait behind that.
+    let thread = match session.origin.forwarded {
+        true => None,
+        false => Some(node.long_commands.thread().await),
+    };
     let (node, running) = (
         node.clone(),
         needs.map(|needs| node.long_commands.begin(needs)),
@@ -150,7 +157,7 @@ pub async fn run_aside<R: Send + 'static>(
         std::mem::take(out),
     ));
     let done = tokio::task::spawn_blocking(move || {
-        let _running = running;
+        let _held = (running, thread);
         let haste = std::mem::replace(&mut lent.0.haste, Haste::Aside(request));
         let result = work(&node, &mut lent.0, &mut lent.1);
         lent.0.haste = haste;

@@ -12,6 +12,8 @@ const MOVING_PAUSE: Duration = Duration::from_millis(10);
 
 /// Pause before a request is tried again whose partition has no leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(5);
+/// Pause before a write is tried again that would block behind a large one.
+const APPEND_PAUSE: Duration = Duration::from_millis(2);
 
 /// Condition that has to be met before a request is tried again.
 pub enum Delay {
@@ -29,6 +31,8 @@ pub enum Delay {
     Election(PartitionId),
     /// A long command must end.
     Behind(End),
+    /// A large record is being appended.
+    Append,
     /// The request must move to another thread; with its partitions if it holds them for long.
     Aside(Option<Needs>),
 }
@@ -41,6 +45,7 @@ impl Delay {
             Delay::Pause(until_ms) => node.pause.wait(until_ms, node.now_ms()).await,
             // The caller sees to these.
             Delay::EarlierReplies | Delay::Aside(_) => {}
+            Delay::Append => tokio::time::sleep(APPEND_PAUSE).await,
             Delay::Behind(end) => end.reached().await,
             Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
             Delay::Election(partition) => {

@@ -78,6 +78,8 @@ pub struct RequestState {
     pub refusals: u16,
     /// Whether it has waited for a long command.
     pub has_given_way: bool,
+    /// Number of times that it has waited for a large record of another client.
+    pub log_waits: u8,
     /// Identity of the request if it must be executed exactly once.
     pub operation: Option<Operation>,
     /// Whether the node that it is sent to may pass it on to the leader, which the node of the client can't reach.
@@ -204,6 +206,7 @@ impl Session {
     pub fn end_command(&mut self) -> bool {
         self.request.refusals = 0;
         self.request.has_given_way = false;
+        self.request.log_waits = 0;
         if let Some(tracked) = &mut self.tracking
             && self.queue.is_none()
             && !self.last_command.starts_with("client")

@@ -72,6 +72,8 @@ pub struct ClientDetails {
     pub watched: usize,
     /// Whether it waits, because of `CLIENT PAUSE` or for any other reason.
     pub blocked: bool,
+    /// Whether a long command of it runs on another thread.
+    pub is_busy: bool,
     /// Number of channels, patterns and shard channels that it is subscribed to, in the order of
     /// [`crate::node::pubsub::Topic::ALL`].
     pub listens_to: [usize; 3],
@@ -186,6 +188,7 @@ impl Client {
                 queued: None,
                 watched: 0,
                 blocked: false,
+                is_busy: false,
                 listens_to: [0; 3],
             }),
             killed: AtomicBool::new(false),

@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use coterie_protocol::PartitionId;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::lock::Mutex;
+
+/// Number of requests that run beside the workers. All of them may pass the checks of memory and disk at the same time.
+const THREADS_MAX: usize = 8;
 
 /// Partitions that a request locks.
 #[derive(Clone)]
@@ -32,10 +35,20 @@ impl Needs {
 }
 
 /// See the module.
-#[derive(Default)]
 pub struct LongCommands {
     running: Mutex<Vec<(Needs, End)>>,
     is_any: AtomicBool,
+    threads: Arc<Semaphore>,
+}
+
+impl Default for LongCommands {
+    fn default() -> Self {
+        LongCommands {
+            running: Mutex::default(),
+            is_any: AtomicBool::new(false),
+            threads: Arc::new(Semaphore::new(THREADS_MAX)),
+        }
+    }
 }
 
 /// The end of a long command.
@@ -60,6 +73,15 @@ impl LongCommands {
     #[inline]
     pub fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Relaxed)
+    }
+
+    /// Waits until another request may have a thread of its own.
+    pub async fn thread(&self) -> OwnedSemaphorePermit {
+        self.threads
+            .clone()
+            .acquire_owned()
+            .await
+            .expect("it is never closed")
     }
 
     /// Notes that one begins.

@@ -160,6 +160,12 @@ impl PartitionCopy {
 
     /// Records a change of this replica itself, which ends there in its log (R1).
     pub fn wrote(&mut self, end: LogOffset) {
+        crate::seams::plant!(
+            FollowerWrites,
+            if !self.leads {
+                return;
+            }
+        );
         assert!(self.leads, "only the leader writes");
         debug_assert!(end > self.position.end, "a log grows");
         self.position.end = end;

@@ -144,7 +144,10 @@ pub async fn close_idle(node: Arc<Node>) {
         for client in node.clients.all() {
             let idle_ms = now_ms.saturating_sub(client.active_ms.load(Relaxed));
             let details = client.details.lock();
-            let is_exempt = details.monitor || details.blocked || details.listens_to != [0; 3];
+            let is_exempt = details.monitor
+                || details.blocked
+                || details.is_busy
+                || details.listens_to != [0; 3];
             drop(details);
             if idle_ms > timeout_ms && !is_exempt {
                 tracing::debug!(client = client.id, "closed: idle");

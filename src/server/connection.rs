@@ -295,6 +295,7 @@ impl<S: Stream> Connection<S> {
         loop {
             let (request, lent) = (request.clone(), (&mut self.session, &mut self.output.bytes));
             self.incomplete = true;
+            lent.0.origin.client.details.lock().is_busy = true;
             let outcome = run_aside(
                 &self.node,
                 lent,
@@ -303,6 +304,8 @@ impl<S: Stream> Connection<S> {
             );
             let outcome = outcome.await.map_err(io::Error::other)?;
             self.incomplete = false;
+            self.session.origin.client.details.lock().is_busy = false;
+            self.show_buffers();
             let is_done = !matches!(outcome, Outcome::Later(_));
             self.flush().await?;
             self.resume(outcome).await?;
@@ -542,6 +545,9 @@ fn execute_alone(
     bytes: &[u8],
     out: &mut Vec<u8>,
 ) -> Outcome {
+    if session.origin.client.is_killed() {
+        return Outcome::Replied;
+    }
     let (mut scanner, mut batch) = (Scanner::new(), Batch::begin(node));
     let scanned = scanner.scan(
         bytes,
@@ -553,7 +559,7 @@ fn execute_alone(
     assert_eq!(scanned, Ok(Some(bytes.len())));
     let outcome = execute(node, session, scanner.request(bytes), out, &mut batch);
     batch.tally.flush(&node.statistics);
-    session.publish(batch.moment.now_ms);
+    session.publish(node.now_ms());
     outcome
 }
 

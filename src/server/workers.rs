@@ -120,6 +120,7 @@ impl Worker {
                 Err(error) => return drop(started.send(Err(error))),
             };
             if started.send(Ok(runtime.handle().clone())).is_ok() {
+                crate::wakeups::become_worker();
                 // Also ends when the sender is dropped.
                 let _ = runtime.block_on(stopped);
             }

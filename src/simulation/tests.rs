@@ -184,5 +184,5 @@ fn planted_takes_crash_for_old_version() {
 
 #[test]
 fn planted_follower_writes() {
-    is_found(Flaw::FollowerWrites, &["unequal", "panic"]);
+    is_found(Flaw::FollowerWrites, &["unequal", "stuck", "lost"]);
 }

@@ -50,7 +50,10 @@ impl Log {
         while !is_reached() {
             // Before others rely on this task, so that it misses nothing that they wait for.
             let mut progress = self.progress_watch();
-            match self.shared().heralds.enter() {
+            match crate::wakeups::is_worker()
+                .then(|| self.shared().heralds.enter())
+                .transpose()
+            {
                 _ if is_reached() => return,
                 // Can't fail, as the log keeps the sender.
                 Ok(_herald) => _ = progress.changed().await,

@@ -9,6 +9,10 @@ use crate::lock::MutexGuard;
 impl Log {
     /// Makes up for wakeups that any thread holds back.
     pub fn wake(&self) {
+        // It would wait for the lock, and that append wakes them anyway.
+        if self.is_appending_large() {
+            return;
+        }
         let tail = self.shared().tail.lock();
         if tail.is_wakeup_owed {
             self.shared().wake(tail);

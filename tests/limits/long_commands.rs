@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{Connection, Options, Program, Server};
+use crate::common::{Connection, Options, Program, Server, wait_until};
 use crate::same_on_both;
 
 fn one_worker(options: Options) -> Options {
@@ -104,4 +104,22 @@ fn a_large_value_is_not_copied_and_survives_a_kill() {
         assert!(c.run("GET large").bytes() == Some(&value[..]));
         assert!(c.run("TTL large").integer() > Some(0));
     }
+}
+
+#[test]
+fn a_long_reply_that_is_not_read_counts_for_its_client() {
+    let server = Server::subject();
+    let [mut slow, mut other] = [(); 2].map(|()| server.connect());
+    assert_eq!(
+        other.run("SETRANGE large 49999999 x").integer(),
+        Some(50_000_000)
+    );
+    slow.send(b"GET large\r\n").unwrap();
+    wait_until("CLIENT LIST shows the reply", || {
+        let list = other.run("CLIENT LIST").text();
+        let mut sizes = list
+            .split(' ')
+            .filter_map(|field| field.strip_prefix("tot-mem="));
+        sizes.any(|bytes| bytes.parse::<u64>().unwrap() > 30_000_000)
+    });
 }

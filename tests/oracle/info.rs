@@ -167,8 +167,9 @@ fn values_are_true() {
     // Not by SET: the query buffer of a large argument counts as well.
     c.run("SETRANGE big 3999999 x");
     let after = number(&mut c, "memory", "used_memory");
+    // The figure is that of the whole process, which may free buffers meanwhile.
     assert!(
-        (4_000_000..8_000_000).contains(&(after - before)),
+        (3_500_000..8_000_000).contains(&(after - before)),
         "used_memory {before} then {after}"
     );
     assert!(number(&mut c, "memory", "used_memory_peak") >= after);

@@ -24,6 +24,7 @@ pub fn lrange(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     };
     let range = indices(first, last, list.len());
+    call.haste.allow_elements(range.len())?;
     call.reply.array(range.len());
     list.range(range).for_each(|value| call.reply.bulk(value));
     Ok(())

@@ -72,6 +72,7 @@ fn answer(call: &mut Call<'_, '_>, preset: Preset) -> CommandResult {
         return Ok(());
     };
     let ranks = query.ranks(set, is_compact_sorted_set(set, &config));
+    call.haste.allow_elements(ranks.len())?;
     let form = Form::new(query.with_scores, call.reply.version());
     let (count, members) = (ranks.len(), set.range(ranks));
     if query.reverse {
@@ -89,8 +90,11 @@ pub fn zrangestore(call: &mut Call<'_, '_>) -> CommandResult {
     let config = call.node.config.load();
     call.transaction.count_lookups();
     let set = sorted_set_of(call.transaction.get(call.database, query.key))?;
+    let ranks = set.map_or(0..0, |set| {
+        query.ranks(set, is_compact_sorted_set(set, &config))
+    });
+    call.haste.allow_elements(ranks.len())?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
-        let ranks = query.ranks(set, is_compact_sorted_set(set, &config));
         let members = set.range(ranks);
         members
             .map(|(member, score)| (member.to_vec(), score))

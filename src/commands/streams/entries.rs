@@ -50,8 +50,9 @@ fn range(call: &mut Call<'_, '_>, (first, last): (usize, usize), reverse: bool) 
         return Ok(());
     }
     let (first, last) = between(first, last);
-    let entries = stream.entries(stream.indices(first, last));
-    let count = count.unwrap_or(usize::MAX);
+    let (indices, count) = (stream.indices(first, last), count.unwrap_or(usize::MAX));
+    call.haste.allow_elements(indices.len().min(count))?;
+    let entries = stream.entries(indices);
     if reverse {
         write_entries(call.reply, entries.rev().take(count));
     } else {
