@@ -143,6 +143,7 @@ impl Leaders {
     #[inline]
     pub fn has_lease(&self, partition: PartitionId, term: Term, now_ns: u64) -> bool {
         crate::seams::plant!(ReadsWithoutLease, return true);
+        crate::seams::plant!(FollowerWrites, return true);
         self.place(partition).lease.is_valid(term, now_ns)
     }
 
