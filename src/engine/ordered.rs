@@ -575,6 +575,12 @@ impl Engine {
     /// Lets time pass in an ordered partition that this node leads, so that all replicas know which keys are gone. Returns the
     /// time that is known here.
     pub(super) fn pass_time(&self, guard: &mut PartitionGuard<'_>, now_ms: u64) -> u64 {
+        crate::seams::plant!(
+            FollowerExpires,
+            if !guard.is_led() {
+                return now_ms;
+            }
+        );
         if guard.is_led() && self.log.room(64).is_ok() {
             let version = guard.next_version(now_ms);
             guard.adopt(version);

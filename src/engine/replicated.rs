@@ -196,10 +196,14 @@ impl Engine {
         }
     }
 
-    /// Empties what replicas merge of a partition that has been moving here since an epoch. Data from an earlier, cancelled
+    /// Empties a partition that has been moving here since an epoch. Data from an earlier, cancelled
     /// move must not come back: other replicas may have deleted it since, and forgotten its tombstones. Idempotent for the
     /// same move, even after a restart.
     pub fn join(&self, partition: PartitionId, since: Epoch) {
+        if self.store.lock(partition).joined_since() < since {
+            // An ordered copy may have gaps from the time between two moves here.
+            self.forget(partition, since);
+        }
         let mut guard = self.store.lock_merging(partition);
         if guard.joined() != since {
             guard.set_joined(since);

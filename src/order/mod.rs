@@ -30,7 +30,7 @@ mod lease;
 mod model;
 mod term;
 
-pub use choice::{Choice, NodeSet, Sets, choose};
+pub use choice::{Choice, NodeSet, Sets, choose, is_hasty};
 pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
 pub use lease::{Grant, LEASE_NS, Lender, leased_until};
 pub use term::{Position, Term};

@@ -1,7 +1,7 @@
 //! Starting and stopping a node: data directory, background work, server.
 
 mod background;
-mod cluster;
+pub(crate) mod cluster;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

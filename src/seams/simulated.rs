@@ -34,6 +34,18 @@ pub enum Flaw {
     HidesLostTail,
     /// R11: a node that has lost all it knew of its copies merges them, as versions before leaders did.
     TakesCrashForOldVersion,
+    /// R12: the new replicas decide alone while a partition moves.
+    NewSetDecidesAlone,
+    /// R12: a copy is brought in step by batches of a move that was rolled back.
+    TakesEarlierMove,
+    /// R12: a leader goes on although its partition has moved without it.
+    LeadsAfterMove,
+    /// R13: a node that returns is not given its partitions back.
+    KeepsLeading,
+    /// R14: a follower removes keys by its own clock.
+    FollowerExpires,
+    /// R15: requests don't go around a cut link.
+    NoRelay,
 }
 
 struct Surroundings {

@@ -3,12 +3,13 @@
 //! Each write makes a key one longer, and its reply tells the new length: a counter is incremented, and a text gets the
 //! number of the request appended. So replies name their place in the order, and the judge has nothing to search for.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use coterie_protocol::{Frame, OwnedRequest, Quorum, RespVersion, frame};
 
 use super::judge::{Call, Outcome, Value};
-use super::{one_in, one_of};
+use super::{Ms, one_in, one_of};
 use crate::commands::session::{Origin, Session};
 use crate::commands::{perform, perform_all};
 use crate::lock::Mutex;
@@ -20,6 +21,8 @@ use crate::seams::random_range;
 pub const KEYS: [&str; 4] = ["text{a}", "counter{a}", "text{b}", "counter{b}"];
 /// Number of digits that a write appends to a text.
 const DIGITS: usize = 5;
+/// Reason of a compare-and-set that has lost against another write.
+pub const CHANGED: &str = "the key has changed";
 const SCRIPT: &str = "return redis.call('APPEND', KEYS[1], ARGV[1])";
 
 fn is_text(key: &str) -> bool {
@@ -32,10 +35,16 @@ pub struct History {
     pub calls: Vec<Call>,
     /// Number of beginnings and ends so far. It orders those of one millisecond, too.
     events: u64,
+    pub now: Ms,
+    /// For each call: its node, when it began, and when it ended.
+    pub times: Vec<(usize, Range<Ms>)>,
+    /// Keys that were told to stay before they expired.
+    pub persisted: Vec<String>,
 }
 
 /// A client of one node.
 pub struct Visitor {
+    pub machine: usize,
     pub node: Arc<Node>,
     pub history: Arc<Mutex<History>>,
 }
@@ -48,6 +57,9 @@ impl Visitor {
             let key = format!("{}{}", one_of(&KEYS), random_range(0..3));
             self.ask(&mut self.session(), &["SET", &key, &"x".repeat(20_000)])
                 .await;
+        }
+        if one_in(12) {
+            self.persist_in_time().await;
         }
         let key = one_of(&KEYS);
         if is_text(key) && one_in(6) {
@@ -75,6 +87,22 @@ impl Visitor {
         let mut rest = &replies[..];
         for number in numbers {
             self.end(number, next_reply(&mut rest));
+        }
+    }
+
+    /// Sets a key that expires soon, and takes that back. By the clock of a follower, it may be too late.
+    async fn persist_in_time(&self) {
+        let (key, mut session) = (
+            format!("{}{}", KEYS[1], random_range(3..u64::MAX)),
+            self.session(),
+        );
+        self.ask(
+            &mut session,
+            &["SET", &key, "1", "PX", one_of(&["5", "50"])],
+        )
+        .await;
+        if let Frame::Number { data: 1, .. } = self.ask(&mut session, &["PERSIST", &key]).await {
+            self.history.lock().persisted.push(key);
         }
     }
 
@@ -127,6 +155,8 @@ impl Visitor {
         history.events += 1;
         let (number, began) = (history.calls.len(), history.events);
         tracing::debug!(key, writes, "call {number} begins");
+        let now = history.now;
+        history.times.push((self.machine, now..Ms::MAX));
         history.calls.push(Call {
             number,
             key,
@@ -141,6 +171,7 @@ impl Visitor {
     fn end(&self, number: usize, reply: Frame) {
         let history = &mut *self.history.lock();
         history.events += 1;
+        history.times[number].1.end = history.now;
         let call = &mut history.calls[number];
         call.ended = history.events;
         call.outcome = match reply {
@@ -151,7 +182,7 @@ impl Visitor {
                 }
                 _ => panic!("call {number} is answered {data}"),
             },
-            Frame::Null if call.writes => Outcome::Refused("the key has changed".to_owned()),
+            Frame::Null if call.writes => Outcome::Refused(CHANGED.to_owned()),
             Frame::Number { data, .. } if is_text(call.key) => {
                 Outcome::Done(data as usize / DIGITS, Some(number))
             }

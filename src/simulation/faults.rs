@@ -1,12 +1,14 @@
 //! The schedule of faults. Faults overlap, and each ends by itself.
 
+use std::ops::Range;
+
 use super::machine::Machine;
 use super::network::Network;
 use super::{Ms, one_in, one_of};
 use crate::seams::random_range;
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub enum Fault {
     Kill,
     Stop,
     Freeze,
@@ -70,7 +72,7 @@ impl Faults {
         }
         self.next = now + random_range(1..self.longest_pause);
         let until = now + random_range(1..one_of(&[20, 100, 400, 1000]));
-        self.over_at = self.over_at.max(until);
+
         let (fault, count) = (one_of(&self.kinds), machines.len());
         let victim = match (fault, self.fragile) {
             (Fault::PowerLoss, Some(fragile))
@@ -80,6 +82,23 @@ impl Faults {
             }
             _ => random_range(0..count),
         };
+        self.begin(fault, victim, now..until, machines, network);
+    }
+
+    /// Begins a fault of a machine, or of some of its links.
+    pub fn begin(
+        &mut self,
+        fault: Fault,
+        victim: usize,
+        Range {
+            start: now,
+            end: until,
+        }: Range<Ms>,
+        machines: &mut [Machine],
+        network: &mut Network,
+    ) {
+        let count = machines.len();
+        self.over_at = self.over_at.max(until);
         tracing::info!(ms = now, node = victim + 1, until, "FAULT {fault:?}");
         let machine = &mut machines[victim];
         match fault {

@@ -11,6 +11,7 @@ use super::Ms;
 use super::network::Network;
 use super::process::Process;
 use crate::clock::Clock;
+use crate::cluster::topology::Topology;
 use crate::config::{Config, log_durability};
 use crate::engine::{Engine, EngineOptions};
 use crate::node::cluster_view::{ClusterView, made_up};
@@ -29,6 +30,10 @@ pub struct Machine {
     pub down_until: Ms,
     pub frozen_until: Ms,
     pub slow_disk_until: Ms,
+    /// Until then, the consensus takes it for dead.
+    pub uninformed_until: Ms,
+    /// The process adopts it when it runs next.
+    pub next_topology: Option<Arc<Topology>>,
     number: usize,
     config: Config,
     view: ClusterView,
@@ -56,6 +61,8 @@ impl Machine {
             down_until: 0,
             frozen_until: 0,
             slow_disk_until: 0,
+            uninformed_until: 0,
+            next_topology: None,
             number,
             config,
             view,
@@ -68,6 +75,11 @@ impl Machine {
             synced_at: None,
             stopping: None,
         }
+    }
+
+    /// Returns the topology that it has on its disk.
+    pub fn topology(&self) -> &Topology {
+        &self.view.topology
     }
 
     /// Lets a millisecond pass. Returns whether the process has run.
@@ -99,6 +111,12 @@ impl Machine {
         let inside = process.runtime.enter();
         if is_synced {
             process.disk.finish();
+        }
+        if let Some(topology) = self.next_topology.take() {
+            tracing::info!(epoch = topology.epoch.0, "adopts a topology");
+            process.replication.set_topology(topology.clone());
+            process.delegate.topologies.send_replace(topology.clone());
+            self.view.topology = topology;
         }
         drop(inside);
         process.run(now, packets);

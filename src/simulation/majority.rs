@@ -1,13 +1,14 @@
 //! Checks after each step that a majority has what a leader relies on. Clients would notice a breach only after several
 //! more faults.
 
-use coterie_protocol::PartitionId;
+use coterie_protocol::{NodeId, PartitionId};
 
 use crate::cluster::replication::{Quorum, Replication};
+use crate::cluster::topology::{Placement, Topology};
 use crate::order::{Position, Term};
 
 struct Replica {
-    machine: usize,
+    node: NodeId,
     /// The term that it had promised when it last ran.
     promised: Term,
     /// The furthest that its copy has ever been.
@@ -18,33 +19,28 @@ struct Replica {
 pub struct Replicas {
     id: PartitionId,
     all: Vec<Replica>,
-    /// The highest term that has begun.
-    begun: Term,
+    /// The highest term that has begun, and the replicas that it began with.
+    begun: (Term, Placement),
 }
 
 impl Replicas {
-    pub fn new(id: PartitionId, machines: impl Iterator<Item = usize>) -> Replicas {
-        let replica = |machine| Replica {
-            machine,
+    pub fn new(id: PartitionId, topology: &Topology) -> Replicas {
+        let replica = |&node| Replica {
+            node,
             promised: Term::ZERO,
             reached: Position::ZERO,
         };
         Replicas {
             id,
-            all: machines.map(replica).collect(),
-            begun: Term::ZERO,
+            all: topology.members.keys().map(replica).collect(),
+            begun: (Term::ZERO, topology.placement(id).clone()),
         }
-    }
-
-    pub fn machines(&self) -> impl Iterator<Item = usize> {
-        self.all.iter().map(|replica| replica.machine)
     }
 
     /// Looks at a machine that has run. Returns whether it has promised another term.
     pub fn check(&mut self, machine: usize, replication: &Replication) -> Result<bool, String> {
-        let Some(replica) = self.all.iter_mut().find(|it| it.machine == machine) else {
-            return Ok(false);
-        };
+        let (replica, routes) = (&mut self.all[machine], replication.routes());
+        let placement = routes.topology.placement(self.id);
         let (id, copy) = (self.id, replication.engine.copy_of(self.id));
         let (term, position) = (copy.promised(), copy.position());
         let is_news = std::mem::replace(&mut replica.promised, term) != term;
@@ -52,13 +48,13 @@ impl Replicas {
             tracing::debug!(node = machine + 1, partition = %id, "{copy:?}");
         }
         replica.reached = replica.reached.max(position);
-        if copy.leads() {
-            self.begun = self.begun.max(term);
+        if copy.leads() && term > self.begun.0 {
+            self.begun = (term, placement.clone());
         }
-        if !self.most(|it| it.promised >= self.begun) {
+        if !self.most(&self.begun.1, |it| it.promised >= self.begun.0) {
             return Err(format!(
                 "forgotten: the promise of term {} in partition {id} (R2)",
-                self.begun
+                self.begun.0
             ));
         }
         let is_committed = || {
@@ -71,7 +67,7 @@ impl Replicas {
                 .majorities()
                 .all(is_met)
         };
-        if copy.leads() && !self.most(|it| it.reached >= position) && is_committed() {
+        if copy.leads() && !self.most(placement, |it| it.reached >= position) && is_committed() {
             return Err(format!(
                 "miscounted: no majority has {position:?} of partition {id} (R5)"
             ));
@@ -79,7 +75,17 @@ impl Replicas {
         Ok(is_news)
     }
 
-    fn most(&self, is_so: impl Fn(&&Replica) -> bool) -> bool {
-        2 * self.all.iter().filter(is_so).count() > self.all.len()
+    /// Returns whether something holds for a majority of the replicas, and in the last step of a move of the new ones, too.
+    fn most(&self, placement: &Placement, is_so: impl Fn(&Replica) -> bool) -> bool {
+        [&placement.replicas, placement.read_set(usize::MAX)]
+            .iter()
+            .all(|set| {
+                2 * self
+                    .all
+                    .iter()
+                    .filter(|it| set.contains(&it.node) && is_so(it))
+                    .count()
+                    > set.len()
+            })
     }
 }

@@ -6,6 +6,7 @@
 //! | `network` | connections and datagrams in memory |
 //! | `process` | puts a node together, on a runtime of its own |
 //! | `machine` | what outlasts a process: files and clocks |
+//! | `delegate`, `consensus` | changes of the topology: a node's part, and a stand-in for Raft |
 //! | `faults` | what goes wrong, and when |
 //! | `clients` | requests, and the history of their replies |
 //! | `judge` | whether one order explains a history |
@@ -14,6 +15,8 @@
 //! | `tests` | many runs, with planted flaws and without |
 
 mod clients;
+mod consensus;
+mod delegate;
 mod faults;
 mod judge;
 mod machine;

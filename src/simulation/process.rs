@@ -1,4 +1,4 @@
-//! Puts a node together as `running/` does, with a fixed topology. It has a runtime of its own, so it can be frozen and
+//! Puts a node together as `running/` does, without Raft and SWIM. It has a runtime of its own, so it can be frozen and
 //! killed.
 
 use std::sync::{Arc, Weak};
@@ -9,6 +9,7 @@ use coterie_protocol::NodeId;
 use tokio::runtime::{Builder, Runtime};
 
 use super::Ms;
+use super::delegate::Delegate;
 use super::network::{Content, Packet, Plug, address};
 use crate::clock::Clock;
 use crate::cluster::replication::ordered::{self, wire::LEASE};
@@ -16,7 +17,7 @@ use crate::cluster::replication::{Replication, watch_silence};
 use crate::cluster::transport::{CallId, Handler, Inbound, Options, Service, Transport};
 use crate::commands::{self, Executors};
 use crate::config::Config;
-use crate::engine::Engine;
+use crate::engine::{Engine, ExpiryCycle};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::cluster_view::made_up::{self, MadeUp};
@@ -27,6 +28,7 @@ pub struct Process {
     pub node: Arc<Node>,
     pub replication: Arc<Replication>,
     pub disk: Disk,
+    pub delegate: Delegate,
     /// The time that the clock of the runtime shows.
     pub ran_until: Ms,
 }
@@ -78,7 +80,9 @@ impl Process {
         tokio::spawn(watch_silence(replication.clone()));
         tokio::spawn(ordered::run_elections(replication.clone()));
         tokio::spawn(ordered::renew_leases(replication.clone()));
+        tokio::spawn(expire_keys(node.clone()));
         Process {
+            delegate: Delegate::start(&replication),
             runtime,
             node,
             replication,
@@ -133,6 +137,14 @@ fn transport(node: &Arc<Node>, view: &ClusterView, plug: Plug) -> Arc<Transport>
         executors: Executors::default(),
     };
     Transport::simulated(options, Arc::new(dispatch), Arc::new(plug))
+}
+
+async fn expire_keys(node: Arc<Node>) {
+    let mut cycle = ExpiryCycle::default();
+    loop {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        cycle.step(&node.engine, 64, node.now_ms());
+    }
 }
 
 async fn follow_log(replication: Arc<Replication>) {

@@ -6,12 +6,26 @@ use std::panic;
 use std::sync::Once;
 use std::thread;
 
+use super::faults::Fault;
 use super::judge::{Call, Outcome};
 use super::world::World;
+use super::{Ms, one_of};
 use crate::seams::simulated::{self, Flaw};
 
 /// Number of seeds unless `SIMULATION_SEEDS` says otherwise.
-const SEEDS: u64 = 1000;
+const SEEDS: u64 = 2000;
+
+/// One run in this many has a single fault.
+const SINGLE_FAULT_EVERY: u64 = 16;
+
+/// How long clients of other nodes may wait then, in simulated time. A packet takes 1 ms here, and a sync up to 5.
+const WAITS: [(Fault, Ms); 5] = [
+    (Fault::Stop, 60),
+    (Fault::Kill, 150),
+    (Fault::Freeze, 300),
+    (Fault::Cut, 300),
+    (Fault::Reject, 300),
+];
 
 thread_local!(static PANIC: RefCell<Option<String>> = const { RefCell::new(None) });
 
@@ -28,7 +42,13 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Result<Vec<Call>, String> {
     // A thread of its own leaves nothing behind for the next seed, or for another test.
     let running = thread::spawn(move || {
         simulated::begin(seed, flaw);
-        let result = panic::catch_unwind(|| World::new().run());
+        let result = panic::catch_unwind(|| match seed.is_multiple_of(SINGLE_FAULT_EVERY) {
+            true => {
+                let (fault, limit) = one_of(&WAITS);
+                World::of(3, 4, 1).run_one(fault, limit)
+            }
+            false => World::new().run(),
+        });
         PANIC.take().map_or_else(|| result.expect("no panic"), Err)
     });
     running.join().expect("panics are caught")
@@ -185,4 +205,34 @@ fn planted_takes_crash_for_old_version() {
 #[test]
 fn planted_follower_writes() {
     is_found(Flaw::FollowerWrites, &["unequal", "stuck", "lost"]);
+}
+
+#[test]
+fn planted_new_set_decides_alone() {
+    is_found(Flaw::NewSetDecidesAlone, &["forgotten", "miscounted"]);
+}
+
+#[test]
+fn planted_keeps_leading() {
+    is_found(Flaw::KeepsLeading, &["misplaced"]);
+}
+
+#[test]
+fn planted_follower_expires() {
+    is_found(Flaw::FollowerExpires, &["unequal"]);
+}
+
+#[test]
+fn planted_no_relay() {
+    is_found(Flaw::NoRelay, &["disturbed"]);
+}
+
+#[test]
+fn planted_takes_earlier_move() {
+    is_found(Flaw::TakesEarlierMove, &["unequal", "lost"]);
+}
+
+#[test]
+fn planted_leads_after_move() {
+    is_found(Flaw::LeadsAfterMove, &["miscounted", "lost"]);
 }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::PartitionId;
+use coterie_protocol::{NodeId, PartitionId};
 
-use super::clients::{History, KEYS, Visitor};
-use super::faults::Faults;
+use super::clients::{CHANGED, History, KEYS, Visitor};
+use super::consensus::Consensus;
+use super::faults::{Fault, Faults};
 use super::judge::{Call, Outcome, Value, judge};
 use super::machine::Machine;
 use super::majority::Replicas;
@@ -28,6 +29,7 @@ pub struct World {
     machines: Vec<Machine>,
     network: Network,
     faults: Faults,
+    consensus: Consensus,
     partitions: Vec<Replicas>,
     history: Arc<Mutex<History>>,
 }
@@ -35,7 +37,15 @@ pub struct World {
 impl World {
     /// Returns a cluster whose shape follows from the seed.
     pub fn new() -> World {
-        let (count, partitions) = (one_of(&[3, 3, 3, 4]), one_of(&[1, 2, 2, 4]));
+        World::of(
+            one_of(&[3, 3, 3, 4, 4, 5]),
+            one_of(&[1, 2, 2, 4]),
+            one_of(&[1, 2, 4, 8]),
+        )
+    }
+
+    /// Returns a cluster of this many nodes and partitions, whose packets take less than `latency`.
+    pub fn of(count: usize, partitions: u16, latency: Ms) -> World {
         let durability = one_of(&[Durability::Everysec, Durability::Always]);
         tracing::info!(count, partitions, ?durability, "a cluster");
         let mut config = Config::default();
@@ -48,19 +58,15 @@ impl World {
         {
             member.internal = address(number);
         }
-        let partitions = (0..partitions).map(PartitionId).map(|id| {
-            let holds = |number: &usize| {
-                view.topology
-                    .placement(id)
-                    .involves(made_up::id(number + 1))
-            };
-            Replicas::new(id, (0..count).filter(holds))
-        });
+        let partitions = (0..partitions)
+            .map(PartitionId)
+            .map(|id| Replicas::new(id, &view.topology));
         let machine = |number| Machine::new(number, config.clone(), view.clone());
         World {
             now: 0,
             machines: (0..count).map(machine).collect(),
-            network: Network::new(count, one_of(&[1, 2, 4, 8])),
+            network: Network::new(count, latency),
+            consensus: Consensus::new(view.topology.clone()),
             faults: Faults::new(durability == Durability::Always),
             partitions: partitions.collect(),
             history: Arc::default(),
@@ -71,14 +77,69 @@ impl World {
     pub fn run(mut self) -> Result<Vec<Call>, String> {
         // Only long runs see partitions go back to a node that was away.
         let (length, pause) = (one_of(&[1500, 1500, 1500, 5000]), one_of(&[4, 8, 16]));
+        let has_moves = self.machines.len() > 3 && !one_in(4);
         while self.now < length {
+            if has_moves && one_in(200) {
+                self.consensus.plan_move();
+            }
             self.faults
                 .step(self.now, &mut self.machines, &mut self.network);
-            if one_in(pause) {
-                self.send_client(random_range(0..self.machines.len()), Visitor::visit);
-            }
-            self.step()?;
+            self.work(pause)?;
         }
+        self.finish()
+    }
+
+    /// Lets one fault last for seconds. Clients of the other nodes must see no error, and wait no longer than `limit`;
+    /// afterwards, the partitions must be led where they were.
+    pub fn run_one(mut self, fault: Fault, limit: Ms) -> Result<Vec<Call>, String> {
+        self.heal()?;
+        self.await_first_replicas()?;
+        let first = self.history.lock().calls.len();
+        (0..random_range(200..300)).try_for_each(|_| self.work(8))?;
+        let victim = random_range(0..self.machines.len());
+        self.faults.begin(
+            fault,
+            victim,
+            self.now..self.now + 3000,
+            &mut self.machines,
+            &mut self.network,
+        );
+        (0..5000).try_for_each(|_| self.work(8))?;
+        self.await_first_replicas()?;
+        self.heal()?;
+        let history = self.history.lock();
+        for (call, (machine, time)) in history.calls.iter().zip(&history.times).skip(first) {
+            let is_served = matches!(call.outcome, Outcome::Done(..))
+                || call.outcome == Outcome::Refused(CHANGED.to_owned());
+            if *machine != victim && (!is_served || time.end - time.start > limit) {
+                return Err(format!("disturbed: {fault:?}, {call:?} at {time:?} ms"));
+            }
+        }
+        drop(history);
+        self.finish()
+    }
+
+    /// Lets a millisecond pass. Clients come about every `pause` of them.
+    fn work(&mut self, pause: u32) -> Result<(), String> {
+        if one_in(pause) {
+            self.send_client(random_range(0..self.machines.len()), Visitor::visit);
+        }
+        self.step()
+    }
+
+    /// Waits until each partition is led by its first replica (R13).
+    fn await_first_replicas(&mut self) -> Result<(), String> {
+        while !self.ids().all(|id| self.copies(id)[0].leads()) {
+            if self.is_overdue() {
+                return Err("misplaced: a first replica does not lead".to_owned());
+            }
+            self.work(8)?;
+        }
+        Ok(())
+    }
+
+    /// Lets everything heal, and judges the history.
+    fn finish(mut self) -> Result<Vec<Call>, String> {
         self.faults.over_at = self.faults.over_at.max(self.now);
         self.heal()?;
         // A read of a copy may wait for the disk.
@@ -91,11 +152,19 @@ impl World {
             let calls: Vec<&Call> = calls.iter().filter(|call| call.key == key).collect();
             judge(&calls, &self.last_value(key)?)?;
         }
+        let persisted = std::mem::take(&mut self.history.lock().persisted);
+        for key in persisted {
+            if self.last_value(&key)?.length == 0 {
+                return Err(format!("lost: {key} has expired after PERSIST"));
+            }
+        }
         Ok(calls)
     }
 
     fn step(&mut self) -> Result<(), String> {
         self.now += 1;
+        self.history.lock().now = self.now;
+        self.consensus.step(self.now, &mut self.machines);
         self.network.collect(self.now);
         for (number, machine) in self.machines.iter_mut().enumerate() {
             if machine.step(self.now, &mut self.network)
@@ -113,6 +182,7 @@ impl World {
 
     fn visitor(&self, process: &Process) -> Visitor {
         Visitor {
+            machine: machine_of(process.replication.peers.own().id),
             node: process.node.clone(),
             history: self.history.clone(),
         }
@@ -148,7 +218,9 @@ impl World {
             if self.is_overdue() {
                 let copies = |id| self.copies(id);
                 tracing::info!("{:?}", self.ids().map(copies).collect::<Vec<_>>());
-                let what = if takes_writes {
+                let what = if !self.consensus.is_settled(&self.machines) {
+                    "a move does not end"
+                } else if takes_writes {
                     "a copy is not in step"
                 } else {
                     "a node takes no writes"
@@ -201,7 +273,14 @@ impl World {
 
     /// Returns the processes that have a copy of a partition.
     fn holders(&self, id: PartitionId) -> impl Iterator<Item = &Process> {
-        let holders = self.partitions[id.index()].machines();
+        let holders = self
+            .consensus
+            .topology
+            .placement(id)
+            .replicas
+            .iter()
+            .copied()
+            .map(machine_of);
         holders.filter_map(|number| self.machines[number].process.as_ref())
     }
 
@@ -214,6 +293,7 @@ impl World {
             })
         };
         self.machines.iter().all(|it| it.process.is_some())
+            && self.consensus.is_settled(&self.machines)
             && self
                 .ids()
                 .all(|id| self.copies(id).iter().any(PartitionCopy::leads))
@@ -237,4 +317,8 @@ impl World {
         }
         Ok(values.remove(0))
     }
+}
+
+fn machine_of(node: NodeId) -> usize {
+    usize::from(node.0[0]) - 1
 }

@@ -32,11 +32,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
 
 use crate::lock::{Mutex, place};
+use crate::seams::watch;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use coterie_protocol::internal::BULK_VERSION;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 pub use barrier::{Barrier, Local, Quorum, Terms};
 pub use epochs::{EpochGuard, Epochs};
@@ -324,6 +325,7 @@ impl Replication {
         };
         let epoch = routes.epoch;
         self.lead(&routes);
+        self.give_up_moved(&before, &routes);
         // Nothing of that epoch is taken in before.
         join_partitions(&self.engine, &topology, own);
         let in_force = InForce::new(routes, &self.epochs);
@@ -331,7 +333,7 @@ impl Replication {
         self.note_versions();
         self.teach(&before);
         self.adjust_log();
-        self.epoch.send_replace(epoch);
+        self.epoch.send_modify(|reached| *reached = epoch);
         self.ordered.look();
         // A node that lost its data comes back as another, at the same address: the old one is not to be dialled.
         let is_succeeded = |member: &Member| {

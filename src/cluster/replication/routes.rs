@@ -72,8 +72,7 @@ impl Routes {
                 }
                 _ => (old, None),
             };
-            let change = placement.change.as_ref();
-            let is_joint = change.is_some_and(|change| change.step == Step::WriteBothReadNew);
+            let is_joint = is_joint(placement);
             let others = other.as_deref().map(bits);
             let sets = Sets::new(bits(&full), others.filter(|_| is_joint));
             let majorities = sets
@@ -177,6 +176,15 @@ impl Routes {
     pub fn policy(&self, database: DatabaseId) -> Policy {
         self.topology.policy(database)
     }
+}
+
+/// Returns whether the old and the new replicas of a partition decide together (R12).
+fn is_joint(placement: &topology::Placement) -> bool {
+    crate::seams::plant!(NewSetDecidesAlone, return false);
+    placement
+        .change
+        .as_ref()
+        .is_some_and(|change| change.step == Step::WriteBothReadNew)
 }
 
 fn bits(replicas: &[Arc<Peer>]) -> NodeSet {

@@ -25,4 +25,11 @@ pub use plane::{BoxFuture, DataPlane, SyncSummary};
 pub use state::{Member, MemberState, Move, Placement, Policy, Step, Topology};
 
 #[cfg(test)]
+pub(crate) use {
+    consensus::{Fetch, Report},
+    moves::mover::Mover,
+    moves::participant::{Participant, Reporter},
+};
+
+#[cfg(test)]
 mod tests;

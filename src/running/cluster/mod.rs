@@ -5,7 +5,7 @@
 
 mod handler;
 mod introduction;
-mod plane;
+pub(crate) mod plane;
 mod removal;
 mod search;
 mod seed;

@@ -8,7 +8,7 @@ use crate::cluster::replication::Replication;
 use crate::cluster::topology::{BoxFuture, DataPlane, SyncSummary};
 
 /// Replication as the topology's moves use it.
-pub(super) struct Plane(pub(super) Arc<Replication>);
+pub(crate) struct Plane(pub(crate) Arc<Replication>);
 
 impl DataPlane for Plane {
     fn synchronize(

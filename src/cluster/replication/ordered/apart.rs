@@ -71,6 +71,9 @@ impl Replication {
                     in_step: false,
                 },
             );
+            if peer.lacks.has(partition) {
+                peer.lacks.refill(partition);
+            }
             peer.notify();
         }
     }

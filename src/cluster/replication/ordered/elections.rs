@@ -23,7 +23,7 @@ use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::Service;
 use crate::lock::Mutex;
-use crate::order::{Choice, NodeSet, Position, Standing, Term, choose};
+use crate::order::{Choice, NodeSet, Position, Standing, Term, choose, is_hasty};
 use crate::wal::LogOffset;
 
 /// How often it is looked whether a partition has no leader.
@@ -41,12 +41,17 @@ const SYNCED_WITHIN: Duration = Duration::from_secs(5);
 /// How long other replicas may take to tell what they have, once a majority has.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(20);
 
+/// How long a majority of short copies waits for a replica that may have what they have lost (R11).
+const WHOLE_WITHIN: Duration = Duration::from_secs(3);
+
 /// Partitions that another node has asked this one to lead.
 #[derive(Default)]
 pub(super) struct Elections {
     /// Partitions, and the terms that their leaders have given up.
     advised: Mutex<Vec<(PartitionId, Term)>>,
     wake: Notify,
+    /// Since when short copies have been waiting for the answers of others.
+    hesitates_since: Mutex<Option<Instant>>,
     /// Where the log was, and where a while before; since when.
     log: Mutex<Option<(Instant, LogOffset, LogOffset)>>,
     /// The last epoch in which others were told what this node leads.
@@ -96,7 +101,7 @@ pub async fn run(replication: Arc<Replication>) {
             biased;
             () = replication.ordered.elections.wake.notified() => looks_left = CALM_AFTER,
             _ = often.tick(), if looks_left > 0 => looks_left -= 1,
-            _ = seldom.tick(), if looks_left == 0 => {}
+            _ = seldom.tick(), if looks_left == 0 => *replication.ordered.elections.hesitates_since.lock() = None,
         }
         apart.look(&replication);
         replication.hand_over().await;
@@ -117,7 +122,7 @@ pub async fn run(replication: Arc<Replication>) {
             .campaign(given.iter().map(|(id, (term, _))| (*id, *term)).collect())
             .await;
         let vacant = replication.vacant().into_iter();
-        if vacant.len() > 0 {
+        if vacant.len() > 0 || !others.is_empty() {
             looks_left = CALM_AFTER;
         }
         let vacant = vacant.map(|partition| (partition, Term::ZERO));
@@ -213,7 +218,7 @@ impl Replication {
         let mut better: BTreeMap<NodeSet, Vec<(PartitionId, Term)>> = BTreeMap::new();
         for (partition, released) in vacant {
             let told = claims.entry(partition).or_default();
-            match choose(&routes.route(partition).sets(), &standings(told)) {
+            match self.choice(partition, told) {
                 Choice::Wait => {}
                 Choice::Best(OWN, _) => {
                     let promised = told.iter().map(|(_, claim)| claim.promised());
@@ -267,11 +272,10 @@ impl Replication {
             self.ask_all(&partitions, &ask, &mut claims),
             log.wait_until_synced(synced)
         );
-        let routes = self.routes();
         let mut count = 0;
         for (partition, term, _) in terms {
             let told = claims.entry(partition).or_default();
-            let choice = choose(&routes.route(partition).sets(), &standings(told));
+            let choice = self.choice(partition, told);
             // The start also brings what those replicas lack whose promises are still under way.
             told.extend(earlier.remove(&partition).unwrap_or_default());
             if let Choice::Best(OWN, last) = choice
@@ -441,11 +445,25 @@ impl Replication {
 
     /// Returns whether more replicas of a partition have to answer.
     fn is_open(&self, partition: PartitionId, claims: &Claims) -> bool {
-        let told = claims.get(&partition).map(|told| standings(told));
-        choose(
-            &self.routes().route(partition).sets(),
-            &told.unwrap_or_default(),
-        ) == Choice::Wait
+        self.choice(partition, claims.get(&partition).map_or(&[], Vec::as_slice)) == Choice::Wait
+    }
+
+    /// Chooses the replica that goes on. Short copies first give the others time to answer.
+    fn choice(&self, partition: PartitionId, told: &[(NodeSet, Claim)]) -> Choice {
+        let (sets, told) = (self.routes().route(partition).sets(), standings(told));
+        if is_hasty(&sets, &told)
+            && self
+                .ordered
+                .elections
+                .hesitates_since
+                .lock()
+                .get_or_insert_with(Instant::now)
+                .elapsed()
+                < WHOLE_WITHIN
+        {
+            return Choice::Wait;
+        }
+        choose(&sets, &told)
     }
 
     /// Asks peers, and adds what they tell. One with a slow disk holds up no term that the others suffice for.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use coterie_protocol::{Actor, DatabaseId, NodeId, PartitionId, Version};
+use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 
 use super::wire::{self, Batch, Item, News};
 use crate::cluster::replication::barrier::Local;
@@ -72,7 +72,7 @@ impl Intake for Follower {
             self.source.acknowledge().await;
             replication.reached(batch.epoch).await;
         }
-        let (actor, end, about) = (batch.actor, batch.end, batch.about);
+        let (actor, end, about, epoch) = (batch.actor, batch.end, batch.about, batch.epoch);
         if about.gap {
             engine.miss_changes_of(actor);
         }
@@ -108,7 +108,7 @@ impl Intake for Follower {
                     self.change_over(actor, change, partition, body, &mut news)
                         .await?
                 }
-                item => self.take_item(actor, item, &mut news)?,
+                item => self.take_item((actor, epoch), item, &mut news)?,
             };
             let mark = if about.synced || own_sync {
                 &mut local.synced
@@ -165,7 +165,7 @@ impl Follower {
     /// Takes in part of a batch. Returns the end of its record in the own log.
     fn take_item(
         &mut self,
-        actor: Actor,
+        (actor, epoch): (Actor, Epoch),
         item: Item<'_>,
         news: &mut Vec<News>,
     ) -> Result<Option<LogOffset>, Malformed> {
@@ -184,9 +184,21 @@ impl Follower {
             return Err(Malformed);
         }
         let mut tell = |partition| news.push(news_of(partition, &engine.copy_of(partition)));
+        // Sent for an earlier move of the partition to this node. It must not bring the copy in step, since the stream goes on
+        // without the changes between the two moves.
+        let is_outdated = || {
+            crate::seams::plant!(TakesEarlierMove, return false);
+            engine.store().lock(partition).joined_since() > epoch
+        };
         match item {
             Item::Start { end, body, .. } => {
                 let start = StartBody::decode(body).ok_or(Malformed)?;
+                if is_outdated() {
+                    // Its leader hears that the copy is apart in this term, or of a later one.
+                    let _ = engine.promise(partition, start.term);
+                    tell(partition);
+                    return Ok(None);
+                }
                 let joined = engine.join_term(partition, &start, end);
                 if let Err(NotJoined::Malformed(_)) = joined {
                     return Err(Malformed);
@@ -238,8 +250,14 @@ impl Follower {
                 }
                 Ok(logged)
             }
+            Item::Fill(..) if is_outdated() || !replication.holds(partition) => {
+                self.filled.remove(&partition);
+                Ok(None)
+            }
             Item::Fill(_, term) => {
                 match engine.begin_filling(partition, term) {
+                    // The new move has begun just now.
+                    Ok(()) if is_outdated() => self.source.disconnect(),
                     Ok(()) => {
                         self.filled.insert(partition, (term, (DatabaseId(0), 0)));
                     }

@@ -68,6 +68,14 @@ impl Lacking {
         });
     }
 
+    /// The copy is not in step, and whatever it was sent so far is in vain.
+    pub(super) fn refill(&self, partition: PartitionId) {
+        self.change(|sets| {
+            sets.all.insert(partition);
+            sets.unfilled.insert(partition);
+        });
+    }
+
     /// The copy is in step, or this node leads the partition no more.
     pub fn remove(&self, partition: PartitionId) {
         if self.sets.lock().all.contains(&partition) {

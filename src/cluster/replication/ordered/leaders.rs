@@ -191,6 +191,15 @@ impl Leaders {
         self.place(partition).sets.lock().as_ref() == Some(sets)
     }
 
+    /// Returns whether these replicas are at most one step of a move away from those of this node's latest term.
+    pub(super) fn began_near(&self, partition: PartitionId, sets: &Sets) -> bool {
+        self.place(partition)
+            .sets
+            .lock()
+            .as_ref()
+            .is_some_and(|began| began.adjoins(sets))
+    }
+
     /// The start of this node's term ends there in its log.
     pub(super) fn begun(&self, partition: PartitionId, start: LogOffset) {
         let place = self.place(partition);

@@ -121,6 +121,7 @@ impl Replication {
     /// Returns a node that may reach the leader of a partition, which this one can't: first another replica (R15). `None` if
     /// so few replicas can be reached that there may be no leader.
     fn relay(&self, partition: PartitionId, leader: &Peer) -> Option<Arc<Peer>> {
+        crate::seams::plant!(NoRelay, return None);
         let routes = self.routes();
         let (sets, replicas) = (
             routes.route(partition).sets(),

@@ -17,6 +17,7 @@ use super::elections::vacancies;
 use super::wire::Ask;
 use crate::cluster::replication::Quorum;
 use crate::cluster::transport::Service;
+use crate::order::Term;
 
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::routes::Route;
@@ -46,6 +47,22 @@ impl Replication {
         self.in_force.load().routes.route(partition).all_holders() & OWN != 0
     }
 
+    /// Gives partitions up that have moved without this node, before the new routes are in force. Another node has led them
+    /// since, and former replicas would acknowledge changes that they are no longer sent.
+    pub(in crate::cluster::replication) fn give_up_moved(&self, before: &Routes, routes: &Routes) {
+        let leaders = &self.ordered.leaders;
+        for partition in leaders.led() {
+            let sets = routes.route(partition).sets();
+            if !sets.adjoins(&before.route(partition).sets())
+                || !leaders.began_near(partition, &sets)
+            {
+                crate::seams::plant!(LeadsAfterMove, continue);
+                leaders.refuse(partition);
+                self.give_up(partition, Term::ZERO);
+            }
+        }
+    }
+
     /// Fills the copies of replicas that are new since earlier routes.
     pub(in crate::cluster::replication) fn teach(&self, before: &Routes) {
         let routes = self.routes();
@@ -60,7 +77,7 @@ impl Replication {
                 .iter()
                 .filter(|peer| peer.bit() & new & !OWN != 0)
             {
-                peer.lacks.insert(partition);
+                peer.lacks.refill(partition);
                 peer.notify();
             }
         }
@@ -121,6 +138,12 @@ impl Replication {
                 continue;
             };
             let is_new = !self.ordered.leaders.began_with(partition, &route.sets());
+            crate::seams::plant!(
+                KeepsLeading,
+                if !is_new {
+                    continue;
+                }
+            );
             if first != OWN || is_new {
                 given.entry(first).or_default().push(partition);
             }

@@ -25,4 +25,4 @@ pub use standing::{LIFE_NOTED_EVERY, Life};
 pub use types::{Channel, RaftTransport, TransportError};
 pub use voters::{MAX_VOTERS, choose_voters};
 
-pub(in crate::cluster::topology) use types::{Fetch, Report};
+pub(crate) use types::{Fetch, Report};

@@ -84,7 +84,7 @@ pub(super) enum TopologyRequest {
 
 /// Report of a node to the leader. What it says stays true.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::cluster::topology) struct Report {
+pub(crate) struct Report {
     /// No request of an epoch before this one is in flight on the node, or will be accepted.
     pub drained: Epoch,
     /// Partitions that the node has fetched, with the epoch at which their step began.
@@ -93,7 +93,7 @@ pub(in crate::cluster::topology) struct Report {
 
 /// A partition that a new replica should fetch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::cluster::topology) struct Fetch {
+pub(crate) struct Fetch {
     /// The partition.
     pub partition: PartitionId,
     /// Epoch at which the step of its move began.

@@ -20,7 +20,7 @@ struct Reported {
 }
 
 /// Decides which moves take their next step.
-pub(in crate::cluster::topology) struct Mover {
+pub(crate) struct Mover {
     /// Maximum number of partitions that move at a time.
     limit: usize,
     reports: BTreeMap<NodeId, Reported>,
@@ -28,7 +28,7 @@ pub(in crate::cluster::topology) struct Mover {
 }
 
 impl Mover {
-    pub(in crate::cluster::topology) fn new(limit: usize) -> Mover {
+    pub(crate) fn new(limit: usize) -> Mover {
         Mover {
             limit: limit.max(1),
             reports: BTreeMap::new(),
@@ -37,7 +37,7 @@ impl Mover {
     }
 
     /// Records the report of a node. Returns whether it says anything new.
-    pub(in crate::cluster::topology) fn report(&mut self, from: NodeId, report: Report) -> bool {
+    pub(crate) fn report(&mut self, from: NodeId, report: Report) -> bool {
         let known = self.reports.entry(from).or_default();
         let mut new = report.drained > known.drained;
         known.drained = known.drained.max(report.drained);
@@ -48,7 +48,7 @@ impl Mover {
     }
 
     /// Drops reports that no longer matter: of former members and of finished steps.
-    pub(in crate::cluster::topology) fn prune(&mut self, topology: &Topology) {
+    pub(crate) fn prune(&mut self, topology: &Topology) {
         self.reports
             .retain(|node, _| topology.members.contains_key(node));
         for reported in self.reports.values_mut() {
@@ -63,7 +63,7 @@ impl Mover {
 
     /// Whether a new plan should be made: when members or the number of replicas have changed, or when all moves have
     /// ended. Returns true only once for each occasion.
-    pub(in crate::cluster::topology) fn wants_plan(&mut self, topology: &Topology) -> bool {
+    pub(crate) fn wants_plan(&mut self, topology: &Topology) -> bool {
         let member = |(&node, member): (&NodeId, &crate::cluster::topology::Member)| {
             (node, member.zone.clone(), member.weight, member.state)
         };
@@ -81,13 +81,13 @@ impl Mover {
     }
 
     /// Requests another plan, as the last one was not agreed.
-    pub(in crate::cluster::topology) fn plan_again(&mut self) {
+    pub(crate) fn plan_again(&mut self) {
         self.planned_for = None;
     }
 
     /// Returns the change that takes the next step of all moves that can take one, or the rollback of moves that have
     /// lost a new replica. `None` if there is neither.
-    pub(in crate::cluster::topology) fn next(
+    pub(crate) fn next(
         &self,
         topology: &Topology,
         live: &dyn Fn(NodeId) -> bool,
@@ -163,7 +163,7 @@ impl Mover {
     }
 
     /// Returns the partitions that each new replica should fetch now.
-    pub(in crate::cluster::topology) fn fetches(
+    pub(crate) fn fetches(
         &self,
         topology: &Topology,
         live: &dyn Fn(NodeId) -> bool,

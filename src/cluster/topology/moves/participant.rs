@@ -18,9 +18,7 @@ use crate::cluster::topology::{Step, Topology};
 const AGAIN: Duration = Duration::from_millis(100);
 
 /// Sends reports to the leader.
-pub(in crate::cluster::topology) trait Reporter:
-    Send + Sync + 'static
-{
+pub(crate) trait Reporter: Send + Sync + 'static {
     /// Sends a report. Returns the leader's epoch, or `None` if the leader was not reached.
     fn report(&self, report: Report) -> BoxFuture<'static, Option<Epoch>>;
 }
@@ -33,7 +31,7 @@ enum Event {
 }
 
 /// Carries out this node's part in moves.
-pub(in crate::cluster::topology) struct Participant {
+pub(crate) struct Participant {
     node: NodeId,
     plane: Arc<dyn DataPlane>,
     reporter: Arc<dyn Reporter>,
@@ -58,7 +56,7 @@ pub(in crate::cluster::topology) struct Participant {
 }
 
 impl Participant {
-    pub(in crate::cluster::topology) fn new(
+    pub(crate) fn new(
         node: NodeId,
         plane: Arc<dyn DataPlane>,
         reporter: Arc<dyn Reporter>,
@@ -84,7 +82,7 @@ impl Participant {
     }
 
     /// Runs until the topology is no longer published. `leaders` must change whenever there is another leader.
-    pub(in crate::cluster::topology) async fn run<L: PartialEq>(
+    pub(crate) async fn run<L: PartialEq>(
         mut self,
         mut topologies: watch::Receiver<Arc<Topology>>,
         mut leaders: watch::Receiver<L>,
@@ -94,7 +92,7 @@ impl Participant {
         loop {
             self.report();
             let again = self.news && !self.reporting;
-            tokio::select! {
+            crate::seams::select! {
                 changed = topologies.changed() => {
                     if changed.is_err() {
                         return;

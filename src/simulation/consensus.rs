@@ -1,0 +1,109 @@
+//! Stands in for Raft: agrees on changes of the topology at once, and lets each machine learn of them late.
+
+use std::sync::Arc;
+
+use coterie_protocol::{NodeId, PartitionId};
+
+use super::machine::Machine;
+use super::{Ms, one_in, one_of};
+use crate::cluster::topology::{Change, Mover, Topology};
+use crate::node::cluster_view::made_up;
+use crate::seams::random_range;
+
+const STEP_EVERY: Ms = 8;
+
+pub struct Consensus {
+    pub topology: Arc<Topology>,
+    mover: Mover,
+}
+
+impl Consensus {
+    pub fn new(topology: Arc<Topology>) -> Consensus {
+        Consensus {
+            topology,
+            mover: Mover::new(4),
+        }
+    }
+
+    /// Plans to move a partition to three random nodes, unless it is moving.
+    pub fn plan_move(&mut self) {
+        let partition = PartitionId(random_range(0..self.topology.placements.len() as u16));
+        let mut nodes: Vec<NodeId> = self.topology.members.keys().copied().collect();
+        let to = (0..3)
+            .map(|_| nodes.remove(random_range(0..nodes.len())))
+            .collect();
+        if self.topology.placement(partition).change.is_none() {
+            self.agree(&Change::Plan {
+                moves: vec![(partition, to)],
+            });
+        }
+    }
+
+    /// Returns whether nothing moves, and all machines know that.
+    pub fn is_settled(&self, machines: &[Machine]) -> bool {
+        self.topology
+            .placements
+            .iter()
+            .all(|it| it.change.is_none())
+            && machines
+                .iter()
+                .all(|it| it.topology().epoch == self.topology.epoch)
+    }
+
+    pub fn step(&mut self, now: Ms, machines: &mut [Machine]) {
+        if !now.is_multiple_of(STEP_EVERY) {
+            return;
+        }
+        let reached = machines
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| now >= it.frozen_until.max(it.uninformed_until));
+        let reached: Vec<_> = reached
+            .filter_map(|(number, it)| {
+                Some((made_up::id(number + 1), &it.process.as_ref()?.delegate))
+            })
+            .collect();
+        for &(node, delegate) in &reached {
+            let mut mailbox = delegate.mailbox.lock();
+            mailbox
+                .reports
+                .drain(..)
+                .for_each(|report| _ = self.mover.report(node, report));
+            if let Some(from) = mailbox.spent.take() {
+                self.agree(&Change::RenewActor { node, from });
+            }
+        }
+        let live = |node| reached.iter().any(|(id, _)| *id == node);
+        if let Some(change) = self.mover.next(&self.topology, &live) {
+            self.agree(&change);
+        }
+        let mut fetches = self.mover.fetches(&self.topology, &live);
+        for (node, delegate) in &reached {
+            delegate.mailbox.lock().agreed = Some(self.topology.epoch);
+            // An order that does not fit is given again.
+            let _ = fetches
+                .remove(node)
+                .map(|order| delegate.orders.try_send(order));
+        }
+        self.inform(now, machines);
+    }
+
+    fn inform(&self, now: Ms, machines: &mut [Machine]) {
+        for machine in machines
+            .iter_mut()
+            .filter(|it| it.topology().epoch < self.topology.epoch && now >= it.uninformed_until)
+        {
+            if one_in(24) {
+                machine.uninformed_until = now + random_range(0..one_of(&[100, 1000]));
+            } else if one_in(2) {
+                machine.next_topology = Some(self.topology.clone());
+            }
+        }
+    }
+
+    fn agree(&mut self, change: &Change) {
+        self.topology = Arc::new(self.topology.apply(change).expect("a change that fits"));
+        self.mover.prune(&self.topology);
+        tracing::info!(epoch = self.topology.epoch.0, "AGREED {change:?}");
+    }
+}
