@@ -6,6 +6,7 @@ use coterie_protocol::{NodeId, PartitionId};
 use crate::cluster::replication::{Quorum, Replication};
 use crate::cluster::topology::{Placement, Topology};
 use crate::order::{Position, Term};
+use crate::wal::LogOffset;
 
 struct Replica {
     node: NodeId,
@@ -47,7 +48,13 @@ impl Replicas {
         if is_news {
             tracing::debug!(node = machine + 1, partition = %id, "{copy:?}");
         }
-        replica.reached = replica.reached.max(position);
+        // A copy that has moved away may have taken changes in just before it was emptied.
+        let is_gone = !replication.holds(id) && position == Position::ZERO;
+        replica.reached = replica.reached.max(if is_gone {
+            Position::new(term, LogOffset::MAX)
+        } else {
+            position
+        });
         if copy.leads() && term > self.begun.0 {
             self.begun = (term, placement.clone());
         }
