@@ -89,6 +89,24 @@ impl Call<'_, '_> {
         }
     }
 
+    /// Executes a handler, unless the values that it goes through are too large for this thread.
+    #[inline]
+    pub(super) fn handle(
+        &mut self,
+        spec: &CommandSpec,
+        handler: fn(&mut Call<'_, '_>) -> CommandResult,
+    ) -> CommandResult {
+        if spec.flags.contains(Flags::WHOLE_VALUES) {
+            let entries = spec
+                .keys
+                .of(self.request)
+                .filter_map(|key| self.transaction.find(self.database, key));
+            self.haste
+                .allow_bytes(entries.map(|entry| entry.allocated_bytes()).sum())?;
+        }
+        handler(self)
+    }
+
     /// Makes sure, before the first change, that the log has room for these effects and `more` bytes. For commands
     /// whose effects are larger than their arguments.
     pub fn reserve(&mut self, effects: &[Effect<'_>], more: usize) -> CommandResult {
@@ -104,6 +122,24 @@ impl Call<'_, '_> {
     /// Edits a string in place. If the data is replicated, reserves log room first, because the whole value is logged.
     #[inline]
     pub fn edit(&mut self, effect: &Effect<'_>) -> CommandResult {
+        if let Effect::Splice { key, offset, bytes } | Effect::PutPadded { key, offset, bytes } =
+            *effect
+            && let end = offset as usize + bytes.len()
+            && let Err(long) = self.haste.allow_bytes(end)
+            && self
+                .transaction
+                .find(self.database, key)
+                .is_none_or(|entry| {
+                    end >= entry.allocated_bytes()
+                        || self
+                            .haste
+                            .allow_bytes(end.saturating_sub(entry.value().len()))
+                            .is_err()
+                })
+        {
+            // The string has to move, or gets many zeros.
+            return Err(long);
+        }
         if self.transaction.is_replicated() {
             self.reserve(std::slice::from_ref(effect), 0)?;
         }

@@ -206,16 +206,7 @@ pub(super) fn run_data(
         await_record(node, outstanding, data.here, synced, record, batch);
         return Ok(Ran::Replied);
     }
-    if spec.flags.contains(Flags::WHOLE_VALUES) {
-        let entries = spec
-            .keys
-            .of(request)
-            .filter_map(|key| transaction.find(database, key));
-        session
-            .haste
-            .allow_bytes(entries.map(|entry| entry.allocated_bytes()).sum())?;
-    }
-    let handled = (data.handler)(&mut Call {
+    let handled = Call {
         request,
         transaction: &mut transaction,
         reply: &mut ReplyWriter::new(out, session.origin.resp),
@@ -223,7 +214,8 @@ pub(super) fn run_data(
         patience: data.patience,
         haste: &session.haste,
         node,
-    });
+    }
+    .handle(spec, data.handler);
     if let Err(CommandError::TakesLong) = handled {
         return Err(CommandError::TakesLong);
     }

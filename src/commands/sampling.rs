@@ -150,6 +150,11 @@ pub struct Choice {
 }
 
 impl Choice {
+    /// Returns the number of elements that are asked for.
+    pub fn wanted(self) -> usize {
+        usize::try_from(self.count.unsigned_abs()).unwrap_or(usize::MAX)
+    }
+
     /// Parses the arguments; `None` if there are none. `word` is the option that requests the values.
     pub fn parse(request: Request<'_>, word: &[u8]) -> Result<Option<Choice>, CommandError> {
         let Some(count) = request.get(2) else {
@@ -182,7 +187,7 @@ pub fn answer<'h>(
     choice: Option<Choice>,
     write_value: fn(&mut ReplyWriter<'_>, &[u8]),
 ) -> CommandResult {
-    let Some(Choice { count, with_values }) = choice else {
+    let Some(choice @ Choice { count, with_values }) = choice else {
         match elements.and_then(|elements| Urn::new(elements, 1).draw()) {
             Some((element, _)) => reply.bulk(&element),
             None => reply.null(),
@@ -197,7 +202,7 @@ pub fn answer<'h>(
         reply,
         write_value: with_values.then_some(write_value),
     };
-    let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    let wanted = choice.wanted();
     if count > 0 {
         let chosen = distinct(elements, wanted);
         answer.begin(chosen.len());

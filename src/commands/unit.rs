@@ -110,6 +110,8 @@ pub struct Unit<'u> {
     later: Vec<(usize, Pending)>,
     /// Identity of the request if it must be executed exactly once.
     once: Option<Once>,
+    /// Lets a long command restart the unit on another thread, as long as all that it did can be undone.
+    haste: Haste,
 }
 
 impl<'u> Unit<'u> {
@@ -149,6 +151,10 @@ impl<'u> Unit<'u> {
         Ok(Unit {
             once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),
             began: batch.ticks,
+            haste: match session.haste {
+                Haste::Shared if !session.origin.forwarded => Haste::Shared,
+                _ => Haste::None,
+            },
             database: session.origin.database,
             is_wide: reach.everything,
             node,
@@ -242,8 +248,8 @@ impl<'u> Unit<'u> {
     /// `later_bytes` to the log.
     ///
     /// # Errors
-    /// The log has no room yet: the unit must be dropped and restarted. Or a script was stopped: all changes of the
-    /// unit must be undone.
+    /// The log has no room yet, or the command takes long: the unit must be dropped and restarted. Or a script was
+    /// stopped: all changes of the unit must be undone.
     pub fn run(
         &mut self,
         command: &'static Command,
@@ -317,6 +323,7 @@ impl<'u> Unit<'u> {
                 self.later.push((start, pending));
                 return Ok(());
             }
+            Err(CommandError::TakesLong) => return Err(CommandError::TakesLong),
             Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
                 let bytes = self.bytes_wanted(bytes + later_bytes);
                 return Err(CommandError::NoRoom(NoRoom::Preparing, bytes));
@@ -347,7 +354,9 @@ impl<'u> Unit<'u> {
         match script(self, request, out) {
             Ok(()) => {}
             Err(
-                error @ (CommandError::NoRoom(NoRoom::Preparing, _) | CommandError::Stopped(_)),
+                error @ (CommandError::NoRoom(NoRoom::Preparing, _)
+                | CommandError::TakesLong
+                | CommandError::Stopped(_)),
             ) => {
                 return Err(error);
             }
@@ -389,15 +398,16 @@ impl<'u> Unit<'u> {
                 if spec.flags.contains(Flags::READONLY) {
                     self.transaction.count_lookups();
                 }
-                let handled = handler(&mut Call {
+                let handled = Call {
                     request,
                     transaction: &mut self.transaction,
                     reply: &mut reply,
                     database: self.session.origin.database,
                     patience: Patience::Allowed,
-                    haste: &Haste::None,
+                    haste: &self.haste,
                     node: self.node,
-                });
+                }
+                .handle(spec, handler);
                 match handled {
                     Err(CommandError::Blocked(wait)) => {
                         wait.deny(&mut ReplyWriter::new(out, self.session.origin.resp));
@@ -420,6 +430,7 @@ impl<'u> Unit<'u> {
                 now_ms: self.batch.moment.now_ms,
             },
         };
+        self.haste = Haste::None;
         self.batch.tally.flush(&self.node.statistics);
         control.check_place(spec)?;
         match spec.handler {

@@ -17,13 +17,29 @@ fn add_numbers(c: &mut Connection, command: &str, key: &str, count: usize) {
 
 #[test]
 fn clients_of_the_same_worker_go_on_even_if_one_needs_the_key() {
+    others_go_on(&[], "SORT list ALPHA STORE sorted");
+}
+
+#[test]
+fn clients_of_the_same_worker_go_on_beside_a_long_script_or_transaction() {
+    others_go_on(&["MULTI", "SORT list ALPHA STORE sorted"], "EXEC");
+    others_go_on(
+        &[],
+        r#"EVAL "return redis.call('SORT', 'list', 'ALPHA', 'STORE', 'sorted')" 2 list sorted"#,
+    );
+}
+
+fn others_go_on(before: &[&str], request: &str) {
     if !Program::Subject.is_coterie() {
         return eprintln!("not run: a Redis does stall");
     }
     let server = Server::start(one_worker(Options::new(Program::Subject)));
     let [mut long, mut same_key, mut other] = [(); 3].map(|()| server.connect());
     add_numbers(&mut long, "RPUSH", "list", 1_000_000);
-    long.send(b"SORT list ALPHA STORE sorted\r\n").unwrap();
+    for request in before {
+        long.run(request);
+    }
+    long.send(format!("{request}\r\n").as_bytes()).unwrap();
     let mut round_trips = 0;
     while long.read_within(Duration::from_millis(1)).is_none() {
         round_trips += 1;
@@ -62,6 +78,47 @@ fn a_pipeline_keeps_its_order_and_its_session_around_long_commands() {
         let counted = c.run("INFO commandstats").text();
         assert!(counted.contains("cmdstat_sort:calls=1,"), "{counted}");
         replies
+    });
+}
+
+#[test]
+fn work_that_begins_again_on_another_thread_has_its_effect_once() {
+    let script =
+        r#"EVAL "redis.call('INCR', 'n') return #redis.pcall('LPOP', 'list', 20000)" 2 n list"#;
+    let fill = r#"EVAL "for i = 1, 20000 do redis.call('XADD', 'long', i, 'f', i) redis.call('ZADD', 'z', i, i) end" 2 long z"#;
+    same_on_both(one_worker, |server| {
+        let mut c = server.connect();
+        add_numbers(&mut c, "RPUSH", "list", 100_000);
+        [
+            "WATCH n new",
+            "MULTI",
+            "INCR n",
+            "SET new 1",
+            "RPOP list 20000",
+            "EXEC",
+            "MULTI",
+            script,
+            "EXEC",
+            script,
+            "GET n",
+            "BLMPOP 0 1 list LEFT COUNT 20000",
+            "LLEN list",
+            fill,
+            "ZPOPMAX z 19000",
+            "ZCARD z",
+            "XADD short 1 f v",
+            "XGROUP CREATE short g 0",
+            "XGROUP CREATE long g 0",
+            "XREADGROUP GROUP g c STREAMS short long > >",
+            "XPENDING short g",
+            "XREAD STREAMS long 0",
+            "SETBIT bits 30000000 1",
+            "SETRANGE bits 9000000 x",
+            "APPEND bits y",
+            "BITCOUNT bits",
+            "BITPOS bits 1",
+        ]
+        .map(|request| c.run(request))
     });
 }
 

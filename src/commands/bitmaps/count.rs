@@ -12,6 +12,12 @@ struct BitRange {
     last: u64,
 }
 
+impl BitRange {
+    fn bytes(self) -> usize {
+        (self.last / 8 - self.first / 8) as usize + 1
+    }
+}
+
 /// Unit of the positions in a range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unit {
@@ -73,6 +79,7 @@ pub fn bitcount(call: &mut Call<'_, '_>) -> CommandResult {
         _ => return Err(CommandError::Syntax),
     };
     let range = resolve(start, end, unit, value.len());
+    call.haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
     let count = range.map_or(0, |range| count_ones(value, range));
     call.reply.integer(count as i64);
     Ok(())
@@ -116,7 +123,9 @@ pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
     let start = request.get(3).map_or(Ok(0), parse_index)?;
     let unit = request.get(5).map_or(Ok(Unit::Byte), Unit::parse)?;
     let end = request.get(4).map_or(Ok(-1), parse_index)?;
-    let found = resolve(start, end, unit, value.len()).map(|range| match find(value, bit, range) {
+    let range = resolve(start, end, unit, value.len());
+    call.haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
+    let found = range.map(|range| match find(value, bit, range) {
         Some(at) => at as i64,
         // Without `end`, the string counts as followed by zeros.
         None if !bit && request.len() < 5 => range.last as i64 + 1,

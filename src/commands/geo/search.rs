@@ -9,10 +9,11 @@ use super::grid::Place;
 use super::selection::{Form, Order, Selection};
 use super::shape::Shape;
 use super::{write_distance, write_place};
+use crate::commands::aside::Haste;
 use crate::commands::sorted_sets::{Scored, replace};
 use crate::commands::spec::Positions;
 use crate::commands::value::sorted_set_of;
-use crate::commands::{Call, CommandResult};
+use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::SortedSetView;
 
 /// `GEORADIUS`: finds places in a circle, and can store them.
@@ -74,7 +75,12 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     let set = sorted_set_of(call.transaction.get(call.database, request.arg(source)))?;
     let selection = Selection::parse(request, form, set)?;
     let mut found = match (set, selection.shape()) {
-        (Some(set), Some(shape)) => find(set, &shape, selection.count.filter(|_| selection.any)),
+        (Some(set), Some(shape)) => find(
+            set,
+            &shape,
+            selection.count.filter(|_| selection.any),
+            call.haste,
+        )?,
         _ => Vec::new(),
     };
     let is_limited = selection.count.is_some() && !selection.any;
@@ -107,11 +113,21 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
 }
 
 /// Returns the places within a shape, at most `limit`, in the order of the cells.
-fn find<'a>(set: SortedSetView<'a>, shape: &Shape, limit: Option<usize>) -> Vec<Found<'a>> {
-    let members = cells(shape).into_iter().flat_map(|cell| {
-        let (start, end) = cell.scores();
-        set.range(set.ranks_by_score(Bound::Included(start), Bound::Excluded(end)))
-    });
+fn find<'a>(
+    set: SortedSetView<'a>,
+    shape: &Shape,
+    limit: Option<usize>,
+    haste: &Haste,
+) -> Result<Vec<Found<'a>>, CommandError> {
+    let ranks: Vec<_> = cells(shape)
+        .into_iter()
+        .map(|cell| {
+            let (start, end) = cell.scores();
+            set.ranks_by_score(Bound::Included(start), Bound::Excluded(end))
+        })
+        .collect();
+    haste.allow_elements(ranks.iter().map(|ranks| ranks.len()).sum())?;
+    let members = ranks.into_iter().flat_map(|ranks| set.range(ranks));
     let within = members.filter_map(|(member, score)| {
         let place = Place::from_score(score);
         let distance = shape.distance_within(place)?;
@@ -122,7 +138,7 @@ fn find<'a>(set: SortedSetView<'a>, shape: &Shape, limit: Option<usize>) -> Vec<
             distance,
         })
     });
-    within.take(limit.unwrap_or(usize::MAX)).collect()
+    Ok(within.take(limit.unwrap_or(usize::MAX)).collect())
 }
 
 fn write(reply: &mut ReplyWriter<'_>, selection: &Selection<'_>, found: &[Found<'_>]) {

@@ -21,5 +21,5 @@ pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {
             hash.scan(cursor, count, |field, value| visit(&[field, value]))
         }
     });
-    elements(call.request, call.reply, walk)
+    elements(call.request, call.haste, call.reply, walk)
 }

@@ -171,6 +171,7 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
         return Ok(());
     };
     let count = count.min(list.len());
+    call.haste.allow_elements(count)?;
     let indices = match end {
         End::Left => 0..count,
         End::Right => list.len() - count..list.len(),

@@ -3,6 +3,7 @@
 use coterie_protocol::{ReplyWriter, Request};
 
 use super::ScanOptions;
+use crate::commands::aside::Haste;
 use crate::commands::{CommandError, CommandResult};
 use crate::store::POSITION_BITS;
 use coterie_protocol::text::glob::{self, Case};
@@ -19,6 +20,7 @@ pub fn element_cursor(request: Request<'_>) -> Result<u64, CommandError> {
 /// to call with each element and its value, and returns the next cursor. `None` stands for a missing collection.
 pub fn elements<W>(
     request: Request<'_>,
+    haste: &Haste,
     reply: &mut ReplyWriter<'_>,
     walk: Option<W>,
 ) -> CommandResult
@@ -33,6 +35,7 @@ where
         return Ok(());
     };
     let options = ScanOptions::parse(request, 3, false)?;
+    haste.allow_elements(options.count)?;
     let mut found = Vec::new();
     let mut writer = ReplyWriter::new(&mut found, reply.version());
     let mut length = 0;

@@ -23,6 +23,8 @@ pub enum GivenUp {
     NotLocked,
     /// The log has to prepare room for this many bytes first.
     NoRoom(usize),
+    /// A command takes too long for this thread.
+    TakesLong,
 }
 
 /// Executes the commands that a running script calls.
@@ -152,12 +154,11 @@ impl Host for UnitHost<'_, '_> {
         let ran = self.unit.run_to_end(command, request, &may_go_on, out);
         self.unit.session().origin.resp = before;
         if let Err(error) = ran {
-            // For commands other than scripts, lack of log room is the only reason to restart a unit.
-            debug_assert!(matches!(&error, CommandError::NoRoom(NoRoom::Preparing, _)));
-            if let CommandError::NoRoom(_, bytes) = error {
-                self.given_up = Some(GivenUp::NoRoom(bytes));
-            }
-            ReplyWriter::new(out, resp).error("ERR the log has no room yet");
+            self.given_up = Some(match error {
+                CommandError::NoRoom(_, bytes) => GivenUp::NoRoom(bytes),
+                _ => GivenUp::TakesLong,
+            });
+            ReplyWriter::new(out, resp).error("ERR the script is being restarted");
         }
     }
 

@@ -224,6 +224,7 @@ pub fn run_in(
     }
     match (given_up, ended) {
         (Some(GivenUp::NoRoom(bytes)), _) => Err(CommandError::NoRoom(NoRoom::Preparing, bytes)),
+        (Some(GivenUp::TakesLong), _) => Err(CommandError::TakesLong),
         (Some(GivenUp::NotLocked), _) => Err(CommandError::NotLocked),
         (None, Err(ended)) if ended.is_stopped => Err(CommandError::Stopped(ended.text)),
         (None, Err(ended)) => {

@@ -141,5 +141,5 @@ pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
             set.scan(cursor, count, |member| visit(&[member]))
         }
     });
-    elements(call.request, call.reply, walk)
+    elements(call.request, call.haste, call.reply, walk)
 }

@@ -19,6 +19,7 @@ pub fn spop(call: &mut Call<'_, '_>) -> CommandResult {
         }
         _ => return Err(CommandError::Syntax),
     };
+    call.haste.allow_elements(count.unwrap_or(1))?;
     call.transaction.count_lookups();
     let chosen = match set(call)? {
         Some(set) => owned(distinct(set, count.unwrap_or(1))),
@@ -53,6 +54,8 @@ pub fn srandmember(call: &mut Call<'_, '_>) -> CommandResult {
         return Err(CommandError::Syntax);
     }
     let choice = Choice::parse(request, b"")?;
+    call.haste
+        .allow_elements(choice.map_or(1, Choice::wanted))?;
     let limit = call.node.config.load().proto_max_bulk_len;
     let set = set_of(call.transaction.get(call.database, request.arg(1)))?;
     // Members of a set have no values.

@@ -124,5 +124,5 @@ pub fn zscan(call: &mut Call<'_, '_>) -> CommandResult {
             set.scan(cursor, count, visit)
         }
     });
-    elements(call.request, call.reply, walk)
+    elements(call.request, call.haste, call.reply, walk)
 }

@@ -82,6 +82,8 @@ pub fn pop(
     count: usize,
 ) -> Result<Vec<Scored>, CommandError> {
     let set = sorted_set_of(call.transaction.get(call.database, key))?;
+    call.haste
+        .allow_elements(set.map_or(0, |set| set.len().min(count)))?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
         let owned = |(member, score): (&[u8], f64)| (member.to_vec(), score);
         match end {

@@ -142,6 +142,16 @@ impl Delivery<'_> {
         if wanted == Wanted::New && !is_behind {
             return Ok(false);
         }
+        if call.haste.allow_elements(self.limit).is_err() {
+            let available = match wanted {
+                Wanted::History(_) => group.pending().len(),
+                _ => stream
+                    .indices(Bound::Excluded(last_delivered), Bound::Unbounded)
+                    .len(),
+            };
+            // Deliveries from the streams before this one are undone.
+            call.haste.allow_elements(available)?;
+        }
         reply.bulk(key);
         let known = group.consumer(self.consumer);
         let mut state = known.map(|consumer| consumer.state()).unwrap_or_default();

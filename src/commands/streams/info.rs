@@ -111,6 +111,8 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let node = call.node.config.load().stream_node_max_entries;
     let stream = existing(call.transaction, call.database, key)?;
+    call.haste
+        .allow_elements(full.map_or(0, |count| if count == 0 { stream.len() } else { count }))?;
     let reply = &mut *call.reply;
     reply.map(if full.is_some() { 9 } else { 10 });
     write_numbers(reply, stream, node);

@@ -77,6 +77,11 @@ pub fn xpending(call: &mut Call<'_, '_>) -> CommandResult {
         request.arg(1),
         request.arg(2),
     )?;
+    call.haste.allow_elements(
+        filter
+            .as_ref()
+            .map_or(0, |it| it.count.min(group.pending().len())),
+    )?;
     match filter {
         None => summarize(group, call.reply),
         Some(filter) => list(group, &filter, now_ms, call.reply),

@@ -8,11 +8,16 @@ use crate::store::events::EventClasses;
 /// `MGET`: returns the strings at several keys.
 pub fn mget(call: &mut Call<'_, '_>) -> CommandResult {
     call.reply.array(call.request.len() - 1);
+    let mut bytes = 0;
     for key in call.request.iter().skip(1) {
         // Keys of other types count as missing.
         let entry = call.transaction.get(call.database, key);
         match string_of(entry).ok().flatten() {
-            Some(entry) => call.reply.bulk(entry.value()),
+            Some(entry) => {
+                bytes += entry.value().len();
+                call.haste.allow_bytes(bytes)?;
+                call.reply.bulk(entry.value());
+            }
             None => call.reply.null(),
         }
     }

@@ -73,7 +73,9 @@ pub fn getrange(call: &mut Call<'_, '_>) -> CommandResult {
     let end = parse_i64(call.request.arg(3)).ok_or(CommandError::NotInteger)?;
     let entry = string_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let value = entry.map_or(&[][..], Entry::value);
-    call.reply.bulk(slice(value, start, end));
+    let part = slice(value, start, end);
+    call.haste.allow_bytes(part.len())?;
+    call.reply.bulk(part);
     Ok(())
 }
 

@@ -195,7 +195,10 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
     };
     if options.get {
         match string_of(old)? {
-            Some(old) => call.reply.bulk(old.value()),
+            Some(old) => {
+                call.haste.allow_bytes(old.value().len())?;
+                call.reply.bulk(old.value());
+            }
             None => call.reply.null(),
         }
     }

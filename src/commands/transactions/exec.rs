@@ -39,7 +39,10 @@ pub fn exec(
     let Opening { node, session, .. } = opening;
     session.payload = payload;
     // If the transaction has to be tried again, the queue must be unchanged.
-    if !matches!(&done, Err(CommandError::NoRoom(NoRoom::Preparing, _))) {
+    if !matches!(
+        &done,
+        Err(CommandError::NoRoom(NoRoom::Preparing, _) | CommandError::TakesLong)
+    ) {
         session.end_transaction();
     }
     let later = done?;
@@ -92,7 +95,7 @@ fn run(
     let result = execute_all(opening.reborrow(), &states, &commands, payload, out);
     let session = opening.session;
     match &result {
-        Err(CommandError::NoRoom(NoRoom::Preparing, _)) => {
+        Err(CommandError::NoRoom(NoRoom::Preparing, _) | CommandError::TakesLong) => {
             take_back(session);
             session.watched = watched;
         }
