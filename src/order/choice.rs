@@ -144,6 +144,16 @@ mod tests {
     }
 
     #[test]
+    fn only_the_joint_step_connects_the_sets_of_a_move() {
+        let (old, joint, new) = (
+            Sets::new(0b0111, None),
+            Sets::new(0b1110, Some(0b0111)),
+            Sets::new(0b1110, None),
+        );
+        assert!(old.adjoins(&joint) && joint.adjoins(&new) && !old.adjoins(&new));
+    }
+
+    #[test]
     fn two_short_copies_should_wait_for_the_third() {
         let (sets, short, whole) = (
             Sets::new(0b111, None),

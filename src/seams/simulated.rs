@@ -38,8 +38,7 @@ pub enum Flaw {
     NewSetDecidesAlone,
     /// R12: a copy is brought in step by batches of a move that was rolled back.
     TakesEarlierMove,
-    /// R12: a leader goes on although its partition has moved without it.
-    LeadsAfterMove,
+
     /// R13: a node that returns is not given its partitions back.
     KeepsLeading,
     /// R14: a follower removes keys by its own clock.

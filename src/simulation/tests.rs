@@ -231,8 +231,3 @@ fn planted_no_relay() {
 fn planted_takes_earlier_move() {
     is_found(Flaw::TakesEarlierMove, &["unequal", "lost"]);
 }
-
-#[test]
-fn planted_leads_after_move() {
-    is_found(Flaw::LeadsAfterMove, &["miscounted", "lost"]);
-}

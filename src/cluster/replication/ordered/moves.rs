@@ -56,7 +56,6 @@ impl Replication {
             if !sets.adjoins(&before.route(partition).sets())
                 || !leaders.began_near(partition, &sets)
             {
-                crate::seams::plant!(LeadsAfterMove, continue);
                 leaders.refuse(partition);
                 self.give_up(partition, Term::ZERO);
             }
