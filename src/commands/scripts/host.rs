@@ -1,6 +1,7 @@
 //! Interface between a running script and the server: commands are executed in the script's unit.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
@@ -15,6 +16,13 @@ use crate::commands::unit::Unit;
 use crate::lua::functions::FunctionFlags;
 use crate::lua::{Host, LogLevel, MayGoOn};
 use crate::wal::NoRoom;
+
+pub(super) const RESTARTED: &str = "ERR the script is being restarted";
+
+thread_local! {
+    /// Whether this thread's script is to begin again on another one. It is stopped then, since it may catch errors for ever.
+    pub(super) static IS_MOVING: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Reason why a unit must be dropped and restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,7 +134,7 @@ impl Host for UnitHost<'_, '_> {
     fn call(&mut self, request: Request<'_>, resp: RespVersion, out: &mut Vec<u8>) {
         let mut refuse = |text: &str| ReplyWriter::new(out, resp).error(text);
         if self.given_up.is_some() {
-            return refuse("ERR the script is being restarted");
+            return refuse(RESTARTED);
         }
         let command = match self.admit(request) {
             Ok(command) => command,
@@ -151,6 +159,7 @@ impl Host for UnitHost<'_, '_> {
         }
         let before = std::mem::replace(&mut self.unit.session().origin.resp, resp);
         let may_go_on = || (self.may_go_on)().is_ok();
+        let start = out.len();
         let ran = self.unit.run_to_end(command, request, &may_go_on, out);
         self.unit.session().origin.resp = before;
         if let Err(error) = ran {
@@ -158,7 +167,9 @@ impl Host for UnitHost<'_, '_> {
                 CommandError::NoRoom(_, bytes) => GivenUp::NoRoom(bytes),
                 _ => GivenUp::TakesLong,
             });
-            ReplyWriter::new(out, resp).error("ERR the script is being restarted");
+            IS_MOVING.set(self.given_up == Some(GivenUp::TakesLong));
+            out.truncate(start);
+            ReplyWriter::new(out, resp).error(RESTARTED);
         }
     }
 

@@ -9,7 +9,7 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
 
 use super::declaration::{Declared, admit, declared_by};
-use super::host::{GivenUp, UnitHost};
+use super::host::{GivenUp, IS_MOVING, RESTARTED, UnitHost};
 use crate::commands::error::CommandError;
 use crate::commands::table;
 use crate::commands::unit::Unit;
@@ -207,7 +207,14 @@ pub fn run_in(
     let is_out_of_memory = node.is_out_of_memory(config);
     let limit = Duration::from_millis(config.lua_time_limit.max(1));
     let watched = node.scripts.watch(limit);
-    let may_go_on: MayGoOn = std::rc::Rc::new(move || watched.may_go_on());
+    IS_MOVING.set(false);
+    let may_go_on: MayGoOn = std::rc::Rc::new(move || {
+        if IS_MOVING.get() {
+            Err(RESTARTED)
+        } else {
+            watched.may_go_on()
+        }
+    });
     let mut interpreter = interpreter()?;
     let (database, resp) = (unit.session().origin.database, unit.session().origin.resp);
     let watch = may_go_on.clone();

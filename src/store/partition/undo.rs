@@ -15,7 +15,8 @@ const CLONE_ELEMENTS: usize = if cfg!(test) { 1 } else { 256 };
 pub struct Aside(Before);
 
 enum Before {
-    Key(KeyBefore),
+    /// With the number of creations, so that one that is undone does not abort the transactions that watch the key.
+    Key(KeyBefore, u32),
     Elements(Box<ElementsBefore>),
 }
 
@@ -132,7 +133,7 @@ fn registers_in_range(
 impl Aside {
     /// Whether this is the state of the whole key, so that it also covers further changes of the key.
     pub fn is_whole(&self) -> bool {
-        matches!(self.0, Before::Key(_))
+        matches!(self.0, Before::Key(..))
     }
 }
 
@@ -147,11 +148,12 @@ impl Partition {
         effect: &Effect<'_>,
         version: Version,
     ) -> Aside {
-        let whole = |before| Aside(Before::Key(before));
+        let hash = self.hash(effect.key().unwrap_or_default());
+        let births = self.births[super::birth_counter(database, hash)];
+        let whole = |before| Aside(Before::Key(before, births));
         let Some(key) = effect.key() else {
             return whole(KeyBefore::default());
         };
-        let hash = self.hash(key);
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         // The change will also remove expired fields, and possibly the key with them.
         let now_ms = self.time_of(version);
@@ -195,8 +197,9 @@ impl Partition {
         let hash = self.hash(key);
         let is_replicated = self.is_replicated();
         match before.0 {
-            Before::Key(before) if is_replicated => self.undo_merge(database, key, before),
-            Before::Key(before) => {
+            Before::Key(before, _) if is_replicated => self.undo_merge(database, key, before),
+            Before::Key(before, births) => {
+                self.births[super::birth_counter(database, hash)] = births;
                 self.change(database, |keyspace, _| {
                     keyspace.remove(key, hash);
                     if let Some(entry) = before.live {
@@ -224,7 +227,7 @@ impl Partition {
 
     /// Discards saved state that is no longer needed.
     pub fn discard(&mut self, aside: Aside) {
-        if let Before::Key(before) = aside.0
+        if let Before::Key(before, _) = aside.0
             && let Some(entry) = before.live
         {
             discard(&mut self.garbage, entry);
