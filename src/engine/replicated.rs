@@ -186,13 +186,18 @@ impl Engine {
     /// Deletes everything in a partition that moved away in an epoch, unless it has been moving here again since.
     pub fn forget(&self, partition: PartitionId, left: Epoch) {
         let mut guard = self.store.lock(partition);
-        // Its leader has the only copy that others can go on from, as far as it knows.
-        let is_led = guard.is_ordered() && guard.is_led();
-        if guard.joined_since() <= left && !is_led {
-            guard.empty();
-            self.log_forgotten(&mut guard, &[]);
-            self.emptied(&mut guard);
+        if guard.joined_since() <= left {
+            self.empty(&mut guard);
             self.unlock([guard]);
+        }
+    }
+
+    /// Empties a partition, unless this node leads it: then it has the only copy that others can go on from, as far as it knows.
+    fn empty(&self, guard: &mut PartitionGuard<'_>) {
+        if !(guard.is_ordered() && guard.is_led()) {
+            guard.empty();
+            self.log_forgotten(guard, &[]);
+            self.emptied(guard);
         }
     }
 
@@ -200,11 +205,12 @@ impl Engine {
     /// move must not come back: other replicas may have deleted it since, and forgotten its tombstones. Idempotent for the
     /// same move, even after a restart.
     pub fn join(&self, partition: PartitionId, since: Epoch) {
-        if self.store.lock(partition).joined_since() < since {
+        let mut guard = self.store.lock(partition);
+        if guard.joined_since() < since {
             // An ordered copy may have gaps from the time between two moves here.
-            self.forget(partition, since);
+            self.empty(&mut guard);
         }
-        let mut guard = self.store.lock_merging(partition);
+        guard.show(Half::Merging);
         if guard.joined() != since {
             guard.set_joined(since);
             guard.clear_all();
@@ -216,7 +222,7 @@ impl Engine {
                 self.log_copy(&mut guard);
             }
             self.log_forgotten(&mut guard, &since.0.to_le_bytes());
-            drop(guard);
+            self.unlock([guard]);
             self.reclaimer.free(garbage);
         }
     }

@@ -21,6 +21,9 @@ impl DataPlane for Plane {
         Box::pin(async move {
             replication.reached(since).await;
             replication.in_step(partition).await;
+            // After this step, nothing would empty a copy of an earlier move that a power loss brings back.
+            let log = replication.engine.log();
+            log.wait_until_synced(log.appended()).await;
             if !replication.engine.is_merging(partition) {
                 return Ok(SyncSummary::default());
             }

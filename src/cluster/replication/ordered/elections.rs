@@ -50,8 +50,8 @@ pub(super) struct Elections {
     /// Partitions, and the terms that their leaders have given up.
     advised: Mutex<Vec<(PartitionId, Term)>>,
     wake: Notify,
-    /// Since when short copies have been waiting for the answers of others.
-    hesitates_since: Mutex<Option<Instant>>,
+    /// Since when short copies have been waiting for the answers of others, and the last term that had begun.
+    hesitations: Mutex<HashMap<PartitionId, (Term, Instant)>>,
     /// Where the log was, and where a while before; since when.
     log: Mutex<Option<(Instant, LogOffset, LogOffset)>>,
     /// The last epoch in which others were told what this node leads.
@@ -78,6 +78,16 @@ impl Elections {
         before
     }
 
+    /// Returns whether short copies still wait for others before they follow a term up.
+    fn hesitates(&self, partition: PartitionId, last: Term) -> bool {
+        let (mut all, now) = (self.hesitations.lock(), (last, Instant::now()));
+        let known = all.entry(partition).or_insert(now);
+        if known.0 != last {
+            *known = now;
+        }
+        known.1.elapsed() < WHOLE_WITHIN
+    }
+
     /// Returns whether an epoch is new here.
     pub fn is_new(&self, epoch: Epoch) -> bool {
         self.told.swap(epoch.0, Ordering::AcqRel) != epoch.0
@@ -101,7 +111,7 @@ pub async fn run(replication: Arc<Replication>) {
             biased;
             () = replication.ordered.elections.wake.notified() => looks_left = CALM_AFTER,
             _ = often.tick(), if looks_left > 0 => looks_left -= 1,
-            _ = seldom.tick(), if looks_left == 0 => *replication.ordered.elections.hesitates_since.lock() = None,
+            _ = seldom.tick(), if looks_left == 0 => {}
         }
         apart.look(&replication);
         replication.hand_over().await;
@@ -122,7 +132,7 @@ pub async fn run(replication: Arc<Replication>) {
             .campaign(given.iter().map(|(id, (term, _))| (*id, *term)).collect())
             .await;
         let vacant = replication.vacant().into_iter();
-        if vacant.len() > 0 || !others.is_empty() {
+        if vacant.len() > 0 {
             looks_left = CALM_AFTER;
         }
         let vacant = vacant.map(|partition| (partition, Term::ZERO));
@@ -455,11 +465,7 @@ impl Replication {
             && self
                 .ordered
                 .elections
-                .hesitates_since
-                .lock()
-                .get_or_insert_with(Instant::now)
-                .elapsed()
-                < WHOLE_WITHIN
+                .hesitates(partition, self.ordered.leaders.term(partition))
         {
             return Choice::Wait;
         }

@@ -203,6 +203,10 @@ impl Follower {
                 if let Err(NotJoined::Malformed(_)) = joined {
                     return Err(Malformed);
                 }
+                if is_outdated() {
+                    // The new move has begun just now.
+                    engine.forget(partition, Epoch(u64::MAX));
+                }
                 if joined.is_ok() {
                     replication.ordered.leaders.heard(partition, start.term);
                 }
