@@ -8,7 +8,6 @@
 mod cluster;
 mod connection;
 mod internal;
-mod network;
 mod quoting;
 mod reply;
 mod resp3;
@@ -18,8 +17,8 @@ mod wait;
 
 pub use cluster::{Cluster, Door, Link, Setup};
 pub use connection::{Connection, Protocol};
+pub use coterie_torture::network::{Datagram, Host, Network, Path};
 pub use internal::Dialler;
-pub use network::{Datagram, Host, Network, Path};
 pub use quoting::{encode_command, escape, glob_match, split_line};
 pub use reply::Reply;
 pub use seed::seed;

@@ -5,10 +5,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
+use coterie_torture::history::{Event, Outcome, Request};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::model::{Event, Outcome, Request};
 use crate::common::{Connection, Door, Reply};
 
 /// The library that the clients call.
@@ -172,35 +172,29 @@ impl<'h> Client<'h> {
     /// Sends commands, and records the reply to the last one as that to a request.
     fn record(&mut self, name: Name, request: Request, lines: &str) -> Option<Option<i64>> {
         let began = self.histories.began;
-        let now = || began.elapsed().as_nanos();
+        let now = || began.elapsed().as_micros() as u64;
         let sent = now();
         let reply = lines
             .split("; ")
             .try_fold(Reply::Null, |_, line| self.send(name, line));
-        let outcome = match reply {
+        let told = match reply {
             // These may give up without a reason.
             Ok(Reply::Null) if lines.ends_with("EXEC") || lines.starts_with("BLPOP") => {
                 return None;
             }
-            Ok(Reply::Null) if matches!(request, Request::Swap(..)) => Outcome::Told(Some(0)),
-            Ok(reply) => Outcome::Told(last_number(&reply)),
-            Err(Failed::Unknown) if !matches!(request, Request::Last | Request::Count) => {
-                Outcome::Unknown
-            }
+            Ok(Reply::Null) if matches!(request, Request::Swap(..)) => Some(Some(0)),
+            Ok(reply) => Some(last_number(&reply)),
+            Err(Failed::Unknown) if !request.is_read() => None,
             Err(_) => return None,
         };
-        let event = Event {
-            sent,
-            answered: now(),
-            request,
-            outcome,
+        let outcome = match told {
+            Some(number) => Outcome::Told(number.into_iter().collect()),
+            None => Outcome::Unknown(lines.to_owned()),
         };
+        let event = Event::new(sent, now(), request, outcome);
         let mut by_key = self.histories.by_key.lock().unwrap();
         by_key.entry(name).or_default().push(event);
-        match outcome {
-            Outcome::Told(number) => Some(number),
-            Outcome::Unknown => None,
-        }
+        told
     }
 
     /// Sends a command in which `@` stands for the key. After an error, the next one has a new connection.

@@ -3,12 +3,12 @@
 //! `COTERIE_TEST_FAULT_SECONDS` sets how long each fault lasts. With `--nocapture`, the tests print how long clients waited.
 
 mod clients;
-mod model;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use coterie_torture::check::linearize;
 use rustix::process::Resource;
 
 use crate::common::{Cluster, Link, Path, Setup, seed};
@@ -118,7 +118,9 @@ impl Trial {
         for name in names {
             assert!(client.read(name).is_some(), "{:?}", client.errors);
             let history = &by_key.lock().unwrap()[&name];
-            assert!(model::is_linearizable(history), "{name:?}: {history:?}");
+            if let Err(flaw) = linearize(history) {
+                panic!("{name:?}: {flaw}: {history:?}");
+            }
         }
     }
 }

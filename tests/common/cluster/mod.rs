@@ -12,10 +12,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::common::connection::{Connection, Protocol};
-use crate::common::network::{Host, Network, Remote};
 use crate::common::reply::Reply;
 use crate::common::server::{Program, free_port, is_port_collision};
 use crate::common::wait::DEADLINE;
+use coterie_torture::network::{Host, Network, Remote};
 
 mod observe;
 mod setup;

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::net::Ipv4Addr;
-use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -85,7 +84,7 @@ pub struct Datagram {
     packet: Vec<u8>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex
         .lock()
         .unwrap_or_else(std::sync::PoisonError::into_inner)
@@ -115,20 +114,24 @@ impl Network {
         }
     }
 
-    /// Adds a host. Hosts are numbered from 0.
+    /// As [`try_add_host`](Self::try_add_host), but panics if that fails.
     pub fn add_host(&self) -> Host {
-        let mut devices = lock(&self.shared.devices);
-        let address = address_of(devices.len());
-        let (host, device) = Host::start(address).unwrap_or_else(|error| {
+        self.try_add_host().unwrap_or_else(|error| {
             panic!(
                 "can't make a network namespace with a TUN device: {error}\n\
                  (this test needs root, or to be run under `unshare -Ur`)"
             )
-        });
+        })
+    }
+
+    /// Adds a host. Hosts are numbered from 0.
+    pub fn try_add_host(&self) -> io::Result<Host> {
+        let mut devices = lock(&self.shared.devices);
+        let (host, device) = Host::start(address_of(devices.len()))?;
         devices.push(Arc::new(device));
         drop(devices);
         self.wake();
-        host
+        Ok(host)
     }
 
     /// Sets the quality of the path from one host to another.
@@ -261,6 +264,10 @@ impl Host {
 }
 
 impl Remote {
+    pub fn address(&self) -> Ipv4Addr {
+        self.address
+    }
+
     /// Runs `job` on the host: sockets it makes and processes it starts belong to the host.
     pub fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let (done, result) = mpsc::channel();

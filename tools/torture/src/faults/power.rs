@@ -1,0 +1,66 @@
+//! Machines that lose power.
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use rustix::process::Signal;
+
+use super::Round;
+use crate::error::Result;
+use crate::history::{Micros, Outage};
+use crate::network::Path;
+use crate::options::Durability;
+use crate::system::{now, pause};
+
+impl Round<'_, '_> {
+    /// Pulls the plugs of some machines at once, and returns when. Their nodes are not started again.
+    pub(super) fn cut_power(&mut self, nodes: &[usize]) -> Result<Micros> {
+        self.cluster.check_processes()?;
+        // A machine without power does not close its connections.
+        self.cluster
+            .network
+            .set_between(nodes, &self.cluster.members(), Path::CUT);
+        let began = now();
+        self.cluster.signal(nodes, Signal::KILL)?;
+        for node in nodes {
+            let disk = &self.cluster.nodes[node].disk;
+            if self.random.random() {
+                disk.write_some_pages(StdRng::seed_from_u64(self.random.random()));
+            }
+            disk.cut_power()?;
+        }
+        for &node in nodes {
+            self.cluster.node(node).kill()?;
+            self.cluster.node(node).disk.reboot()?;
+        }
+        Ok(began)
+    }
+
+    /// Cuts the power of so many machines that only the durability protects writes.
+    pub(super) fn black_out(&mut self, machines: usize) -> Result {
+        let options = self.cluster.options;
+        // After other faults, syncs may have been held up for any time.
+        let is_timely = options.durability == Durability::Everysec && self.harm.sick.is_empty();
+        self.harm.sick.extend(self.cluster.members());
+        if is_timely {
+            // Some writes are then too old to be lost.
+            pause(2000)?;
+            self.rush()?;
+        }
+        let nodes = self.victims(machines);
+        let began = self.cut_power(&nodes)?;
+        let safe = match is_timely {
+            true => self.began.max(began - Micros::from(options.loss_ms) * 1000),
+            false => self.began,
+        };
+        // A node that is left reads until its lease is over.
+        pause(100)?;
+        if options.durability != Durability::Always {
+            self.harm.outage = Some(Outage {
+                safe,
+                began,
+                dark: now(),
+            });
+        }
+        Ok(())
+    }
+}

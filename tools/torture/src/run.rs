@@ -1,0 +1,225 @@
+//! Runs rounds until the time is over or a promise is broken, and keeps the evidence.
+
+use std::fs;
+use std::io::IsTerminal;
+use std::path::Path;
+use std::time::Instant;
+
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::check::{Flaw, judge};
+use crate::cluster::Cluster;
+use crate::error::{During, Error, Result};
+use crate::faults::{Harm, Round};
+use crate::history::{History, Micros};
+use crate::load::{LOAD_LIBRARY, Load};
+use crate::options::{Fault, Options, name};
+use crate::summary::{Summary, error};
+use crate::system::{catch_signals, command, now, output};
+
+const OPTIONS_FILE: &str = "options.json";
+const HISTORY_FILE: &str = "history.json";
+
+struct Run<'r> {
+    cluster: Cluster<'r>,
+    load: Load,
+    random: StdRng,
+    began: Instant,
+    summary: Summary,
+    violations: Vec<String>,
+}
+
+/// Runs, and prints the progress and a summary. Returns whether all promises were kept.
+pub fn run(options: Options) -> Result<bool> {
+    let options = options.complete()?;
+    catch_signals()?;
+    // Otherwise its lack would only show as a disk that is not slow.
+    output(command("strace").arg("-V"))?;
+    let prefix = format!("coterie-torture-{}-", options.seed);
+    let mut directory =
+        tempfile::TempDir::with_prefix_in(prefix, &options.dir).during(options.dir.display())?;
+    let path = directory.path().to_owned();
+    println!("seed {}, in {}", options.seed, path.display());
+    let cluster = Cluster::new(&options, &path)?;
+    let mut run = Run {
+        load: Load::new(cluster.hosts(), &options),
+        cluster,
+        random: StdRng::seed_from_u64(options.seed),
+        began: Instant::now(),
+        summary: Summary::default(),
+        violations: Vec::new(),
+    };
+    run.start()
+        .map_err(|error| Error::Usage(format!("the cluster does not start: {error}")))?;
+    let ended = run.play();
+    println!(
+        "\n{}\nseconds: {}",
+        run.summary,
+        run.began.elapsed().as_secs()
+    );
+    if !run.violations.is_empty() {
+        directory.disable_cleanup(true);
+        run.report(&path)?;
+    }
+    match ended {
+        Ok(()) | Err(Error::Interrupted) => Ok(run.violations.is_empty()),
+        Err(error) => Err(error),
+    }
+}
+
+impl Run<'_> {
+    fn start(&mut self) -> Result {
+        let options = self.cluster.options;
+        for _ in 0..options.nodes {
+            self.cluster
+                .add(options.older.as_ref().unwrap_or(&options.server))?;
+        }
+        self.cluster.wait_until_well()?;
+        self.cluster
+            .wait_for("a function to load", |cluster| cluster.ask(0, LOAD_LIBRARY))?;
+        self.cluster.write_constants()?;
+        self.cluster.wait_until_whole()
+    }
+
+    /// Goes through the faults again and again, each time in another order.
+    fn play(&mut self) -> Result {
+        let options = self.cluster.options;
+        loop {
+            let mut faults = options.faults.clone();
+            faults.shuffle(&mut self.random);
+            for fault in faults {
+                let (total, seconds) = (&self.summary.total, self.began.elapsed().as_secs());
+                if !self.violations.is_empty() || options.is_over(total.rounds, seconds) {
+                    return Ok(());
+                }
+                let (round, operations, unknown) =
+                    (total.rounds + 1, total.operations, total.unknown);
+                let line = format!(
+                    "{seconds} s, {operations} operations, {unknown} unknown; round {round}: {}",
+                    name(&fault)
+                );
+                match std::io::stderr().is_terminal() {
+                    true => eprint!("\r{line}\x1b[K"),
+                    false => eprintln!("{line}"),
+                }
+                self.cluster.note(line);
+                self.load.keys().begin_round(round);
+                self.play_round(fault)?;
+            }
+        }
+    }
+
+    fn play_round(&mut self, fault: Fault) -> Result {
+        let (began, load) = (now(), &self.load);
+        let mut round = Round::new(&mut self.cluster, load, self.random.random())?;
+        let suffered = load.during(self.random.random(), || round.suffer(fault));
+        let harm = round.harm;
+        let members = self.cluster.members();
+        let reader = members[self.random.random_range(0..members.len())];
+        let mut read_back = load.read_back(reader);
+        let recovered = suffered
+            .and_then(|()| self.cluster.wait_until_whole())
+            .and_then(|()| {
+                self.cluster
+                    .wait_for("all keys to be read", |_| read_back())
+            })
+            .and_then(|()| self.cluster.check_constants(reader));
+        drop(read_back);
+        match recovered {
+            Err(Error::Violation(violation)) => self.violations.push(violation),
+            other => other?,
+        }
+        self.judge_round(fault, &harm, began);
+        Ok(())
+    }
+
+    fn judge_round(&mut self, fault: Fault, harm: &Harm, began: Micros) {
+        let mut keys = self.load.keys();
+        for history in keys.histories.values_mut() {
+            history.outages.extend(harm.outage);
+            if self.summary.undecided.contains(&history.key) {
+                continue;
+            }
+            match judge(history) {
+                Ok(undone) => self.summary.undone = self.summary.undone.max(undone),
+                Err(Flaw::Undecided) => self.summary.undecided.extend([history.key.clone()]),
+                Err(flaw) => self.violations.push(format!("{}: {flaw}", history.key)),
+            }
+        }
+        let events = keys.histories.values().flat_map(|history| &history.events);
+        let events: Vec<_> = events.filter(|event| event.sent >= began).collect();
+        let spared = events
+            .iter()
+            .filter(|event| !harm.sick.contains(&event.node));
+        for event in spared.filter(|event| error(event).is_some()).take(10) {
+            self.cluster
+                .note(format_args!("error at a spared node: {event}"));
+        }
+        self.summary
+            .add_round(fault, harm, events, self.violations.len());
+    }
+
+    fn report(&mut self, directory: &Path) -> Result {
+        for violation in &self.violations {
+            println!("VIOLATION: {violation}");
+            self.cluster.note(format_args!("VIOLATION: {violation}"));
+        }
+        let rounds = Some(self.summary.total.rounds);
+        let options = Options {
+            rounds,
+            minutes: None,
+            hours: None,
+            ..self.cluster.options.clone()
+        };
+        write(&directory.join(OPTIONS_FILE), &options)?;
+        write(
+            &directory.join(HISTORY_FILE),
+            &self.load.keys().histories.values().collect::<Vec<_>>(),
+        )?;
+        println!(
+            "judge the history again: coterie-torture check {}",
+            directory.display()
+        );
+        println!(
+            "repeat the faults: coterie-torture replay {}",
+            directory.display()
+        );
+        self.cluster.keep_evidence()
+    }
+}
+
+fn write(path: &Path, value: &impl Serialize) -> Result {
+    fs::write(path, serde_json::to_vec(value).during(path.display())?).during(path.display())
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    serde_json::from_slice(&fs::read(path).during(path.display())?).during(path.display())
+}
+
+/// Returns the options that repeat a run which was kept, up to its violation.
+pub fn kept_options(directory: &Path) -> Result<Options> {
+    read(&directory.join(OPTIONS_FILE))
+}
+
+/// Judges the histories of a run that was kept, and prints those with a flaw. Returns whether there is none.
+pub fn check(directory: &Path) -> Result<bool> {
+    let histories: Vec<History> = read(&directory.join(HISTORY_FILE))?;
+    let mut flawed = 0;
+    for history in &histories {
+        let Err(flaw) = judge(history) else {
+            continue;
+        };
+        flawed += 1;
+        println!("{}: {flaw}", history.key);
+        history
+            .events
+            .iter()
+            .for_each(|event| println!("  {event}"));
+    }
+    println!("{flawed} of {} histories are not accepted", histories.len());
+    Ok(flawed == 0)
+}

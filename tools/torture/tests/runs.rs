@@ -1,0 +1,221 @@
+//! Short runs with each fault, and runs against servers that break a promise. They need root, as the tool does.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{env, fs};
+
+const TORTURE: &str = env!("CARGO_BIN_EXE_coterie-torture");
+/// The commit from which clusters are upgraded: the last released one.
+const OLDER: &str = "e8d8288";
+/// Few partitions move quickly, and no verdict depends on how long a sync takes.
+const SHORT: &str =
+    "run --seed 1 --rate 300 --fault-seconds 1 --data-mb 1 --loss-ms 600000 --set partitions=16";
+
+/// Allows one cluster at a time, so that nodes are not starved.
+fn turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs the tool with words and a last path, expects an exit code, and returns what it has printed.
+fn torture(words: &str, path: &Path, code: i32) -> String {
+    let _turn = turn();
+    let output = Command::new(TORTURE)
+        .args(words.split(' '))
+        .arg(path)
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{words}\n{text}");
+    text
+}
+
+/// Returns the numbers in the line of the summary that begins with a label.
+fn figures(text: &str, label: &str) -> Vec<u64> {
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix(label))
+        .expect(label);
+    line.split(' ')
+        .filter_map(|word| word.parse().ok())
+        .collect()
+}
+
+fn survive(faults: &str, options: &str) -> String {
+    // It stays if the run fails.
+    let directory = tempfile::tempdir().unwrap().keep();
+    let text = torture(
+        &format!("{SHORT} --faults {faults} {options} --dir"),
+        &directory,
+        0,
+    );
+    fs::remove_dir(directory).expect("nothing is left");
+    for fault in faults.split(',') {
+        let acknowledged = figures(&text, &format!("{fault} "))[2];
+        assert!(acknowledged > 0, "{text}");
+    }
+    text
+}
+
+#[test]
+fn processes_and_disks_fail() {
+    let text = survive(
+        "kill,stop,freeze,restarts,starve,kill-all,stop-all,slow-disk,full-disk,no-descriptors,clock",
+        "--nodes 3",
+    );
+    assert!(text.contains("MISCONF"), "{text}");
+}
+
+#[test]
+fn links_fail() {
+    survive(
+        "isolate,isolate-one-way,link,link-one-way,flap,lossy",
+        "--nodes 3",
+    );
+}
+
+#[test]
+fn members_change() {
+    survive("join,drain,remove,replace,readdress", "--nodes 3");
+}
+
+#[test]
+fn faults_overlap() {
+    survive("mixed,catch-up", "--nodes 3");
+}
+
+#[test]
+fn machines_lose_power() {
+    survive("power,power-majority,power-all", "--durability always");
+    survive("power,power-all", "--durability everysec");
+    survive("power,power-all", "--durability os");
+}
+
+#[test]
+fn a_single_server_loses_power() {
+    for durability in ["always", "everysec", "os"] {
+        survive("power-all", &format!("--nodes 1 --durability {durability}"));
+    }
+}
+
+#[test]
+fn files_are_damaged() {
+    let text = survive(
+        "damage-log,damage-checkpoint,damage-topology,damage-two",
+        "--nodes 3",
+    );
+    assert_eq!(figures(&text, "damaged files:"), [5]);
+    assert!(figures(&text, "repairs:")[0] > 0, "{text}");
+}
+
+#[test]
+fn a_cluster_of_the_last_release_is_upgraded() {
+    let Some(older) = env::var_os("COTERIE_TEST_OLDER")
+        .map(PathBuf::from)
+        .or_else(build_older)
+    else {
+        // Unlike `eprintln!`, this is shown although the test passes.
+        let notice = format!(
+            "UPGRADE NOT TESTED: git has no commit {OLDER}, and COTERIE_TEST_OLDER names no server"
+        );
+        return writeln!(std::io::stderr(), "{notice}").unwrap();
+    };
+    let text = torture(
+        &format!("{SHORT} --faults upgrade --rounds 3 --older"),
+        &older,
+        0,
+    );
+    assert_eq!(figures(&text, "upgrade ")[0], 3);
+}
+
+/// Returns the older server, which is built once; `None` without the history of the repository.
+fn build_older() -> Option<PathBuf> {
+    let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("coterie-{OLDER}"));
+    if kept.exists() {
+        return Some(kept);
+    }
+    let _turn = turn();
+    let source = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let mut archive = Command::new("git");
+    archive.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    archive
+        .args(["archive", OLDER, "--output"])
+        .arg(source.path().join("source.tar"));
+    archive.status().ok().filter(|status| status.success())?;
+    let build = "build --quiet --locked --bin coterie --target-dir built --config profile.dev.opt-level=0 --config profile.dev.debug=false";
+    for (program, words) in [("tar", "-xf source.tar"), (env!("CARGO"), build)] {
+        let status = Command::new(program)
+            .args(words.split(' '))
+            .current_dir(&source)
+            .status();
+        assert!(status.unwrap().success(), "{program} {words}");
+    }
+    fs::rename(source.path().join("built/debug/coterie"), &kept).unwrap();
+    Some(kept)
+}
+
+#[test]
+fn writes_on_both_sides_of_a_cut_are_a_violation() {
+    let directory = tempfile::tempdir().unwrap();
+    let available = "--set write-quorum=1 --set read-quorum=1";
+    let text = torture(
+        &format!("{SHORT} --faults isolate --rounds 20 {available} --dir"),
+        directory.path(),
+        1,
+    );
+    assert!(text.contains("no order of the requests explains"), "{text}");
+}
+
+#[test]
+fn a_server_that_does_not_sync_is_a_violation_that_can_be_replayed() {
+    let directory = tempfile::tempdir().unwrap();
+    let liar = "--nodes 1 --durability always --set durability=os";
+    let text = torture(
+        &format!("{SHORT} --faults power-all --rounds 20 {liar} --dir"),
+        directory.path(),
+        1,
+    );
+    let kept = fs::read_dir(&directory)
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    let violation = text
+        .lines()
+        .find_map(|line| line.strip_prefix("VIOLATION: "))
+        .unwrap();
+    assert!(torture("check", &kept, 1).contains(violation));
+
+    // With the flaw taken out, the same rounds pass.
+    let options = fs::read_to_string(kept.join("options.json")).unwrap();
+    fs::write(
+        kept.join("options.json"),
+        options.replace("\"os\"", "\"always\""),
+    )
+    .unwrap();
+    let again = torture("replay", &kept, 0);
+    assert!(again.starts_with("seed 1, "), "{again}");
+    assert_eq!(
+        figures(&again, "power-all ")[0],
+        figures(&text, "power-all ")[0]
+    );
+}
+
+#[test]
+fn options_that_can_not_work_are_refused() {
+    for (words, reason) in [
+        ("run --nodes 2 --dir", "two nodes"),
+        ("run --nodes 1 --faults link --dir", "needs 3 nodes"),
+        ("run --faults upgrade --dir", "needs --older"),
+        ("run --server", "missing: No such file"),
+        ("check", "history.json"),
+    ] {
+        assert!(
+            torture(words, Path::new("missing"), 2).contains(reason),
+            "{words}"
+        );
+    }
+}
