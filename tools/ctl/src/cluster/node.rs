@@ -77,6 +77,16 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
         }
         Command::Resume { node, target } => resume(&target, &node, output),
         Command::Remove { node, options } => {
+            if is_lost_with_partitions(&options.target, &node)? {
+                let drained = change(&options, "DRAIN", &node, None, Aim::Empty, output)?;
+                if options.no_wait {
+                    writeln!(
+                        output,
+                        "run this again when its partitions have other replicas"
+                    )?;
+                    return Ok(drained);
+                }
+            }
             change(&options, "REMOVE", &node, None, Aim::Gone, output)
         }
         Command::Replace { old, new, options } => {
@@ -97,6 +107,15 @@ fn member(topology: &Topology, prefix: &str) -> Result<String, ClientError> {
         ))
     })?;
     Ok(topology.members[index].id.clone())
+}
+
+/// Whether a node is down and not drained. The cluster only removes it once others hold its partitions.
+fn is_lost_with_partitions(target: &Target, node: &str) -> Result<bool, ClientError> {
+    let topology = Topology::ask(&mut Client::connect(target)?)?;
+    let member = topology.find(node).map(|index| &topology.members[index]);
+    Ok(member.is_some_and(|it| {
+        it.liveness == "down" && (it.state == "normal" || topology.held_by(&it.id) > 0)
+    }))
 }
 
 fn resume(target: &Target, node: &str, output: &mut dyn Write) -> Result<ExitCode, Error> {
