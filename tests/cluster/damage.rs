@@ -333,3 +333,97 @@ fn a_leader_that_lost_the_end_of_its_log_goes_on_as_another_actor() {
     cluster.wait_for_log(DAMAGED, &["has a new actor"]);
     expect_whole(&mut cluster);
 }
+
+/// The first node has no `--join`, and without its snapshot it knows of no other node.
+#[test]
+fn the_files_of_the_topology_are_restored_from_the_others() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+    write(&cluster, DAMAGED, "new");
+    let snapshot = cluster.dir(DAMAGED).join("topology/snapshot");
+    while !snapshot.exists() {
+        set_policy(&cluster, "write_quorum majority");
+    }
+    // Byte 10 of the log is part of a length, which then reaches past the end of the file.
+    for (name, at) in [
+        ("log", 10),
+        ("log", 0),
+        ("log", 100),
+        ("snapshot", 50),
+        ("known", 50),
+    ] {
+        cluster.kill(DAMAGED);
+        edit(&snapshot.with_file_name(name), |bytes| bytes[at] ^= 0x80);
+        let is_sound = |cluster: &Cluster| {
+            let mut check = Cluster::ctl_command();
+            let output = check
+                .args(["wal", "check"])
+                .arg(cluster.dir(DAMAGED))
+                .output()
+                .unwrap();
+            !String::from_utf8_lossy(&output.stdout).contains("/topology/")
+        };
+        assert!(!is_sound(&cluster), "{name}");
+        cluster.restart(DAMAGED);
+        assert!(is_sound(&cluster), "{name}");
+        assert_eq!(
+            cluster
+                .cluster_info(DAMAGED, "cluster_known_nodes")
+                .unwrap(),
+            "3"
+        );
+    }
+    // Its vote and its data count again.
+    cluster.kill(WITNESS);
+    set_policy(&cluster, "hinted_handoff no");
+    expect_values(&cluster, "new");
+}
+
+#[test]
+fn a_node_that_is_lost_for_good_is_removed_by_one_command() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+    write(&cluster, DAMAGED, "new");
+    let id = cluster.node_id(BEHIND);
+    assert!(
+        !cluster
+            .ctl(WITNESS, &["node", "remove", &id])
+            .status
+            .success(),
+        "it is alive"
+    );
+    cluster.kill(BEHIND);
+    cluster.wait_until_seen_down(BEHIND);
+    cluster.operate(WITNESS, &["node", "remove", &id]);
+    cluster.wait_until_settled(2);
+    expect_values(&cluster, "new");
+}
+
+#[test]
+fn small_files_that_are_damaged_can_be_deleted() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+    let library = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
+    assert_eq!(
+        cluster
+            .client(DAMAGED)
+            .call(&["FUNCTION", "LOAD", library])
+            .text(),
+        "one"
+    );
+    for name in ["FORMAT", "functions"] {
+        cluster.kill(DAMAGED);
+        let path = cluster.dir(DAMAGED).join(name);
+        edit(&path, |bytes| bytes[0] ^= 1);
+        let log = cluster.try_restart(DAMAGED).expect_err("damage is noticed");
+        assert!(log.contains(name), "{log}");
+        fs::remove_file(path).unwrap();
+        let mut repair = Cluster::ctl_command();
+        repair
+            .args(["wal", "repair", "--yes"])
+            .arg(cluster.dir(DAMAGED));
+        assert!(repair.output().unwrap().status.success());
+        cluster.restart(DAMAGED);
+        cluster.eventually(|| match cluster.client(DAMAGED).run("FCALL one 0") {
+            reply if reply.integer() == Some(1) => Ok(()),
+            reply => Err(reply.to_string()),
+        });
+    }
+}

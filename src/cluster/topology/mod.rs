@@ -14,7 +14,7 @@ mod state;
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};
 pub use consensus::{
     Channel, LIFE_NOTED_EVERY, Life, Liveness, MAX_VOTERS, Options, ProposeError, RaftTransport,
-    StartError, Status, Timing, TopologyHandle, TransportError, choose_voters,
+    Salvage, Soundness, StartError, Status, Timing, TopologyHandle, TransportError, choose_voters,
 };
 pub use coterie_protocol::quorum::{InvalidQuorum, Quorum};
 pub(crate) use join::answer_to_outdated;

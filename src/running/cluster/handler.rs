@@ -1,5 +1,6 @@
 //! Passes messages from other nodes to the components that they are for.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -7,18 +8,23 @@ use bytes::Bytes;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::BULK_VERSION;
 
-use super::{ClusterNode, search};
+use super::start::topology_directory;
+use super::{ClusterNode, restore, search};
 use crate::cluster::replication::ordered::wire::LEASE;
 use crate::cluster::topology::answer_to_outdated;
 use crate::cluster::topology::{BoxFuture, Channel, RaftTransport, TransportError};
 use crate::cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 use crate::commands::{self, Executors, NativeClients};
+use crate::lock::Mutex;
 use crate::node::Node;
+use crate::node::cluster_view::own_id;
 
 /// Message handler of the transport, which starts before the other components. Node and transport end together, so the
 /// references between them need not be weak.
 pub(super) struct Dispatch {
     pub(super) node: Arc<Node>,
+    /// Members that have called while this node was starting, and their addresses.
+    pub(super) early_callers: Mutex<BTreeMap<NodeId, SocketAddr>>,
     executors: Executors,
     clients: NativeClients,
     /// The node's place in the cluster. Until this is set, the node executes nothing for others, since it could not
@@ -32,6 +38,7 @@ impl Dispatch {
     pub(super) fn new(node: Arc<Node>) -> Arc<Self> {
         Arc::new(Dispatch {
             node,
+            early_callers: Mutex::default(),
             executors: Executors::default(),
             clients: NativeClients::new(tokio::runtime::Handle::current()),
             cluster: OnceLock::new(),
@@ -42,8 +49,21 @@ impl Dispatch {
 impl Handler for Dispatch {
     fn received(&self, from: &Arc<Inbound>, service: Service, call: Option<CallId>, body: Bytes) {
         let cluster = self.cluster.get();
+        if cluster.is_none() && !from.is_joining() {
+            self.early_callers
+                .lock()
+                .insert(from.node(), from.address());
+        }
         match (service, call, cluster) {
             (Service::PubSub, None, _) => self.node.hear(from.node(), &body),
+            (Service::Membership, Some(call), _) if body == restore::QUESTION => {
+                let own = own_id(self.node.engine.log().id());
+                let (directory, from) =
+                    (topology_directory(&self.node.config.load()), from.clone());
+                tokio::spawn(
+                    async move { from.reply(call, &restore::answer(own, directory).await) },
+                );
+            }
             (Service::Membership, Some(call), _) => {
                 from.reply(call, &search::answer(cluster.map(|it| &*it.transport)));
             }

@@ -7,6 +7,7 @@ mod handler;
 mod introduction;
 pub(crate) mod plane;
 mod removal;
+mod restore;
 mod search;
 mod seed;
 mod start;

@@ -88,7 +88,7 @@ async fn ask(transport: &Arc<Transport>, name: &str, source: Option<IpAddr>) {
 
 /// Returns the addresses where a node may listen for others: the one that it reports, which may be outdated, and the
 /// default one.
-async fn places(name: &str, source: Option<IpAddr>) -> Vec<SocketAddr> {
+pub(super) async fn places(name: &str, source: Option<IpAddr>) -> Vec<SocketAddr> {
     let Ok(seed) = Seed::find(name, source).await else {
         return Vec::new();
     };

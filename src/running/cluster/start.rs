@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::handler::{Calls, Dispatch};
 use super::plane::Plane;
 use super::removal::Former;
+use super::restore::restore;
 use super::seed::Seed;
 use super::upkeep::{Upkeep, set_topology};
 use super::{ClusterNode, is_connected};
@@ -109,7 +110,7 @@ pub enum ClusterError {
 }
 
 /// Returns the directory of the topology's files.
-fn topology_directory(config: &Config) -> PathBuf {
+pub(super) fn topology_directory(config: &Config) -> PathBuf {
     config.dir.join("topology")
 }
 
@@ -461,6 +462,8 @@ impl Begin {
             live: Arc::new(is_live),
         };
         if TopologyHandle::exists(&self.directory) {
+            let restored = restore(&self.dispatch, &self.transport, &self.directory).await;
+            restored.map_err(topology::StartError::from)?;
             let handle = TopologyHandle::restart(options, calls).await?;
             // The last member of a cluster that has shrunk may still have the `join` setting it joined with.
             if !self.config.join.is_empty() && !handle.current().has_grown() {

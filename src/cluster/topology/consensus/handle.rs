@@ -18,6 +18,7 @@ use super::machine::{Machine, Published};
 use super::network::Network;
 use super::patience::Patience;
 use super::proposals::{Core, ProposeError, Status, ToLeader};
+use super::salvage::Salvage;
 use super::snapshots::Snapshots;
 use super::standing::{self, Life};
 use super::steward::Steward;
@@ -132,7 +133,7 @@ impl TopologyHandle {
 
     /// Returns the cluster that a directory belongs to, if there is one.
     pub fn cluster_of(directory: &Path) -> io::Result<Option<ClusterId>> {
-        Ok(standing::load_known(directory)?.map(|known| known.cluster))
+        Ok(Salvage::known(directory)?.map(|known| known.cluster))
     }
 
     /// Returns the last topology that a node knew before it was removed from its cluster, without the node itself.

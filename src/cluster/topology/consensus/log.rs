@@ -4,8 +4,8 @@
 //! little-endian, the checksum covering length and records. Each batch is one frame. One thread appends the frames, and
 //! syncs all that are queued at once. The whole log is also kept in memory. After each snapshot the log is truncated,
 //! by writing a new file and renaming it. After an error the file is rewritten in the same way, until that succeeds. An
-//! incomplete frame at the end of the file was never reported as written and is cut off; a damaged one before the end
-//! prevents the start.
+//! incomplete frame at the end of the file was never reported as written and is cut off. A damaged log is not opened:
+//! `salvage.rs` replaces it first.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -26,10 +26,20 @@ use super::types::{LogId, RaftEntry, StorageError, TypeConfig, Vote};
 use super::writer::{Done, Job, Writer, WriterThread};
 use crate::cluster::topology::join::encode;
 
+pub(super) const NAME: &str = "log";
 const HEAD: &[u8; 8] = b"COTTOPL\x02";
 const FRAME_HEAD: usize = 8;
-/// Maximum plausible length of a frame, in bytes.
-const MAX_FRAME: usize = 256 << 20;
+
+/// State of a file of the topology.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Soundness {
+    /// It has all that was reported as written.
+    Whole,
+    /// Its end is bad: torn by a power loss, or damaged later.
+    Doubtful,
+    /// It has lost something.
+    Damaged,
+}
 
 #[derive(Clone, Serialize, Deserialize)]
 enum Record {
@@ -43,12 +53,12 @@ enum Record {
 }
 
 /// Content of the log file.
-#[derive(Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct State {
-    vote: Option<Vote>,
-    committed: Option<LogId>,
-    purged: Option<LogId>,
-    entries: BTreeMap<u64, RaftEntry>,
+    pub(super) vote: Option<Vote>,
+    pub(super) committed: Option<LogId>,
+    pub(super) purged: Option<LogId>,
+    pub(super) entries: BTreeMap<u64, RaftEntry>,
     /// Number of changes since the start.
     changes: u64,
 }
@@ -107,37 +117,66 @@ fn frame(records: &[Record]) -> Vec<u8> {
     frame
 }
 
-/// Applies all frames to `state`, and returns the offset at which the last valid one ends.
-fn replay(bytes: &[u8], state: &mut State) -> io::Result<usize> {
-    let mut at = HEAD.len();
-    loop {
-        let rest = &bytes[at..];
-        let Some((head, body)) = rest.split_first_chunk::<FRAME_HEAD>() else {
-            return Ok(at);
-        };
-        let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
-        let checksum = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
-        let Some(body) = body.get(..length) else {
-            // The frame reaches past the end of the file: it is incomplete, or damaged if its length is implausible.
-            return if length <= MAX_FRAME {
-                Ok(at)
-            } else {
-                Err(damaged(at))
-            };
-        };
-        if files::checksum(&[&head[..4], body]) != checksum {
-            let last = rest.len() == FRAME_HEAD + length;
-            let unwritten = rest.iter().all(|&byte| byte == 0);
-            return if last || unwritten {
-                Ok(at)
-            } else {
-                Err(damaged(at))
-            };
-        }
-        let records: Vec<Record> = postcard::from_bytes(body).map_err(|_| damaged(at))?;
-        records.into_iter().for_each(|record| state.apply(record));
-        at += FRAME_HEAD + length;
+/// Returns the length that a frame claims, its checksum, and all bytes after its head.
+fn split_frame(bytes: &[u8]) -> Option<(usize, u32, &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    let (checksum, rest) = rest.split_first_chunk()?;
+    Some((
+        u32::from_le_bytes(*length) as usize,
+        u32::from_le_bytes(*checksum),
+        rest,
+    ))
+}
+
+fn has_checksum(body: &[u8], checksum: u32) -> bool {
+    files::checksum(&[&(body.len() as u32).to_le_bytes(), body]) == checksum
+}
+
+/// Returns the body of the frame with which the bytes begin, if it is valid.
+fn valid_body(bytes: &[u8]) -> Option<&[u8]> {
+    let (length, checksum, rest) = split_frame(bytes)?;
+    rest.get(..length)
+        .filter(|body| has_checksum(body, checksum))
+}
+
+/// Applies the frames up to the first invalid one to `state`. Returns where they end, and what the rest means.
+fn replay(bytes: &[u8], state: &mut State) -> (usize, Soundness) {
+    if !bytes.starts_with(HEAD) {
+        return (0, Soundness::Damaged);
     }
+    let mut at = HEAD.len();
+    while let Some(body) = valid_body(&bytes[at..]) {
+        let Ok(records) = postcard::from_bytes::<Vec<Record>>(body) else {
+            return (at, Soundness::Damaged);
+        };
+        records.into_iter().for_each(|record| state.apply(record));
+        at += FRAME_HEAD + body.len();
+    }
+    let Some((length, checksum, rest)) = split_frame(&bytes[at..]) else {
+        return (at, Soundness::Whole);
+    };
+    // A damaged length can reach past the end too, just like that of an incomplete frame.
+    let has_valid = has_checksum(rest, checksum)
+        || (0..rest.len()).any(|from| valid_body(&rest[from..]).is_some());
+    let soundness = match length > rest.len() {
+        _ if has_valid => Soundness::Damaged,
+        true => Soundness::Whole,
+        // The first frame may be the whole log, which is never torn since it is renamed into place.
+        false if at == HEAD.len() && rest.iter().any(|byte| *byte != 0) => Soundness::Damaged,
+        false => Soundness::Doubtful,
+    };
+    (at, soundness)
+}
+
+/// Reads as much of the log in a directory as is sound.
+pub(super) fn salvage(directory: &Path) -> io::Result<(State, Soundness)> {
+    let bytes = match std::fs::read(directory.join(NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        bytes => bytes?,
+    };
+    let mut state = State::default();
+    let (_, soundness) = replay(&bytes, &mut state);
+    Ok((state, soundness))
 }
 
 fn damaged(at: usize) -> io::Error {
@@ -158,7 +197,7 @@ impl LogStore {
         directory: &Path,
         patience: Arc<Patience>,
     ) -> io::Result<(LogStore, WriterThread)> {
-        let path = directory.join("log");
+        let path = directory.join(NAME);
         if !path.exists() {
             files::replace(&path, HEAD)?;
         }
@@ -168,7 +207,10 @@ impl LogStore {
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         let mut state = State::default();
-        let end = replay(&bytes, &mut state)?;
+        let (end, soundness) = replay(&bytes, &mut state);
+        if soundness == Soundness::Damaged {
+            return Err(damaged(end));
+        }
         let mut file = File::options().write(true).open(&path)?;
         if end < bytes.len() {
             tracing::warn!(path = %path.display(), bytes = bytes.len() - end, "cut off an incomplete record at the end of the topology's log");
@@ -297,7 +339,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 mod tests {
     use coterie_protocol::NodeId;
     use openraft::{CommittedLeaderId, EntryPayload};
-    use proptest::prelude::*;
 
     use super::*;
 
@@ -352,26 +393,33 @@ mod tests {
                 .rfind(|&count| file(&frames[..count]).len() <= cut)
                 .unwrap();
             let mut state = State::default();
-            let end = replay(&whole[..cut], &mut state).unwrap();
+            let (end, soundness) = replay(&whole[..cut], &mut state);
+            assert_eq!(soundness, Soundness::Whole);
             assert_eq!(end, file(&frames[..complete]).len());
             assert_eq!(seen(&state), seen(&state_of(&frames[..complete])));
         }
     }
 
-    proptest! {
-        #[test]
-        fn damage_before_the_end_is_found(at in any::<prop::sample::Index>(), bit in 0..8u8) {
-            let frames = frames();
-            let mut bytes = file(&frames);
-            let last = file(&frames[..frames.len() - 1]).len();
-            let at = HEAD.len() + at.index(last - HEAD.len());
-            bytes[at] ^= 1 << bit;
-            let mut state = State::default();
-            // A length that was damaged may reach past the end; then what follows is taken for a torn frame.
-            if let Ok(end) = replay(&bytes, &mut state) {
-                let length = u32::from_le_bytes(bytes[end..end + 4].try_into().unwrap());
-                let reaches = end + FRAME_HEAD + length as usize;
-                prop_assert!((end..end + 4).contains(&at) && reaches >= bytes.len());
+    #[test]
+    fn no_flipped_bit_passes_for_a_torn_end() {
+        let frames = frames();
+        let last = file(&frames[..frames.len() - 1]).len();
+        for (whole, last) in [
+            (file(&frames), last),
+            (state_of(&frames).encode(), usize::MAX),
+        ] {
+            for bit in 0..whole.len() * 8 {
+                let mut bytes = whole.clone();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                let least = if bit / 8 < last {
+                    Soundness::Damaged
+                } else {
+                    Soundness::Doubtful
+                };
+                assert!(
+                    replay(&bytes, &mut State::default()).1 >= least,
+                    "bit {bit}"
+                );
             }
         }
     }

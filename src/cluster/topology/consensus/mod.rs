@@ -12,6 +12,7 @@ mod machine;
 mod network;
 mod patience;
 mod proposals;
+mod salvage;
 mod snapshots;
 mod standing;
 mod steward;
@@ -20,7 +21,9 @@ mod voters;
 mod writer;
 
 pub use handle::{Liveness, Options, StartError, Timing, TopologyHandle};
+pub use log::Soundness;
 pub use proposals::{ProposeError, Status};
+pub use salvage::Salvage;
 pub use standing::{LIFE_NOTED_EVERY, Life};
 pub use types::{Channel, RaftTransport, TransportError};
 pub use voters::{MAX_VOTERS, choose_voters};

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use crate::lock::{Mutex, place};
 use serde::{Deserialize, Serialize};
 
-use super::files;
 use super::patience::Patience;
 use super::types::{Snapshot, SnapshotMeta};
+use super::{files, standing};
 use crate::cluster::topology::Topology;
 use crate::cluster::topology::join::encode;
 
+pub(super) const NAME: &str = "snapshot";
 const HEAD: &[u8; 8] = b"COTTOPS\x02";
 
 /// A snapshot: the topology, and the position in the log that it belongs to.
@@ -32,9 +33,17 @@ impl From<&Image> for Snapshot {
     }
 }
 
+pub(super) fn load(directory: &Path) -> io::Result<Option<Image>> {
+    standing::load(&directory.join(NAME), HEAD)
+}
+
+pub(super) fn save(directory: &Path, image: &Image) -> io::Result<()> {
+    files::save(&directory.join(NAME), HEAD, &encode(image))
+}
+
 /// Reads and writes the snapshot file.
 pub(super) struct Snapshots {
-    path: PathBuf,
+    directory: PathBuf,
     /// Held while the file is written.
     writing: Mutex<(), { place::TURN }>,
     /// Snapshot that is in the file.
@@ -45,13 +54,9 @@ pub(super) struct Snapshots {
 impl Snapshots {
     /// Opens the snapshot in a directory, if there is one.
     pub(super) fn open(directory: &Path, patience: Arc<Patience>) -> io::Result<Snapshots> {
-        let path = directory.join("snapshot");
-        let image = match files::load(&path, HEAD)? {
-            Some(body) => Some(postcard::from_bytes(&body).map_err(|_| files::unreadable(&path))?),
-            None => None,
-        };
+        let image = load(directory)?;
         Ok(Snapshots {
-            path,
+            directory: directory.to_owned(),
             writing: Mutex::new(()),
             latest: Mutex::new(image.map(Arc::new)),
             patience,
@@ -77,8 +82,7 @@ impl Snapshots {
         {
             return Ok(latest);
         }
-        let body = encode(&image);
-        let save = || files::save(&self.path, HEAD, &body);
+        let save = || save(&self.directory, &image);
         self.patience.until_done("the topology's snapshot", save)?;
         let image = Arc::new(image);
         *self.latest.lock() = Some(Arc::clone(&image));

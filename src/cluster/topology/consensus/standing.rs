@@ -13,7 +13,7 @@ use crate::cluster::topology::Topology;
 use crate::cluster::topology::join::encode;
 
 /// File with the topology that this node began with. If it exists, the node is part of a cluster.
-const KNOWN: &str = "known";
+pub(super) const KNOWN: &str = "known";
 const KNOWN_HEAD: &[u8; 8] = b"COTTOPK\x02";
 /// File with the last topology that a node knew before it was removed. If it exists, the node is no longer a member.
 const REMOVED: &str = "removed";
@@ -101,7 +101,7 @@ pub(super) fn next_life(directory: &Path, clock_ms: u64) -> Life {
     life
 }
 
-fn load<T: DeserializeOwned>(path: &Path, head: &[u8; 8]) -> io::Result<Option<T>> {
+pub(super) fn load<T: DeserializeOwned>(path: &Path, head: &[u8; 8]) -> io::Result<Option<T>> {
     let Some(body) = files::load(path, head)? else {
         return Ok(None);
     };

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use coterie::topology::Salvage;
 use coterie::wal::checkpoint::{Checkpoint, CheckpointError};
 use coterie::wal::{Inspection, LogOffset, inspect};
 
@@ -17,7 +18,17 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let is_sound = report(&arguments.directory, output)?;
+    let topology = arguments.directory.join("topology");
+    let damaged = Salvage::damaged_files(&topology)?;
+    let is_sound = report(&arguments.directory, output)? && damaged.is_empty();
+    for name in damaged {
+        let path = topology.join(name);
+        writeln!(
+            output,
+            "DAMAGED outside the log: {}, which the node restores from the others when it starts",
+            path.display()
+        )?;
+    }
     Ok(if is_sound {
         ExitCode::SUCCESS
     } else {

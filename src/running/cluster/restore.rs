@@ -1,0 +1,116 @@
+//! Fetches the topology's files from other nodes at the start, if the own ones are damaged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use coterie_protocol::NodeId;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::handler::Dispatch;
+use super::search;
+use crate::cluster::topology::{Salvage, Soundness};
+use crate::cluster::transport::{Service, Transport};
+
+/// Body of the call for the files, and beginning of the answer. Earlier versions answer as to a search.
+pub(super) const QUESTION: &[u8] = b"topology files 1";
+/// Time after which a damaged node gives up.
+const RESTORE_WITHIN: Duration = Duration::from_secs(30);
+/// Time after which a bad last record is taken for one that a power loss has torn.
+const DOUBT_FOR: Duration = Duration::from_secs(5);
+/// Timeout of one question.
+const ANSWER: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Returns the answer to [`QUESTION`]; an empty one if the files can't be read.
+pub(super) async fn answer(own: NodeId, directory: PathBuf) -> Vec<u8> {
+    let read = move || {
+        postcard::to_extend(&(own, Salvage::read(&directory).ok()?), QUESTION.to_vec()).ok()
+    };
+    spawn_blocking(read)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default()
+}
+
+/// Makes the files of a member whole. It blocks the runtime for its I/O, which serves nothing else yet.
+pub(super) async fn restore(
+    dispatch: &Dispatch,
+    transport: &Arc<Transport>,
+    directory: &Path,
+) -> io::Result<()> {
+    Salvage::rewrite_known(directory)?;
+    let (own, salvage) = (transport.node(), Salvage::read(directory)?);
+    let soundness = salvage.soundness();
+    let patience = match soundness {
+        Soundness::Whole => return Ok(()),
+        Soundness::Doubtful if salvage.topology().members.keys().eq([&own]) => return Ok(()),
+        Soundness::Doubtful => DOUBT_FOR,
+        Soundness::Damaged => RESTORE_WITHIN,
+    };
+    let files = Salvage::damaged_files(directory)?;
+    tracing::warn!(
+        ?files,
+        "the topology is damaged: asking the other nodes for it"
+    );
+    let known = Salvage::known(directory)?.ok_or(io::ErrorKind::NotFound)?;
+    transport.set_cluster(known.cluster);
+    let mut all = BTreeMap::from([(own, salvage)]);
+    let began = Instant::now();
+    while began.elapsed() < patience {
+        let topologies = all.values().map(Salvage::topology).chain([known.clone()]);
+        let members = topologies.flat_map(|it| it.members.into_values());
+        let mut addresses: BTreeSet<_> = members.map(|member| member.internal).collect();
+        addresses.extend(other_addresses(dispatch).await);
+        addresses.remove(&transport.advertised());
+        let asked: JoinSet<_> = addresses
+            .into_iter()
+            .map(|it| ask(transport.clone(), it))
+            .collect();
+        all.extend(asked.join_all().await.into_iter().flatten());
+        if let Some(chosen) = Salvage::choose(own, &all) {
+            chosen.write(directory)?;
+            tracing::warn!(
+                asked = all.len() - 1,
+                "the topology is restored from the other nodes"
+            );
+            return Ok(());
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    if soundness == Soundness::Doubtful {
+        return Ok(());
+    }
+    let message = format!(
+        "{} is damaged ({}), and too few other nodes have answered to restore it. Start them, and this node again, with \
+         --join if they have new addresses. Only a server without other nodes may delete that directory instead, which \
+         resets its policies",
+        directory.display(),
+        files.join(", ")
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
+/// Returns addresses of nodes that the damaged files may not have: of those that have called, and those in `join`.
+async fn other_addresses(dispatch: &Dispatch) -> Vec<SocketAddr> {
+    let mut addresses: Vec<_> = dispatch.early_callers.lock().values().copied().collect();
+    let config = dispatch.node.config.load_full();
+    for name in &config.join {
+        addresses.extend(search::places(name, config.bind_source_addr).await);
+    }
+    addresses
+}
+
+async fn ask(transport: Arc<Transport>, address: SocketAddr) -> Option<(NodeId, Salvage)> {
+    let called = transport.call_address(
+        address,
+        Service::Membership,
+        QUESTION,
+        Instant::now() + ANSWER,
+    );
+    postcard::from_bytes(called.await.ok()?.strip_prefix(QUESTION)?).ok()
+}
