@@ -102,7 +102,7 @@ pub enum Fault {
     Lossy,
     /// Each sync of a node takes up to 2 seconds
     SlowDisk,
-    /// Another file takes all space on the disk of a node
+    /// Another file takes all space on the disk of a node, which may then restart
     FullDisk,
     /// A node can open no file and no socket
     NoDescriptors,
@@ -118,7 +118,7 @@ pub enum Fault {
     Replace,
     /// All nodes come back at other addresses
     Readdress,
-    /// A machine loses power
+    /// A machine loses power, and may again while it recovers
     Power,
     /// A majority of the machines lose power at once
     PowerMajority,
@@ -132,6 +132,8 @@ pub enum Fault {
     DamageTopology,
     /// Two nodes are damaged, each in any of these places
     DamageTwo,
+    /// The log of a running node is damaged in a part that an absent node has yet to get
+    Rot,
     /// A node that runs the older server is stopped, and starts with the newer one
     Upgrade,
     /// A node catches up from the only other one that runs, which then loses power or is killed

@@ -111,6 +111,11 @@ fn files_are_damaged() {
 }
 
 #[test]
+fn damage_in_a_running_node_is_not_replicated() {
+    survive("rot", "--rounds 3");
+}
+
+#[test]
 fn a_cluster_of_the_last_release_is_upgraded() {
     let Some(older) = env::var_os("COTERIE_TEST_OLDER")
         .map(PathBuf::from)

@@ -40,6 +40,34 @@ impl Round<'_, '_> {
         self.repair(nodes[1], places[1])
     }
 
+    /// The absent node must catch up without the damage, while the damaged one still runs.
+    pub(super) fn rot(&mut self) -> Result {
+        let nodes = self.victims(2);
+        let (node, absent) = (nodes[0], nodes[1]);
+        self.cluster.kill(&[absent])?;
+        let mark = format!("<{}>", self.random.random::<u64>());
+        // The damaged node leads some of these keys, and they keep their values, so that replicas would differ.
+        let lines: Vec<_> = (0..16).map(|key| format!("SET rot:{key} {mark}")).collect();
+        self.cluster
+            .wait_for("writes", |cluster| cluster.connect(node)?.call(&lines))?;
+        let mut random = StdRng::seed_from_u64(self.random.random());
+        let loses_sector = random.random();
+        for path in files(&self.cluster.node(node).disk.data(), DamageLog) {
+            // The node may remove a segment at any time.
+            let bytes = fs::read(&path).unwrap_or_default();
+            for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(mark.as_bytes())) {
+                let done = spoil_at(&path, &bytes[..=at], at, loses_sector, &mut random);
+                self.cluster
+                    .note(format_args!("node {node}: {done:?} of {}", path.display()));
+            }
+        }
+        self.harm.damaged_files += 1;
+        self.cure(absent)?;
+        self.cluster.write_everywhere(node, "all")?;
+        self.cluster.kill(&[node])?;
+        self.repair(node, DamageLog)
+    }
+
     /// Ends a node, and damages one of its files.
     fn damage(&mut self, node: usize, place: Fault) -> Result {
         if place == DamageCheckpoint {
@@ -94,6 +122,8 @@ impl Round<'_, '_> {
         self.cluster
             .note(done.map_err(|error| Error::Violation(error.to_string()))?);
         self.harm.repairs += 1;
+        // An older server refuses the format that the repair has written.
+        self.cluster.node(node).program = self.cluster.options.server.clone();
         let mut given_up = entries(&data, "");
         given_up.retain(|path| path.extension().is_some_and(|it| it == "removed"));
         given_up
@@ -132,14 +162,25 @@ fn spoil(path: &Path, random: &mut StdRng) -> std::io::Result<String> {
         1 => used.len() - 1 - near,
         _ => random.random_range(0..used.len()),
     }];
+    spoil_at(path, &bytes, at, random.random(), random)
+}
+
+/// Damages a file that begins with these bytes, and nothing after them.
+fn spoil_at(
+    path: &Path,
+    bytes: &[u8],
+    at: usize,
+    loses_sector: bool,
+    random: &mut StdRng,
+) -> std::io::Result<String> {
     let sector = at - at % SECTOR;
-    let (done, at, new) = match random.random() {
-        true => (
+    let (done, at, new) = match loses_sector {
+        false => (
             "a flipped bit",
             at,
             vec![bytes[at] ^ (1 << random.random_range(0..8))],
         ),
-        false => (
+        true => (
             "a lost sector",
             sector,
             vec![0; SECTOR.min(bytes.len() - sector)],

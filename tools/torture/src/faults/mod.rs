@@ -141,13 +141,11 @@ impl<'a, 'r> Round<'a, 'r> {
             Drain | Remove | Replace => self.begin_leaving(fault)?,
             Readdress => self.readdress()?,
             Upgrade => self.upgrade()?,
-            Power => {
-                let node = self.victims(1);
-                self.cut_power(&node)?;
-            }
+            Power => self.cut_power_of_one()?,
             PowerMajority => self.black_out(self.cluster.nodes.len() - 1)?,
             PowerAll => self.black_out(usize::MAX)?,
             DamageLog | DamageCheckpoint | DamageTopology => self.damage_one(fault)?,
+            Rot => self.rot()?,
             DamageTwo => self.damage_two()?,
         }
         pause(lasts)
@@ -175,24 +173,31 @@ impl<'a, 'r> Round<'a, 'r> {
                 let offset = self.pick(&[-3_600_000, -2000, 2000, 3_600_000]);
                 self.set_clock(node, offset)
             }
-            _ => {
-                // It has to be accepted while there are descriptors.
-                let connection = self
-                    .cluster
-                    .connect(node)
-                    .and_then(|mut it| it.call(&["PING"]).map(|_| it));
-                match fault {
-                    Fault::FullDisk => self.cluster.node(node).disk.fill()?,
-                    _ => self.cluster.node(node).limit_descriptors(Some(3))?,
-                }
-                // Uses up the part of the log that was prepared, until a write fails.
-                let ballast = [format!("SET ballast {}", "x".repeat(200_000))];
-                let written = connection
-                    .and_then(|mut it| (0..40).try_for_each(|_| it.call(&ballast).map(drop)));
-                self.cluster.note(format_args!("ballast: {written:?}"));
-                Ok(())
-            }
+            _ => self.exhaust(node, fault),
         }
+    }
+
+    /// Takes the disk space or the descriptors of a node.
+    fn exhaust(&mut self, node: usize, fault: Fault) -> Result {
+        // It has to be accepted while there are descriptors.
+        let connection = self
+            .cluster
+            .connect(node)
+            .and_then(|mut it| it.call(&["PING"]).map(|_| it));
+        match fault {
+            Fault::FullDisk => self.cluster.node(node).disk.fill()?,
+            _ => self.cluster.node(node).limit_descriptors(Some(3))?,
+        }
+        // Uses up the part of the log that was prepared, until a write fails.
+        let ballast = [format!("SET ballast {}", "x".repeat(200_000))];
+        let written =
+            connection.and_then(|mut it| (0..40).try_for_each(|_| it.call(&ballast).map(drop)));
+        self.cluster.note(format_args!("ballast: {written:?}"));
+        if fault == Fault::FullDisk && self.random.random() {
+            self.cluster.kill(&[node])?;
+            self.cluster.start(node)?;
+        }
+        Ok(())
     }
 
     fn set_clock(&mut self, node: usize, offset_ms: i64) -> Result {

@@ -35,6 +35,20 @@ impl Round<'_, '_> {
         Ok(began)
     }
 
+    pub(super) fn cut_power_of_one(&mut self) -> Result {
+        let node = self.victims(1)[0];
+        self.cut_power(&[node])?;
+        while self.random.random_bool(0.4) {
+            self.cluster
+                .network
+                .set_between(&[node], &self.cluster.members(), Path::default());
+            self.cure(node)?;
+            pause(self.some_time(1500))?;
+            self.cut_power(&[node])?;
+        }
+        Ok(())
+    }
+
     /// Cuts the power of so many machines that only the durability protects writes.
     pub(super) fn black_out(&mut self, machines: usize) -> Result {
         let options = self.cluster.options;
