@@ -82,6 +82,7 @@ impl Log {
             id,
             position,
             proven: false,
+            backlog_end: end,
             open: None,
             copy: Vec::new(),
             limit: LogOffset::MAX,
@@ -121,6 +122,8 @@ pub struct TailReader {
     position: LogOffset,
     /// Whether a record was read, so that the position is known to be the end of one.
     proven: bool,
+    /// End of the log when the reader was made.
+    backlog_end: LogOffset,
     open: Option<Open>,
     copy: Vec<u8>,
     /// Records that end after this are left for later.
@@ -327,9 +330,12 @@ impl TailReader {
     }
 
     /// Decodes the record at the start of `bytes`. Verifies its checksum if it is the first record read, or if that was
-    /// not done yet in this process.
+    /// not done lately in this process.
     fn entry<'a>(&self, bytes: &'a [u8]) -> Result<ScannedRecord<'a>, TailError> {
-        let known = self.proven && self.position >= self.shared.checked_from;
+        // Older records may come from the disk, and damage must not reach a peer under a new checksum.
+        let is_recent = self.position >= self.backlog_end
+            && self.position.segment() >= self.shared.marks.appended().segment();
+        let known = is_recent && self.proven && self.position >= self.shared.checked_from;
         let entry = if known {
             record::reread_at(self.position, bytes)
         } else {

@@ -20,7 +20,7 @@ use crate::cluster::replication::peers::Peer;
 use crate::cluster::replication::wire::{self, Reader, SentRecord};
 use crate::cluster::transport::{Link, Service};
 use crate::engine;
-use crate::wal::{Durability, LogOffset, Record};
+use crate::wal::{Durability, LogOffset, Record, TailError};
 
 /// How often it is looked whether this node has a new actor.
 const LOST_LOG_PAUSE: Duration = Duration::from_millis(200);
@@ -38,6 +38,11 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
             None => changed.await,
             Some(link) => {
                 let Err(ended) = Stream::open(&replication, &peer, link).await;
+                if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
+                    tracing::error!(peer = %peer.id, %error, "the log is damaged: comparing all data");
+                    peer.open_gap();
+                    peer.pass(LogOffset::ZERO, sendable(replication.engine.log()));
+                }
                 tracing::debug!(peer = %peer.id, reason = %ended, "log stream ended");
                 tokio::time::sleep(RETRY_AFTER).await;
             }

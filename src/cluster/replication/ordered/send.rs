@@ -20,7 +20,7 @@ use crate::cluster::replication::peers::Peer;
 use crate::cluster::transport::{Link, Service};
 use crate::engine::{CHANGED_OVER, EFFECTS, MANY, Piece, START};
 use crate::order::{Position, Term};
-use crate::wal::{Durability, LogOffset, TailReader};
+use crate::wal::{Durability, LogOffset, TailError, TailReader};
 
 /// Number of batches under way: as many may wait there from an earlier connection.
 const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
@@ -30,13 +30,18 @@ const PIECES_BYTES: usize = 512 * 1024;
 /// Follows the log for a peer, for as long as the process lives.
 pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
     let mut first_told = HashMap::new();
+    let mut sound_from = LogOffset::ZERO;
     loop {
         let changed = peer.ordered.changed();
         match peer.link().filter(|link| link.is_up()) {
             None => changed.await,
             Some(link) => {
                 replication.tell_leading(&peer);
-                let Err(ended) = open(&replication, &peer, link, &mut first_told).await;
+                let Err(ended) = open(&replication, &peer, link, &mut first_told, sound_from).await;
+                if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
+                    tracing::error!(peer = %peer.id, %error, "the log is damaged: the peer gets whole copies instead");
+                    sound_from = sendable(replication.engine.log());
+                }
                 tracing::debug!(peer = %peer.id, reason = %ended, "log stream ended");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
@@ -49,6 +54,7 @@ async fn open(
     peer: &Arc<Peer>,
     link: Arc<Link>,
     first_told: &mut HashMap<Actor, LogOffset>,
+    sound_from: LogOffset,
 ) -> Result<std::convert::Infallible, Ended> {
     let Some(actor) = replication.actor() else {
         peer.ordered.changed().await;
@@ -70,12 +76,13 @@ async fn open(
     let needed = || replication.ordered.leaders.needed_from();
     let from = followed.max(needed().unwrap_or_else(|| log.appended()));
     let from = from.min(log.appended());
-    let gap = from < log.oldest() || followed > log.appended();
+    let oldest = log.oldest().max(sound_from);
+    let gap = from < oldest || followed > log.appended();
     replication.compare_copies(peer, &news, if gap { LogOffset::MAX } else { followed });
     peer.lacks.begin_again();
     peer.ordered.acknowledge(followed.min(from));
     replication.waiters.marks_moved();
-    let reader = log.tail(if gap { log.oldest() } else { from })?;
+    let reader = log.tail(if gap { oldest } else { from })?;
     let sending = Sending {
         replication,
         peer,
