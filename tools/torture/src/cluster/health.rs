@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::Cluster;
 use crate::connection::{Frame, numbers, text};
 use crate::error::{Error, Result};
+use crate::options::Options;
 
 const SLOTS: usize = 16384;
 /// Default number of partitions.
@@ -16,14 +16,23 @@ const PARTITIONS: usize = 256;
 /// Length of the values that never change.
 const CONSTANT_BYTES: usize = 20_000;
 
-/// A key in each partition.
-static PROBES: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let keys = (0..20 * PARTITIONS).map(|number| format!("probe:{number}"));
-    let partition =
-        |key: &str| usize::from(redis_protocol::redis_keyslot(key.as_bytes())) * PARTITIONS / SLOTS;
-    let by_partition: BTreeMap<_, _> = keys.map(|key| (partition(&key), key)).collect();
+/// Returns a key in each partition.
+pub fn probes(options: &Options) -> Vec<String> {
+    let set = options.set.iter().rfind(|(name, _)| name == "partitions");
+    let count = set
+        .and_then(|(_, count)| count.parse().ok())
+        .unwrap_or(PARTITIONS)
+        .min(SLOTS);
+    let mut by_partition = BTreeMap::new();
+    for key in (0_u64..).map(|number| format!("probe:{number}")) {
+        let slot = redis_protocol::redis_keyslot(key.as_bytes());
+        by_partition.insert(usize::from(slot) * count / SLOTS, key);
+        if by_partition.len() >= count {
+            break;
+        }
+    }
     by_partition.into_values().collect()
-});
+}
 
 impl Cluster<'_> {
     /// Waits until each node knows all members as alive, sees no move, and reads all partitions.
@@ -31,7 +40,7 @@ impl Cluster<'_> {
         for node in self.members() {
             self.wait_for(&format!("node {node} to be well"), |cluster| {
                 cluster.check_view(node)?;
-                cluster.ask(node, &format!("MGET {}", PROBES.join(" ")))
+                cluster.ask(node, &format!("MGET {}", cluster.probes.join(" ")))
             })?;
         }
         Ok(())
@@ -61,7 +70,7 @@ impl Cluster<'_> {
     /// Waits until a write to each partition is acknowledged, by a `majority` or by `all`.
     pub fn write_everywhere(&mut self, node: usize, level: &str) -> Result {
         let mut lines = vec![format!("COTERIE.CONSISTENCY WRITE {level}")];
-        lines.extend(PROBES.iter().map(|key| format!("INCR {key}")));
+        lines.extend(self.probes.iter().map(|key| format!("INCR {key}")));
         let aim = format!("writes through node {node} to reach {level}");
         self.wait_for(&aim, |cluster| {
             cluster.connect(node)?.call(&lines).map(drop)
@@ -141,7 +150,7 @@ impl Cluster<'_> {
 
     fn compare_replicas(&self) -> io::Result<()> {
         let first = self.members()[0];
-        let partitions = field(&self.ask(first, "CLUSTER INFO")?, "cluster_partitions")?;
+        let partitions = self.probes.len();
         let lines: Vec<_> = (0..partitions)
             .map(|it| format!("DEBUG CLUSTER-DIGEST {it}"))
             .collect();

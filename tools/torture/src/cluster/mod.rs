@@ -43,6 +43,8 @@ pub struct Cluster<'r> {
     directory: &'r Path,
     journal: File,
     disks_made: usize,
+    /// A key in each partition.
+    probes: Vec<String>,
 }
 
 impl<'r> Cluster<'r> {
@@ -62,6 +64,7 @@ impl<'r> Cluster<'r> {
             directory,
             journal: File::create(directory.join("faults.log")).during("creating faults.log")?,
             disks_made: 0,
+            probes: health::probes(options),
         })
     }
 
