@@ -57,6 +57,7 @@ fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
         "echo-p30",
         "zpopmin-p64",
         "memory-blocked",
+        "sizes-hash-ttl",
         "stall-ltrim",
         "restart-log",
         "restart-checkpoint",

@@ -6,6 +6,7 @@ mod commands;
 mod load;
 mod memory;
 mod restart;
+mod sizes;
 mod stalls;
 mod timeline;
 
@@ -90,6 +91,12 @@ impl Entry {
         }
     }
 
+    /// Whether a name is that of the case, or its beginning followed by `*`.
+    fn is_named(&self, name: &str) -> bool {
+        name.strip_suffix('*')
+            .map_or(self.name == name, |start| self.name.starts_with(start))
+    }
+
     /// Runs all rounds. Each round measures all contenders, one after the other.
     pub fn run(&self, settings: &Settings) -> Result<Outcome> {
         let mut case = (self.make)(settings);
@@ -150,6 +157,7 @@ fn measure(case: &mut dyn Case, settings: &Settings, contender: usize) -> Result
 pub fn all() -> Vec<Entry> {
     let mut cases = load::entries();
     cases.extend(memory::entries());
+    cases.extend(sizes::entries());
     cases.extend(restart::entries());
     cases.extend(checkpoint::entries());
     cases.extend(stalls::entries());
@@ -163,11 +171,11 @@ pub fn select(names: &[String]) -> Result<Vec<Entry>> {
     let mut cases = all();
     if let Some(unknown) = names
         .iter()
-        .find(|name| cases.iter().all(|case| case.name != **name))
+        .find(|name| cases.iter().all(|case| !case.is_named(name)))
     {
         return Err(Error::UnknownCase(unknown.clone()));
     }
-    cases.retain(|case| names.is_empty() || names.contains(&case.name));
+    cases.retain(|case| names.is_empty() || names.iter().any(|name| case.is_named(name)));
     Ok(cases)
 }
 
