@@ -14,7 +14,25 @@ use crate::store::events::EventClasses;
 
 /// `SADD`: adds members, and returns how many are new.
 pub fn sadd(call: &mut Call<'_, '_>) -> CommandResult {
-    change_members(call, false)
+    if call.transaction.is_replicated() {
+        return change_members(call, false);
+    }
+    let (request, key) = (call.request, call.request.arg(1));
+    let present = set(call)?;
+    // A member that is there is no change for the log and for `WATCH`. One that is given twice counts once in the store.
+    let new = request
+        .iter()
+        .skip(2)
+        .filter(|member| !present.is_some_and(|set| set.contains(member)));
+    let effects: SmallVec<[Effect<'_>; 1]> = new.map(|member| added(key, member)).collect();
+    let mut count = 0;
+    if !effects.is_empty() {
+        call.reserve(&effects, 0)?;
+        count = call.transaction.apply_counting(call.database, &effects);
+        call.notify(EventClasses::SET, "sadd", key);
+    }
+    call.reply.integer(count as i64);
+    Ok(())
 }
 
 /// `SREM`: removes members, and returns how many existed.
