@@ -45,6 +45,3 @@ pub use node::{
 pub use store::{effect, events, hyperloglog};
 
 pub use lua::REDIS_VERSION;
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

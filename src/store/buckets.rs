@@ -88,6 +88,11 @@ impl<T> Buckets<T> {
         self.length == 0
     }
 
+    /// Returns whether the next insertion makes the table grow.
+    pub fn is_full(&self) -> bool {
+        self.length >= self.all.len() * IN_TWO_BUCKETS / 2
+    }
+
     pub fn allocated_bytes(&self) -> usize {
         size_class(size_of_val(&*self.all))
     }
@@ -140,8 +145,10 @@ impl<T> Buckets<T> {
 
     /// Adds an element that is not in the table. Hashes all others again if the table has to grow.
     pub fn insert(&mut self, hash: u64, element: T, hash_of: impl Fn(&T) -> u64) {
-        if self.length >= self.all.len() * IN_TWO_BUCKETS / 2 {
-            self.resize(self.length * 3 / 2 + 1, hash_of);
+        if self.is_full() {
+            // Where memory counts, the steps are 32, 40, 48 and 64 buckets.
+            let more = self.length / if self.length < 128 { 2 } else { 5 };
+            self.resize(self.length + more.max(1), hash_of);
         }
         self.place(hash, element);
     }

@@ -11,6 +11,10 @@ impl Hashed for Entry {
     fn hash_with(&self, seed: u64) -> u64 {
         xxh3_64_with_seed(self.key(), seed)
     }
+
+    fn prefetch_name(&self) {
+        super::prefetch::prefetch_line(self.start());
+    }
 }
 
 /// Number of samples that may hit nothing, in addition to the requested ones.

@@ -1,6 +1,7 @@
 //! Partitions, keys and values in memory. No I/O, no async, no knowledge of commands.
 
 pub mod access;
+mod allocator;
 mod blocks;
 mod buckets;
 mod collection;

@@ -1,5 +1,11 @@
 //! Real memory cost of allocations.
 
+/// Distance between the smallest size classes. `.cargo/config.toml` sets it; a program that embeds the crate may not.
+const QUANTUM: usize = match option_env!("JEMALLOC_SYS_WITH_LG_QUANTUM") {
+    Some(bits) if matches!(bits.as_bytes(), b"3") => 8,
+    _ => 16,
+};
+
 /// Returns the allocator's size class for an allocation, in bytes. The spacing is jemalloc's: four classes per
 /// doubling.
 ///
@@ -9,7 +15,8 @@ pub fn size_class(bytes: usize) -> usize {
     match bytes {
         0 => 0,
         1..=8 => 8,
-        9..=128 => bytes.next_multiple_of(16),
+        9..=64 => bytes.next_multiple_of(QUANTUM),
+        65..=128 => bytes.next_multiple_of(16),
         _ => {
             let doubling = (bytes - 1).ilog2();
             bytes.next_multiple_of(1 << (doubling - 2))

@@ -15,19 +15,22 @@ use super::size_class::size_class;
 /// below 2^53, which every client can hold.
 pub const POSITION_BITS: u32 = 38;
 
-/// A segment with more elements splits. Halves of this size fit their tables without growing at once.
-const SPLIT_ABOVE: usize = 400;
+/// A segment with more elements splits: they fill 64 buckets. Halves of this size fit their tables without growing at once.
+const SPLIT_ABOVE: usize = 352;
 
 /// Two sibling segments with fewer elements in total are merged.
 const MERGE_BELOW: usize = 100;
 
-/// Deepest directory; beyond it segments just grow. 2^20 segments hold 400 million elements.
+/// Deepest directory; beyond it segments just grow. 2^20 segments hold 370 million elements.
 const DEPTH_MAX: u32 = 20;
 
 /// An element that can compute its own hash.
 pub trait Hashed {
     /// Returns the hash under the table's seed. It must not change while the element is in a table.
     fn hash_with(&self, seed: u64) -> u64;
+
+    /// Begins to load the memory that [`Hashed::hash_with`] reads.
+    fn prefetch_name(&self) {}
 }
 
 /// Returns the position of a hash in the table's order, below 2^[`POSITION_BITS`]. A segment keeps the top 7 bits as a
@@ -153,6 +156,11 @@ impl<T: Hashed> Table<T> {
     pub fn insert(&mut self, hash: u64, element: T) {
         debug_assert_eq!(hash, element.hash_with(self.seed));
         let mut index = self.index(hash);
+        let elements = &self.segments[index].elements;
+        if elements.is_full() {
+            // All are about to be hashed again.
+            elements.iter().for_each(T::prefetch_name);
+        }
         while self.segments[index].elements.len() >= SPLIT_ABOVE
             && self.segments[index].depth < DEPTH_MAX
         {

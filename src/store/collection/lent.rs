@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
-use super::{Position, plain_entry};
+use super::Position;
 use crate::lock::Mutex;
 use crate::store::blocks::Blocks;
 use crate::store::containers::Sequence;
@@ -52,7 +52,7 @@ impl DerefMut for Lending {
 pub fn entries_of(blocks: &Blocks) -> Sequence<Entry> {
     let mut entries = Sequence::new();
     for block in blocks.views() {
-        block.for_each(|element, value| entries.insert(plain_entry(element, value, None)));
+        block.for_each(|element, value| entries.insert(Entry::element(element, value, None)));
     }
     entries
 }

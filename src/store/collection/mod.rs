@@ -18,8 +18,8 @@ mod stream;
 mod telling;
 mod views;
 
+use coterie_protocol::Stamp;
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{Actor, Stamp, Version};
 
 use self::elements::Elements;
 use self::expiry::Expiries;
@@ -29,7 +29,7 @@ pub(super) use self::history::Trims;
 use self::lent::Lending;
 use self::reading::Reading;
 use super::blocks::{BlockView, Blocks, name_of};
-use super::entry::{Entry, Parts};
+use super::entry::Entry;
 use super::register::Register;
 use super::size_class::size_class;
 use crate::store::effect::{Kind, StringEncoding};
@@ -94,19 +94,6 @@ impl Extent {
             self.has_text = element.len() > 20 || parse_i64(element).is_none();
         }
     }
-}
-
-/// The entry of an element without a stamp.
-fn plain_entry(element: &[u8], value: &[u8], expire_at: Option<u64>) -> Entry {
-    Entry::new(&Parts {
-        key: element,
-        value,
-        encoding: StringEncoding::Raw,
-        expire_at,
-        version: Version::ZERO,
-        actor: Actor::default(),
-        access: 0,
-    })
 }
 
 /// The register of an element without a stamp.
@@ -252,7 +239,7 @@ impl Collection {
         self.keep(element);
         let replaced = self.elements.update(element, |entry| {
             let before = (entry.allocated_bytes(), entry.expire_at());
-            entry.replace(value, StringEncoding::Raw, expire_at);
+            entry.replace_element(value, expire_at);
             (before, entry.allocated_bytes())
         });
         if let Some(((before, expired_at), after)) = replaced {
@@ -266,7 +253,7 @@ impl Collection {
             }
             return;
         }
-        self.insert(plain_entry(element, value, expire_at));
+        self.insert(Entry::element(element, value, expire_at));
     }
 
     /// Sets all elements of a block. Only for databases that are not replicated.

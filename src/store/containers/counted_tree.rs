@@ -271,6 +271,8 @@ fn insert_split<V>(vector: &mut Vec<V>, at: usize, element: V, bytes: &mut usize
     if at < cut || cut == 0 {
         insert_at(vector, at, element, bytes);
     } else {
+        // Where items arrive nearly in order, as deadlines do, the left half gets no more.
+        accounted(vector, bytes, Vec::shrink_to_fit);
         insert_at(&mut right, at - cut, element, bytes);
     }
     right

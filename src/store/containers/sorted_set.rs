@@ -4,9 +4,6 @@
 //! it. A slot of the table takes eight bytes, including 32 bits of the member's hash, so that probes and splits
 //! of the table rarely read the elements themselves; an item of the order takes twelve. A new number costs
 //! a search of the order, so elements get one only when most of the vector is vacant: a few with each removal.
-//!
-//! With 16-byte members in an `Entry` of 48 bytes this is 91 bytes per element at a million elements, all
-//! included, where Redis 7.0 takes 126.
 
 use std::cmp::Ordering;
 

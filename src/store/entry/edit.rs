@@ -58,6 +58,15 @@ impl Entry {
         });
     }
 
+    /// Like [`Entry::replace`], for an element without a stamp.
+    pub(in crate::store) fn replace_element(&mut self, value: &[u8], expire_at: Option<u64>) {
+        if self.value().len() == value.len() && self.expire_at().is_some() == expire_at.is_some() {
+            self.replace(value, StringEncoding::Raw, expire_at);
+        } else {
+            *self = Entry::element(self.key(), value, expire_at);
+        }
+    }
+
     /// Replaces a string without copying the new one.
     pub(in crate::store) fn adopt(&mut self, value: bytes::Bytes) {
         self.rebuild(

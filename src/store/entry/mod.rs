@@ -3,9 +3,9 @@
 //! # Layout
 //! | bytes | field |
 //! | --- | --- |
-//! | 0..8 | version of the last change |
-//! | 8..11 | access: 24 bits of LRU or LFU state |
-//! | 11 | flags |
+//! | 0 | flags |
+//! | 1..4 | access: 24 bits of LRU or LFU state |
+//! | 4..12 | version of the last change |
 //! | 12.. | key length: 1 byte, or 4 when the flag `WIDE` is set |
 //! | +2 | length of an inline value |
 //! | +8 | expiry, Unix milliseconds, only with the flag `EXPIRES` |
@@ -13,6 +13,9 @@
 //! | +8 | pointer to the metadata of a replicated key, only with the flag `METADATA` |
 //! | … | the key |
 //! | … | the value inline, or a pointer: to a growable buffer (flag `BOXED`) or a collection (encoding `OBJECT`) |
+//!
+//! An element of a collection needs no version unless replicas merge it. If its name and value are short, its entry is
+//! *bare*: flags, a byte for the length of the name, one for that of the value unless it is empty, expiry, name, value.
 //!
 //! A small collection is not a separate object: with the flag `PACKED` it is stored inline like a string.
 //!
@@ -35,8 +38,8 @@ use std::ptr::NonNull;
 use coterie_protocol::{Actor, Stamp, Version};
 
 use self::raw::{
-    ACCESS_AT, ACTOR, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, KEY_LENGTH_AT, METADATA,
-    OBJECT, PACKED, WIDE, allocate,
+    ACCESS_AT, ACTOR, BARE, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, KEY_LENGTH_AT,
+    METADATA, OBJECT, PACKED, VALUED, VERSION_AT, WIDE, allocate,
 };
 use super::collection::{Collection, Small};
 use super::metadata::Metadata;
@@ -103,6 +106,45 @@ impl Entry {
         Self::build(parts, Tail::of(parts.value), None)
     }
 
+    /// Allocates the entry of an element without a stamp.
+    pub(super) fn element(key: &[u8], value: &[u8], expire_at: Option<u64>) -> Self {
+        let encoding = StringEncoding::Raw;
+        let (Ok(key_length), Ok(length)) = (u8::try_from(key.len()), u8::try_from(value.len()))
+        else {
+            return Self::new(&Parts {
+                key,
+                value,
+                encoding,
+                expire_at,
+                version: Version::ZERO,
+                actor: Actor::default(),
+                access: 0,
+            });
+        };
+        let valued = if length > 0 { VALUED } else { 0 };
+        let flags = encoding as u8 | BARE | valued | expire_at.map_or(0, |_| EXPIRES);
+        let fields = Fields::bare(flags, key.len());
+        let entry = Entry(allocate(fields.value_at() + value.len()));
+        entry.write(FLAGS_AT, &[flags, key_length]);
+        if let Some(at) = expire_at {
+            entry.write(fields.expiry_at, &at.to_ne_bytes());
+        }
+        entry.write(fields.key_at, key);
+        if length > 0 {
+            entry.write(fields.value_length_at, &[length]);
+            entry.write(fields.value_at(), value);
+        }
+        entry
+    }
+
+    /// Gives a bare entry the whole header.
+    #[inline]
+    fn widen(&mut self) {
+        if self.is_bare() {
+            self.rebuild(StringEncoding::Raw, self.expire_at(), None);
+        }
+    }
+
     /// Allocates an entry with `text` as its value, which replaces that of the parts, and with metadata.
     pub(super) fn with_text(
         parts: &Parts<'_>,
@@ -157,7 +199,7 @@ impl Entry {
         };
         let tail_bytes = pointer.map_or(inline.len(), |_| size_of::<usize>());
         let entry = Entry(allocate(fields.value_at() + tail_bytes));
-        entry.write(0, &parts.version.to_bits().to_ne_bytes());
+        entry.write(VERSION_AT, &parts.version.to_bits().to_ne_bytes());
         entry.write(FLAGS_AT, &[flags]);
         if flags & WIDE != 0 {
             entry.write(KEY_LENGTH_AT, &(parts.key.len() as u32).to_ne_bytes());
@@ -180,8 +222,7 @@ impl Entry {
             Some(pointer) => entry.write(fields.value_at(), &pointer.to_ne_bytes()),
             None => entry.write(fields.value_at(), inline),
         }
-        let mut entry = entry;
-        entry.set_access(parts.access);
+        entry.write(ACCESS_AT, &parts.access.to_le_bytes()[..3]);
         entry
     }
 
@@ -201,6 +242,9 @@ impl Entry {
 
     /// Returns a deep copy.
     pub(super) fn duplicate(&self) -> Self {
+        if self.is_bare() {
+            return Self::element(self.key(), self.value(), self.expire_at());
+        }
         let metadata = self
             .metadata()
             .map(|metadata| Box::new(metadata.duplicate()));
@@ -279,12 +323,16 @@ impl Entry {
 
     /// Version of the last change.
     pub fn version(&self) -> Version {
-        Version::from_bits(u64::from_ne_bytes(self.read(0)))
+        if self.is_bare() {
+            return Version::ZERO;
+        }
+        Version::from_bits(u64::from_ne_bytes(self.read(VERSION_AT)))
     }
 
     /// Sets the version of the last change.
     pub fn set_version(&mut self, version: Version) {
-        self.write(0, &version.to_bits().to_ne_bytes());
+        self.widen();
+        self.write(VERSION_AT, &version.to_bits().to_ne_bytes());
     }
 
     /// Actor of the last change; 0 in a database that is not replicated.
@@ -341,12 +389,16 @@ impl Entry {
 
     /// 24 bits of LRU or LFU state.
     pub fn access(&self) -> u32 {
+        if self.is_bare() {
+            return 0;
+        }
         let [a, b, c] = self.read::<3>(ACCESS_AT);
         u32::from_le_bytes([a, b, c, 0])
     }
 
     /// Sets the LRU or LFU state; only 24 bits are kept.
     pub fn set_access(&mut self, access: u32) {
+        self.widen();
         let [a, b, c, _] = access.to_le_bytes();
         self.write(ACCESS_AT, &[a, b, c]);
     }
@@ -362,9 +414,7 @@ impl Entry {
         if flags & EXPIRES == 0 {
             return None;
         }
-        Some(u64::from_ne_bytes(
-            self.read(Fields::new(flags, 0).expiry_at),
-        ))
+        Some(u64::from_ne_bytes(self.read(self.fields().expiry_at)))
     }
 
     /// Whether the key has expired. As in Redis, it still exists in the millisecond of its expiry.

@@ -20,8 +20,14 @@ pub(super) const METADATA: u8 = 1 << 6;
 /// With the encoding `OBJECT`: the collection is packed inline.
 pub(super) const PACKED: u8 = 1 << 7;
 
-pub(super) const ACCESS_AT: usize = 8;
-pub(super) const FLAGS_AT: usize = 11;
+/// With the encoding of a string: the entry has the short header of an element without a stamp.
+pub(super) const BARE: u8 = PACKED;
+/// With the flag `BARE`: the value is not empty, and has a length.
+pub(super) const VALUED: u8 = WIDE;
+
+pub(super) const FLAGS_AT: usize = 0;
+pub(super) const ACCESS_AT: usize = 1;
+pub(super) const VERSION_AT: usize = 4;
 pub(super) const KEY_LENGTH_AT: usize = 12;
 
 /// Offsets of the fields of an entry, which depend on its flags and the length of its key.
@@ -51,6 +57,21 @@ impl Fields {
         }
     }
 
+    /// The fields of a bare entry.
+    #[inline]
+    pub fn bare(flags: u8, key_length: usize) -> Self {
+        let expiry_at = 2 + usize::from(flags & VALUED != 0);
+        let key_at = expiry_at + if flags & EXPIRES != 0 { 8 } else { 0 };
+        Fields {
+            value_length_at: 2,
+            expiry_at,
+            actor_at: key_at,
+            metadata_at: key_at,
+            key_at,
+            key_length,
+        }
+    }
+
     pub fn value_at(&self) -> usize {
         self.key_at + self.key_length
     }
@@ -69,7 +90,13 @@ impl Entry {
 
     /// Whether the value is a collection that is packed inline.
     pub(in crate::store) fn is_packed(&self) -> bool {
-        self.flags() & PACKED != 0
+        self.flags() & (ENCODING_MASK | PACKED) == OBJECT | PACKED
+    }
+
+    /// Whether the entry has no room for a version and access bits.
+    #[inline]
+    pub(super) fn is_bare(&self) -> bool {
+        self.flags() & (ENCODING_MASK | BARE) == StringEncoding::Raw as u8 | BARE
     }
 
     /// Whether the value is a collection that the entry points to.
@@ -82,12 +109,19 @@ impl Entry {
     }
 
     pub(super) fn set_encoding(&mut self, encoding: StringEncoding) {
+        if encoding != StringEncoding::Raw {
+            self.widen();
+        }
         let flags = self.flags() & !ENCODING_MASK | encoding as u8;
         self.write(FLAGS_AT, &[flags]);
     }
 
+    #[inline]
     pub(super) fn fields(&self) -> Fields {
         let flags = self.flags();
+        if self.is_bare() {
+            return Fields::bare(flags, self.read::<1>(1)[0].into());
+        }
         let key_length = if flags & WIDE != 0 {
             u32::from_ne_bytes(self.read(KEY_LENGTH_AT)) as usize
         } else {
@@ -96,7 +130,14 @@ impl Entry {
         Fields::new(flags, key_length)
     }
 
+    #[inline]
     pub(super) fn inline_length(&self, fields: &Fields) -> usize {
+        if self.is_bare() {
+            return match self.flags() & VALUED {
+                0 => 0,
+                _ => self.read::<1>(fields.value_length_at)[0].into(),
+            };
+        }
         usize::from(u16::from_ne_bytes(self.read(fields.value_length_at)))
     }
 
@@ -153,13 +194,13 @@ impl Drop for Entry {
 }
 
 fn layout(size: usize) -> Layout {
-    // SAFETY: 8 is a power of two, and sizes are bounded by a key of 4 GiB and 64 KiB of value.
-    unsafe { Layout::from_size_align_unchecked(size, 8) }
+    // SAFETY: 1 is a power of two, and sizes are bounded by a key of 4 GiB and 64 KiB of value.
+    unsafe { Layout::from_size_align_unchecked(size, 1) }
 }
 
 pub(super) fn allocate(size: usize) -> NonNull<u8> {
     debug_assert!(size > 0);
-    // SAFETY: the size is never 0: the header alone has 15 bytes.
+    // SAFETY: the size is never 0: there is a header.
     let pointer = unsafe { alloc(layout(size)) };
     NonNull::new(pointer).unwrap_or_else(|| handle_alloc_error(layout(size)))
 }

@@ -32,6 +32,27 @@ fn edit() -> impl Strategy<Value = Edit> {
 
 proptest! {
     #[test]
+    fn an_element_keeps_its_contents_in_either_header(
+        key in prop_oneof![0..3usize, 254..258usize],
+        values in prop::collection::vec((prop_oneof![0..3usize, 254..258usize, Just(2000)], any::<Option<u64>>()), 1..9),
+    ) {
+        let key = vec![b'k'; key];
+        let mut entry = Entry::element(&key, b"", None);
+        for (number, (length, at)) in values.into_iter().enumerate() {
+            let value = vec![number as u8; length];
+            entry.replace_element(&value, at);
+            prop_assert_eq!(entry.is_bare(), key.len().max(length) < 256);
+            let (mut stamped, stamp) = (entry.duplicate(), Stamp::new(Version::from_bits(7), Actor(3)));
+            prop_assert_eq!(stamped.allocated_bytes(), entry.allocated_bytes());
+            stamped.set_stamp(stamp);
+            for (it, stamp) in [(&entry, Stamp::ZERO), (&stamped, stamp)] {
+                prop_assert_eq!((it.key(), it.value(), it.expire_at()), (&key[..], &value[..], at));
+                prop_assert_eq!((it.stamp(), it.access(), it.kind()), (stamp, 0, Kind::String));
+            }
+        }
+    }
+
+    #[test]
     fn edits_match_a_plain_vector(
         key in prop_oneof![prop::collection::vec(any::<u8>(), 0..20), prop::collection::vec(any::<u8>(), 250..300)],
         edits in prop::collection::vec(edit(), 0..20),
