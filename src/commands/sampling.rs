@@ -9,7 +9,8 @@ use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use super::{CommandError, CommandResult};
 use crate::store::{HashView, Score, SetView, SortedSetView};
 
-/// Largest collection that is always listed. A larger one is sampled if listing it would take longer than the draws.
+/// Largest collection that is listed to make draws uniform. A larger one is sampled if
+/// listing it would take longer than the draws.
 const LISTED_MAX: usize = 512;
 /// A large collection is sampled if it has more than this many times the requested elements.
 const SAMPLED_SHARE: usize = 3;
@@ -24,6 +25,8 @@ pub type Pair<'h> = (Cow<'h, [u8]>, Cow<'h, [u8]>);
 pub trait Sampled<'h>: Copy {
     /// Returns the number of elements.
     fn len(self) -> usize;
+    /// Returns whether [`Sampled::near`] gives all elements the same chance.
+    fn is_uniform(self) -> bool;
     /// Returns all elements.
     fn list(self) -> Vec<Pair<'h>>;
     /// Returns an element near a random point.
@@ -35,8 +38,12 @@ impl<'h> Sampled<'h> for HashView<'h> {
         self.len()
     }
 
+    fn is_uniform(self) -> bool {
+        self.is_packed()
+    }
+
     fn list(self) -> Vec<Pair<'h>> {
-        self.iter().map(|(f, v)| (f.into(), v.into())).collect()
+        self.pairs().map(|(f, v)| (f.into(), v.into())).collect()
     }
 
     fn near(self, random: u64) -> Option<Pair<'h>> {
@@ -53,8 +60,12 @@ impl<'h> Sampled<'h> for SetView<'h> {
         self.len()
     }
 
+    fn is_uniform(self) -> bool {
+        self.is_packed()
+    }
+
     fn list(self) -> Vec<Pair<'h>> {
-        self.iter()
+        self.members()
             .map(|member| (member.into(), Cow::default()))
             .collect()
     }
@@ -73,9 +84,13 @@ impl<'h> Sampled<'h> for SortedSetView<'h> {
         self.len()
     }
 
+    fn is_uniform(self) -> bool {
+        self.is_packed()
+    }
+
     fn list(self) -> Vec<Pair<'h>> {
         let encoded = |score| Score::encode(score).to_vec().into();
-        self.iter()
+        self.members()
             .map(|(member, score)| (member.into(), encoded(score)))
             .collect()
     }
@@ -101,7 +116,9 @@ pub enum Urn<'h, E> {
 impl<'h, E: Sampled<'h>> Urn<'h, E> {
     /// Prepares for drawing about `count` elements.
     pub fn new(elements: E, count: usize) -> Self {
-        if elements.len() <= LISTED_MAX || elements.len() / SAMPLED_SHARE <= count {
+        if elements.len() <= LISTED_MAX && !elements.is_uniform()
+            || elements.len() / SAMPLED_SHARE <= count
+        {
             Urn::Listed(elements.list())
         } else {
             Urn::Sampled(elements)

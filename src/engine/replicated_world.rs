@@ -393,14 +393,17 @@ pub(super) fn make(
         Command::HashIncr(_, field, delta) if kind.is_none_or(|kind| kind == Kind::Hash) => {
             let (field, delta) = (&[*field], i64::from(*delta));
             let hash = entry.and_then(|entry| entry.hash());
-            let old = hash.and_then(|hash| hash.get(field)).and_then(number);
+            let old = hash
+                .and_then(|hash| hash.value(field))
+                .as_deref()
+                .and_then(number);
             let new = old.unwrap_or(0) + delta;
             transaction.count_field(database, key, field, delta, new);
             let hash = transaction
                 .get(database, key)
                 .and_then(|entry| entry.hash());
-            let text = hash.and_then(|hash| hash.get(field)).expect("a number");
-            assert_eq!(text, new.to_string().as_bytes());
+            let text = hash.and_then(|hash| hash.value(field)).expect("a number");
+            assert_eq!(&*text, new.to_string().as_bytes());
         }
         _ => {}
     }

@@ -55,8 +55,9 @@ impl Contents {
             .collect();
         sorted.sort_by(|a, b| a.partial_cmp(b).unwrap());
         assert!(
-            set.iter()
-                .eq(sorted.iter().map(|(score, member)| (&member[..], *score)))
+            set.members().eq(sorted
+                .iter()
+                .map(|(score, member)| (member[..].into(), *score)))
         );
         for (rank, (score, member)) in sorted.iter().enumerate() {
             assert_eq!(set.rank(member), Some(rank));

@@ -35,6 +35,7 @@ mod size_class;
 mod sketch;
 mod state;
 mod table;
+mod text;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -63,6 +64,7 @@ pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
 pub use past::PastChange;
 pub use prefetch::{PREFETCH_KEYS, Prefetch};
 pub use table::{Hashed, POSITION_BITS, position};
+pub use text::Text;
 
 /// Outcome of merging a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -14,7 +14,7 @@ use crate::commands::sorted_sets::{Scored, replace};
 use crate::commands::spec::Positions;
 use crate::commands::value::sorted_set_of;
 use crate::commands::{Call, CommandError, CommandResult};
-use crate::store::SortedSetView;
+use crate::store::{SortedSetView, Text};
 
 /// `GEORADIUS`: finds places in a circle, and can store them.
 pub fn georadius(call: &mut Call<'_, '_>) -> CommandResult {
@@ -57,7 +57,7 @@ pub fn keys_of_georadius(request: Request<'_>) -> Positions {
 
 /// A place that a search found.
 struct Found<'a> {
-    member: &'a [u8],
+    member: Text<'a>,
     score: f64,
     place: Place,
     /// Distance from the centre, in metres.
@@ -127,7 +127,7 @@ fn find<'a>(
         })
         .collect();
     haste.allow_elements(ranks.iter().map(|ranks| ranks.len()).sum())?;
-    let members = ranks.into_iter().flat_map(|ranks| set.range(ranks));
+    let members = ranks.into_iter().flat_map(|ranks| set.members_at(ranks));
     let within = members.filter_map(|(member, score)| {
         let place = Place::from_score(score);
         let distance = shape.distance_within(place)?;
@@ -153,7 +153,7 @@ fn write(reply: &mut ReplyWriter<'_>, selection: &Selection<'_>, found: &[Found<
         if details > 0 {
             reply.array(details + 1);
         }
-        reply.bulk(found.member);
+        reply.bulk(&found.member);
         if selection.with_distance {
             write_distance(reply, found.distance / selection.unit);
         }

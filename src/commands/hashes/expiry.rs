@@ -130,7 +130,7 @@ fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResul
     let mut changes: HashMap<&[u8], Change> = HashMap::new();
     let mut replies = Vec::with_capacity(fields.len());
     for field in fields {
-        let value = hash.and_then(|hash| hash.get(field));
+        let value = hash.and_then(|hash| hash.value(field));
         let present = match changes.get(field) {
             Some(Change::Gone) => None,
             Some(Change::Until(_, at)) => Some(Some(*at)),
@@ -211,7 +211,7 @@ pub fn hpersist(call: &mut Call<'_, '_>) -> CommandResult {
     let mut persisted: HashMap<&[u8], Vec<u8>> = HashMap::new();
     let mut replies = Vec::with_capacity(fields.len());
     for field in fields {
-        let value = hash.and_then(|hash| hash.get(field));
+        let value = hash.and_then(|hash| hash.value(field));
         let at = hash.and_then(|hash| hash.expire_at(field));
         replies.push(match (value, at) {
             (None, _) => NO_FIELD,
@@ -260,7 +260,7 @@ fn tell_times(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     hash_of(call.transaction.peek_quietly(call.database, key))?;
     let fields = fields(call, 2, NOT_POSITIVE)?;
     let hash = hash_of(call.transaction.peek(call.database, key))?;
-    let time = |field: &&[u8]| match hash.filter(|hash| hash.get(field).is_some()) {
+    let time = |field: &&[u8]| match hash.filter(|hash| hash.value(field).is_some()) {
         None => NO_FIELD,
         Some(hash) => hash
             .expire_at(field)

@@ -6,7 +6,7 @@ use super::{hash, hash_of, set_fields};
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{HashView, Kind};
+use crate::store::{HashView, Kind, Text};
 
 /// `HSET`: sets fields, and returns how many of them are new.
 pub fn hset(call: &mut Call<'_, '_>) -> CommandResult {
@@ -15,7 +15,7 @@ pub fn hset(call: &mut Call<'_, '_>) -> CommandResult {
     let merges = call.transaction.is_replicated();
     let missing = match hash(call)? {
         _ if !merges => 0,
-        Some(hash) => count_distinct(fields.filter(|field| hash.get(field).is_none())),
+        Some(hash) => count_distinct(fields.filter(|field| hash.value(field).is_none())),
         None => count_distinct(fields),
     };
     let added = set_pairs(call)?;
@@ -68,8 +68,8 @@ pub fn hmget(call: &mut Call<'_, '_>) -> CommandResult {
     let hash = hash_of(entry)?;
     call.reply.array(call.request.len() - 2);
     for field in call.request.iter().skip(2) {
-        match hash.and_then(|hash| hash.get(field)) {
-            Some(value) => call.reply.bulk(value),
+        match hash.and_then(|hash| hash.value(field)) {
+            Some(value) => call.reply.bulk(&value),
             None => call.reply.null(),
         }
     }
@@ -86,7 +86,7 @@ pub fn hdel(call: &mut Call<'_, '_>) -> CommandResult {
     let length = hash.map_or(0, |hash| hash.len() as i64);
     let mut seen = HashSet::new();
     for field in request.iter().skip(2).filter(|field| seen.insert(*field)) {
-        let is_here = hash.is_some_and(|hash| hash.get(field).is_some());
+        let is_here = hash.is_some_and(|hash| hash.value(field).is_some());
         found += i64::from(is_here);
         // In a replicated database, missing fields are deleted too: another replica may have them already.
         if is_here || is_replicated {
@@ -113,9 +113,9 @@ pub fn hgetall(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     let hash = hash_of(entry)?;
     call.reply.map(hash.map_or(0, HashView::len));
-    for (field, value) in hash.into_iter().flat_map(HashView::iter) {
-        call.reply.bulk(field);
-        call.reply.bulk(value);
+    for (field, value) in hash.into_iter().flat_map(HashView::pairs) {
+        call.reply.bulk(&field);
+        call.reply.bulk(&value);
     }
     Ok(())
 }
@@ -131,14 +131,14 @@ pub fn hvals(call: &mut Call<'_, '_>) -> CommandResult {
 }
 
 /// Selects the name or the value of a field.
-type Part = for<'a> fn((&'a [u8], &'a [u8])) -> &'a [u8];
+type Part = for<'a> fn((Text<'a>, Text<'a>)) -> Text<'a>;
 
 fn list(call: &mut Call<'_, '_>, part: Part) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     let hash = hash_of(entry)?;
     call.reply.array(hash.map_or(0, HashView::len));
-    for pair in hash.into_iter().flat_map(HashView::iter) {
-        call.reply.bulk(part(pair));
+    for pair in hash.into_iter().flat_map(HashView::pairs) {
+        call.reply.bulk(&part(pair));
     }
     Ok(())
 }

@@ -11,9 +11,9 @@ use crate::store::{Kind, element_effect};
 pub fn hincrby(call: &mut Call<'_, '_>) -> CommandResult {
     let field = call.request.arg(2);
     let increment = parse_i64(call.request.arg(3)).ok_or(CommandError::NotInteger)?;
-    let old = match hash(call)?.and_then(|hash| hash.get(field)) {
+    let old = match hash(call)?.and_then(|hash| hash.value(field)) {
         Some(value) => {
-            parse_i64(value).ok_or(CommandError::line("ERR hash value is not an integer"))?
+            parse_i64(&value).ok_or(CommandError::line("ERR hash value is not an integer"))?
         }
         None => 0,
     };
@@ -35,9 +35,9 @@ pub fn hincrbyfloat(call: &mut Call<'_, '_>) -> CommandResult {
     if !long_double::is_finite(increment) {
         return Err(CommandError::line("ERR value is NaN or Infinity"));
     }
-    let old = match hash(call)?.and_then(|hash| hash.get(field)) {
+    let old = match hash(call)?.and_then(|hash| hash.value(field)) {
         Some(value) => {
-            long_double::parse(value).ok_or(CommandError::line("ERR hash value is not a float"))?
+            long_double::parse(&value).ok_or(CommandError::line("ERR hash value is not a float"))?
         }
         None => long_double::ZERO,
     };

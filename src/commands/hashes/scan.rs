@@ -14,8 +14,8 @@ pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {
         move |count, visit: &mut dyn FnMut(&[&[u8]])| {
             if is_compact(hash, &config) {
                 // The whole hash is returned at once, whatever the cursor, as Redis does with a listpack.
-                hash.iter()
-                    .for_each(|(field, value)| visit(&[field, value]));
+                hash.pairs()
+                    .for_each(|(field, value)| visit(&[&field, &value]));
                 return None;
             }
             hash.scan(cursor, count, |field, value| visit(&[field, value]))

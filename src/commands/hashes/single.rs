@@ -8,8 +8,8 @@ use crate::store::HashView;
 pub fn hget(call: &mut Call<'_, '_>) -> CommandResult {
     let field = call.request.arg(2);
     let entry = call.transaction.get(call.database, call.request.arg(1));
-    match hash_of(entry)?.and_then(|hash| hash.get(field)) {
-        Some(value) => call.reply.bulk(value),
+    match hash_of(entry)?.and_then(|hash| hash.value(field)) {
+        Some(value) => call.reply.bulk(&value),
         None => call.reply.null(),
     }
     Ok(())
@@ -18,7 +18,7 @@ pub fn hget(call: &mut Call<'_, '_>) -> CommandResult {
 /// `HEXISTS`: returns whether a field exists.
 pub fn hexists(call: &mut Call<'_, '_>) -> CommandResult {
     let field = call.request.arg(2);
-    let exists = hash(call)?.is_some_and(|hash| hash.get(field).is_some());
+    let exists = hash(call)?.is_some_and(|hash| hash.value(field).is_some());
     call.reply.integer(exists.into());
     Ok(())
 }
@@ -26,8 +26,8 @@ pub fn hexists(call: &mut Call<'_, '_>) -> CommandResult {
 /// `HSTRLEN`: returns the length of a field's value in bytes.
 pub fn hstrlen(call: &mut Call<'_, '_>) -> CommandResult {
     let field = call.request.arg(2);
-    let value = hash(call)?.and_then(|hash| hash.get(field));
-    let length = value.map_or(0, <[u8]>::len);
+    let value = hash(call)?.and_then(|hash| hash.value(field));
+    let length = value.map_or(0, |value| value.len());
     call.reply.integer(length as i64);
     Ok(())
 }
@@ -42,7 +42,7 @@ pub fn hlen(call: &mut Call<'_, '_>) -> CommandResult {
 /// `HSETNX`: sets a field, unless it exists.
 pub fn hsetnx(call: &mut Call<'_, '_>) -> CommandResult {
     let (field, value) = (call.request.arg(2), call.request.arg(3));
-    let missing = hash(call)?.is_none_or(|hash| hash.get(field).is_none());
+    let missing = hash(call)?.is_none_or(|hash| hash.value(field).is_none());
     if missing {
         set_fields(call, std::iter::once((field, value)), "hset")?;
     }

@@ -9,9 +9,9 @@ use super::added;
 use crate::commands::spec::Positions;
 use crate::commands::value::set_of;
 use crate::commands::{Call, CommandError, CommandResult};
-use crate::store::SetView;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+use crate::store::{SetView, Text};
 
 /// Set operation on the source keys.
 #[derive(Clone, Copy, PartialEq)]
@@ -38,12 +38,12 @@ impl Members {
     }
 }
 
-impl<'a> FromIterator<&'a [u8]> for Members {
-    fn from_iter<I: IntoIterator<Item = &'a [u8]>>(members: I) -> Self {
+impl<'a> FromIterator<Text<'a>> for Members {
+    fn from_iter<I: IntoIterator<Item = Text<'a>>>(members: I) -> Self {
         let mut all = Members::default();
         members.into_iter().for_each(|member| {
             let start = all.bytes.len();
-            all.bytes.extend_from_slice(member);
+            all.bytes.extend_from_slice(&member);
             all.places.push(start..all.bytes.len());
         });
         all
@@ -173,8 +173,8 @@ fn combine(
                 return Ok(Members::default());
             };
             let others: Vec<SetView<'_>> = sets.flatten().collect();
-            let is_left = |member: &&[u8]| !others.iter().any(|set| set.contains(member));
-            first.iter().filter(is_left).collect()
+            let is_left = |member: &Text<'_>| !others.iter().any(|set| set.contains(member));
+            first.members().filter(is_left).collect()
         }
     })
 }
@@ -185,10 +185,10 @@ fn union(mut sets: Vec<SetView<'_>>) -> Members {
         return Members::default();
     };
     let mut seen = HashSet::new();
-    let more = others.iter().flat_map(|set| set.iter());
+    let more = others.iter().flat_map(|set| set.members());
     let more = more
         .filter(|member| !largest.contains(member) && (others.len() == 1 || seen.insert(*member)));
-    largest.iter().chain(more).collect()
+    largest.members().chain(more).collect()
 }
 
 fn intersection(sets: Option<Vec<SetView<'_>>>, limit: usize) -> Members {
@@ -200,7 +200,7 @@ fn intersection(sets: Option<Vec<SetView<'_>>>, limit: usize) -> Members {
         return Members::default();
     };
     let common = smallest
-        .iter()
+        .members()
         .filter(|member| others.iter().all(|set| set.contains(member)));
     common.take(limit).collect()
 }

@@ -105,8 +105,8 @@ pub fn smismember(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn smembers(call: &mut Call<'_, '_>) -> CommandResult {
     let set = set_of(call.transaction.get(call.database, call.request.arg(1)))?;
     call.reply.set(set.map_or(0, SetView::len));
-    for member in set.into_iter().flat_map(SetView::iter) {
-        call.reply.bulk(member);
+    for member in set.into_iter().flat_map(SetView::members) {
+        call.reply.bulk(&member);
     }
     Ok(())
 }
@@ -153,7 +153,7 @@ pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
         move |count, visit: &mut dyn FnMut(&[&[u8]])| {
             if is_compact_set(set, &config) {
                 // The whole set is returned at once, whatever the cursor, as Redis does with an intset.
-                set.iter().for_each(|member| visit(&[member]));
+                set.members().for_each(|member| visit(&[&member]));
                 return None;
             }
             set.scan(cursor, count, |member| visit(&[member]))

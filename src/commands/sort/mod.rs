@@ -12,7 +12,7 @@ use super::{Call, CommandError, CommandResult};
 use crate::engine::Transaction;
 use crate::store::effect::{Effect, Kind};
 use crate::store::events::EventClasses;
-use crate::store::{Entry, insert_changes};
+use crate::store::{Entry, Text, insert_changes};
 use options::Options;
 use order::{Weighed, Weight};
 
@@ -70,6 +70,7 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
     let elements = transaction
         .find(database, key)
         .map_or_else(Vec::new, |entry| elements(entry, &options));
+    let elements: Vec<&[u8]> = elements.iter().map(|element| &**element).collect();
     let range = options.range(elements.len());
     let elements = if options.keeps_order {
         elements
@@ -84,7 +85,7 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
             call.reply.array(chosen.len() * options.get.len().max(1));
             for result in results(transaction, database, &options, chosen) {
                 match result {
-                    Some(value) => call.reply.bulk(value),
+                    Some(value) => call.reply.bulk(&value),
                     None => call.reply.null(),
                 }
             }
@@ -101,23 +102,23 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
 }
 
 /// Returns all elements in their present order. If they stay unsorted, `DESC` reverses lists and sorted sets.
-fn elements<'e>(entry: &'e Entry, options: &Options<'_>) -> Vec<&'e [u8]> {
+fn elements<'e>(entry: &'e Entry, options: &Options<'_>) -> Vec<Text<'e>> {
     let is_reversed = options.keeps_order && options.is_descending;
     if let Some(list) = entry.list() {
-        return directed(list.iter(), is_reversed);
+        return directed(list.iter().map(Text::from), is_reversed);
     }
     if let Some(set) = entry.sorted_set() {
-        return directed(set.iter().map(|(member, _)| member), is_reversed);
+        return directed(set.members().map(|(member, _)| member), is_reversed);
     }
     entry
         .set()
-        .map_or_else(Vec::new, |set| set.iter().collect())
+        .map_or_else(Vec::new, |set| set.members().collect())
 }
 
 fn directed<'e>(
-    elements: impl DoubleEndedIterator<Item = &'e [u8]>,
+    elements: impl DoubleEndedIterator<Item = Text<'e>>,
     is_reversed: bool,
-) -> Vec<&'e [u8]> {
+) -> Vec<Text<'e>> {
     if is_reversed {
         elements.rev().collect()
     } else {
@@ -129,17 +130,21 @@ fn directed<'e>(
 fn weigh<'e>(
     elements: Vec<&'e [u8]>,
     options: &Options<'e>,
-    look_up: impl Fn(&'e [u8], &'e [u8]) -> Option<&'e [u8]>,
+    look_up: impl Fn(&'e [u8], &'e [u8]) -> Option<Text<'e>>,
 ) -> Result<Vec<Weighed<'e>>, CommandError> {
     let weigh = |element| {
         let text = match options.by {
-            None => Some(element),
+            None => Some(Text::from(element)),
             Some(pattern) => look_up(pattern, element),
         };
         let weight = if options.is_alphabetic {
             Weight::Text(text)
         } else {
-            Weight::Score(text.map_or(Some(0.0), order::score).ok_or(NOT_A_SCORE)?)
+            Weight::Score(
+                text.as_deref()
+                    .map_or(Some(0.0), order::score)
+                    .ok_or(NOT_A_SCORE)?,
+            )
         };
         Ok(Weighed { element, weight })
     };
@@ -155,9 +160,9 @@ fn results<'e>(
     database: DatabaseId,
     options: &'e Options<'_>,
     elements: &'e [&'e [u8]],
-) -> impl Iterator<Item = Option<&'e [u8]>> {
+) -> impl Iterator<Item = Option<Text<'e>>> {
     elements.iter().flat_map(move |element| {
-        let own = options.get.is_empty().then_some(Some(*element));
+        let own = options.get.is_empty().then_some(Some(Text::from(*element)));
         let gets = options
             .get
             .iter()

@@ -6,6 +6,7 @@ use std::ops::Range;
 use coterie_protocol::text::parse_f64;
 
 use super::options::Options;
+use crate::store::Text;
 
 /// Ranges with fewer elements are sorted by insertion.
 const FEW: usize = 7;
@@ -25,7 +26,7 @@ pub enum Weight<'e> {
     /// Number, never NaN.
     Score(f64),
     /// Text; `None` sorts first.
-    Text(Option<&'e [u8]>),
+    Text(Option<Text<'e>>),
 }
 
 /// Parses a number like C's `strtod`. The whole text up to the first NUL must be a number. Leading spaces are skipped,
@@ -72,15 +73,15 @@ pub fn sorted<'e>(
 /// Compares two elements. Unless the result is stored (`is_binary`), texts are compared as C strings, which end with a
 /// NUL.
 fn compare(one: &Weighed<'_>, other: &Weighed<'_>, is_binary: bool) -> Ordering {
-    match (one.weight, other.weight) {
+    match (&one.weight, &other.weight) {
         (Weight::Score(score), Weight::Score(larger)) => score
-            .partial_cmp(&larger)
+            .partial_cmp(larger)
             .unwrap_or(Ordering::Equal)
             .then_with(|| one.element.cmp(other.element)),
         (Weight::Text(Some(text)), Weight::Text(Some(larger))) if !is_binary => {
             until_nul(text).cmp(until_nul(larger))
         }
-        (Weight::Text(text), Weight::Text(larger)) => text.cmp(&larger),
+        (Weight::Text(text), Weight::Text(larger)) => text.as_deref().cmp(&larger.as_deref()),
         // The weights of all elements are of the same kind.
         (Weight::Score(_), Weight::Text(_)) | (Weight::Text(_), Weight::Score(_)) => {
             Ordering::Equal

@@ -3,6 +3,7 @@
 use coterie_protocol::DatabaseId;
 
 use crate::engine::Transaction;
+use crate::store::Text;
 use crate::store::effect::Kind;
 
 /// Returns the value that a pattern names for an element: a string, or the hash field after `->`.
@@ -11,9 +12,9 @@ pub fn look_up<'t>(
     element: &'t [u8],
     database: DatabaseId,
     transaction: &'t Transaction<'_>,
-) -> Option<&'t [u8]> {
+) -> Option<Text<'t>> {
     if pattern == b"#" {
-        return Some(element);
+        return Some(element.into());
     }
     let star = pattern.iter().position(|byte| *byte == b'*')?;
     let (before, after) = (&pattern[..star], &pattern[star + 1..]);
@@ -31,8 +32,8 @@ pub fn look_up<'t>(
             // itself.
             let until = hash.expire_at(field);
             let is_over = until.is_some_and(|at| at < transaction.now_ms());
-            hash.get(field).filter(|_| !is_over)
+            hash.value(field).filter(|_| !is_over)
         }
-        None => (entry.kind() == Kind::String).then(|| entry.value()),
+        None => (entry.kind() == Kind::String).then(|| entry.value().into()),
     }
 }

@@ -9,7 +9,7 @@ use coterie_protocol::text::{parse_f64, parse_i64};
 use super::{Form, Scored, borrowed, replace};
 use crate::commands::spec::Positions;
 use crate::commands::{Call, CommandError, CommandResult};
-use crate::store::{Entry, Kind, SetView, SortedSetView};
+use crate::store::{Entry, Kind, SetView, SortedSetView, Text};
 
 /// Set operation on the source keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -293,15 +293,15 @@ impl<'a> Source<'a> {
         in_set.or_else(|| self.sorted?.score(member))
     }
 
-    fn iter(&self) -> impl Iterator<Item = (&'a [u8], f64)> + use<'a> {
-        let members = self.set.into_iter().flat_map(SetView::iter);
-        let scored = self.sorted.into_iter().flat_map(SortedSetView::iter);
+    fn iter(&self) -> impl Iterator<Item = (Text<'a>, f64)> + use<'a> {
+        let members = self.set.into_iter().flat_map(SetView::members);
+        let scored = self.sorted.into_iter().flat_map(SortedSetView::members);
         members.map(|member| (member, 1.0)).chain(scored)
     }
 }
 
-fn union<'a>(sources: &[Source<'a>], aggregate: Aggregate) -> Vec<(&'a [u8], f64)> {
-    let mut scores: HashMap<&[u8], f64> = HashMap::new();
+fn union<'a>(sources: &[Source<'a>], aggregate: Aggregate) -> Vec<(Text<'a>, f64)> {
+    let mut scores: HashMap<Text<'_>, f64> = HashMap::new();
     for source in sources {
         for (member, score) in source.iter() {
             let weighed = or_zero(source.weight * score);
@@ -319,19 +319,19 @@ fn intersection<'a>(
     others: &[Source<'a>],
     aggregate: Aggregate,
     limit: usize,
-) -> Vec<(&'a [u8], f64)> {
+) -> Vec<(Text<'a>, f64)> {
     let common = first.iter().filter_map(|(member, score)| {
         let weighed = or_zero(first.weight * score);
         let score = others.iter().try_fold(weighed, |sum, other| {
-            Some(aggregate.apply(sum, other.score(member)? * other.weight))
+            Some(aggregate.apply(sum, other.score(&member)? * other.weight))
         })?;
         Some((member, score))
     });
     common.take(limit).collect()
 }
 
-fn difference<'a>(first: &Source<'a>, others: &[Source<'a>]) -> Vec<(&'a [u8], f64)> {
+fn difference<'a>(first: &Source<'a>, others: &[Source<'a>]) -> Vec<(Text<'a>, f64)> {
     let is_left =
-        |(member, _): &(&[u8], f64)| others.iter().all(|other| other.score(member).is_none());
+        |(member, _): &(Text<'_>, f64)| others.iter().all(|other| other.score(member).is_none());
     first.iter().filter(is_left).collect()
 }

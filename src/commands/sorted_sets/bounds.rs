@@ -5,7 +5,7 @@ use std::ops::{Bound, Range};
 use coterie_protocol::text::{parse_f64, parse_i64};
 
 use crate::commands::CommandError;
-use crate::store::SortedSetView;
+use crate::store::{SortedSetView, Text};
 
 /// What a range is bounded by.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,33 +151,39 @@ fn walk(
     max: Bound<&[u8]>,
     reverse: bool,
 ) -> Range<usize> {
-    let is_not_before = |(member, _): &(&[u8], f64)| match min {
+    let is_not_before = |(member, _): &(Text<'_>, f64)| match min {
         Bound::Unbounded => true,
-        Bound::Included(min) => *member >= min,
-        Bound::Excluded(min) => *member > min,
+        Bound::Included(min) => &**member >= min,
+        Bound::Excluded(min) => &**member > min,
     };
-    let is_not_behind = |(member, _): &(&[u8], f64)| match max {
+    let is_not_behind = |(member, _): &(Text<'_>, f64)| match max {
         Bound::Unbounded => true,
-        Bound::Included(max) => *member <= max,
-        Bound::Excluded(max) => *member < max,
+        Bound::Included(max) => &**member <= max,
+        Bound::Excluded(max) => &**member < max,
     };
     let length = set.len();
-    let is_within = set.iter().next().is_some_and(|first| is_not_behind(&first))
+    let is_within = set
+        .members()
+        .next()
+        .is_some_and(|first| is_not_behind(&first))
         && set
-            .iter()
+            .members()
             .next_back()
             .is_some_and(|last| is_not_before(&last));
     if !is_within {
         return 0..0;
     }
     if reverse {
-        let behind = set.iter().rev().take_while(|pair| !is_not_behind(pair));
+        let behind = set.members().rev().take_while(|pair| !is_not_behind(pair));
         let end = length - behind.count();
-        let found = set.range(0..end).rev().take_while(is_not_before);
+        let found = set.members_at(0..end).rev().take_while(is_not_before);
         return end - found.count()..end;
     }
-    let start = set.iter().take_while(|pair| !is_not_before(pair)).count();
-    let found = set.range(start..length).take_while(is_not_behind);
+    let start = set
+        .members()
+        .take_while(|pair| !is_not_before(pair))
+        .count();
+    let found = set.members_at(start..length).take_while(is_not_behind);
     start..start + found.count()
 }
 

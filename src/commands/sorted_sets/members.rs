@@ -118,7 +118,8 @@ pub fn zscan(call: &mut Call<'_, '_>) -> CommandResult {
             };
             if is_compact {
                 // The whole set is returned at once, whatever the cursor, as Redis does with a listpack.
-                set.iter().for_each(|(member, score)| visit(member, score));
+                set.members()
+                    .for_each(|(member, score)| visit(&member, score));
                 return None;
             }
             set.scan(cursor, count, visit)

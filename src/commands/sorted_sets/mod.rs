@@ -21,7 +21,7 @@ use super::{Call, CommandError, CommandResult};
 use crate::config::Config;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{Kind, Score, SortedSetView};
+use crate::store::{Kind, Score, SortedSetView, Text};
 
 /// A member and its score.
 pub type Scored = (Vec<u8>, f64);
@@ -141,14 +141,14 @@ impl Form {
         self,
         reply: &mut ReplyWriter<'_>,
         count: usize,
-        members: impl Iterator<Item = (&'a [u8], f64)>,
+        members: impl Iterator<Item = (Text<'a>, f64)>,
     ) {
         reply.array(if self == Form::Flat { 2 * count } else { count });
         for (member, score) in members {
             if self == Form::Pairs {
                 reply.array(2);
             }
-            reply.bulk(member);
+            reply.bulk(&member);
             if self != Form::Members {
                 reply.double(score);
             }
@@ -157,6 +157,8 @@ impl Form {
 }
 
 /// Borrows owned members for [`Form::write`].
-fn borrowed(members: &[Scored]) -> impl Iterator<Item = (&[u8], f64)> {
-    members.iter().map(|(member, score)| (&**member, *score))
+fn borrowed(members: &[Scored]) -> impl Iterator<Item = (Text<'_>, f64)> {
+    members
+        .iter()
+        .map(|(member, score)| (member[..].into(), *score))
 }

@@ -10,6 +10,7 @@ use super::{Form, Scored, borrowed, change, removed};
 use crate::commands::spec::Positions;
 use crate::commands::value::sorted_set_of;
 use crate::commands::{Call, CommandError, CommandResult};
+use crate::store::Text;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 
@@ -62,12 +63,12 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     let key = call.request.arg(1);
     let set = sorted_set_of(call.transaction.get(call.database, key))?;
     let found = set.and_then(|set| match end {
-        End::Min => set.at(0),
-        End::Max => set.at(set.len().checked_sub(1)?),
+        End::Min => set.member_at(0),
+        End::Max => set.member_at(set.len().checked_sub(1)?),
     });
     Form::Flat.write(call.reply, found.iter().len(), found.into_iter());
     if let Some((member, _)) = found {
-        let member = SmallVec::<[u8; 64]>::from_slice(member);
+        let member = SmallVec::<[u8; 64]>::from_slice(&member);
         change(call, &[removed(key, &member)])?;
         call.notify_taken(EventClasses::SORTED_SET, end.event(), key);
     }
@@ -85,10 +86,10 @@ pub fn pop(
     call.haste
         .allow_elements(set.map_or(0, |set| set.len().min(count)))?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
-        let owned = |(member, score): (&[u8], f64)| (member.to_vec(), score);
+        let owned = |(member, score): (Text<'_>, f64)| (member.to_vec(), score);
         match end {
-            End::Min => set.iter().take(count).map(owned).collect(),
-            End::Max => set.iter().rev().take(count).map(owned).collect(),
+            End::Min => set.members().take(count).map(owned).collect(),
+            End::Max => set.members().rev().take(count).map(owned).collect(),
         }
     });
     let effects: Vec<Effect<'_>> = members

@@ -74,7 +74,7 @@ fn answer(call: &mut Call<'_, '_>, preset: Preset) -> CommandResult {
     let ranks = query.ranks(set, is_compact_sorted_set(set, &config));
     call.haste.allow_elements(ranks.len())?;
     let form = Form::new(query.with_scores, call.reply.version());
-    let (count, members) = (ranks.len(), set.range(ranks));
+    let (count, members) = (ranks.len(), set.members_at(ranks));
     if query.reverse {
         form.write(call.reply, count, members.rev());
     } else {
@@ -95,7 +95,7 @@ pub fn zrangestore(call: &mut Call<'_, '_>) -> CommandResult {
     });
     call.haste.allow_elements(ranks.len())?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
-        let members = set.range(ranks);
+        let members = set.members_at(ranks);
         members
             .map(|(member, score)| (member.to_vec(), score))
             .collect()

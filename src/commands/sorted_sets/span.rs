@@ -75,7 +75,7 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
         )?;
     } else {
         let members: Vec<Vec<u8>> = set
-            .range(ranks)
+            .members_at(ranks)
             .map(|(member, _)| member.to_vec())
             .collect();
         let effects: Vec<Effect<'_>> = members.iter().map(|member| removed(key, member)).collect();
@@ -95,8 +95,8 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
 
 /// Returns the member at a rank as a bound of [`Effect::RangeDelete`].
 fn bound(set: SortedSetView<'_>, rank: usize) -> Vec<u8> {
-    let found = set.at(rank);
+    let found = set.member_at(rank);
     found.map_or_else(Vec::new, |(member, score)| {
-        [&Score::encode(score), member].concat()
+        [&Score::encode(score), &*member].concat()
     })
 }

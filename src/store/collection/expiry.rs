@@ -62,11 +62,6 @@ impl Collection {
         elements.map(|entry| (entry.key(), entry.value(), entry.expire_at()))
     }
 
-    /// Whether any field expires.
-    pub fn expires(&self) -> bool {
-        self.expiries.is_some()
-    }
-
     /// Time at which the first field expires, Unix milliseconds.
     pub fn next_lapse(&self) -> Option<u64> {
         let first = self.expiries.as_ref()?.first();

@@ -1,8 +1,8 @@
 //! A uniform view of both representations of a collection.
 
-use std::ops::Range;
-
+use super::small::Record;
 use super::{Collection, Extent, Small};
+use crate::store::Text;
 use crate::store::effect::Kind;
 use crate::store::entry::Entry;
 
@@ -41,14 +41,16 @@ impl<'a> Form<'a> {
     }
 
     /// The value of an element.
-    pub fn get(self, element: &[u8]) -> Option<&'a [u8]> {
+    #[inline]
+    pub fn get(self, element: &[u8]) -> Option<Text<'a>> {
         match self {
-            Form::Small(small) => small.get(element),
-            Form::Object(collection) => collection.get(element),
+            Form::Small(small) => small.get(element).map(Record::value),
+            Form::Object(collection) => collection.get(element).map(Text::from),
         }
     }
 
-    fn small(self) -> Option<Small<'a>> {
+    /// The collection, if it is packed.
+    pub fn small(self) -> Option<Small<'a>> {
         match self {
             Form::Small(small) => Some(small),
             Form::Object(_) => None,
@@ -64,15 +66,12 @@ impl<'a> Form<'a> {
     }
 
     /// Elements with their values, in no particular order. Not for lists.
-    pub fn iter(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        let small = self.small().into_iter().flat_map(Small::iter);
-        small.chain(self.object().into_iter().flat_map(Collection::iter))
-    }
-
-    /// Elements in a range of indices, if the collection is packed; otherwise none.
-    pub fn few(self, indices: Range<usize>) -> Vec<(&'a [u8], &'a [u8])> {
-        let small = self.small().into_iter().flat_map(Small::iter);
-        small.skip(indices.start).take(indices.len()).collect()
+    pub fn iter(self) -> impl Iterator<Item = (Text<'a>, Text<'a>)> {
+        let small = self.small().into_iter().flat_map(Small::records);
+        let object = self.object().into_iter().flat_map(Collection::iter);
+        small
+            .map(|record| (record.name(), record.value()))
+            .chain(object.map(|(name, value)| (name.into(), value.into())))
     }
 
     /// Visits elements in order of their position in the hash table; see `Table::scan`. A packed collection is
@@ -85,7 +84,9 @@ impl<'a> Form<'a> {
     ) -> Option<u64> {
         match self {
             Form::Small(small) => {
-                small.iter().for_each(|(name, value)| visit(name, value));
+                small
+                    .records()
+                    .for_each(|record| visit(&record.name(), &record.value()));
                 None
             }
             Form::Object(collection) => {

@@ -13,6 +13,7 @@ mod lent;
 mod list;
 mod ranges;
 mod reading;
+mod slices;
 mod small;
 mod stream;
 mod telling;
@@ -39,7 +40,7 @@ pub use groups::{Consumer, Group, Pending};
 pub use list::{ListChange, ListView, Position, insert_changes};
 pub(super) use ranges::Bounds;
 pub use reading::{Reader, Slice};
-pub(super) use small::{Small, can_be_small};
+pub(super) use small::{SavedField, Small, SmallMut, can_be_small};
 pub use stream::{
     Attribute, ConsumerState, GroupState, PendingState, StreamId, StreamMark, StreamView,
     decode_fields, encode_fields,

@@ -5,6 +5,8 @@ use std::ops::{Bound, Range};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Form;
+use super::small::Record;
+use crate::store::Text;
 use crate::store::containers::{self, SortedSet};
 use crate::store::entry::Entry;
 
@@ -50,6 +52,11 @@ macro_rules! common {
             self.0.len() == 0
         }
 
+        /// Whether the collection is packed. Its samples are then uniform.
+        pub(crate) fn is_packed(self) -> bool {
+            self.0.small().is_some()
+        }
+
         /// Highest number of elements since the collection was created or loaded.
         pub fn peak_len(self) -> usize {
             self.0.extent().peak_len as usize
@@ -67,17 +74,23 @@ impl<'a> HashView<'a> {
     common!();
 
     /// The value of a field.
-    pub fn get(self, field: &[u8]) -> Option<&'a [u8]> {
+    #[inline]
+    pub fn value(self, field: &[u8]) -> Option<Text<'a>> {
         self.0.get(field)
     }
 
     /// Time at which a field expires, Unix milliseconds; `None` if it does not expire or does not exist.
     pub fn expire_at(self, field: &[u8]) -> Option<u64> {
-        self.0.object()?.expire_at(field)
+        match self.0 {
+            Form::Small(small) => small
+                .next_lapse()
+                .and_then(|_| small.get(field)?.expire_at()),
+            Form::Object(collection) => collection.expire_at(field),
+        }
     }
 
     /// Fields and their values, in no particular order.
-    pub fn iter(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    pub fn pairs(self) -> impl Iterator<Item = (Text<'a>, Text<'a>)> {
         self.0.iter()
     }
 
@@ -108,7 +121,7 @@ impl<'a> SetView<'a> {
     }
 
     /// The members, in no particular order.
-    pub fn iter(self) -> impl Iterator<Item = &'a [u8]> {
+    pub fn members(self) -> impl Iterator<Item = Text<'a>> {
         self.0.iter().map(|(member, _)| member)
     }
 
@@ -123,6 +136,14 @@ impl<'a> SetView<'a> {
     }
 }
 
+fn of_record(record: Record<'_>) -> (Text<'_>, f64) {
+    (record.name(), record.score())
+}
+
+fn of_entry(entry: &Entry) -> (Text<'_>, f64) {
+    (entry.key().into(), Score::decode(entry.value()))
+}
+
 impl<'a> SortedSetView<'a> {
     common!();
 
@@ -132,42 +153,47 @@ impl<'a> SortedSetView<'a> {
 
     /// The score of a member.
     pub fn score(self, member: &[u8]) -> Option<f64> {
-        self.0.get(member).map(Score::decode)
+        self.0.get(member).map(|value| Score::decode(&value))
     }
 
     /// Rank of a member, counting from 0, in order of score and then of bytes.
     pub fn rank(self, member: &[u8]) -> Option<usize> {
         if let Form::Small(small) = self.0 {
-            return small.index_of(member);
+            return small.records().named(member).map(|(index, _)| index);
         }
         let sorted = self.sorted()?;
         sorted.rank(xxh3_64_with_seed(member, sorted.seed()), member)
     }
 
     /// The member at a rank, and its score.
-    pub fn at(self, rank: usize) -> Option<(&'a [u8], f64)> {
-        let (member, value) = match self.0 {
-            Form::Small(small) => small.iter().nth(rank)?,
-            Form::Object(_) => self
-                .sorted()?
-                .nth(rank)
-                .map(|entry| (entry.key(), entry.value()))?,
-        };
-        Some((member, Score::decode(value)))
+    pub fn member_at(self, rank: usize) -> Option<(Text<'a>, f64)> {
+        match self.0 {
+            Form::Small(small) => small.records().at(rank).map(of_record),
+            Form::Object(_) => self.sorted()?.nth(rank).map(of_entry),
+        }
     }
 
     /// Members and scores in a range of ranks, double-ended.
-    pub fn range(self, ranks: Range<usize>) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> {
-        let small = self.0.few(ranks.clone()).into_iter();
+    pub fn members_at(
+        self,
+        ranks: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = (Text<'a>, f64)> {
+        let small = self
+            .0
+            .small()
+            .map(|small| small.records().within(ranks.clone()));
         let entries = self.sorted().map(|sorted| sorted.range(ranks));
         let entries = entries.into_iter().flatten();
-        let pairs = small.chain(entries.map(|entry| (entry.key(), entry.value())));
-        pairs.map(|(member, value)| (member, Score::decode(value)))
+        small
+            .into_iter()
+            .flatten()
+            .map(of_record)
+            .chain(entries.map(of_entry))
     }
 
     /// All members and scores, in order.
-    pub fn iter(self) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> {
-        self.range(0..self.len())
+    pub fn members(self) -> impl DoubleEndedIterator<Item = (Text<'a>, f64)> {
+        self.members_at(0..self.len())
     }
 
     /// Ranks of the members with scores within these bounds.
@@ -217,13 +243,12 @@ impl<'a> SortedSetView<'a> {
         let Form::Small(small) = self.0 else {
             return self.sorted().map_or(0, |sorted| sorted.rank_at(bound));
         };
-        let is_before = |(member, value): &(&[u8], &[u8])| match bound {
-            FromScore(score) => Score::decode(value) < score,
-            AboveScore(score) => Score::decode(value) <= score,
-            FromMember(other) => *member < other,
-            AboveMember(other) => *member <= other,
-        };
-        small.iter().take_while(is_before).count()
+        small.records().partition_point(|record| match bound {
+            FromScore(score) => record.score() < score,
+            AboveScore(score) => record.score() <= score,
+            FromMember(other) => *record.name() < *other,
+            AboveMember(other) => *record.name() <= *other,
+        })
     }
 
     /// See [`HashView::scan`].

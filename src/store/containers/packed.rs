@@ -172,28 +172,6 @@ impl<'a> PackedView<'a> {
         }
     }
 
-    /// Returns the encoding behind a prefix, with the first element for which the predicate holds replaced by some
-    /// elements, and the new number of elements. If it holds for none, they are appended. `new` gets the element found.
-    pub(crate) fn replaced<'e>(
-        &self,
-        prefix: &[u8],
-        mut is_it: impl FnMut(&Element<'_>) -> bool,
-        new: impl FnOnce(Option<Element<'a>>) -> [Option<Element<'e>>; 2],
-    ) -> (Vec<u8>, usize) {
-        let old = self.locate(|_, element| is_it(element));
-        let new = new(old.element);
-        let new = new.iter().flatten();
-        let length = self.length + new.clone().count() - usize::from(old.element.is_some());
-        let more: usize = new.clone().map(|it| it.name.len() + it.value.len()).sum();
-        let mut out = Vec::with_capacity(prefix.len() + self.bytes.len() + more + VARINT_BYTES);
-        out.extend_from_slice(prefix);
-        out.extend_from_slice(Varint::new(length << 1 | usize::from(self.is_stamped)).bytes());
-        out.extend_from_slice(&self.bytes[self.start..old.bytes.start]);
-        new.for_each(|element| element.encode(self.is_stamped, &mut out));
-        out.extend_from_slice(&self.bytes[old.bytes.end..]);
-        (out, length)
-    }
-
     /// Finds the first element for which the predicate holds; if there is none, the located range is empty and
     /// at the end.
     fn locate(&self, mut is_it: impl FnMut(usize, &Element<'_>) -> bool) -> Located<'a> {

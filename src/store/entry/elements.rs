@@ -3,8 +3,8 @@
 use super::{Entry, Parts, Tail};
 use crate::store::blocks::{BlockView, Blocks};
 use crate::store::collection::{
-    Bounds, Collection, Form, HashView, ListView, SetView, Small, SortedSetView, StreamView,
-    can_be_small,
+    Bounds, Collection, Form, HashView, ListView, SetView, Small, SmallMut, SortedSetView,
+    StreamView, can_be_small,
 };
 use crate::store::effect::{Effect, Kind, StringEncoding};
 
@@ -43,10 +43,14 @@ impl Entry {
     /// Allocates an entry with a collection, which is packed if it is small. Only for databases that are not
     /// replicated.
     pub(in crate::store) fn with_packed(parts: &Parts<'_>, collection: Box<Collection>) -> Self {
-        match Small::pack(&collection) {
-            Some(bytes) => Self::build(parts, Tail::Packed(&bytes), None),
-            None => Self::with_collection(parts, collection, None),
+        if can_be_small(collection.kind()) {
+            let mut entry =
+                Self::build(parts, Tail::Packed(&Small::empty(collection.kind())), None);
+            if SmallMut(&mut entry).fill(&collection) {
+                return entry;
+            }
         }
+        Self::with_collection(parts, collection, None)
     }
 
     /// Converts a packed collection to a separate object.
@@ -61,60 +65,72 @@ impl Entry {
         }
     }
 
-    /// Replaces the packed collection.
-    fn replace_packed(&mut self, bytes: &[u8]) {
-        let fields = self.fields();
-        if self.inline_length(&fields) == bytes.len() {
-            self.write(fields.value_at(), bytes);
-        } else {
-            *self = Self::build(&self.parts(), Tail::Packed(bytes), None);
-        }
-    }
-
     /// Sets an element of a collection. Only for databases that are not replicated. The caller must update the
     /// memory account.
     pub(in crate::store) fn set_element(&mut self, element: &[u8], value: &[u8], seed: u64) {
-        if let Some(small) = self.small() {
-            if let Some(bytes) = small.with(element, value) {
-                return self.replace_packed(&bytes);
-            }
-            self.unpack(seed);
-        }
-        if let Some(collection) = self.collection_mut() {
-            collection.set(element, value);
-        }
+        self.set_until(element, value, None, seed);
     }
 
     /// Sets a hash field that expires at `at`. Only for databases that are not replicated.
     pub(in crate::store) fn set_field(&mut self, field: &[u8], value: &[u8], at: u64, seed: u64) {
-        self.unpack(seed);
-        if let Some(collection) = self.collection_mut() {
-            collection.set_until(field, value, Some(at));
+        self.set_until(field, value, Some(at), seed);
+    }
+
+    /// Sets an element, which may expire if it is a hash field.
+    pub(in crate::store) fn set_until(
+        &mut self,
+        element: &[u8],
+        value: &[u8],
+        at: Option<u64>,
+        seed: u64,
+    ) {
+        if self.is_packed() && !SmallMut(self).set(element, value, at) {
+            self.unpack(seed);
         }
+        if let Some(collection) = self.collection_mut() {
+            collection.set_until(element, value, at);
+        }
+    }
+
+    /// Removes up to `max` expired fields. Returns the number of them.
+    pub(in crate::store) fn lapse(&mut self, now_ms: u64, max: usize) -> usize {
+        if self.is_packed() {
+            return SmallMut(self).lapse(now_ms, max);
+        }
+        self.collection_mut()
+            .map_or(0, |collection| collection.lapse(now_ms, max))
     }
 
     /// Time at which the first field of a hash expires, Unix milliseconds; `None` if none does.
     #[inline]
     pub(in crate::store) fn next_lapse(&self) -> Option<u64> {
-        self.collection()?.next_lapse()
+        match self.form()? {
+            Form::Small(small) => small.next_lapse(),
+            Form::Object(collection) => collection.next_lapse(),
+        }
     }
 
     /// Whether the value is a hash with at least one expired field.
     pub(in crate::store) fn has_lapsed(&self, now_ms: u64) -> bool {
-        let collection = self.collection();
-        collection.is_some_and(|collection| collection.has_lapsed(now_ms))
+        self.next_lapse().is_some_and(|at| at < now_ms)
     }
 
     /// Whether the value is a hash of which all fields have expired.
     pub fn is_lapsed(&self, now_ms: u64) -> bool {
+        if let Some(small) = self.small() {
+            return self.has_lapsed(now_ms)
+                && small
+                    .records()
+                    .all(|field| field.expire_at().is_some_and(|at| at < now_ms));
+        }
         let collection = self.collection();
         collection.is_some_and(|collection| collection.is_lapsed(now_ms))
     }
 
     /// Removes an element of a collection. Only for databases that are not replicated.
     pub(in crate::store) fn remove_element(&mut self, element: &[u8]) {
-        if let Some(bytes) = self.small().map(|small| small.without(element)) {
-            bytes.iter().for_each(|bytes| self.replace_packed(bytes));
+        if self.is_packed() {
+            SmallMut(self).remove(element);
         } else if let Some(collection) = self.collection_mut() {
             collection.remove(element);
         }
@@ -134,8 +150,8 @@ impl Entry {
     /// Removes the elements within bounds. Returns those that are still to be freed. Only for databases that are not
     /// replicated.
     pub(in crate::store) fn remove_range(&mut self, bounds: Bounds<'_>) -> Option<Entry> {
-        if let Some(small) = self.small() {
-            self.replace_packed(&small.without_range(bounds)?);
+        if self.is_packed() {
+            SmallMut(self).remove_range(bounds);
             return None;
         }
         let cut = self.collection_mut()?.remove_range(bounds)?;
@@ -249,9 +265,14 @@ impl Entry {
         match self.blocks() {
             Some(blocks) => blocks
                 .for_each(|block| block.for_each(|element, value| visit(element, value, None))),
-            None => self
-                .elements_until()
-                .for_each(|(element, value, at)| visit(element, value, at)),
+            None => match self.small() {
+                Some(small) => small
+                    .records()
+                    .for_each(|it| visit(&it.name(), &it.value(), it.expire_at())),
+                None => self
+                    .elements_until()
+                    .for_each(|(element, value, at)| visit(element, value, at)),
+            },
         }
     }
 
@@ -261,14 +282,20 @@ impl Entry {
             .map(|(element, value, _)| (element, value))
     }
 
-    /// The elements that [`Entry::for_each_element`] visits. Prefer that: this needs a copy of a list or stream.
+    /// The elements that [`Entry::for_each_element`] visits. Prefer that: this needs a copy of a list or stream, and keeps
+    /// one of each packed number for good.
     pub fn elements_until(&self) -> impl Iterator<Item = (&[u8], &[u8], Option<u64>)> {
         let list = self.list().filter(|_| self.is_packed());
         let list = list.map_or_else(Vec::new, |list| list.positioned(0..list.len()).collect());
-        let small = self.small().into_iter().flat_map(Small::iter).chain(list);
+        let list = list
+            .into_iter()
+            .map(|(element, value)| (element, value, None));
+        let small = self.small().into_iter().flat_map(Small::records);
+        let small = small.map(|it| (it.name().lent(), it.value().lent(), it.expire_at()));
         let object = self.collection().into_iter();
-        let small = small.map(|(element, value)| (element, value, None));
-        small.chain(object.flat_map(Collection::iter_until))
+        small
+            .chain(list)
+            .chain(object.flat_map(Collection::iter_until))
     }
 
     /// Attributes of a stream with their values, named as in effects; empty for other types.

@@ -39,7 +39,7 @@ use coterie_protocol::{Actor, Stamp, Version};
 
 use self::raw::{
     ACCESS_AT, ACTOR, BARE, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, KEY_LENGTH_AT,
-    METADATA, OBJECT, PACKED, VALUED, VERSION_AT, WIDE, allocate,
+    METADATA, OBJECT, PACKED, VALUED, VERSION_AT, WIDE, allocate, allocation_bytes,
 };
 use super::collection::{Collection, Small};
 use super::metadata::Metadata;
@@ -198,7 +198,10 @@ impl Entry {
             Tail::Collection(collection) => (&[][..], Some(Box::into_raw(collection) as usize)),
         };
         let tail_bytes = pointer.map_or(inline.len(), |_| size_of::<usize>());
-        let entry = Entry(allocate(fields.value_at() + tail_bytes));
+        let entry = Entry(allocate(allocation_bytes(
+            flags,
+            fields.value_at() + tail_bytes,
+        )));
         entry.write(VERSION_AT, &parts.version.to_bits().to_ne_bytes());
         entry.write(FLAGS_AT, &[flags]);
         if flags & WIDE != 0 {
@@ -276,7 +279,8 @@ impl Entry {
     }
 
     /// The bytes after the key, whether they are a string or a packed collection.
-    fn inline(&self) -> &[u8] {
+    #[inline]
+    pub(super) fn inline(&self) -> &[u8] {
         let fields = self.fields();
         self.slice(fields.value_at(), self.inline_length(&fields))
     }

@@ -1,6 +1,7 @@
 //! Memory layout of an entry: the offsets of its fields, and raw access to them.
 
-use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
+use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
+use std::ops::Range;
 use std::ptr::NonNull;
 
 use super::Entry;
@@ -8,6 +9,7 @@ use super::buffer::Buffer;
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;
 use crate::store::metadata::Metadata;
+use crate::store::size_class::size_class;
 
 pub(super) const ENCODING_MASK: u8 = 0b11;
 /// Value of the encoding bits for collections; all other values are encodings of strings.
@@ -159,7 +161,59 @@ impl Entry {
         } else {
             self.inline_length(&fields)
         };
-        fields.value_at() + tail
+        allocation_bytes(self.flags(), fields.value_at() + tail)
+    }
+
+    /// The bytes of a packed collection.
+    #[inline]
+    pub(in crate::store) fn packed_mut(&mut self) -> &mut [u8] {
+        assert!(self.is_packed());
+        let fields = self.fields();
+        // SAFETY: as in `slice`; `&mut self` makes this the only reference.
+        unsafe {
+            std::slice::from_raw_parts_mut(
+                self.0.as_ptr().add(fields.value_at()),
+                self.inline_length(&fields),
+            )
+        }
+    }
+
+    /// Replaces some bytes of a packed collection with others, which may be of another length.
+    #[inline]
+    pub(in crate::store) fn splice_packed(&mut self, place: Range<usize>, new: &[u8]) {
+        if place.len() == new.len() {
+            return self.packed_mut()[place].copy_from_slice(new);
+        }
+        let fields = self.fields();
+        let (at, before) = (fields.value_at(), self.inline_length(&fields));
+        assert!(self.is_packed() && place.start <= place.end && place.end <= before);
+        let after = before - place.len() + new.len();
+        assert!(after <= u16::MAX.into());
+        let (old_size, new_size) = (size_class(at + before), size_class(at + after));
+        // SAFETY: the allocation has `old_size` bytes. It has the larger size while bytes move, which stay within the
+        // longer of both values, as asserted. Afterwards it has the size that follows from the new length.
+        unsafe {
+            if new_size > old_size {
+                self.reallocate(old_size, new_size);
+            }
+            let value = self.0.as_ptr().add(at);
+            value
+                .add(place.end)
+                .copy_to(value.add(place.start + new.len()), before - place.end);
+            if new_size < old_size {
+                self.reallocate(old_size, new_size);
+            }
+        }
+        self.write(at + place.start, new);
+        self.write(fields.value_length_at, &(after as u16).to_ne_bytes());
+    }
+
+    /// # Safety
+    /// The allocation must have the old size, and the new one must not be 0.
+    unsafe fn reallocate(&mut self, old_size: usize, new_size: usize) {
+        // SAFETY: guaranteed by the caller.
+        let pointer = unsafe { realloc(self.0.as_ptr(), layout(old_size), new_size) };
+        self.0 = NonNull::new(pointer).unwrap_or_else(|| handle_alloc_error(layout(new_size)));
     }
 
     pub(super) fn read<const N: usize>(&self, at: usize) -> [u8; N] {
@@ -190,6 +244,16 @@ impl Drop for Entry {
         drop(self.take_metadata());
         // SAFETY: allocated with this layout, since `size` is computed from the fields that sized it.
         unsafe { dealloc(self.0.as_ptr(), layout(size)) }
+    }
+}
+
+/// Size of the allocation for an entry of this length. A packed collection has its whole size class, to grow in place.
+#[inline]
+pub(super) fn allocation_bytes(flags: u8, length: usize) -> usize {
+    if flags & (ENCODING_MASK | PACKED) == OBJECT | PACKED {
+        size_class(length)
+    } else {
+        length
     }
 }
 

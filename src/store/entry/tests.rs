@@ -83,7 +83,7 @@ proptest! {
                     for (field, _) in &fields {
                         let last = fields.iter().rfind(|(f, _)| f == field).map(|(_, v)| &v[..]);
                         for entry in [&entry, &copy] {
-                            prop_assert_eq!(entry.hash().unwrap().get(&[*field]), last);
+                            prop_assert_eq!(entry.hash().unwrap().value(&[*field]), last.map(Into::into));
                         }
                     }
                     prop_assert_eq!(copy.expire_at(), entry.expire_at());

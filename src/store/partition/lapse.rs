@@ -48,10 +48,7 @@ impl Partition {
         } else {
             let change = self.change(database, |keyspace, _| {
                 let change = keyspace.update(key, hash, |entry| {
-                    let collection = entry.collection_mut();
-                    collection.map_or((0, false), |collection| {
-                        (collection.lapse(now_ms, max), collection.is_empty())
-                    })
+                    (entry.lapse(now_ms, max), entry.is_empty_collection())
                 });
                 if change.is_some_and(|(_, is_empty)| is_empty) {
                     keyspace.remove(key, hash);

@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, Stamp, Version};
 
 use super::{Partition, discard};
-use crate::store::collection::{Bounds, Collection, Extent, Trims};
+use crate::store::collection::{Bounds, Collection, Extent, SavedField, Trims};
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::Entry;
 use crate::store::register::Register;
@@ -18,6 +18,7 @@ enum Before {
     /// With the number of creations, so that one that is undone does not abort the transactions that watch the key.
     Key(KeyBefore, u32),
     Elements(Box<ElementsBefore>),
+    Field(Box<SavedField>),
 }
 
 /// State of a whole key.
@@ -162,6 +163,9 @@ impl Partition {
         if let Some(before) = found_unexpired.and_then(|entry| ElementsBefore::of(entry, effect)) {
             return Aside(Before::Elements(Box::new(before)));
         }
+        if let Some(before) = found_unexpired.and_then(|entry| SavedField::of(entry, effect)) {
+            return Aside(Before::Field(Box::new(before)));
+        }
         let beside = self.replica.as_ref().and_then(|r| r.get(database));
         let remembered = beside.and_then(|beside| beside.remembered.find(key, hash));
         let remembered = remembered.map(Entry::duplicate);
@@ -205,6 +209,12 @@ impl Partition {
                     if let Some(entry) = before.live {
                         keyspace.insert(hash, entry);
                     }
+                });
+            }
+            Before::Field(before) => {
+                let seed = self.seed;
+                self.change(database, |keyspace, _| {
+                    keyspace.update(key, hash, |entry| before.put_back(entry, seed))
                 });
             }
             Before::Elements(before) if is_replicated => {

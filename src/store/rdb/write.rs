@@ -132,7 +132,7 @@ fn fits(count: usize, longest: usize) -> bool {
 
 fn put_set(set: SetView<'_>, is_compact: bool, out: &mut Vec<u8>) {
     let integers: Option<Vec<i64>> = (is_compact && fits(set.len(), ITEM_BYTES))
-        .then(|| set.iter().map(parse_i64).collect())
+        .then(|| set.members().map(|member| parse_i64(&member)).collect())
         .flatten();
     if let Some(mut integers) = integers {
         integers.sort_unstable();
@@ -141,24 +141,24 @@ fn put_set(set: SetView<'_>, is_compact: bool, out: &mut Vec<u8>) {
     }
     out.push(kinds::SET);
     put_number(set.len() as u64, out);
-    set.iter().for_each(|member| put_string(member, out));
+    set.members().for_each(|member| put_string(&member, out));
 }
 
 fn put_hash(hash: HashView<'_>, is_compact: bool, out: &mut Vec<u8>) {
     if is_compact && fits(2 * hash.len(), hash.longest_bytes()) {
         let mut pack = Builder::new();
-        for (field, value) in hash.iter() {
-            pack.push(field);
-            pack.push(value);
+        for (field, value) in hash.pairs() {
+            pack.push(&field);
+            pack.push(&value);
         }
         out.push(kinds::HASH_LISTPACK);
         return put_string(&pack.finish(), out);
     }
     out.push(kinds::HASH);
     put_number(hash.len() as u64, out);
-    for (field, value) in hash.iter() {
-        put_string(field, out);
-        put_string(value, out);
+    for (field, value) in hash.pairs() {
+        put_string(&field, out);
+        put_string(&value, out);
     }
 }
 
@@ -166,8 +166,8 @@ fn put_sorted_set(set: SortedSetView<'_>, is_compact: bool, out: &mut Vec<u8>) {
     if is_compact && fits(2 * set.len(), set.longest_bytes().max(32)) {
         let mut pack = Builder::new();
         let mut text = Vec::new();
-        for (member, score) in set.iter() {
-            pack.push(member);
+        for (member, score) in set.members() {
+            pack.push(&member);
             text.clear();
             format_double(score, &mut text);
             pack.push(&text);
@@ -178,8 +178,8 @@ fn put_sorted_set(set: SortedSetView<'_>, is_compact: bool, out: &mut Vec<u8>) {
     out.push(kinds::SORTED_SET_2);
     put_number(set.len() as u64, out);
     // Highest score first, as Redis does: the reader then inserts at the beginning, which is fast.
-    for (member, score) in set.iter().rev() {
-        put_string(member, out);
+    for (member, score) in set.members().rev() {
+        put_string(&member, out);
         out.extend_from_slice(&score.to_le_bytes());
     }
 }
