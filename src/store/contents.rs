@@ -32,7 +32,10 @@ impl Contents {
             Kind::SortedSet => contents.check_sorted_set(entry),
             Kind::List => {
                 let list = entry.list().unwrap();
-                assert!(list.iter().eq(contents.elements.values()));
+                assert!(
+                    list.values()
+                        .eq(contents.elements.values().map(|value| value[..].into()))
+                );
                 assert_eq!(list.len(), contents.elements.len());
             }
             Kind::Stream => contents.check_stream(entry),

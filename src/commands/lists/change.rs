@@ -14,8 +14,8 @@ pub fn lset(call: &mut Call<'_, '_>) -> CommandResult {
     let index = integer(call, 2);
     let list = list(call)?.ok_or(CommandError::NoSuchKey)?;
     let index = index_of(index?, list.len());
-    let found = index.and_then(|index| list.at(index));
-    let (position, _) = found.ok_or(CommandError::line("ERR index out of range"))?;
+    let found = index.and_then(|index| list.position_at(index));
+    let position = found.ok_or(CommandError::line("ERR index out of range"))?;
     let kind = Kind::List;
     call.transaction.apply(
         call.database,
@@ -41,8 +41,8 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let positions = match list(call)? {
         None => Vec::new(),
-        Some(list) if count < 0 => matching(list.elements(0..list.len()).rev(), value, limit),
-        Some(list) => matching(list.elements(0..list.len()), value, limit),
+        Some(list) if count < 0 => matching(list.compared(value).rev(), limit),
+        Some(list) => matching(list.compared(value), limit),
     };
     let mut removal = Removal::new(call);
     positions.iter().for_each(|position| removal.add(*position));
@@ -51,13 +51,9 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// Returns the positions of the first `limit` elements with this value.
-fn matching<'a>(
-    elements: impl Iterator<Item = (Position, &'a [u8])>,
-    value: &[u8],
-    limit: usize,
-) -> Vec<Position> {
-    let matching = elements.filter(|(_, other)| *other == value);
+/// Returns the positions of the first `limit` elements that match.
+fn matching(elements: impl Iterator<Item = (Position, bool)>, limit: usize) -> Vec<Position> {
+    let matching = elements.filter(|(_, is_equal)| *is_equal);
     let positions = matching.map(|(position, _)| position);
     positions.take(limit).collect()
 }
@@ -98,7 +94,7 @@ pub fn linsert(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     };
-    let Some(index) = list.iter().position(|other| other == pivot) else {
+    let Some(index) = list.compared(pivot).position(|(_, is_equal)| is_equal) else {
         call.reply.integer(-1);
         return Ok(());
     };

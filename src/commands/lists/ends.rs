@@ -146,11 +146,11 @@ fn write_end(
     list: Option<ListView<'_>>,
     end: End,
 ) -> Option<Position> {
-    let Some((position, value)) = list.and_then(|list| list.at(end.index(list.len()))) else {
+    let Some((position, value)) = list.and_then(|list| list.value_at(end.index(list.len()))) else {
         reply.null();
         return None;
     };
-    reply.bulk(value);
+    reply.bulk(&value);
     Some(position)
 }
 
@@ -176,11 +176,11 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
         End::Left => 0..count,
         End::Right => list.len() - count..list.len(),
     };
-    let values = list.range(indices.clone());
+    let values = list.values_at(indices.clone());
     call.reply.array(count);
     match end {
-        End::Left => values.for_each(|value| call.reply.bulk(value)),
-        End::Right => values.rev().for_each(|value| call.reply.bulk(value)),
+        End::Left => values.for_each(|value| call.reply.bulk(&value)),
+        End::Right => values.rev().for_each(|value| call.reply.bulk(&value)),
     }
     removal.add_range(list, indices);
     removal.make(call, key, request_name(end))

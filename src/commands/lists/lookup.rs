@@ -26,7 +26,8 @@ pub fn lrange(call: &mut Call<'_, '_>) -> CommandResult {
     let range = indices(first, last, list.len());
     call.haste.allow_elements(range.len())?;
     call.reply.array(range.len());
-    list.range(range).for_each(|value| call.reply.bulk(value));
+    list.values_at(range)
+        .for_each(|value| call.reply.bulk(&value));
     Ok(())
 }
 
@@ -36,11 +37,11 @@ pub fn lindex(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     // An invalid index is an error only if the list exists.
     let value = match list_of(entry)? {
-        Some(list) => index_of(index?, list.len()).and_then(|index| list.get(index)),
+        Some(list) => index_of(index?, list.len()).and_then(|index| list.value_at(index)),
         None => None,
     };
     match value {
-        Some(value) => call.reply.bulk(value),
+        Some((_, value)) => call.reply.bulk(&value),
         None => call.reply.null(),
     }
     Ok(())
@@ -100,10 +101,11 @@ impl Search {
 
     /// Returns the indices of the matching elements.
     fn run(&self, list: ListView<'_>, wanted: &[u8]) -> Vec<usize> {
+        let equal = list.compared(wanted).map(|(_, is_equal)| is_equal);
         if !self.backwards {
-            return self.matching(list.iter(), wanted);
+            return self.matching(equal);
         }
-        let mut indices = self.matching(list.iter().rev(), wanted);
+        let mut indices = self.matching(equal.rev());
         for index in &mut indices {
             *index = list.len() - 1 - *index;
         }
@@ -111,9 +113,9 @@ impl Search {
     }
 
     /// Returns the positions of matches within `values`.
-    fn matching<'a>(&self, values: impl Iterator<Item = &'a [u8]>, wanted: &[u8]) -> Vec<usize> {
+    fn matching(&self, values: impl Iterator<Item = bool>) -> Vec<usize> {
         let looked_at = values.take(self.looked_at).enumerate();
-        let matching = looked_at.filter(|(_, value)| *value == wanted);
+        let matching = looked_at.filter(|(_, is_equal)| *is_equal);
         let skipped = usize::try_from(self.skipped).unwrap_or(usize::MAX);
         let matching = matching.skip(skipped).take(self.count.unwrap_or(1));
         matching.map(|(index, _)| index).collect()

@@ -33,7 +33,7 @@ impl Removal {
 
     /// Adds the elements at these indices.
     pub fn add_range(&mut self, list: ListView<'_>, indices: Range<usize>) {
-        let mut positions = list.elements(indices).map(|(position, _)| position);
+        let mut positions = list.positions_at(indices);
         if !self.takes_bulk {
             positions.for_each(|position| self.add(position));
         } else if let Some(first) = positions.next() {

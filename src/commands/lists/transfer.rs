@@ -44,9 +44,8 @@ pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool,
         return Ok(false);
     };
     let value = list
-        .get(from.index(list.len()))
-        .unwrap_or_default()
-        .to_vec();
+        .value_at(from.index(list.len()))
+        .map_or_else(Vec::new, |(_, value)| value.to_vec());
     list_of(call.transaction.get(database, destination))?;
     reserve(call, &value)?;
     push(call, destination, to, &[value.as_slice()])?;
@@ -58,7 +57,7 @@ pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool,
             End::Left => usize::from(is_same && to == End::Left),
             End::Right => list.len() - 1 - usize::from(is_same && to == End::Right),
         };
-        list.at(index).map(|(position, _)| position)
+        list.position_at(index)
     });
     remove_end(call, source, from, position);
     call.reply.bulk(&value);

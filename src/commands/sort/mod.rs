@@ -105,7 +105,7 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
 fn elements<'e>(entry: &'e Entry, options: &Options<'_>) -> Vec<Text<'e>> {
     let is_reversed = options.keeps_order && options.is_descending;
     if let Some(list) = entry.list() {
-        return directed(list.iter().map(Text::from), is_reversed);
+        return directed(list.values(), is_reversed);
     }
     if let Some(set) = entry.sorted_set() {
         return directed(set.members().map(|(member, _)| member), is_reversed);

@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 use super::view::{BlockView, Cursor, put_gap};
-use super::{fields, name_of, step, varint};
+use super::{coded, fields, name_of, step, varint};
 use crate::store::containers::{buffer_bytes, give_back, splice};
 use crate::store::effect::Kind;
 use crate::store::size_class::size_class;
@@ -114,7 +114,7 @@ impl Block {
     /// Sets an element to a value as effects have it.
     pub fn set(&mut self, name: u128, value: &[u8]) {
         if self.kind == Kind::List {
-            return self.replace(name, name, Some(value));
+            return self.replace(name, name, Some(coded(value).as_deref().unwrap_or(value)));
         }
         if self.len == 0 {
             self.bytes = fields::shared_of(value).to_vec();

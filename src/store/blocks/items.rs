@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::view::{BlockView, Cursor};
-use super::{Fields, name_bytes};
+use super::{Fields, decoded, name_bytes};
 use crate::store::effect::Kind;
 
 /// An element in a block.
@@ -11,7 +11,7 @@ use crate::store::effect::Kind;
 pub struct Item<'a> {
     /// Its position or ID.
     pub name: u128,
-    /// The value of a list's element; for streams see [`Item::fields`].
+    /// The value as it is stored; see [`decoded`] for lists, and [`Item::fields`].
     pub value: &'a [u8],
     pub(super) shared: &'a [u8],
 }
@@ -32,7 +32,7 @@ impl<'a> Item<'a> {
     ) -> R {
         let element = &self.name.to_be_bytes()[..name_bytes(kind)];
         if kind == Kind::List {
-            return visit(element, self.value);
+            return visit(element, &decoded(self.value));
         }
         scratch.clear();
         self.fields().encode(scratch);

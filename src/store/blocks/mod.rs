@@ -10,6 +10,7 @@
 
 mod block;
 mod fields;
+mod integers;
 mod items;
 mod shelves;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod view;
 
 pub use block::Block;
 pub use fields::Fields;
+pub use integers::{coded, decoded};
 pub use items::{Item, Items};
 pub use shelves::Blocks;
 pub use view::BlockView;

@@ -14,7 +14,7 @@
 //! is two odd varints, which hold the difference of the names' upper halves and the XOR of their lower halves. So an
 //! element of up to 63 bytes usually takes one byte more, and the heads can be read in both directions.
 //!
-//! Logs and checkpoints have blocks in this form, too.
+//! Logs and checkpoints have blocks in this form, too, but with the [integers](super::integers) of lists as text.
 
 use std::ops::Range;
 
@@ -145,7 +145,9 @@ impl<'a> BlockView<'a> {
 
     /// Appends the effect that sets these elements of a key.
     pub fn encode_effect(&self, key: &[u8], out: &mut Vec<u8>) {
-        let (kind, block) = (self.kind, &self.encoded(&[])[..]);
+        let converted = self.for_effect();
+        let plain = converted.as_ref().map_or(*self, |block| block.view());
+        let (kind, block) = (self.kind, &plain.encoded(&[])[..]);
         Effect::BlockSet { kind, key, block }.encode(out);
     }
 

@@ -14,7 +14,8 @@ use smallvec::SmallVec;
 use super::Form;
 use super::elements::order_of;
 use super::lent::lent_position;
-use crate::store::blocks::{BlockView, Items, LIST_STEP as STEP};
+use crate::store::Text;
+use crate::store::blocks::{BlockView, Items, LIST_STEP as STEP, coded, decoded};
 use crate::store::containers::Sequence;
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::Entry;
@@ -102,14 +103,30 @@ impl<'a> ListView<'a> {
         self.len() == 0
     }
 
-    /// The value at an index.
-    pub fn get(self, index: usize) -> Option<&'a [u8]> {
-        self.at(index).map(|(_, value)| value)
+    /// The value that a stored one stands for.
+    #[inline]
+    pub(super) fn text(self, stored: &'a [u8]) -> Text<'a> {
+        match self.sequence() {
+            Some(_) => stored.into(),
+            None => decoded(stored),
+        }
+    }
+
+    /// Position of the element at an index.
+    #[inline]
+    pub fn position_at(self, index: usize) -> Option<Position> {
+        self.stored_at(index).map(|(position, _)| position)
     }
 
     /// Position and value of the element at an index. `ElementSet` (`LSET`) and `ElementDelete` refer to the position.
     #[inline]
-    pub fn at(self, index: usize) -> Option<(Position, &'a [u8])> {
+    pub fn value_at(self, index: usize) -> Option<(Position, Text<'a>)> {
+        self.stored_at(index)
+            .map(|(position, value)| (position, self.text(value)))
+    }
+
+    #[inline]
+    fn stored_at(self, index: usize) -> Option<(Position, &'a [u8])> {
         if let Some(sequence) = self.sequence() {
             return sequence.get(index).map(element_of);
         }
@@ -119,7 +136,7 @@ impl<'a> ListView<'a> {
     }
 
     fn order_at(self, index: usize) -> Option<i64> {
-        self.at(index).map(|(position, _)| position.order())
+        self.position_at(index).map(Position::order)
     }
 
     #[inline]
@@ -131,12 +148,24 @@ impl<'a> ListView<'a> {
     }
 
     /// Values in a range of indices, double-ended.
-    pub fn range(self, indices: Range<usize>) -> impl DoubleEndedIterator<Item = &'a [u8]> {
-        self.elements(indices).map(|(_, value)| value)
+    pub fn values_at(self, indices: Range<usize>) -> impl DoubleEndedIterator<Item = Text<'a>> {
+        self.stored(indices).map(move |(_, value)| self.text(value))
     }
 
-    /// Positions and values in a range of indices, double-ended.
-    pub fn elements(
+    /// Positions in a range of indices, double-ended.
+    pub fn positions_at(self, indices: Range<usize>) -> impl DoubleEndedIterator<Item = Position> {
+        self.stored(indices).map(|(position, _)| position)
+    }
+
+    /// All positions, and whether their elements have a value; double-ended. Spells out no integers.
+    pub fn compared(self, value: &[u8]) -> impl DoubleEndedIterator<Item = (Position, bool)> {
+        let coded = coded(value).filter(|_| self.sequence().is_none());
+        self.stored(0..self.len())
+            .map(move |(position, other)| (position, other == coded.as_deref().unwrap_or(value)))
+    }
+
+    /// Positions and stored values in a range of indices, double-ended.
+    pub(super) fn stored(
         self,
         indices: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (Position, &'a [u8])> {
@@ -149,32 +178,33 @@ impl<'a> ListView<'a> {
         items.chain(entries.into_iter().flatten().map(element_of))
     }
 
-    /// Position of the element at an index. Prefer [`ListView::at`]: this needs a copy of the list.
+    /// Position of the element at an index. Prefer [`ListView::position_at`]: this needs a copy of the list.
     pub fn position(self, index: usize) -> Option<&'a [u8]> {
         let found = self.positioned(index..index.saturating_add(1)).next();
         found.map(|(position, _)| position)
     }
 
-    /// Positions and values in a range of indices, double-ended. Prefer [`ListView::elements`]: this needs a copy of
+    /// Positions and values in a range of indices, double-ended. Prefer [`ListView::positions_at`]: this needs a copy of
     /// the list.
     pub fn positioned(
         self,
         indices: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (&'a [u8], &'a [u8])> {
         let lent = self.0.object().and_then(|list| list.elements.lent());
-        let small = self.elements(if lent.is_none() {
+        let small = self.stored(if lent.is_none() {
             indices.clone()
         } else {
             0..0
         });
-        let small = small.map(|(position, value)| (lent_position(position), value));
+        let small =
+            small.map(move |(position, value)| (lent_position(position), self.text(value).lent()));
         let entries = lent.map(|lent| lent.range(indices)).into_iter().flatten();
         small.chain(entries.map(|entry| (entry.key(), entry.value())))
     }
 
     /// All values, in order.
-    pub fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> {
-        self.range(0..self.len())
+    pub fn values(self) -> impl DoubleEndedIterator<Item = Text<'a>> {
+        self.values_at(0..self.len())
     }
 }
 
@@ -286,9 +316,9 @@ fn moved<'v>(
     orders: impl Iterator<Item = i64>,
     actor: Actor,
 ) -> SmallVec<[ListChange<'v>; 1]> {
-    let owned = |(_, value): (Position, &[u8])| Cow::Owned(value.to_vec());
-    let before = list.elements(window.start..index).map(owned);
-    let after = list.elements(index..window.end).map(owned);
+    let owned = |value: Text<'_>| Cow::Owned(value.to_vec());
+    let before = list.values_at(window.start..index).map(owned);
+    let after = list.values_at(index..window.end).map(owned);
     let new = values.iter().map(|value| Cow::Borrowed(*value));
     let mut changes: SmallVec<[ListChange<'v>; 1]> = (before.chain(new).chain(after).zip(orders))
         .map(|(value, order)| set(order, actor, value))
@@ -300,7 +330,7 @@ fn moved<'v>(
         })
         .collect();
     // Deletions come last: if they came first, the list could be empty in between, which would remove the key.
-    let left = list.elements(window).map(|(position, _)| position);
+    let left = list.positions_at(window);
     let left = left.filter(|position| !taken.contains(&position.0));
     changes.extend(left.map(|position| ListChange::Delete(position.0.to_vec())));
     changes
@@ -376,7 +406,7 @@ mod tests {
                     prop_assert!(!list.is_empty());
                 }
                 plain.splice(index..index, values.iter().map(|value| value.to_vec()));
-                prop_assert!(ListView(Form::Object(&list)).iter().eq(plain.iter().map(|value| &value[..])));
+                prop_assert!(ListView(Form::Object(&list)).values().eq(plain.iter().map(|value| value[..].into())));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{HashView, SetView, SortedSetView};
+use super::{HashView, ListView, Position, SetView, SortedSetView};
 use crate::store::Text;
 
 impl<'a> HashView<'a> {
@@ -47,5 +47,42 @@ impl<'a> SortedSetView<'a> {
     #[deprecated = "keeps a copy of each distinct integer for good; use `members`"]
     pub fn iter(self) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> {
         self.members().map(|(member, score)| (member.lent(), score))
+    }
+}
+
+impl<'a> ListView<'a> {
+    /// Like [`Self::value_at`].
+    #[deprecated = "keeps a copy of each distinct integer for good; use `value_at`"]
+    pub fn get(self, index: usize) -> Option<&'a [u8]> {
+        self.value_at(index).map(|(_, value)| value.lent())
+    }
+
+    /// Like [`Self::value_at`].
+    #[deprecated = "keeps a copy of each distinct integer for good; use `value_at`"]
+    pub fn at(self, index: usize) -> Option<(Position, &'a [u8])> {
+        self.value_at(index)
+            .map(|(position, value)| (position, value.lent()))
+    }
+
+    /// Like [`Self::values_at`].
+    #[deprecated = "keeps a copy of each distinct integer for good; use `values_at`"]
+    pub fn range(self, indices: Range<usize>) -> impl DoubleEndedIterator<Item = &'a [u8]> {
+        self.values_at(indices).map(Text::lent)
+    }
+
+    /// Like [`Self::values_at`].
+    #[deprecated = "keeps a copy of each distinct integer for good; use `values_at`"]
+    pub fn elements(
+        self,
+        indices: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = (Position, &'a [u8])> {
+        self.stored(indices)
+            .map(move |(position, value)| (position, self.text(value).lent()))
+    }
+
+    /// Like [`Self::values`].
+    #[deprecated = "keeps a copy of each distinct integer for good; use `values`"]
+    pub fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> {
+        self.values().map(Text::lent)
     }
 }

@@ -136,8 +136,10 @@ impl Entry {
         }
     }
 
-    /// Sets all elements of a block. Only for databases that are not replicated.
+    /// Sets all elements of an effect's block. Only for databases that are not replicated.
     pub(in crate::store) fn set_block(&mut self, block: BlockView<'_>, seed: u64) {
+        let converted = block.for_memory();
+        let block = converted.as_ref().map_or(block, |block| block.view());
         if let Some(small) = self.small() {
             let mut collection = Box::new(small.unpack(seed));
             collection.set_block(block);

@@ -102,7 +102,7 @@ fn put_integer(number: i32, out: &mut Vec<u8>) {
 fn put_list(list: ListView<'_>, out: &mut Vec<u8>) {
     let mut nodes: Vec<(u64, Vec<u8>)> = Vec::new();
     let mut pack = Builder::new();
-    for value in list.iter() {
+    for value in list.values() {
         let is_full = pack.len() + value.len() + ITEM_BYTES > NODE_BYTES_MAX;
         if is_full && !pack.is_empty() {
             let full = std::mem::replace(&mut pack, Builder::new());
@@ -111,7 +111,7 @@ fn put_list(list: ListView<'_>, out: &mut Vec<u8>) {
         if value.len() >= PACK_BYTES_MAX {
             nodes.push((PLAIN, value.to_vec()));
         } else {
-            pack.push(value);
+            pack.push(&value);
         }
     }
     if !pack.is_empty() {
