@@ -1,0 +1,225 @@
+//! Collections in memory against a model, and their size. Here the limits of packing are the real ones, which unit
+//! tests lower.
+
+use std::collections::BTreeMap;
+
+use coterie::store::effect::Effect;
+use coterie::store::{AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes};
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use proptest::prelude::*;
+
+const DATABASE: DatabaseId = DatabaseId(0);
+const KEY: &[u8] = b"key:000000000000";
+
+/// Values and times of expiry by element.
+type Model = BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)>;
+
+struct Key(Partition);
+
+impl Key {
+    fn new() -> Self {
+        Key(Partition::new(PartitionId(0), 7))
+    }
+
+    fn apply(&mut self, effect: &Effect<'_>) {
+        let version = self.0.version().successor();
+        self.0
+            .apply(DATABASE, effect, version, &AccessClock::new(0, None));
+    }
+
+    fn apply_and_undo(&mut self, effect: &Effect<'_>) {
+        let before = self
+            .0
+            .set_aside(DATABASE, effect, self.0.version().successor());
+        self.apply(effect);
+        self.0.undo(DATABASE, KEY, before);
+    }
+
+    fn entry(&self) -> Option<&Entry> {
+        self.0.find(DATABASE, KEY, 0)
+    }
+
+    /// All that an undone change must leave as it was, besides the elements.
+    fn facts(&self) -> Option<(Version, Option<(usize, usize)>)> {
+        let entry = self.entry()?;
+        Some((
+            entry.version(),
+            entry
+                .hash()
+                .map(|hash| (hash.peak_len(), hash.longest_bytes())),
+        ))
+    }
+
+    fn check(&self, model: &Model) {
+        let Some(entry) = self.entry() else {
+            return assert!(model.is_empty());
+        };
+        let mut all = Vec::new();
+        entry.for_each_element(|name, value, at| all.push((name.to_vec(), (value.to_vec(), at))));
+        all.sort();
+        assert_eq!(all, Vec::from_iter(model.clone()));
+        for (name, (value, at)) in model {
+            assert!(entry.set().is_none_or(|set| set.contains(name)));
+            if let Some(hash) = entry.hash() {
+                assert_eq!(
+                    (&*hash.value(name).unwrap(), hash.expire_at(name)),
+                    (&value[..], *at)
+                );
+            }
+        }
+        if let Some(set) = entry.sorted_set() {
+            let mut sorted: Vec<_> = model
+                .iter()
+                .map(|(name, (score, _))| (name[..].into(), Score::decode(score)))
+                .collect();
+            sorted.sort_by(|one, other| one.1.partial_cmp(&other.1).unwrap());
+            assert!(set.members().rev().eq(sorted.iter().rev().copied()));
+            for (rank, pair) in sorted.iter().enumerate() {
+                assert_eq!(set.members_at(rank..rank + 2).next(), Some(*pair));
+                assert_eq!(set.rank(&pair.0), Some(rank));
+            }
+        }
+    }
+}
+
+fn integer() -> impl Strategy<Value = i64> {
+    let edge =
+        (0..64, -1..=1i64).prop_map(|(bit, near): (i32, i64)| (1i64 << bit).wrapping_add(near));
+    prop_oneof![
+        -3..20i64,
+        13_560..13_575i64,
+        edge.clone(),
+        edge.prop_map(i64::wrapping_neg)
+    ]
+}
+
+fn text() -> impl Strategy<Value = Vec<u8>> {
+    let near_integers = [
+        "",
+        "-0",
+        "007",
+        "+1",
+        "1 ",
+        "9223372036854775808",
+        "\x7f12345678",
+    ];
+    prop_oneof![
+        160 => integer().prop_map(|number| number.to_string().into_bytes()),
+        10 => prop::sample::select(near_integers.to_vec()).prop_map(Vec::from),
+        10 => prop::collection::vec(any::<u8>(), 0..=64),
+        3 => (63..66usize).prop_map(|length| vec![b'x'; length]),
+    ]
+}
+
+fn score() -> impl Strategy<Value = f64> {
+    prop_oneof![
+        integer().prop_map(|number| number as f64),
+        integer().prop_map(|number| number as f64 / 100.0),
+        prop::sample::select(&[-0.0, f64::INFINITY, f64::NEG_INFINITY][..]),
+        any::<f64>(),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn collections_are_maps_on_both_sides_of_the_limits(
+        kind in prop::sample::select(&[Kind::Hash, Kind::Set, Kind::SortedSet][..]),
+        filled in prop_oneof![0..3usize, 110..130usize, 490..513usize],
+        digits in prop_oneof![3 => Just(1usize), 1 => Just(64)],
+        steps in prop::collection::vec((0..6, text(), text(), score(), prop::option::of(10..20u64)), 1..50),
+    ) {
+        let (mut key, mut model) = (Key::new(), Model::new());
+        let first = (0..filled).map(|n| format!("{n:0digits$}").into_bytes()).map(|n| (5, n.clone(), n, 1.0, None));
+        for (number, (action, name, value, score, at)) in first.chain(steps).enumerate() {
+            let (value, at) = match kind {
+                Kind::Hash => (value, at),
+                Kind::Set => (Vec::new(), None),
+                _ => (Score::encode(score).to_vec(), None),
+            };
+            let effect = match action {
+                0 | 1 => Effect::ElementDelete { kind, key: KEY, element: &name },
+                _ => element_effect(kind, KEY, (&name, &value, at)),
+            };
+            if matches!(action, 1 | 2) {
+                let before = key.facts();
+                key.apply_and_undo(&effect);
+                prop_assert_eq!(key.facts(), before);
+            } else {
+                key.apply(&effect);
+                model.remove(&name);
+                model.extend((action != 0).then_some((name, (value, at))));
+            }
+            if number >= filled {
+                key.check(&model);
+            }
+        }
+        for now_ms in (10..=20).step_by(2) {
+            key.0.collect_due(1000, now_ms);
+            model.retain(|_, (_, at)| at.is_none_or(|at| at >= now_ms));
+            key.check(&model);
+        }
+    }
+}
+
+fn filled(kind: Kind, count: usize, prefix: &str, at: Option<u64>) -> Key {
+    let mut key = Key::new();
+    for index in 0..count {
+        let number = 1_000_000 + index * 4_326_239 % 7_000_000;
+        let (field, score) = (format!("field:{index}"), Score::encode(number as f64));
+        let item = &format!("{prefix}{number}").into_bytes()[..];
+        match kind {
+            Kind::Hash => key.apply(&element_effect(kind, KEY, (field.as_bytes(), item, at))),
+            Kind::Set => key.apply(&element_effect(kind, KEY, (item, b"", None))),
+            Kind::SortedSet => key.apply(&element_effect(kind, KEY, (item, &score, None))),
+            _ => {
+                let push =
+                    insert_changes(key.entry().and_then(Entry::list), index, &[item], Actor(0));
+                key.apply(&push[0].effect(KEY));
+            }
+        }
+    }
+    key
+}
+
+#[test]
+fn elements_take_no_more_memory_than_in_redis() {
+    // Bytes an element in Redis 8.2.3, from `coterie-bench --case 'sizes-*'`.
+    for (kind, count, prefix, at, most) in [
+        (Kind::Hash, 512, "item:", None, 28.2),
+        (Kind::Hash, 512, "", None, 16.2),
+        (Kind::Hash, 1000, "item:", None, 64.4),
+        (Kind::Hash, 5, "item:", Some(99), 56.5),
+        (Kind::Hash, 1000, "item:", Some(99), 82.3),
+        (Kind::Set, 512, "", None, 5.2),
+        (Kind::Set, 1000, "item:", None, 30.2),
+        (Kind::Set, 100_000, "item:", None, 36.9),
+        (Kind::SortedSet, 128, "item:", None, 20.6),
+        (Kind::SortedSet, 128, "", None, 12.8),
+        (Kind::SortedSet, 1000, "item:", None, 95.0),
+        (Kind::List, 100_000, "", None, 5.0),
+    ] {
+        let bytes = filled(kind, count, prefix, at)
+            .entry()
+            .unwrap()
+            .allocated_bytes();
+        assert!(
+            bytes as f64 <= most * count as f64,
+            "{kind:?} of {count} {prefix:?}: {bytes}"
+        );
+    }
+}
+
+#[test]
+#[expect(deprecated, reason = "programs may still call them")]
+fn integers_can_still_be_read_as_slices() {
+    let keys =
+        [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List].map(|kind| filled(kind, 1, "", None));
+    let [hash, set, sorted, list] = keys.each_ref().map(|key| key.entry().unwrap());
+    let digits = &b"1000000"[..];
+    assert_eq!(hash.hash().unwrap().get(b"field:0"), Some(digits));
+    assert!(set.set().unwrap().iter().eq([digits]));
+    assert_eq!(sorted.sorted_set().unwrap().at(0), Some((digits, 1e6)));
+    assert!(list.list().unwrap().iter().eq([digits]));
+}
