@@ -51,6 +51,7 @@ pub struct Summary {
     /// Errors by their first word.
     errors: BTreeMap<String, u64>,
     messages: u64,
+    stuck_logs: u64,
     damaged_files: u64,
     repairs: u64,
     /// Age of the oldest acknowledged write that a power loss has undone.
@@ -70,6 +71,7 @@ impl Summary {
             .extract_if(.., |it| matches!(it.request, Request::Hear(_)))
             .count() as u64;
         self.damaged_files += harm.damaged_files;
+        self.stuck_logs += harm.stuck_logs;
         self.repairs += harm.repairs;
         // A command that waits for data holds up its pipeline as well.
         let blocking = events
@@ -135,6 +137,7 @@ impl fmt::Display for Summary {
         writeln!(f, "* at nodes that the fault has spared\n")?;
         writeln!(f, "errors at all nodes: {:?}", self.errors)?;
         writeln!(f, "messages heard: {}", self.messages)?;
+        writeln!(f, "logs that could not grow: {}", self.stuck_logs)?;
         writeln!(f, "damaged files: {}", self.damaged_files)?;
         writeln!(f, "repairs: {}", self.repairs)?;
         writeln!(

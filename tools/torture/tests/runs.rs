@@ -61,11 +61,17 @@ fn survive(faults: &str, options: &str) -> String {
 
 #[test]
 fn processes_and_disks_fail() {
-    let text = survive(
+    survive(
         "kill,stop,freeze,restarts,starve,kill-all,stop-all,slow-disk,full-disk,no-descriptors,clock",
         "--nodes 3",
     );
-    assert!(text.contains("MISCONF"), "{text}");
+}
+
+#[test]
+fn a_full_disk_refuses_writes() {
+    // Checkpoints would make room again.
+    let text = survive("full-disk", "--nodes 1 --set checkpoint-log-size=0");
+    assert_eq!(figures(&text, "logs that could not grow:"), [1], "{text}");
 }
 
 #[test]

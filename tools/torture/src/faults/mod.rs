@@ -26,6 +26,8 @@ pub struct Harm {
     /// Nodes whose clients have to expect errors and waits.
     pub sick: BTreeSet<usize>,
     pub outage: Option<Outage>,
+    /// Logs that refused a write for lack of space or descriptors.
+    pub stuck_logs: u64,
     pub damaged_files: u64,
     /// Starts that were refused because of damage, and followed by a repair.
     pub repairs: u64,
@@ -190,9 +192,10 @@ impl<'a, 'r> Round<'a, 'r> {
         }
         // Uses up the part of the log that was prepared, until a write fails.
         let ballast = [format!("SET ballast {}", "x".repeat(200_000))];
-        let written =
-            connection.and_then(|mut it| (0..40).try_for_each(|_| it.call(&ballast).map(drop)));
-        self.cluster.note(format_args!("ballast: {written:?}"));
+        let is_refusal = |error: std::io::Error| error.to_string().contains("MISCONF");
+        let is_stuck = connection
+            .is_ok_and(|mut it| (0..40).any(|_| it.call(&ballast).is_err_and(is_refusal)));
+        self.harm.stuck_logs += u64::from(is_stuck);
         if fault == Fault::FullDisk && self.random.random() {
             self.cluster.kill(&[node])?;
             self.cluster.start(node)?;
