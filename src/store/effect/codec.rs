@@ -38,6 +38,7 @@
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding};
+use crate::store::Half;
 use crate::store::blocks::BlockView;
 
 impl Effect<'_> {
@@ -233,6 +234,8 @@ pub struct Effects<'a> {
     database: DatabaseId,
     /// Stamp of the next effect.
     stamp: Stamp,
+    /// The half of a partition that the effects are for, if it is known.
+    half: Option<Half>,
 }
 
 /// Iterator over the effects of a payload, each with its database and stamp. Both start as those of the record.
@@ -244,9 +247,15 @@ impl<'a> Stamped<'a> {
         Stamped(Effects {
             payload,
             at: 0,
+            half: None,
             database,
             stamp,
         })
+    }
+
+    /// See [`Effects::of`].
+    pub fn of(self, half: Half) -> Self {
+        Stamped(self.0.of(half))
     }
 
     /// Number of bytes read so far.
@@ -273,8 +282,17 @@ impl<'a> Effects<'a> {
         Effects {
             payload,
             at: 0,
+            half: None,
             database,
             stamp: Stamp::ZERO,
+        }
+    }
+
+    /// Counts effects as malformed that this half of a partition can't take.
+    pub fn of(self, half: Half) -> Self {
+        Effects {
+            half: Some(half),
+            ..self
         }
     }
 
@@ -297,7 +315,7 @@ impl<'a> Effects<'a> {
                     }
                 }
                 3 => Effect::Splice {
-                    offset: self.varint()?,
+                    offset: self.offset()?,
                     key: self.bytes()?,
                     bytes: self.bytes()?,
                 },
@@ -319,7 +337,7 @@ impl<'a> Effects<'a> {
                     continue;
                 }
                 10 => Effect::PutPadded {
-                    offset: self.varint()?,
+                    offset: self.offset()?,
                     key: self.bytes()?,
                     bytes: self.bytes()?,
                 },
@@ -461,6 +479,11 @@ impl<'a> Effects<'a> {
         None
     }
 
+    /// Reads an offset in a string. No string has a TiB, and the end of the change must not overflow.
+    fn offset(&mut self) -> Option<u64> {
+        self.varint().filter(|offset| *offset < 1 << 40)
+    }
+
     fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.varint()?).ok()?;
         let bytes = self.payload.get(self.at..self.at.checked_add(length)?)?;
@@ -487,7 +510,10 @@ impl<'a> Iterator for Effects<'a> {
             return None;
         }
         let at = self.at;
-        let effect = self.read().ok_or(MalformedEffect { at });
+        let effect = self
+            .read()
+            .filter(|(_, effect)| self.half.is_none_or(|half| effect.suits(half)));
+        let effect = effect.ok_or(MalformedEffect { at });
         if effect.is_err() {
             self.at = self.payload.len();
         }

@@ -11,6 +11,8 @@ mod tests;
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
+use super::Half;
+
 pub use codec::{Effects, Stamped, encode_actor, encode_database, encode_stamp, split_actor};
 
 /// Encoding that Redis would use for a string, as reported by `OBJECT ENCODING`.
@@ -352,6 +354,24 @@ impl<'a> Effect<'a> {
                 | Effect::HashCount { .. }
                 | Effect::Sketch { .. }
         )
+    }
+
+    /// Whether this half of a partition can take the change.
+    fn suits(&self, half: Half) -> bool {
+        match self {
+            Effect::PutPadded { .. }
+            | Effect::Splice { .. }
+            | Effect::BlockSet { .. }
+            | Effect::RangeDelete { .. }
+            | Effect::Swap { .. } => half == Half::Ordered,
+            Effect::Count { .. }
+            | Effect::HashCount { .. }
+            | Effect::Sketch { .. }
+            | Effect::Assertion { .. }
+            | Effect::Lapsed { .. }
+            | Effect::Anew { .. } => half == Half::Merging,
+            _ => true,
+        }
     }
 
     /// Returns the key that the change concerns; `None` for changes of a whole database.
