@@ -5,7 +5,7 @@ use coterie_protocol::Stamp;
 use super::buffer::Buffer;
 use super::raw::{ACTOR, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT};
 use super::{Entry, INLINE_VALUE_BYTES_MAX, Parts, Tail};
-use crate::store::effect::{Kind, StringEncoding};
+use crate::store::effect::StringEncoding;
 
 impl Entry {
     /// Sets the stamp of the last change.
@@ -81,11 +81,11 @@ impl Entry {
 
     /// Overwrites the string from `offset` on and extends it as needed; a gap is filled with zeros.
     pub fn splice(&mut self, offset: usize, bytes: &[u8]) {
-        debug_assert_eq!(self.kind(), Kind::String);
         if self.is_object() {
             return;
         }
-        let end = offset + bytes.len();
+        // An end that wraps around would pass the checks before the raw writes.
+        let end = offset.strict_add(bytes.len());
         if self.flags() & BOXED == 0 {
             let fields = self.fields();
             if end <= self.inline_length(&fields) {
