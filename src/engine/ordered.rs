@@ -26,7 +26,7 @@ use super::recovery::Problem;
 use super::{EFFECTS, Engine};
 use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
 use crate::store::effect::{Effect, Effects, MalformedEffect, encode_actor, encode_database};
-use crate::store::{AccessClock, Partition, PartitionGuard, PastChange};
+use crate::store::{AccessClock, Half, Partition, PartitionGuard, PastChange};
 use crate::wal::{LogOffset, Loss, RecordHeader};
 
 /// Kind of a record with a change of another node.
@@ -429,7 +429,7 @@ impl Engine {
         database: DatabaseId,
         effects: &[u8],
     ) -> Result<(), MalformedEffect> {
-        for effect in Effects::new(database, effects) {
+        for effect in Effects::new(database, effects).of(Half::Ordered) {
             if let Some(key) = effect?.1.key()
                 && self.store.partition_of(key) != partition
             {

@@ -372,7 +372,12 @@ impl<'a> Loader<'a> {
             return Ok(());
         }
         let stamp = Stamp::new(record.version, actor);
-        for effect in Stamped::new(record.database, stamp, effects) {
+        let half = if stamped {
+            Half::Merging
+        } else {
+            Half::Ordered
+        };
+        for effect in Stamped::new(record.database, stamp, effects).of(half) {
             let (database, effect, stamp) = effect.map_err(|error| fail(error.into()))?;
             let change = (database, &effect, stamp, stamped);
             let access = self.access;
@@ -518,7 +523,7 @@ impl Loading<'_> {
     /// Replays a change that was taken in with the start of a term.
     fn replay_past(&mut self, change: &PastChange, access: &AccessClock) -> Result<(), Problem> {
         let stamp = Stamp::new(change.version, Actor::default());
-        for effect in Stamped::new(change.database, stamp, &change.effects) {
+        for effect in Stamped::new(change.database, stamp, &change.effects).of(Half::Ordered) {
             let (database, effect, stamp) = effect?;
             let change = (database, &effect, stamp, false);
             match effect.key() {

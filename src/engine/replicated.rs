@@ -258,7 +258,7 @@ impl Engine {
         }
         let mut ids = SmallVec::<[PartitionId; 16]>::new();
         let mut everywhere = false;
-        for effect in Effects::new(database, effects) {
+        for effect in Effects::new(database, effects).of(Half::Merging) {
             match effect?.1.key() {
                 Some(key) => {
                     let id = self.store.partition_of(key);

@@ -151,7 +151,8 @@ pub(in crate::engine) fn restore_block(
     match form {
         PLAIN => restore_plain(partition, block, access),
         STAMPED => decode_block(rest, |saved| {
-            for effect in Stamped::new(saved.database, Stamp::ZERO, saved.effects) {
+            for effect in Stamped::new(saved.database, Stamp::ZERO, saved.effects).of(Half::Merging)
+            {
                 let (database, effect, stamp) = effect?;
                 partition.merge(database, &effect, stamp, access);
                 if let Some(key) = effect.key() {

@@ -3,6 +3,7 @@
 use coterie_protocol::{Actor, DatabaseId, Version};
 
 use super::{Garbage, Partition, discard, note_gone};
+use crate::store::Half;
 use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
 use crate::store::collection::Bounds;
@@ -346,7 +347,7 @@ impl Partition {
         access: u32,
         clock: &AccessClock,
     ) -> Result<(), MalformedEffect> {
-        for effect in Effects::new(database, effects) {
+        for effect in Effects::new(database, effects).of(Half::Ordered) {
             let (database, effect) = effect?;
             // The effects before this one may have created a key that has expired by now, which `apply` would
             // remove.
