@@ -231,7 +231,12 @@ impl Blocks {
                 let at = at + usize::from(blocks[at].first < block.first);
                 blocks.insert(at, block);
             }),
-            None => self.insert_shelves(0, vec![block]),
+            None => {
+                // The format allows larger blocks than this version makes.
+                let mut blocks = vec![block];
+                tidy(&mut blocks);
+                self.insert_shelves(0, blocks);
+            }
         }
     }
 

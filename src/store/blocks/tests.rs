@@ -195,3 +195,16 @@ fn the_encoding_stays_as_logs_have_it() {
     ];
     assert_eq!(stream.view().encoded(&[]), expected.concat());
 }
+
+#[test]
+fn a_first_block_that_is_too_large_is_split() {
+    let model: Model = (0..100)
+        .map(|number| (name(Kind::List, number), value(number, 5)))
+        .collect();
+    let (mut block, mut blocks) = (Block::new(Kind::List), Blocks::new(Kind::List));
+    model
+        .iter()
+        .for_each(|(name, value)| block.set(*name, value));
+    blocks.set_all(BlockView::checked(Kind::List, &block.view().encoded(&[])).unwrap());
+    compare(&(blocks, model));
+}

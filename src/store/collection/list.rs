@@ -306,7 +306,7 @@ fn moved<'v>(
     changes
 }
 
-/// Gives every element a new position, either all after the old ones or all before them.
+/// Gives every element a new position, if possible all after the old ones or all before them.
 fn renumbered_all<'v>(
     list: ListView<'_>,
     index: usize,
@@ -317,10 +317,9 @@ fn renumbered_all<'v>(
     let count = length + values.len();
     let order = |index: usize| list.order_at(index);
     let (first, last) = (order(0), length.checked_sub(1).and_then(order));
-    // There is always room on one side: a list that reaches both ends of the range of numbers would not fit in
-    // memory.
     let orders: Vec<i64> = orders(last, None, count)
         .or_else(|| orders(None, first, count))
+        .or_else(|| orders(None, None, count))
         .map_or_else(Vec::new, Iterator::collect);
     debug_assert_eq!(orders.len(), count);
     moved(list, 0..length, index, values, orders.into_iter(), actor)
@@ -353,6 +352,20 @@ mod tests {
         (0..LENGTH).for_each(|_| insert(&mut list, LENGTH / 2));
         assert_eq!(list.len(), 2 * LENGTH);
         assert!(changes < 60 * LENGTH, "{changes} changes");
+    }
+
+    #[test]
+    fn a_list_at_both_ends_of_the_positions_takes_more() {
+        let mut list = Collection::plain(Kind::List, 1);
+        list.set(&[0; 10], b"a");
+        list.set(&[0xff; 10], b"b");
+        for change in insert_changes(Some(ListView(Form::Object(&list))), 2, &[b"c"], Actor(1)) {
+            match change {
+                ListChange::Set(position, value) => list.set(position.as_bytes(), &value),
+                ListChange::Delete(position) => list.remove(&position),
+            }
+        }
+        assert!(ListView(Form::Object(&list)).iter().eq([b"a", b"b", b"c"]));
     }
 
     proptest! {

@@ -296,7 +296,7 @@ impl<'a> StreamView<'a> {
     pub fn mark(self) -> StreamMark {
         let mut mark = self.written_mark();
         let since = self.indices(Bound::Excluded(mark.last_id), Bound::Unbounded);
-        mark.entries_added += since.len() as u64;
+        mark.entries_added = mark.entries_added.saturating_add(since.len() as u64);
         mark.last_id = mark.last_id.max(self.top_id());
         mark
     }
@@ -414,6 +414,18 @@ impl<'a> StreamView<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_number_of_added_entries_does_not_wrap() {
+        let mut stream = Collection::plain(crate::store::Kind::Stream, 1);
+        let mark = StreamMark {
+            entries_added: u64::MAX,
+            ..StreamMark::default()
+        };
+        stream.set_attribute(MARK, &mark.encode());
+        stream.set(&StreamId::MAX.to_bytes(), b"");
+        assert_eq!(StreamView(&stream).mark().entries_added, u64::MAX);
+    }
 
     #[test]
     fn names_and_values_are_read_as_written() {
