@@ -117,7 +117,7 @@ impl CommandSet {
 
     /// Returns the rules that result in this set, in the form of Redis: first all commands or none, then the
     /// categories that come closest to the set, and finally single commands.
-    pub fn rules(&self) -> String {
+    pub fn rules(&self) -> Vec<u8> {
         let adds = !self.has_future;
         let (mut rules, mut reached) = if adds {
             ("-@all".to_owned(), CommandSet::nothing(self.known))
@@ -133,6 +133,7 @@ impl CommandSet {
             left.set_categories(bit, !adds);
             applied |= bit;
         }
+        let mut rules = rules.into_bytes();
         for index in self.known.top_level() {
             self.add_single(index, &mut reached, &mut rules);
         }
@@ -161,12 +162,12 @@ impl CommandSet {
     }
 
     /// Appends the rules for a command and its subcommands that `reached` does not fulfil yet.
-    fn add_single(&self, index: usize, reached: &mut CommandSet, rules: &mut String) {
+    fn add_single(&self, index: usize, reached: &mut CommandSet, rules: &mut Vec<u8>) {
         let known = &self.known.all()[index];
         let is_allowed = self.contains(index);
         if reached.contains(index) != is_allowed {
             let sign = if is_allowed { '+' } else { '-' };
-            rules.push_str(&format!(" {sign}{}", known.name));
+            rules.extend(format!(" {sign}{}", known.name).bytes());
             reached.set(index, is_allowed);
         }
         for &subcommand in &known.subcommands {
@@ -174,8 +175,8 @@ impl CommandSet {
         }
         if !is_allowed {
             for argument in self.first_arguments(index) {
-                let argument = String::from_utf8_lossy(argument);
-                rules.push_str(&format!(" +{}|{argument}", known.name));
+                rules.extend(format!(" +{}|", known.name).bytes());
+                rules.extend(argument);
             }
         }
     }

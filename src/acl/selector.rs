@@ -5,7 +5,7 @@ use super::known::KnownCommands;
 use super::request::{Access, AccessRequest};
 use super::rule_error::RuleError;
 use super::split::has_spaces;
-use crate::text::split_quoted;
+use crate::text::{is_space, split_quoted};
 use coterie_protocol::text::glob::{self, Case};
 
 /// A pattern of keys, and the access that it allows.
@@ -210,6 +210,10 @@ impl Selector {
             return Err(RuleError::Syntax);
         }
         if container.subcommands.is_empty() {
+            // In a saved file, the rest of the argument would be further rules.
+            if argument.iter().any(|byte| is_space(*byte)) {
+                return Err(RuleError::Syntax);
+            }
             self.commands.allow_with(command, argument);
         } else {
             let subcommand = known.find(what).ok_or(RuleError::Unknown)?;
@@ -278,7 +282,7 @@ impl Selector {
 
     /// Rules for the commands, in the form of Redis.
     pub fn command_rules(&self) -> String {
-        self.commands.rules()
+        String::from_utf8_lossy(&self.commands.rules()).into_owned()
     }
 
     /// Rules for the keys.
@@ -303,16 +307,21 @@ impl Selector {
     /// Rules that give a new selector the same permissions.
     pub fn rules(&self) -> Vec<u8> {
         let mut parts = Vec::new();
-        if self.all_keys || !self.keys.is_empty() {
+        if self.all_keys {
             parts.push(self.key_rules());
         }
+        parts.extend(self.keys.iter().map(|key| match key.rule() {
+            // This spelling drops the patterns before it, and makes those after it errors.
+            rule if rule == b"~*" && self.keys.len() > 1 => b"%RW~*".to_vec(),
+            rule => rule,
+        }));
         if !self.all_channels {
             parts.push(b"resetchannels".to_vec());
         }
         if self.all_channels || !self.channels.is_empty() {
             parts.push(self.channel_rules());
         }
-        parts.push(self.command_rules().into_bytes());
+        parts.push(self.commands.rules());
         parts.join(&b' ')
     }
 }

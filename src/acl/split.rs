@@ -36,3 +36,14 @@ pub fn merge_selectors(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, usize> {
         None => Ok(merged),
     }
 }
+
+/// Writes rules as a selector. Those that would end it or begin a quote are quoted.
+pub fn parenthesized(rules: &[u8]) -> Vec<u8> {
+    let quoted =
+        |rule: &[u8]| match rule.ends_with(b")") || rule.contains(&b'"') || rule.contains(&b'\'') {
+            true => format!("\"{}\"", rule.escape_ascii()).into_bytes(),
+            false => rule.to_vec(),
+        };
+    let rules: Vec<_> = rules.split(|byte| *byte == b' ').map(quoted).collect();
+    [b"(", &rules.join(&b' ')[..], b")"].concat()
+}

@@ -5,6 +5,7 @@ use super::password::PasswordHash;
 use super::request::AccessRequest;
 use super::rule_error::RuleError;
 use super::selector::{Denied, Selector};
+use super::split::parenthesized;
 
 /// A user's login data and permissions.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -179,7 +180,7 @@ impl User {
     /// Rules for the permissions, without flags and passwords.
     pub fn permissions(&self) -> Vec<u8> {
         let selectors = self.selectors.iter().map(Selector::rules);
-        let selectors = selectors.map(|rules| [b"(", rules.as_slice(), b")"].concat());
+        let selectors = selectors.map(|rules| parenthesized(&rules));
         let root = std::iter::once(self.root.rules());
         let parts: Vec<Vec<u8>> = root.chain(selectors).collect();
         parts.join(&b' ')
