@@ -155,11 +155,14 @@ impl Flusher {
             }
             return Step::Work(Batch { taken, sync });
         }
-        if !behind {
+        // Records that wait for their segment still need the sync.
+        if !behind && tail.pending.is_empty() {
             tail.sync_requested = false;
         }
+        // The last sync mark may have begun a segment that nobody prepares any more.
+        let is_done = self.shared.marks.durable() >= self.shared.marks.appended();
         // If the disk is full, the remaining records have no file to go to. They were never acknowledged.
-        if tail.stopping && (tail.pending.is_empty() || tail.failure.is_some()) {
+        if tail.stopping && (is_done || tail.failure.is_some()) {
             return Step::Stop;
         }
         match durability {
