@@ -41,6 +41,9 @@ use tokio::sync::{Notify, watch};
 pub use barrier::{Barrier, Local, Quorum, Terms};
 pub use epochs::{EpochGuard, Epochs};
 pub use merging::{ReadKey, sync_rounds};
+// For the fuzz targets.
+#[doc(hidden)]
+pub use merging::{SyncAnswer, SyncRequest};
 pub use operations::{Operation, Operations};
 use ordered::Ordered;
 pub use peers::{Peer, Peers};

@@ -25,7 +25,7 @@ use crate::cluster::transport::Service;
 use crate::lock::Mutex;
 pub use read::ReadKey;
 pub use send::run as send_log;
-pub use sync::run as sync_rounds;
+pub use sync::{Answer as SyncAnswer, Request as SyncRequest, run as sync_rounds};
 
 /// How long other nodes may take to see that this one is there.
 const NOTICED_AFTER: Duration = Duration::from_millis(300);

@@ -16,7 +16,7 @@ use coterie_protocol::{NodeId, PartitionId, Version};
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::{CallError, Inbound, Service};
-use message::{Answer, Request};
+pub use message::{Answer, Request};
 
 pub use rounds::run;
 
