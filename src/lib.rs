@@ -46,5 +46,7 @@ pub use store::{effect, events, hyperloglog};
 
 pub use lua::REDIS_VERSION;
 
+// The address sanitizer sees only the allocations of the system's allocator.
+#[cfg(not(fuzzing))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -1,0 +1,132 @@
+//! Target for effects, as logs, checkpoints and peers bring them.
+
+use coterie::engine::effects_of;
+use coterie::store::effect::{Effect, Effects, Stamped};
+use coterie::store::{AccessClock, Half, Partition, insert_changes};
+use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+
+use crate::contents::{contents, entries, value};
+use crate::node::{Fixture, NOW_MS, PARTITION};
+use crate::{Target, written};
+
+/// The payload of a record.
+pub const EFFECTS: Target = Target {
+    name: "effects",
+    run,
+    seeds,
+};
+
+const START: Version = Version::from_bits(NOW_MS << 16);
+/// Tags of `Splice` and `PutPadded`.
+const PADDING_TAGS: [u8; 2] = [3, 10];
+
+type Change<'a> = (DatabaseId, Effect<'a>, Stamp);
+
+fn seeds() -> Vec<Vec<u8>> {
+    let logged = |fixture: Fixture| {
+        let mut all = Vec::new();
+        fixture.records(
+            fixture.node.engine.log().started_at(),
+            |record| match record.kind {
+                coterie::engine::EFFECTS => all.extend(record.payload),
+                kind => all.extend(effects_of(kind, record.payload).unwrap_or_default().1),
+            },
+        );
+        all
+    };
+    Fixture::samples().map(logged).collect()
+}
+
+/// Whether any of these bytes may be an effect that pads a string to over a MiB: valid, but it takes that much memory.
+pub fn may_pad_much(input: &[u8]) -> bool {
+    let mut effects = (0..input.len())
+        .filter(|at| PADDING_TAGS.contains(&input[*at]))
+        .filter_map(|at| Effects::new(DatabaseId(0), &input[at..]).next()?.ok());
+    effects.any(|(_, effect)| matches!(effect, Effect::Splice { offset, .. } | Effect::PutPadded { offset, .. } if offset > 1 << 20))
+}
+
+fn run(input: &[u8]) -> bool {
+    if may_pad_much(input) {
+        return false;
+    }
+    let mut is_accepted = false;
+    for half in [Half::Ordered, Half::Merging] {
+        let read = || Stamped::new(DatabaseId(0), Stamp::new(START, Actor(1)), input).of(half);
+        let changes: Vec<_> = read().flatten().collect();
+        for (database, effect, _) in &changes {
+            let encoded = written(|out| effect.encode(out));
+            assert!(Effects::new(*database, &encoded).eq([Ok((*database, *effect))]));
+        }
+        match half {
+            Half::Ordered => apply(&changes),
+            Half::Merging => merge(&changes),
+        }
+        is_accepted |= read().count() == changes.len();
+    }
+    is_accepted
+}
+
+/// Applies each change, undoes it and applies it again. Then copies all keys as a leader does for a new replica.
+fn apply(changes: &[Change<'_>]) {
+    let (mut partition, access) = (Partition::new(PARTITION, 1), AccessClock::new(NOW_MS, None));
+    for &(database, ref effect, Stamp { version, .. }) in changes {
+        if let Some(key) = effect.key() {
+            let read = |partition: &Partition| {
+                partition
+                    .find(database, key, 0)
+                    .map(|entry| value(entry, 0))
+            };
+            let before = read(&partition);
+            let aside = partition.set_aside(database, effect, version);
+            partition.apply(database, effect, version, &access);
+            partition.undo(database, key, aside);
+            assert_eq!(read(&partition), before, "{effect:?} is not undone");
+        }
+        partition.apply(database, effect, version, &access);
+    }
+    let mut copy = Partition::new(PARTITION, 2);
+    for (database, entry) in entries(&partition) {
+        copy.restore(
+            database,
+            &written(|out| entry.encode(out)),
+            entry.version(),
+            0,
+            &access,
+        )
+        .unwrap();
+    }
+    assert_eq!(contents(&copy, 0), contents(&partition, 0));
+
+    // A list takes another element, whatever positions it has.
+    copy.set_time(0);
+    for (database, entry) in entries(&partition) {
+        let Some(list) = entry.list() else { continue };
+        for change in insert_changes(Some(list), list.len(), &[b"new"], Actor(0)) {
+            copy.apply(database, &change.effect(entry.key()), START, &access);
+        }
+        let longer = copy.find(database, entry.key(), 0).unwrap().list().unwrap();
+        assert!(longer.iter().eq(list.iter().chain([&b"new"[..]])));
+    }
+}
+
+/// Merges all changes, and hands the states of their keys to another replica.
+fn merge(changes: &[Change<'_>]) {
+    let access = AccessClock::new(NOW_MS, None);
+    let [mut partition, mut other] = [1, 1].map(|seed| Partition::new(PARTITION, seed));
+    partition.set_replicated(true);
+    other.set_replicated(true);
+    for (database, effect, stamp) in changes {
+        partition.merge(*database, effect, *stamp, &access);
+    }
+    for (database, entry) in entries(&partition) {
+        let state = written(|out| partition.encode_state(database, entry.key(), out));
+        for read in Stamped::new(DatabaseId(0), Stamp::ZERO, &state).of(Half::Merging) {
+            let (database, effect, stamp) = read.unwrap();
+            other.merge(database, &effect, stamp, &access);
+        }
+    }
+    // Replicas need not agree here: the fuzzer gives one stamp to several changes, which no node does.
+    let merged = contents(&other, 0);
+    other.set_replicated(false);
+    assert_eq!(contents(&other, 0), merged);
+}
