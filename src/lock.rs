@@ -2,6 +2,9 @@
 
 #![expect(clippy::disallowed_types, reason = "others get them from here")]
 
+#[cfg(test)]
+pub mod schedule;
+
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -57,6 +60,8 @@ impl<T, const PLACE: u8> Mutex<T, PLACE> {
     #[inline]
     pub fn lock_nth(&self, number: u16) -> MutexGuard<'_, T> {
         let held = Held::next(PLACE, number);
+        #[cfg(test)]
+        schedule::until_free(&self.0);
         let guard = self.0.lock();
         Guard { guard, held }
     }
@@ -131,6 +136,11 @@ impl<G: DerefMut> DerefMut for Guard<G> {
 impl<T> MutexGuard<'_, T> {
     /// Releases the lock while `work` runs.
     pub fn unlocked<U>(this: &mut Self, work: impl FnOnce() -> U) -> U {
+        #[cfg(test)]
+        let work = {
+            let mutex = parking_lot::MutexGuard::mutex(&this.guard);
+            move || (work(), schedule::until_free(mutex)).0
+        };
         this.held.pause();
         let done = parking_lot::MutexGuard::unlocked(&mut this.guard, work);
         this.held.resume();
@@ -144,10 +154,18 @@ pub struct Condvar(parking_lot::Condvar);
 
 impl Condvar {
     pub fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
+        #[cfg(test)]
+        if schedule::is_running() {
+            return schedule::wait(self, guard);
+        }
         self.0.wait(&mut guard.guard);
     }
 
     pub fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, time: Duration) {
+        #[cfg(test)]
+        if schedule::is_running() {
+            return schedule::wait(self, guard);
+        }
         self.0.wait_for(&mut guard.guard, time);
     }
 
@@ -161,10 +179,14 @@ impl Condvar {
     }
 
     pub fn notify_one(&self) {
+        #[cfg(test)]
+        schedule::notify(self, 1);
         self.0.notify_one();
     }
 
     pub fn notify_all(&self) {
+        #[cfg(test)]
+        schedule::notify(self, usize::MAX);
         self.0.notify_all();
     }
 }
@@ -190,6 +212,9 @@ mod checked {
         /// Checks the order and adds a lock that the thread is about to wait for.
         pub fn next(place: u8, number: u16) -> Held {
             let last = ALL.with_borrow(|all| all.iter().max().copied());
+            // The threads of a schedule share the list.
+            #[cfg(test)]
+            let last = last.filter(|_| !super::schedule::is_running());
             assert!(
                 last.is_none_or(|last| last < (place, number)),
                 "lock order violated: place {place}, number {number} is locked while {last:?} is held: see lock::place"

@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
+#[cfg(not(test))]
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -25,9 +26,12 @@ use super::preparer::{Preparer, capacity_for};
 use super::reached::Reached;
 use super::record::{Class, Draft, MAX_PAYLOAD, RecordHeader};
 use super::retention::Retention;
+#[cfg(test)]
+use super::scheduled::{JoinHandle, vital_thread};
 use super::segment::{LARGE_BYTES, free_name, segment_name};
 use super::space::KeptFree;
 use super::tail::{Marks, Tail};
+#[cfg(not(test))]
 use crate::lasting::vital_thread;
 use crate::seams::{self, watch};
 

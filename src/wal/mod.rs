@@ -32,6 +32,8 @@ mod repair;
 mod reserve;
 mod retention;
 mod scan;
+#[cfg(test)]
+pub(crate) mod scheduled;
 mod segment;
 #[cfg(test)]
 pub(crate) mod simulated;

@@ -8,12 +8,16 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+#[cfg(not(test))]
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering;
 
 use super::offset::LogOffset;
 use super::reached::Reached;
 use super::record::{Class, Draft, HEADER_BYTES};
 use super::segment::{LARGE_BYTES, SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment};
+#[cfg(test)]
+use crate::lock::schedule::{AtomicU64, Flaw, is_planted};
 
 /// Largest flushed buffer that is kept for reuse.
 const KEPT_BUFFER_BYTES: usize = 4 << 20;
@@ -411,6 +415,10 @@ impl Tail {
 
     fn use_buffer(&mut self, stored: LogOffset, marks: &Marks) {
         self.mapped = false;
+        #[cfg(test)]
+        if is_planted(Flaw::StoredWithoutSegment) {
+            return;
+        }
         marks.set_stored(stored);
     }
 

@@ -9,6 +9,8 @@ use super::error::NoRoom;
 use super::log::Log;
 use super::offset::LogOffset;
 use crate::lock::Mutex;
+#[cfg(test)]
+use crate::lock::schedule::{Flaw, is_planted};
 
 /// Threads on which one task, the herald, waits for the flusher, and the others wait for the herald. Waking a task of
 /// another thread takes a system call.
@@ -55,6 +57,8 @@ impl Log {
                 .transpose()
             {
                 _ if is_reached() => return,
+                #[cfg(test)]
+                _ if is_planted(Flaw::WatchesTooLate) => _ = self.progress_watch().changed().await,
                 // Can't fail, as the log keeps the sender.
                 Ok(_herald) => _ = progress.changed().await,
                 Err(herald_left) => herald_left.await,
@@ -66,8 +70,8 @@ impl Log {
     /// afterwards.
     pub async fn wait_for_room(&self, bytes: usize) {
         let mut changes = self.room_watch();
+        // Every change from here on counts: another writer may use the room up before the check below.
         self.make_room(bytes);
-        changes.mark_unchanged();
         if self.room(bytes) == Err(NoRoom::Preparing) {
             // Can't fail, as the log keeps the sender.
             let _ = changes.changed().await;

@@ -1,5 +1,8 @@
 //! Who waits for marks to be reached, and how they are woken.
 
+#[cfg(test)]
+mod schedules;
+
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -224,9 +227,11 @@ impl Entry<'_> {
         let is_met = waiters.are_met(conditions);
         if !is_met && Instant::now() < deadline {
             line.all[index].waker.clone_from(context.waker());
-            // Marks go back when the durability is raised: whoever moves them next chooses another.
+            // Marks go back when the durability is raised. Those of others may be reached all the same.
             if line.herald == Some(number) {
                 line.herald = None;
+                drop(waiting);
+                waiters.marks_moved();
             }
             return Poll::Pending;
         }
@@ -245,6 +250,10 @@ impl Entry<'_> {
         let line = &mut waiting.lines[self.line];
         if let Some(index) = line.find(number) {
             line.all.remove(index);
+        }
+        #[cfg(test)]
+        if crate::lock::schedule::is_planted(crate::lock::schedule::Flaw::SilentHerald) {
+            line.herald.take_if(|herald| *herald == number);
         }
         let reached = if line.herald == Some(number) {
             line.sweep(|waiter| waiters.are_met(&waiter.conditions))

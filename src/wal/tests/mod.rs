@@ -7,6 +7,7 @@ mod concurrency;
 mod crash;
 mod failures;
 mod faults;
+mod schedules;
 mod space;
 mod tailing;
 
