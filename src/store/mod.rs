@@ -1,6 +1,8 @@
 //! Partitions, keys and values in memory. No I/O, no async, no knowledge of commands.
 
 pub mod access;
+// The address sanitizer sees only the allocations of the system's allocator.
+#[cfg(not(fuzzing))]
 mod allocator;
 mod blocks;
 mod buckets;
