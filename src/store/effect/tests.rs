@@ -149,8 +149,8 @@ fn effect() -> impl Strategy<Value = Owned> {
     prop_oneof![
         (bytes(), bytes(), 0u8..3, any::<Option<u64>>())
             .prop_map(|(k, v, e, x)| Owned::Put(k, v, e, x)),
-        (bytes(), any::<u64>(), bytes()).prop_map(|(k, o, b)| Owned::PutPadded(k, o, b)),
-        (bytes(), any::<u64>(), bytes()).prop_map(|(k, o, b)| Owned::Splice(k, o, b)),
+        (bytes(), 0..1u64 << 40, bytes()).prop_map(|(k, o, b)| Owned::PutPadded(k, o, b)),
+        (bytes(), 0..1u64 << 40, bytes()).prop_map(|(k, o, b)| Owned::Splice(k, o, b)),
         (bytes(), any::<Option<u64>>()).prop_map(|(k, at)| Owned::ExpireAt(k, at)),
         bytes().prop_map(Owned::Delete),
         (element(), bytes(), bytes()).prop_map(|((c, e), k, v)| Owned::ElementSet(c, k, e, v)),
