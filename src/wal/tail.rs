@@ -439,6 +439,10 @@ impl Tail {
             for chunk in std::mem::take(&mut self.pending) {
                 if let Some(file) = &chunk.file {
                     file.copy_in(&chunk.bytes, chunk.position);
+                    // The flusher has never heard of a segment that was full before it had a file.
+                    if chunk.segment < self.segment {
+                        self.sealed.push(file.clone());
+                    }
                 }
                 self.reuse(chunk.bytes);
             }
