@@ -61,6 +61,8 @@ fn log_seeds() -> Vec<Vec<u8>> {
     let mut seal = [0; RECORD_HEADER];
     (seal[0], seal[29]) = (RECORD_HEADER as u8, SEAL);
     seeds.push([&seeds[0], &seal[..], &seeds[2][1..]].concat());
+    // Bytes of a header can look like such an effect.
+    seeds.retain(|seed| !may_pad_much(seed));
     seeds
 }
 
