@@ -210,12 +210,13 @@ impl<'a> ReplyWriter<'a> {
 
     /// A verbatim string: text with a format of three letters (`txt`, `mkd`). In RESP2 a bulk string.
     pub fn verbatim(&mut self, format: &str, bytes: &[u8]) {
-        debug_assert_eq!(format.len(), 3);
+        // Scripts choose formats, and a letter may have several bytes.
+        let format = [0, 1, 2].map(|at| format.as_bytes().get(at).copied().unwrap_or(b' '));
         match self.version {
             RespVersion::Resp2 => self.bulk(bytes),
             RespVersion::Resp3 => {
                 self.length_header(b'=', format.len() + 1 + bytes.len());
-                self.raw(format.as_bytes());
+                self.raw(&format);
                 self.raw(b":");
                 self.raw(bytes);
                 self.raw(b"\r\n");
