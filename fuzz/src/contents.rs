@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::Included;
 
-use coterie::store::{Entry, Kind, Partition, Score};
+use coterie::store::{Entry, Kind, Partition, Score, Text};
 use coterie_protocol::DatabaseId;
 
 /// A key's value, whatever its form in memory.
@@ -44,12 +44,13 @@ pub fn value(entry: &Entry, now_ms: u64) -> Value {
     });
     if let Some(list) = entry.list() {
         assert!(
-            list.iter()
+            list.values().rev().eq(elements
+                .values()
                 .rev()
-                .eq(elements.values().rev().map(|(value, _)| value))
+                .map(|(value, _)| Text::from(&value[..])))
         );
         for (index, name) in elements.keys().enumerate() {
-            assert_eq!(list.at(index).unwrap().0.as_bytes(), name);
+            assert_eq!(list.value_at(index).unwrap().0.as_bytes(), name);
         }
     } else if let Some(stream) = entry.stream() {
         assert_eq!(stream.len(), elements.len());
@@ -65,12 +66,12 @@ pub fn value(entry: &Entry, now_ms: u64) -> Value {
         }
     } else if let Some(set) = entry.sorted_set() {
         assert!(
-            set.iter()
-                .is_sorted_by_key(|(member, score)| (score, member))
+            set.members()
+                .is_sorted_by_key(|(member, score)| (score, member.to_vec()))
         );
         assert!(
-            set.iter()
-                .map(|(member, _)| set.rank(member))
+            set.members()
+                .map(|(member, _)| set.rank(&member))
                 .eq((0..elements.len()).map(Some))
         );
     }

@@ -105,7 +105,7 @@ fn apply(changes: &[Change<'_>]) {
             copy.apply(database, &change.effect(entry.key()), START, &access);
         }
         let longer = copy.find(database, entry.key(), 0).unwrap().list().unwrap();
-        assert!(longer.iter().eq(list.iter().chain([&b"new"[..]])));
+        assert!(longer.values().eq(list.values().chain([b"new"[..].into()])));
     }
 }
 

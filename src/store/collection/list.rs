@@ -395,7 +395,12 @@ mod tests {
                 ListChange::Delete(position) => list.remove(&position),
             }
         }
-        assert!(ListView(Form::Object(&list)).iter().eq([b"a", b"b", b"c"]));
+        assert!(
+            ListView(Form::Object(&list))
+                .values()
+                .map(|it| it.to_vec())
+                .eq([b"a", b"b", b"c"])
+        );
     }
 
     proptest! {
