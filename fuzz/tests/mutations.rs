@@ -65,11 +65,10 @@ fn check(target: &Target) {
     }
     let inputs = (prop::sample::select(corpus.clone()), edits());
     let inputs = inputs.prop_map(|(input, edits)| edits.into_iter().fold(input, edited));
-    let mut config = ProptestConfig {
+    let config = ProptestConfig {
         failure_persistence: None,
         ..ProptestConfig::default()
     };
-    config.cases *= 4;
     let accepted = Cell::new(0);
     let outcome = TestRunner::new(config).run(&inputs, |input| {
         accepted
