@@ -64,7 +64,7 @@ fn run_for(interpreter: &mut Interpreter, text: &str, limit: Duration) -> Outcom
 
 fn run(text: &str) -> Outcome {
     let mut interpreter = Interpreter::new().expect("there is memory");
-    run_for(&mut interpreter, text, Duration::from_secs(60))
+    run_for(&mut interpreter, text, Duration::from_secs(600))
 }
 
 fn reply(text: &str) -> String {

@@ -123,7 +123,7 @@ pub enum Answer {
     Roots(Vec<PartitionId>),
     /// What a partition consists of.
     Leaves(Leaves),
-    /// Keys, and since when the partition is there: see [`Leaves::joined`].
+    /// Keys, and since when the partition is there: see `Leaves::joined`.
     Keys(Epoch, Vec<KeyDigest>),
     /// Stamped effects, and since when the partition is there.
     States(Epoch, #[serde(with = "whole")] Vec<u8>),
