@@ -446,6 +446,7 @@ impl Engine {
         (version, database): (Version, DatabaseId),
         effects: &[u8],
     ) -> Version {
+        guard.keep_to(version);
         let version = guard.adopt(version);
         let access = self.access_at(version.millis());
         let mut next = version;
@@ -518,6 +519,7 @@ impl Engine {
     pub fn begin_filling(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
         let mut guard = self.store.lock(partition);
         guard.change_copy(|copy| copy.fill(term))?;
+        guard.keep_to(Version::ZERO);
         self.log_copy(&mut guard);
         Ok(())
     }
@@ -603,7 +605,7 @@ impl Engine {
                 self.everywhere(),
             );
         }
-        guard.version().millis()
+        guard.time()
     }
 }
 

@@ -44,6 +44,9 @@ impl Partition {
             ordered.operations = Operations::default();
         }
         self.follows = !ordered.copy.leads();
+        if !self.follows {
+            self.wall_ms = u64::MAX;
+        }
         result
     }
 
@@ -96,6 +99,18 @@ impl Partition {
         let version = version.max(self.clock.last().successor());
         self.clock.observe(version);
         version
+    }
+
+    /// Lets nothing expire after the time of this version of the leader. The own versions may be ahead of it, since
+    /// changes that were not chosen.
+    pub(crate) fn keep_to(&mut self, leader: Version) {
+        let is_ahead = leader.millis() < self.version().millis();
+        self.wall_ms = if is_ahead { leader.millis() } else { u64::MAX };
+    }
+
+    /// Returns the time up to which keys have expired, in Unix milliseconds.
+    pub(crate) fn time(&self) -> u64 {
+        self.time_of(self.version())
     }
 
     pub(super) fn note_operation(

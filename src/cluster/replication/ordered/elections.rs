@@ -344,13 +344,23 @@ impl Replication {
         let barrier = self.commit_of(partition, end);
         let is_led = || self.engine.store().promised(partition) == (term, true);
         while is_led() {
-            let deadline = Instant::now() + ANSWERED_WITHIN;
+            let deadline = Instant::now() + CALM_LOOK_EVERY;
             // Replicas that follow another leader by now have not taken in what they acknowledge.
             if self.waiters.wait(&barrier, deadline).await.is_ok() && is_led() {
                 let leaders = &self.ordered.leaders;
                 leaders.settle(partition, before.term, before.end);
                 leaders.set_ready(partition);
                 return self.tell_of_start(partition).await;
+            }
+            // Replicas that a move has left behind never acknowledge the start.
+            if is_led()
+                && !self
+                    .ordered
+                    .leaders
+                    .began_with(partition, &self.routes().route(partition).sets())
+            {
+                self.give_up(partition, term);
+                self.ordered.look();
             }
         }
     }

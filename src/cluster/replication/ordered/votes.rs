@@ -168,7 +168,8 @@ impl Replication {
     }
 
     fn hear_of_leader(&self, leader: Actor, partition: PartitionId, term: Term, epoch: Epoch) {
-        if !self.exists(partition) || term.leader() != leader {
+        // The leader may have a later actor than this node knows of yet, and tells of its term only once.
+        if !self.exists(partition) || term.leader() < leader {
             return;
         }
         // The start of the term may never come, and a copy that leads gives no promises (R6).
