@@ -77,7 +77,7 @@ impl Round<'_, '_> {
         Ok(())
     }
 
-    /// Removes the leaving node once it holds nothing, and checks that it takes no write after a restart.
+    /// Removes the leaving node once it holds nothing, and checks that it comes to refuse writes after a restart.
     pub(super) fn finish_leaving(&mut self) -> Result {
         let Some(Leaving {
             node, id, through, ..
@@ -103,10 +103,25 @@ impl Round<'_, '_> {
         self.cluster.kill(&[node])?;
         self.revive(node)?;
         pause(500)?;
-        if self.cluster.ask(node, "SET removed 1").is_ok() {
-            return Err(Error::Violation(format!(
-                "node {node} takes a write after its removal"
-            )));
+        // A node that was down passes writes on until it has learned of its removal. They must reach the cluster.
+        let write = format!("SET removed {id}");
+        if self.cluster.ask(node, &write).is_ok() {
+            let seen = self
+                .cluster
+                .wait_for("a read", |cluster| cluster.ask(through, "GET removed"))?;
+            if !seen.contains(&id) {
+                return Err(Error::Violation(format!(
+                    "node {node} takes a write alone after its removal"
+                )));
+            }
+            self.cluster
+                .wait_for(
+                    &format!("node {node} to learn of its removal"),
+                    |cluster| match cluster.ask(node, &write) {
+                        Ok(_) => Err(io::Error::other("it takes writes")),
+                        Err(_) => Ok(()),
+                    },
+                )?;
         }
         self.cluster.kill(&[node])?;
         self.cluster.nodes.remove(&node);
