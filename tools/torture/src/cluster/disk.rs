@@ -155,7 +155,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Whatever is left goes with the namespace and the directory of the run.
+        // Leftovers go with the namespace and the directory of the run.
         let _ = output(command("umount").arg(&self.mount));
         let _ = fs::remove_dir(&self.mount);
         let _ = fs::remove_file(&self.image);
