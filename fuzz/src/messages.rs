@@ -6,6 +6,7 @@ use coterie::cluster::topology::{Change, JoinError, JoinRequest, Joined};
 use coterie::engine::{Modes, StartBody};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::internal::client::{self, ClientCall, ClientTopology};
+use coterie_protocol::internal::envelope::Envelope;
 use coterie_protocol::internal::pubsub::PubSubFrame;
 use coterie_protocol::internal::unit::Unit;
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,10 @@ const EXACT: [Codec; 5] = [
                 .for_each(|(number, state)| wire::put_difference(*number, state, out))
         }))
     },
-    |body| Some(PubSubFrame::decode(body).ok()?.encode()),
+    |body| match Envelope::decode(body) {
+        Ok(envelope) => Some(envelope.encode()),
+        Err(_) => Some(PubSubFrame::decode(body).ok()?.encode()),
+    },
     |body| Some(Unit::decode(body).ok()?.encode()),
 ];
 

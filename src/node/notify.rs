@@ -139,15 +139,15 @@ impl Node {
         }
     }
 
-    /// Forwards changed keys to nodes whose clients track keys, except to replicas of these keys. A replica tells its
-    /// own clients of every change that it makes or merges, and other nodes read the change from it only after that.
+    /// Forwards changed keys to nodes whose clients track keys. A replica of the keys needs that only behind a cut link:
+    /// it tells its own clients of every change that it makes or takes in.
     fn forward_changes(&self, replication: &Replication, notices: &[Notice]) {
         let theirs = self.remote.interest();
         if !theirs.tracking {
             return;
         }
+        let is_wanted = |interest: &Interest, _: &Peer| interest.tracking;
         if notices.contains(&Notice::Cleared) {
-            let is_wanted = |interest: &Interest, _: &Peer| interest.tracking;
             self.remote
                 .send(replication, is_wanted, &PubSubFrame::Cleared);
         }
@@ -158,10 +158,8 @@ impl Node {
             };
             let partition = self.engine.store().partition_of(key);
             let holders = routes.route(partition).all_holders();
-            let is_wanted =
-                |interest: &Interest, peer: &Peer| interest.tracking && holders & peer.bit() == 0;
             let frame = PubSubFrame::Changed(vec![key]);
-            self.remote.send(replication, is_wanted, &frame);
+            (self.remote).send_beside_log(replication, is_wanted, holders, &frame);
         }
     }
 

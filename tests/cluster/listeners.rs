@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::common::{Cluster, Connection, Link, Protocol, Reply, Setup, encode_command};
+use crate::common::{Cluster, Connection, Link, Path, Protocol, Reply, Setup, encode_command};
 
 fn words(words: &[&str]) -> Vec<Reply> {
     let bulk = |word: &&str| Reply::Bulk(word.as_bytes().to_vec());
@@ -206,4 +206,57 @@ fn a_flush_is_told_once_at_replicas() {
 #[test]
 fn a_flush_is_told_once_at_other_nodes() {
     a_flush_is_told_once(1);
+}
+
+/// Messages from just before the cut is noticed, and from while it heals, come too.
+#[test]
+fn messages_go_around_a_cut_link_once_and_in_order() {
+    let cluster = Cluster::start(Setup::new(3, Link::Network));
+    let (mut publisher, mut listener) = (cluster.client(0), cluster.client(2));
+    listener.run("SUBSCRIBE news");
+    let (network, mut sent) = (cluster.network(), 0);
+    let mut exchange = |count| {
+        for number in sent..sent + count {
+            publisher.run(&format!("PUBLISH news {number}"));
+        }
+        for number in sent..sent + count {
+            assert_eq!(listener.read().items()[2].text(), number.to_string());
+        }
+        sent += count;
+    };
+    exchange(1);
+    network.set_between(&[0], &[2], Path::CUT);
+    exchange(100);
+    network.heal();
+    cluster.eventually(|| {
+        exchange(20);
+        match cluster.sees_down(0, 2) {
+            Some(false) => Ok(()),
+            _ => Err("the link is not back".to_owned()),
+        }
+    });
+    (0..50).for_each(|_| exchange(20));
+}
+
+/// The log of the leader does not reach the reader's node, which otherwise tells its clients of changes.
+#[test]
+fn caches_behind_a_cut_link_are_told() {
+    let cluster = Cluster::start(Setup::new(3, Link::Network));
+    let (mut writer, mut reader) = (cluster.client(0), modern(&cluster, 2));
+    is_ok(&mut reader, "CLIENT TRACKING on BCAST");
+    let mut tell_all = |value: &str, reader: &mut Connection| {
+        let mut untold: BTreeSet<_> = (0..30).map(|n| format!("{value}:{n}")).collect();
+        for key in &untold {
+            is_ok(&mut writer, &format!("SET {key} v"));
+        }
+        while !untold.is_empty() {
+            for key in reader.read().items()[1].items() {
+                untold.remove(&key.text());
+            }
+        }
+    };
+    tell_all("before", &mut reader);
+    cluster.network().set_between(&[0], &[2], Path::CUT);
+    tell_all("unnoticed", &mut reader);
+    tell_all("noticed", &mut reader);
 }

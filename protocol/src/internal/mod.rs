@@ -35,6 +35,7 @@
 
 pub mod client;
 pub mod datagram;
+pub mod envelope;
 pub mod execute;
 pub mod frame;
 pub mod handshake;
@@ -53,9 +54,11 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 2;
+pub const NEWEST_VERSION: u16 = 3;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
+/// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
+pub const DETOUR_VERSION: u16 = 3;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

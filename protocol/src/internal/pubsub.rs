@@ -16,8 +16,8 @@
 //!
 //! Messages on channels are sent to all nodes, messages on shard channels to the replicas of the channel's partition
 //! and to nodes with subscribers of any shard channel, and the rest only to nodes with interested clients. Delivery is
-//! at most once: frames are neither acknowledged nor retried. A node that has not sent its interest yet gets everything
-//! but events.
+//! at most once: frames are not acknowledged, and repeated only in an [`envelope`](super::envelope). A node that has not
+//! sent its interest yet gets everything but events.
 
 use super::Fields;
 use super::execute::{Malformed, put_bytes, take_bytes};

@@ -4,6 +4,7 @@
 //! subscribers while the channel's shard is locked, so that every subscriber of a channel sees its messages in the same
 //! order. It is encoded once per protocol version.
 
+mod detours;
 mod outbox;
 mod remote;
 mod subscriptions;

@@ -3,7 +3,7 @@
 //! Messages on channels go to every node, since a client that has just subscribed on one node must not miss what is
 //! published on another. For shard channels, events and tracked keys, each node announces whether its clients use any,
 //! whenever that changes and when a connection comes up. Sending never blocks: a message is lost if it does not fit
-//! into the buffer of a link, or if the link is down.
+//! into the buffer of a link, or if the node can't be reached in any way (`detours.rs`).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,10 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::lock::{Mutex, place};
 use coterie_protocol::NodeId;
+use coterie_protocol::internal::envelope::{Envelope, Leg};
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
 
+use super::detours::{Arrivals, Detours, Receivers, pass_on};
+use crate::cluster::replication::peers::NodeSet;
 use crate::cluster::replication::{Peer, Replication};
-use crate::cluster::transport::Service;
 use crate::node::Node;
 
 /// Subscription state of one other node.
@@ -24,12 +26,15 @@ struct Other {
     theirs: Option<Interest>,
     /// The last announcement sent to it.
     told: Option<Interest>,
+    arrivals: Arrivals,
 }
 
 /// Subscription state of all other nodes.
 #[derive(Default)]
 pub struct Remote {
     others: Mutex<HashMap<NodeId, Other>, { place::TABLE }>,
+    /// Held while a frame is sent, so that frames leave in the order of their numbers.
+    detours: Mutex<Detours, { place::ENTRY }>,
     /// Whether a node has yet to receive the latest announcement.
     is_behind: AtomicBool,
 }
@@ -81,9 +86,11 @@ impl Remote {
             }
             let other = others.entry(peer.id).or_default();
             if other.told != Some(interest) {
-                let sent = peer
-                    .link()
-                    .is_some_and(|link| link.send(Service::PubSub, &body).is_ok());
+                let (mut detours, all) = (self.detours.lock(), peer.bit());
+                let (to, followers) = (std::slice::from_ref(peer), 0);
+                // Behind a cut link, a node may restart unnoticed: it is told again and again.
+                let sent = detours.send(to, Receivers { all, followers }, body.clone())
+                    && detours.is_direct(peer);
                 other.told = sent.then_some(interest);
                 is_behind |= !sent;
             }
@@ -98,30 +105,49 @@ impl Remote {
         is_wanted: impl Fn(&Interest, &Peer) -> bool,
         frame: &PubSubFrame<'_>,
     ) {
-        let receivers: Vec<Arc<Peer>> = {
-            let others = self.others.lock();
-            let interest = |peer: &Peer| {
-                let other = others.get(&peer.id).and_then(|other| other.theirs);
-                other.unwrap_or(Interest::UNKNOWN)
-            };
-            let peers = replication.peers.all();
-            let wanting = peers.iter().skip(1);
-            wanting
-                .filter(|peer| peer.is_connected() && is_wanted(&interest(peer), peer))
-                .cloned()
-                .collect()
+        self.send_beside_log(replication, is_wanted, 0, frame);
+    }
+
+    /// The same for a frame that `followers` need only while the link to them is cut: the log tells them as much.
+    pub(crate) fn send_beside_log(
+        &self,
+        replication: &Replication,
+        is_wanted: impl Fn(&Interest, &Peer) -> bool,
+        followers: NodeSet,
+        frame: &PubSubFrame<'_>,
+    ) {
+        let (peers, others) = (replication.peers.all(), self.others.lock());
+        let interest = |peer: &Peer| {
+            let other = others.get(&peer.id).and_then(|other| other.theirs);
+            other.unwrap_or(Interest::UNKNOWN)
         };
-        if receivers.is_empty() {
-            return;
+        let wanting = (peers.iter().skip(1)).filter(|peer| is_wanted(&interest(peer), peer));
+        let all = wanting.fold(0, |all, peer| all | peer.bit());
+        drop(others);
+        if all != 0 {
+            let (receivers, bytes) = (Receivers { all, followers }, frame.encode());
+            self.detours.lock().send(&peers, receivers, bytes);
         }
-        let body = frame.encode();
-        for peer in receivers {
-            if let Some(link) = peer.link()
-                && let Err(error) = link.send(Service::PubSub, &body)
-            {
-                tracing::debug!(peer = %peer.id, %error, "pub/sub message lost: it could not be sent to a node");
-            }
+    }
+
+    /// Has frames be numbered above those of earlier runs of this node, which ended before this time.
+    pub(crate) fn begin_life(&self, life_ms: u64) {
+        self.detours.lock().begin_life(life_ms);
+    }
+
+    /// Chooses the routes to other nodes. To be called now and then, and when a link has changed.
+    pub(crate) fn steer(&self, replication: &Replication) {
+        let missed = self.detours.lock().steer(replication);
+        if missed != 0 {
+            let is_wanted =
+                |interest: &Interest, peer: &Peer| interest.tracking && missed & peer.bit() != 0;
+            self.send(replication, is_wanted, &PubSubFrame::Cleared);
         }
+    }
+
+    fn admit(&self, origin: NodeId, envelope: &Envelope<'_>) -> bool {
+        let mut others = self.others.lock();
+        others.entry(origin).or_default().arrivals.admit(envelope)
     }
 }
 
@@ -156,8 +182,27 @@ impl Node {
         receivers
     }
 
-    /// Handles a frame from another node.
+    /// Handles a frame from another node, in an envelope or not.
     pub(crate) fn hear(&self, from: NodeId, body: &[u8]) {
+        let Ok(envelope) = Envelope::decode(body) else {
+            return self.take_frame(from, body);
+        };
+        let origin = match envelope.leg {
+            Leg::Direct => from,
+            Leg::From(origin) => origin,
+            Leg::To(to) => {
+                if let Some(replication) = self.others() {
+                    pass_on(replication, (from, to), envelope);
+                }
+                return;
+            }
+        };
+        if self.remote.admit(origin, &envelope) {
+            self.take_frame(origin, envelope.frame);
+        }
+    }
+
+    fn take_frame(&self, from: NodeId, body: &[u8]) {
         let limit = self.config.load().client_output_buffer_limit.pubsub;
         match PubSubFrame::decode(body) {
             Ok(PubSubFrame::Interest(interest)) => {

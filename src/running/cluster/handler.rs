@@ -127,6 +127,7 @@ impl Handler for Dispatch {
         if let Some(cluster) = self.cluster.get() {
             cluster.membership.link_changed(peer, up);
             cluster.replication.link_changed(peer, up);
+            self.node.remote.steer(&cluster.replication);
         }
         if up {
             self.node.remote.reconnected(peer);

@@ -359,6 +359,7 @@ impl Begin {
         let replication = self.replication(current, is_back).await?;
         let life = topology.begin_life(self.latest_ms()).await;
         replication.begin_life(life.time_ms);
+        node.remote.begin_life(life.time_ms);
         self.compare_policy(&topology.current());
         replication.configure(&self.config);
         let members = topology.current();

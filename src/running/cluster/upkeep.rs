@@ -1,6 +1,7 @@
 //! Tasks that run as long as a node is part of a cluster.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{ClusterNode, introduction, removal, search};
 use crate::cluster::membership::Membership;
@@ -8,6 +9,9 @@ use crate::cluster::replication::{self, Replication, ordered};
 use crate::cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
 use crate::lasting::lasting;
 use crate::running::background;
+
+/// How often it is looked whether published messages need another route.
+const STEERED_EVERY: Duration = Duration::from_millis(20);
 
 /// State that the tasks share.
 #[derive(Clone)]
@@ -40,6 +44,7 @@ impl Upkeep {
         self.keep("introduction", introduction::introduce);
         self.keep("search", search::search);
         self.keep("life", keep_life);
+        self.keep("detours", steer_messages);
     }
 
     fn keep<F>(&self, name: &'static str, work: fn(Upkeep) -> F)
@@ -101,6 +106,17 @@ async fn follow_log(upkeep: Upkeep) {
     let mut progress = replication.engine.log().progress_watch();
     while progress.changed().await.is_ok() {
         replication.waiters.marks_moved();
+    }
+}
+
+/// Routes published messages around cut links.
+async fn steer_messages(upkeep: Upkeep) {
+    let (node, replication) = (&upkeep.cluster.node, &upkeep.replication);
+    replication.joined().await;
+    let mut ticks = crate::clock::ticks(STEERED_EVERY);
+    loop {
+        node.remote.steer(replication);
+        ticks.tick().await;
     }
 }
 

@@ -1,0 +1,254 @@
+//! Brings pub/sub frames to other nodes: directly, or through a third node while a link is cut (R15).
+//!
+//! A cut is noticed only after a while, and a connection that breaks loses what was in it. So frames are numbered, and
+//! the latest ones are repeated whenever the route to a node changes. The receiver drops those that it has had.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use coterie_protocol::NodeId;
+use coterie_protocol::internal::DETOUR_VERSION;
+use coterie_protocol::internal::envelope::{Envelope, Leg};
+
+use crate::cluster::replication::peers::NodeSet;
+use crate::cluster::replication::{Peer, Replication};
+use crate::cluster::transport::{Link, Service};
+
+/// How long frames are kept: several times as long as it takes to notice a cut.
+const KEPT_FOR: Duration = Duration::from_secs(1);
+/// Limit of the memory of kept frames, in bytes.
+const KEPT_BYTES_MAX: usize = 4 << 20;
+
+/// The nodes that a frame is for.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Receivers {
+    pub all: NodeSet,
+    /// Those of them that learn the same from this node's log, unless the link to them is cut.
+    pub followers: NodeSet,
+}
+
+/// The connection on which frames for a node leave.
+#[derive(Clone)]
+struct Route {
+    link: Arc<Link>,
+    connected_since: Instant,
+    /// Whether the node at its end reads envelopes.
+    has_envelopes: bool,
+}
+
+impl Route {
+    fn over(peer: &Peer) -> Option<Route> {
+        let link = peer.link()?;
+        let status = link.status();
+        Some(Route {
+            link,
+            connected_since: status.connected_since?,
+            has_envelopes: status.version >= DETOUR_VERSION,
+        })
+    }
+
+    fn is(&self, other: &Route) -> bool {
+        Arc::ptr_eq(&self.link, &other.link) && self.connected_since == other.connected_since
+    }
+
+    fn is_detour_to(&self, peer: &Peer) -> bool {
+        self.link.peer() != peer.id
+    }
+
+    /// Sends a frame, if it is for the peer. Returns whether nothing was lost.
+    fn send(&self, to: &Peer, frame: &Kept, is_repeated: bool) -> bool {
+        let Receivers { all, followers } = frame.receivers;
+        let (leg, receivers) = match self.is_detour_to(to) {
+            true => (Leg::To(to.id), all),
+            false => (Leg::Direct, all & !followers),
+        };
+        if receivers & to.bit() == 0 || is_repeated && !self.has_envelopes {
+            return true;
+        }
+        let envelope = Envelope {
+            leg,
+            number: frame.number,
+            is_repeated,
+            frame: &frame.bytes,
+        };
+        let sent = match self.has_envelopes {
+            true => self.link.send(Service::PubSub, &envelope.encode()),
+            false => self.link.send(Service::PubSub, &frame.bytes),
+        };
+        if let Err(error) = sent {
+            tracing::debug!(peer = %to.id, %error, "a pub/sub frame could not be sent");
+        }
+        sent.is_ok()
+    }
+}
+
+struct Kept {
+    number: u64,
+    at: Instant,
+    receivers: Receivers,
+    bytes: Vec<u8>,
+}
+
+impl Kept {
+    fn memory(&self) -> usize {
+        size_of::<Kept>() + self.bytes.capacity()
+    }
+}
+
+/// The routes to other nodes, and the latest frames.
+#[derive(Default)]
+pub(super) struct Detours {
+    routes: HashMap<NodeId, Route>,
+    /// Number of the last frame.
+    number: u64,
+    kept: VecDeque<Kept>,
+    kept_bytes: usize,
+    /// When the latest frame was sent that had to go before its time.
+    overflowed_at: Option<Instant>,
+}
+
+impl Detours {
+    /// Has numbers go on behind those of earlier runs of this node, which ended before this time.
+    pub fn begin_life(&mut self, life_ms: u64) {
+        self.number = self.number.max(life_ms << 20);
+    }
+
+    /// Returns whether frames for a node go straight to it.
+    pub fn is_direct(&self, peer: &Peer) -> bool {
+        let route = self.routes.get(&peer.id);
+        route.is_some_and(|route| !route.is_detour_to(peer))
+    }
+
+    /// Sends a frame. Returns whether it is on its way to all receivers.
+    pub fn send(&mut self, peers: &[Arc<Peer>], receivers: Receivers, bytes: Vec<u8>) -> bool {
+        self.number += 1;
+        let frame = Kept {
+            number: self.number,
+            at: Instant::now(),
+            receivers,
+            bytes,
+        };
+        let mut is_sent = true;
+        for peer in peers.iter().filter(|peer| peer.bit() & receivers.all != 0) {
+            let route = self.routes.get(&peer.id);
+            is_sent &= route.is_some_and(|route| route.send(peer, &frame, false));
+        }
+        self.kept_bytes += frame.memory();
+        self.kept.push_back(frame);
+        while self.kept_bytes > KEPT_BYTES_MAX {
+            self.overflowed_at = self.forget_first();
+        }
+        is_sent
+    }
+
+    /// Returns when that frame was sent.
+    fn forget_first(&mut self) -> Option<Instant> {
+        let first = self.kept.pop_front()?;
+        self.kept_bytes -= first.memory();
+        if self.kept.is_empty() {
+            self.kept.shrink_to(16);
+        }
+        Some(first.at)
+    }
+
+    /// Chooses the route to each member, and repeats the latest frames on new routes. Returns the members that have a
+    /// new route and may have missed frames all the same.
+    pub fn steer(&mut self, replication: &Replication) -> NodeSet {
+        let (peers, routes) = (replication.peers.all(), replication.routes());
+        let members = &routes.topology.members;
+        let others = || (peers.iter().skip(1)).filter(|peer| members.contains_key(&peer.id));
+        self.routes.retain(|id, _| members.contains_key(id));
+        let mut changed = 0;
+        for peer in others() {
+            let route = if peer.is_live() || !peer.is_out_of_reach() {
+                Route::over(peer)
+            } else {
+                let live = others().filter(|third| third.is_live());
+                let mut detours = live.filter_map(|third| Route::over(third));
+                (detours.find(|route| route.has_envelopes)).or_else(|| Route::over(peer))
+            };
+            let before = self.routes.get(&peer.id);
+            if let Some(route) = route.filter(|route| !before.is_some_and(|it| it.is(route))) {
+                for frame in &self.kept {
+                    route.send(peer, frame, true);
+                }
+                self.routes.insert(peer.id, route);
+                changed |= peer.bit();
+            }
+        }
+        while (self.kept.front()).is_some_and(|first| first.at.elapsed() > KEPT_FOR) {
+            self.forget_first();
+        }
+        match self.overflowed_at {
+            Some(at) if at.elapsed() <= KEPT_FOR => changed,
+            _ => 0,
+        }
+    }
+}
+
+/// The number of the last frame from one node.
+#[derive(Default)]
+pub(super) struct Arrivals(Option<u64>);
+
+impl Arrivals {
+    /// Returns whether a frame is news. Repetitions before the first new frame may have reached this node before it
+    /// restarted.
+    pub fn admit(&mut self, envelope: &Envelope<'_>) -> bool {
+        let is_news = match self.0 {
+            Some(last) => envelope.number > last,
+            None => !envelope.is_repeated,
+        };
+        if is_news {
+            self.0 = Some(envelope.number);
+        }
+        is_news
+    }
+}
+
+/// Sends an envelope on to its receiver.
+pub(super) fn pass_on(replication: &Replication, (from, to): (NodeId, NodeId), sent: Envelope<'_>) {
+    let route = replication.peers.find(to).and_then(|to| Route::over(&to));
+    if let Some(route) = route.filter(|route| route.has_envelopes) {
+        let leg = Leg::From(from);
+        // Delivery is at most once.
+        let _ = (route.link).send(Service::PubSub, &Envelope { leg, ..sent }.encode());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frame_is_admitted_once_and_not_after_a_later_one() {
+        let mut arrivals = Arrivals::default();
+        let mut admit = |number, is_repeated| {
+            arrivals.admit(&Envelope {
+                leg: Leg::Direct,
+                number,
+                is_repeated,
+                frame: &[],
+            })
+        };
+        assert!(!admit(4, true), "the last run of this node may have had it");
+        assert!(admit(5, false));
+        assert!(!admit(5, true) && admit(6, true) && admit(8, false));
+        assert!(!admit(6, false) && !admit(7, false), "the link has healed");
+    }
+
+    #[test]
+    fn kept_frames_are_bounded() {
+        let mut detours = Detours::default();
+        for bytes in [
+            10,
+            KEPT_BYTES_MAX / 2,
+            KEPT_BYTES_MAX / 2,
+            2 * KEPT_BYTES_MAX,
+        ] {
+            detours.send(&[], Receivers::default(), vec![0; bytes]);
+            assert!(detours.kept_bytes <= KEPT_BYTES_MAX);
+        }
+        assert!(detours.kept.is_empty() && detours.overflowed_at.is_some());
+    }
+}
