@@ -66,6 +66,7 @@ mod transactions;
 mod unit;
 mod value;
 mod wait;
+mod whole_partitions;
 
 pub use acl::{known_commands, load_at_start as load_users};
 pub use aside::{Haste, run_aside};

@@ -21,12 +21,11 @@ use super::perform::perform;
 use super::routing::{MOVING, Router, may_execute};
 use super::spec::{CommandSpec, Flags, Parts};
 use super::time_limit::{answer_within, request_bytes, time_limit};
-use crate::cluster::replication::ordered::Leader;
-use crate::cluster::replication::routes::{Route, Routes};
+use super::whole_partitions::WholePartitions;
 use crate::cluster::replication::{Operation, Peer, Replication, wire};
-use crate::cluster::topology::{BoxFuture, Policy};
+use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::{CallError, Service};
-use crate::commands::session::{Consistency, Origin, Session};
+use crate::commands::session::{Origin, Session};
 use crate::engine::Scope;
 use crate::node::Node;
 use crate::node::cluster_view::own_share;
@@ -341,94 +340,6 @@ fn not_answered(origin: &Origin) -> Vec<u8> {
     let mut out = Vec::new();
     ReplyWriter::new(&mut out, origin.resp).error(NOT_ANSWERED);
     out
-}
-
-/// Finds the node that answers for a whole partition, where no quorum is asked for each key.
-pub struct WholePartitions {
-    node: Arc<Node>,
-    routes: Arc<Routes>,
-    policy: Policy,
-    database: DatabaseId,
-    /// Whether a node's own data is good enough, even if it may have missed writes.
-    takes_any: bool,
-    /// Whether another node has chosen this one.
-    is_sent: bool,
-}
-
-impl WholePartitions {
-    /// Prepares for requests of a client. `None` on a single node, which answers for everything.
-    pub fn new(node: &Arc<Node>, origin: &Origin) -> Option<Self> {
-        let replication = node.replication()?;
-        if !replication.is_clustered() {
-            return None;
-        }
-        let routes = replication.routes();
-        let policy = routes.policy(origin.database);
-        let Consistency {
-            read, local_reads, ..
-        } = origin.consistency;
-        let level = read.unwrap_or(policy.read_quorum);
-        let replicas = usize::from(policy.replicas);
-        Some(WholePartitions {
-            node: node.clone(),
-            routes,
-            policy,
-            database: origin.database,
-            is_sent: origin.forwarded,
-            takes_any: local_reads && read.is_none() || level.of(replicas) <= 1,
-        })
-    }
-
-    /// Returns whether this node answers for a partition.
-    pub fn is_here(&self, partition: PartitionId) -> bool {
-        let route = self.routes.route(partition);
-        if let Some(replication) = self.leaders(partition) {
-            let leads = || matches!(replication.leader(partition), Leader::Own(_));
-            return self.takes_any && route.is_local(&self.policy) || leads();
-        }
-        route.is_local(&self.policy)
-            && (self.takes_any
-                || self.is_sent
-                || !self.is_behind(partition)
-                || self.other(route).is_none())
-    }
-
-    /// Returns what knows the leader of a partition, if the database has one there: only the leader knows everything.
-    fn leaders(&self, partition: PartitionId) -> Option<&Arc<Replication>> {
-        let replication = self.node.replication()?;
-        let half = replication.half_of(partition, self.database);
-        (half == Half::Ordered).then_some(replication)
-    }
-
-    fn is_behind(&self, partition: PartitionId) -> bool {
-        let replication = self.node.replication();
-        replication.is_some_and(|replication| replication.is_behind(partition))
-    }
-
-    fn other(&self, route: &Route) -> Option<Arc<Peer>> {
-        let mut readers = route.readers(&self.policy).iter();
-        readers
-            .find(|peer| peer.index != 0 && peer.is_live())
-            .cloned()
-    }
-
-    /// Returns the node that answers for a partition; `None` if no live node can.
-    fn peer(&self, partition: PartitionId) -> Option<Arc<Peer>> {
-        let route = self.routes.route(partition);
-        if self.is_here(partition) {
-            let replication = self.node.replication()?;
-            return Some(replication.peers.own());
-        }
-        if let Some(replication) = self.leaders(partition) {
-            return match replication.leader(partition) {
-                // It may have to pass the request on.
-                Leader::Peer(peer) => Some(peer),
-                _ => None,
-            };
-        }
-        let other = self.other(route);
-        other.or_else(|| route.first_live(&self.policy).cloned())
-    }
 }
 
 /// Distributes partitions over the nodes that answer for them. `None` if a partition has no live replica.

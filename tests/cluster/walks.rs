@@ -168,3 +168,25 @@ fn a_walk_goes_on_when_its_node_dies() {
     };
     assert_eq!(size, 2 * KEYS as i64 + 1);
 }
+
+/// The node finds the requests when it wakes up, perhaps before it finds that others lead by now.
+#[test]
+fn a_node_that_was_frozen_does_not_count_its_old_copy() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    let (mut frozen, mut other) = (cluster.client(0), cluster.client(1));
+    for round in 1..=3 {
+        cluster.wait_until_all_lead();
+        cluster.stop(0);
+        for n in 0..50 {
+            cluster.eventually(|| match other.run(&format!("SET key:{round}:{n} v")) {
+                reply if reply.is_ok() => Ok(()),
+                reply => Err(reply.to_string()),
+            });
+        }
+        frozen.send(b"DBSIZE\r\nKEYS *\r\n").expect("it is open");
+        cluster.cont(0);
+        let (size, keys) = (frozen.read(), frozen.read());
+        assert!(size.is_error("CLUSTERDOWN") || size.integer() == Some(round * 50));
+        assert!(keys.is_error("CLUSTERDOWN") || keys.items().len() as i64 == round * 50);
+    }
+}

@@ -14,10 +14,11 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespVersion, frame};
 
 use super::call::at_once;
+use super::conclude::error;
 use super::routing::MOVING;
 use super::session::Origin;
-use super::spanning::WholePartitions;
 use super::value::kind_name;
+use super::whole_partitions::WholePartitions;
 use super::{CommandError, Control, Deferred, spanning};
 use crate::node::Node;
 use crate::store::{Entry, Half, View};
@@ -78,7 +79,10 @@ fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = control.session.origin.resp;
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(names(walk.over(transaction), filter, resp)),
-        None => Box::pin(names(walk.over(control.node.clone()), filter, resp)),
+        None => leased(
+            control,
+            names(walk.over(control.node.clone()), filter, resp),
+        ),
     })
 }
 
@@ -143,7 +147,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     }
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(slice.of(walk.over(transaction))),
-        None => Box::pin(slice.of(walk.over(control.node.clone()))),
+        None => leased(control, slice.of(walk.over(control.node.clone()))),
     })
 }
 
@@ -250,7 +254,24 @@ fn randomkey(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         Some(transaction) => at_once(choice.of(transaction, walk.over(transaction))),
         None => {
             let node = control.node.clone();
-            Box::pin(choice.of(node.clone(), walk.over(node)))
+            leased(control, choice.of(node.clone(), walk.over(node)))
+        }
+    })
+}
+
+/// Has a reply made from this node's data once it is sure that no other node has taken its partitions over (R8).
+fn leased(
+    control: &Control<'_, '_>,
+    reply: impl Future<Output = Vec<u8>> + Send + 'static,
+) -> Deferred {
+    let Some(whole) = WholePartitions::new(control.node, &control.session.origin) else {
+        return Box::pin(reply);
+    };
+    let (led, resp) = (whole.led(asked(control)), control.session.origin.resp);
+    Box::pin(async move {
+        match whole.confirm(led).await {
+            true => reply.await,
+            false => error(resp, &MOVING.to_line()),
         }
     })
 }
@@ -362,7 +383,10 @@ fn dbsize(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (database, partitions) = (control.session.origin.database, asked(control));
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(size(transaction, database, partitions, resp)),
-        None => Box::pin(size(control.node.clone(), database, partitions, resp)),
+        None => leased(
+            control,
+            size(control.node.clone(), database, partitions, resp),
+        ),
     })
 }
 

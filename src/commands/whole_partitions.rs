@@ -1,0 +1,128 @@
+//! Finds the node that answers for a whole partition, for commands without keys such as `SCAN`.
+
+use std::sync::Arc;
+
+use coterie_protocol::{DatabaseId, PartitionId};
+use tokio::time::Instant;
+
+use super::session::{Consistency, Origin};
+use super::time_limit::time_limit;
+use crate::clock::now_ns;
+use crate::cluster::replication::ordered::Leader;
+use crate::cluster::replication::routes::{Route, Routes};
+use crate::cluster::replication::{Peer, Replication};
+use crate::cluster::topology::Policy;
+use crate::node::Node;
+use crate::order::Term;
+use crate::store::Half;
+
+/// See the module.
+pub struct WholePartitions {
+    node: Arc<Node>,
+    routes: Arc<Routes>,
+    policy: Policy,
+    database: DatabaseId,
+    /// Whether a node's own data is good enough, even if it may have missed writes.
+    takes_any: bool,
+    /// Whether another node has chosen this one.
+    is_sent: bool,
+}
+
+impl WholePartitions {
+    /// Prepares for requests of a client. `None` on a single node, which answers for everything.
+    pub fn new(node: &Arc<Node>, origin: &Origin) -> Option<Self> {
+        let replication = node.replication()?;
+        if !replication.is_clustered() {
+            return None;
+        }
+        let routes = replication.routes();
+        let policy = routes.policy(origin.database);
+        let Consistency {
+            read, local_reads, ..
+        } = origin.consistency;
+        let level = read.unwrap_or(policy.read_quorum);
+        let replicas = usize::from(policy.replicas);
+        Some(WholePartitions {
+            node: node.clone(),
+            routes,
+            policy,
+            database: origin.database,
+            is_sent: origin.forwarded,
+            takes_any: local_reads && read.is_none() || level.of(replicas) <= 1,
+        })
+    }
+
+    /// Returns whether this node answers for a partition.
+    pub fn is_here(&self, partition: PartitionId) -> bool {
+        let route = self.routes.route(partition);
+        if let Some(replication) = self.leaders(partition) {
+            let leads = || matches!(replication.leader(partition), Leader::Own(_));
+            return self.takes_any && route.is_local(&self.policy) || leads();
+        }
+        route.is_local(&self.policy)
+            && (self.takes_any
+                || self.is_sent
+                || !self.is_behind(partition)
+                || self.other(route).is_none())
+    }
+
+    /// Returns those of some partitions for which this node answers as their leader, with their terms.
+    pub(super) fn led(&self, partitions: Vec<PartitionId>) -> Vec<(PartitionId, Term)> {
+        let led = |partition| match self.leaders(partition)?.leader(partition) {
+            Leader::Own(term) if !self.takes_any => Some((partition, term)),
+            _ => None,
+        };
+        partitions.into_iter().filter_map(led).collect()
+    }
+
+    /// Returns whether these terms still went on when it was called.
+    pub(super) async fn confirm(&self, led: Vec<(PartitionId, Term)>) -> bool {
+        let (called_ns, deadline) = (now_ns(), Instant::now() + time_limit(&self.node, 0));
+        for (partition, term) in led {
+            if let Some(replication) = self.node.replication()
+                && !(replication.ordered.leaders).has_lease(partition, term, called_ns)
+                && !replication.confirm_lease(partition, term, deadline).await
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns what knows the leader of a partition, if the database has one there: only the leader knows everything.
+    fn leaders(&self, partition: PartitionId) -> Option<&Arc<Replication>> {
+        let replication = self.node.replication()?;
+        let half = replication.half_of(partition, self.database);
+        (half == Half::Ordered).then_some(replication)
+    }
+
+    fn is_behind(&self, partition: PartitionId) -> bool {
+        let replication = self.node.replication();
+        replication.is_some_and(|replication| replication.is_behind(partition))
+    }
+
+    fn other(&self, route: &Route) -> Option<Arc<Peer>> {
+        let mut readers = route.readers(&self.policy).iter();
+        readers
+            .find(|peer| peer.index != 0 && peer.is_live())
+            .cloned()
+    }
+
+    /// Returns the node that answers for a partition; `None` if no live node can.
+    pub(super) fn peer(&self, partition: PartitionId) -> Option<Arc<Peer>> {
+        let route = self.routes.route(partition);
+        if self.is_here(partition) {
+            let replication = self.node.replication()?;
+            return Some(replication.peers.own());
+        }
+        if let Some(replication) = self.leaders(partition) {
+            return match replication.leader(partition) {
+                // It may have to pass the request on.
+                Leader::Peer(peer) => Some(peer),
+                _ => None,
+            };
+        }
+        let other = self.other(route);
+        other.or_else(|| route.first_live(&self.policy).cloned())
+    }
+}
