@@ -13,7 +13,6 @@ use crate::cluster::replication::routes::{Route, Routes};
 use crate::cluster::replication::{Peer, Replication};
 use crate::cluster::topology::Policy;
 use crate::node::Node;
-use crate::order::Term;
 use crate::store::Half;
 
 /// See the module.
@@ -66,20 +65,12 @@ impl WholePartitions {
                 || self.other(route).is_none())
     }
 
-    /// Returns those of some partitions for which this node answers as their leader, with their terms.
-    pub(super) fn led(&self, partitions: Vec<PartitionId>) -> Vec<(PartitionId, Term)> {
-        let led = |partition| match self.leaders(partition)?.leader(partition) {
-            Leader::Own(term) if !self.takes_any => Some((partition, term)),
-            _ => None,
-        };
-        partitions.into_iter().filter_map(led).collect()
-    }
-
-    /// Returns whether these terms still went on when it was called.
-    pub(super) async fn confirm(&self, led: Vec<(PartitionId, Term)>) -> bool {
+    /// Returns whether this node's terms in those of some partitions that it leads still went on when it was called.
+    pub(super) async fn confirm_leases(&self, partitions: Vec<PartitionId>) -> bool {
         let (called_ns, deadline) = (now_ns(), Instant::now() + time_limit(&self.node, 0));
-        for (partition, term) in led {
-            if let Some(replication) = self.node.replication()
+        for partition in partitions.into_iter().filter(|_| !self.takes_any) {
+            if let Some(replication) = self.leaders(partition)
+                && let Leader::Own(term) = replication.leader(partition)
                 && !(replication.ordered.leaders).has_lease(partition, term, called_ns)
                 && !replication.confirm_lease(partition, term, deadline).await
             {
@@ -87,6 +78,12 @@ impl WholePartitions {
             }
         }
         true
+    }
+
+    /// Returns whether this node has lost none of the partitions that it was to answer for as their leader.
+    pub(super) fn is_still_here(&self, partitions: &[PartitionId]) -> bool {
+        let mut ordered = partitions.iter().filter(|id| self.leaders(**id).is_some());
+        ordered.all(|id| self.is_here(*id))
     }
 
     /// Returns what knows the leader of a partition, if the database has one there: only the leader knows everything.

@@ -139,15 +139,15 @@ impl Node {
         }
     }
 
-    /// Forwards changed keys to nodes whose clients track keys. A replica of the keys needs that only behind a cut link:
+    /// Forwards changed keys to nodes whose clients track keys. A replica of the keys needs that only if its link to the leader is cut:
     /// it tells its own clients of every change that it makes or takes in.
     fn forward_changes(&self, replication: &Replication, notices: &[Notice]) {
         let theirs = self.remote.interest();
         if !theirs.tracking {
             return;
         }
-        let is_wanted = |interest: &Interest, _: &Peer| interest.tracking;
         if notices.contains(&Notice::Cleared) {
+            let is_wanted = |interest: &Interest, _: &Peer| interest.tracking;
             self.remote
                 .send(replication, is_wanted, &PubSubFrame::Cleared);
         }
@@ -158,6 +158,10 @@ impl Node {
             };
             let partition = self.engine.store().partition_of(key);
             let holders = routes.route(partition).all_holders();
+            let (_, leads) = self.engine.store().promised(partition);
+            let is_wanted = |interest: &Interest, peer: &Peer| {
+                interest.tracking && (leads || holders & peer.bit() == 0)
+            };
             let frame = PubSubFrame::Changed(vec![key]);
             (self.remote).send_beside_log(replication, is_wanted, holders, &frame);
         }

@@ -248,6 +248,7 @@ fn caches_behind_a_cut_link_are_told() {
         let mut untold: BTreeSet<_> = (0..30).map(|n| format!("{value}:{n}")).collect();
         for key in &untold {
             is_ok(&mut writer, &format!("SET {key} v"));
+            writer.run("PUBLISH unheard between");
         }
         while !untold.is_empty() {
             for key in reader.read().items()[1].items() {

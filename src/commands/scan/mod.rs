@@ -81,6 +81,7 @@ fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         Some(transaction) => at_once(names(walk.over(transaction), filter, resp)),
         None => leased(
             control,
+            asked(control),
             names(walk.over(control.node.clone()), filter, resp),
         ),
     })
@@ -147,7 +148,11 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     }
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(slice.of(walk.over(transaction))),
-        None => leased(control, slice.of(walk.over(control.node.clone()))),
+        None => leased(
+            control,
+            walk.partition().into_iter().collect(),
+            slice.of(walk.over(control.node.clone())),
+        ),
     })
 }
 
@@ -254,22 +259,29 @@ fn randomkey(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         Some(transaction) => at_once(choice.of(transaction, walk.over(transaction))),
         None => {
             let node = control.node.clone();
-            leased(control, choice.of(node.clone(), walk.over(node)))
+            leased(
+                control,
+                asked(control),
+                choice.of(node.clone(), walk.over(node)),
+            )
         }
     })
 }
 
-/// Has a reply made from this node's data once it is sure that no other node has taken its partitions over (R8).
+/// Has a reply made from this node's data once it is sure that no other node has taken its partitions over (R8). It can't
+/// do without those that are `needed`.
 fn leased(
     control: &Control<'_, '_>,
+    needed: Vec<PartitionId>,
     reply: impl Future<Output = Vec<u8>> + Send + 'static,
 ) -> Deferred {
     let Some(whole) = WholePartitions::new(control.node, &control.session.origin) else {
         return Box::pin(reply);
     };
-    let (led, resp) = (whole.led(asked(control)), control.session.origin.resp);
+    let (asked, resp) = (asked(control), control.session.origin.resp);
     Box::pin(async move {
-        match whole.confirm(led).await {
+        // In this order: a partition that this node has just lost takes no lease.
+        match whole.confirm_leases(asked).await && whole.is_still_here(&needed) {
             true => reply.await,
             false => error(resp, &MOVING.to_line()),
         }
@@ -385,6 +397,7 @@ fn dbsize(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         Some(transaction) => at_once(size(transaction, database, partitions, resp)),
         None => leased(
             control,
+            asked(control),
             size(control.node.clone(), database, partitions, resp),
         ),
     })

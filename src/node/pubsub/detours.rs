@@ -104,7 +104,7 @@ pub(super) struct Detours {
     number: u64,
     kept: VecDeque<Kept>,
     kept_bytes: usize,
-    /// When the latest frame was sent that had to go before its time.
+    /// When the latest frame was sent that had to go before its time, until that time is over.
     overflowed_at: Option<Instant>,
 }
 
@@ -159,31 +159,41 @@ impl Detours {
         let members = &routes.topology.members;
         let others = || (peers.iter().skip(1)).filter(|peer| members.contains_key(&peer.id));
         self.routes.retain(|id, _| members.contains_key(id));
-        let mut changed = 0;
+        let (mut missed, mut is_in_doubt) = (0, false);
         for peer in others() {
-            let route = if peer.is_live() || !peer.is_out_of_reach() {
-                Route::over(peer)
-            } else {
-                let live = others().filter(|third| third.is_live());
-                let mut detours = live.filter_map(|third| Route::over(third));
-                (detours.find(|route| route.has_envelopes)).or_else(|| Route::over(peer))
-            };
             let before = self.routes.get(&peer.id);
+            let route = self.choose(peer, others());
             if let Some(route) = route.filter(|route| !before.is_some_and(|it| it.is(route))) {
-                for frame in &self.kept {
-                    route.send(peer, frame, true);
+                let repeated = self.kept.iter().all(|frame| route.send(peer, frame, true));
+                if !repeated || self.overflowed_at.is_some() {
+                    missed |= peer.bit();
                 }
                 self.routes.insert(peer.id, route);
-                changed |= peer.bit();
+            }
+            is_in_doubt |= self.is_direct(peer) && !peer.is_live();
+        }
+        // What was sent to a silent node may have to be repeated, however long it takes to find another route.
+        if !is_in_doubt {
+            self.overflowed_at.take_if(|at| at.elapsed() > KEPT_FOR);
+            while (self.kept.front()).is_some_and(|first| first.at.elapsed() > KEPT_FOR) {
+                self.forget_first();
             }
         }
-        while (self.kept.front()).is_some_and(|first| first.at.elapsed() > KEPT_FOR) {
-            self.forget_first();
+        missed
+    }
+
+    fn choose<'p>(&self, to: &Peer, thirds: impl Iterator<Item = &'p Arc<Peer>>) -> Option<Route> {
+        let direct = Route::over(to);
+        // A node that only stalls still gets what is in its connection, unless later frames overtake that.
+        let would_lose = |direct: &Route| {
+            !direct.has_envelopes || self.overflowed_at.is_some() && self.is_direct(to)
+        };
+        if to.is_live() || !to.is_out_of_reach() || direct.as_ref().is_some_and(would_lose) {
+            return direct;
         }
-        match self.overflowed_at {
-            Some(at) if at.elapsed() <= KEPT_FOR => changed,
-            _ => 0,
-        }
+        let live = thirds.filter(|third| third.is_live());
+        let mut detours = live.filter_map(|third| Route::over(third));
+        detours.find(|route| route.has_envelopes).or(direct)
     }
 }
 

@@ -197,7 +197,15 @@ impl Node {
                 return;
             }
         };
-        if self.remote.admit(origin, &envelope) {
+        // The direct route leaves these out for replicas, so later frames may have come before. Twice does no harm.
+        let is_invalidation = || {
+            envelope.leg != Leg::Direct
+                && matches!(
+                    PubSubFrame::decode(envelope.frame),
+                    Ok(PubSubFrame::Changed(_))
+                )
+        };
+        if self.remote.admit(origin, &envelope) || is_invalidation() {
             self.take_frame(origin, envelope.frame);
         }
     }
