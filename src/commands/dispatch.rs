@@ -50,7 +50,7 @@ pub(super) fn route(
     let (Some((routes, guard)), Some(replication)) = (&batch.routes, node.replication()) else {
         return Ok(Routed::Here(None));
     };
-    if let Some((partition, term)) = read_as_leader(
+    if let Some((partition, term)) = as_leader(
         replication,
         routes,
         session,
@@ -144,9 +144,9 @@ fn route_in_cluster(
     })
 }
 
-/// Fast path for the most common request: a read of one key at the default level, in a partition that this node leads.
+/// Fast path for the most common requests: those on one key at the default level, in a partition that this node leads.
 #[inline]
-fn read_as_leader(
+fn as_leader(
     replication: &Replication,
     routes: &Routes,
     session: &Session,
@@ -154,24 +154,29 @@ fn read_as_leader(
     (request, partition): (Request<'_>, Option<PartitionId>),
 ) -> Option<(PartitionId, Term)> {
     let (store, origin) = (replication.engine.store(), &session.origin);
-    let is_usual = spec.flags.contains(Flags::READONLY)
+    let (consistency, policy) = (&origin.consistency, || routes.policy(origin.database));
+    let writes = spec.flags.contains(Flags::WRITE);
+    let level = if writes {
+        consistency.write.unwrap_or_else(|| policy().write_quorum)
+    } else if spec.flags.contains(Flags::READONLY) && !consistency.local_reads {
+        consistency.read.unwrap_or_else(|| policy().read_quorum)
+    } else {
+        return None;
+    };
+    let is_usual = level == topology::Quorum::Majority
         && !spec.flags.contains(Flags::BEFORE_WRITE)
         && matches!(spec.handler, Handler::Data(_))
         && !spec.locks.is_all()
         && !session.outstanding.orders_commands()
-        && !store.is_merging()
-        && !origin.consistency.local_reads
-        && origin
-            .consistency
-            .read
-            .unwrap_or_else(|| routes.policy(origin.database).read_quorum)
-            == topology::Quorum::Majority;
+        && !store.is_merging();
     let index = spec.keys.single().filter(|_| is_usual)?;
     let partition = partition.or_else(|| Some(store.partition_of(request.get(index)?)))?;
     let term = replication.ordered.leaders.term(partition);
     let leads = replication.ordered.leaders.is_ready(partition)
         && Some(term.leader()) == replication.actor();
-    leads.then_some((partition, term))
+    // Otherwise the write may have to be refused.
+    let has_replicas = || (replication.peers).were_live(routes.route(partition).all_holders());
+    (leads && (!writes || has_replicas())).then_some((partition, term))
 }
 
 /// Returns whether a request can wait for a leader.

@@ -9,6 +9,7 @@
 //! | `epochs` | which epochs still have requests under way |
 //! | `hearing`, `silence` | which peers are heard |
 //! | `outflow`, `intake` | the two ends of a log stream |
+//! | `thrift` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
 //! | `ordered` | partitions with a leader |
 //! | `merging` | databases whose replicas merge instead |
@@ -25,6 +26,7 @@ mod outflow;
 pub mod peers;
 pub mod routes;
 mod silence;
+mod thrift;
 mod waiters;
 pub mod wire;
 

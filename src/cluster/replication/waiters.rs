@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::barrier::{Barrier, Condition};
 use super::peers::{OWN, Peers};
+use super::thrift::Thrift;
 use crate::wal::Log;
 
 /// Too few replicas acknowledged in time.
@@ -28,6 +29,7 @@ pub struct TimedOut;
 pub struct Waiters {
     log: Arc<Log>,
     peers: Arc<Peers>,
+    pub(super) thrift: Thrift,
     waiting: Mutex<Waiting, { place::TABLE }>,
 }
 
@@ -92,6 +94,7 @@ impl Waiters {
         Waiters {
             log,
             peers,
+            thrift: Thrift::default(),
             waiting: Mutex::default(),
         }
     }
@@ -147,6 +150,7 @@ impl Waiters {
         if conditions.iter().any(|it| it.quorum.terms.synced) {
             self.log.request_sync();
         }
+        self.thrift.require(&self.peers, conditions);
         let mut entry = Entry {
             waiters: self,
             line: thread_number(),

@@ -9,6 +9,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
+use tokio::time::{Instant, timeout_at};
 
 use super::wire::{self, About, Item, News};
 use crate::cluster::replication::Replication;
@@ -17,6 +18,7 @@ use crate::cluster::replication::outflow::{
     self, BATCH_BYTES, Ended, RETRY_AFTER, WINDOW_BYTES, grown, sendable,
 };
 use crate::cluster::replication::peers::Peer;
+use crate::cluster::replication::thrift::PAUSE;
 use crate::cluster::transport::{Link, Service};
 use crate::engine::{CHANGED_OVER, EFFECTS, MANY, Piece, START};
 use crate::order::{Position, Term};
@@ -26,6 +28,8 @@ use crate::wal::{Durability, LogOffset, TailError, TailReader};
 const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
 /// Bytes under way up to which another piece of a copy is sent: changes wait behind it.
 const PIECES_BYTES: usize = 512 * 1024;
+/// Size of a batch from which collecting more saves little.
+const SMALL_BYTES: usize = 32 * 1024;
 
 /// Follows the log for a peer, for as long as the process lives.
 pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
@@ -95,6 +99,7 @@ async fn open(
         sent_before: Some(log.appended()),
         filling: None,
         piece: None,
+        paused_until: None,
     };
     sending.follow(reader).await
 }
@@ -124,6 +129,8 @@ struct Sending<'a> {
     filling: Option<Filling>,
     /// A piece that was read, and is sent behind the records before it.
     piece: Option<Piece>,
+    /// When the next batch is due if the peer is spare; `None` after a large one.
+    paused_until: Option<Instant>,
 }
 
 impl Sending<'_> {
@@ -153,6 +160,8 @@ impl Sending<'_> {
                 self.send_piece(reader.position()).await?;
             } else if self.sent_before.is_some_and(|end| end <= reader.position()) {
                 self.tell_caught_up(reader.position()).await?;
+            } else if let Some(end) = self.pause() {
+                let _ = timeout_at(end, changed).await;
             } else if reader.position() < limit {
                 self.send_batch(&mut reader, limit).await?;
             } else {
@@ -164,6 +173,12 @@ impl Sending<'_> {
                 }
             }
         }
+    }
+
+    /// Returns until when changes are collected for a peer that no reply waits for.
+    fn pause(&self) -> Option<Instant> {
+        let is_spare = self.piece.is_none() && self.replication.waiters.thrift.is_spare(self.peer);
+        (self.paused_until).filter(|end| is_spare && Instant::now() < *end)
     }
 
     fn forget_acknowledged(&mut self) {
@@ -227,6 +242,7 @@ impl Sending<'_> {
                 synced,
                 ..About::default()
             };
+            self.paused_until = (body.len() < SMALL_BYTES).then(|| Instant::now() + PAUSE);
             self.send(body, end, about).await?;
         }
         Ok(())
@@ -371,6 +387,7 @@ impl Replication {
                 }
                 let is_news = peer.ordered.acknowledge(offset);
                 peer.ordered.answered();
+                (self.waiters.thrift).acknowledged(&self.peers, peer, offset);
                 if is_news {
                     self.waiters.marks_moved();
                     let (routes, peers) = (self.routes(), self.peers.load());
