@@ -1,7 +1,7 @@
 //! Buffers that the connections of a thread use in turn. An idle connection has none, and a busy one gets memory that is
 //! in the processor's caches.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 
 use bytes::BytesMut;
 
@@ -13,42 +13,60 @@ pub const TURN_BYTES: usize = 256 * 1024;
 const READ_BYTES: usize = 16 * 1024;
 /// Factor by which the buffer for a long argument grows. Each step copies what has arrived, and needs it twice.
 const LEAP: usize = 16;
-/// Number of spare output buffers. Several are in use while replies wait for the disk or for replicas.
-const OUTPUTS_MAX: usize = 4;
+/// Memory of a thread's spare buffers of each kind, in bytes. Many are in use while connections wait for their turn, for
+/// the disk or for replicas.
+const SPARE_BYTES_MAX: usize = 1 << 20;
 
 thread_local! {
-    static INPUT: Cell<BytesMut> = Cell::default();
-    static OUTPUTS: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
+    static INPUTS: RefCell<Spares<BytesMut>> = RefCell::default();
+    static OUTPUTS: RefCell<Spares<Vec<u8>>> = RefCell::default();
+}
+
+/// Empty buffers, each with its memory.
+#[derive(Default)]
+struct Spares<B> {
+    buffers: Vec<(B, usize)>,
+    bytes: usize,
+}
+
+impl<B: Default> Spares<B> {
+    fn take(&mut self) -> B {
+        let (buffer, bytes) = self.buffers.pop().unwrap_or_default();
+        self.bytes -= bytes;
+        buffer
+    }
+
+    fn put(&mut self, buffer: B, bytes: usize) {
+        let bytes_with_slot = bytes + size_of::<(B, usize)>();
+        if (1..=RETAINED_BYTES).contains(&bytes) && self.bytes + bytes_with_slot <= SPARE_BYTES_MAX
+        {
+            self.bytes += bytes_with_slot;
+            self.buffers.push((buffer, bytes_with_slot));
+        }
+    }
 }
 
 /// Returns an empty buffer for requests.
 pub fn take_input() -> BytesMut {
-    INPUT.take()
+    INPUTS.with_borrow_mut(Spares::take)
 }
 
 /// Takes an empty buffer that has used up to this much memory. Its capacity does not count what was consumed.
 pub fn return_input(buffer: BytesMut, held_bytes: usize) {
     debug_assert!(buffer.is_empty());
-    if (1..=RETAINED_BYTES).contains(&held_bytes) {
-        INPUT.set(buffer);
-    }
+    INPUTS.with_borrow_mut(|spares| spares.put(buffer, held_bytes));
 }
 
 /// Returns an empty buffer for replies.
 pub fn take_output() -> Vec<u8> {
-    OUTPUTS.with_borrow_mut(Vec::pop).unwrap_or_default()
+    OUTPUTS.with_borrow_mut(Spares::take)
 }
 
 /// Takes a buffer whose replies are sent.
 pub fn return_output(mut buffer: Vec<u8>) {
-    if (1..=RETAINED_BYTES).contains(&buffer.capacity()) {
-        buffer.clear();
-        OUTPUTS.with_borrow_mut(|spare| {
-            if spare.len() < OUTPUTS_MAX {
-                spare.push(buffer)
-            }
-        });
-    }
+    let bytes = buffer.capacity();
+    buffer.clear();
+    OUTPUTS.with_borrow_mut(|spares| spares.put(buffer, bytes));
 }
 
 /// Makes room for the next read of a request that is `announced` to have at least this many bytes. The buffer grows
@@ -78,6 +96,13 @@ pub fn make_room(input: &mut BytesMut, announced: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn spare_buffers_are_bounded_by_their_memory() {
+        (0..100).for_each(|_| return_output(Vec::with_capacity(100_000)));
+        let kept = (0..100).map(|_| take_output().capacity());
+        assert_eq!(kept.sum::<usize>(), 1_000_000);
+    }
 
     #[test]
     fn a_long_argument_is_hardly_copied_and_not_allocated_ahead() {

@@ -1,6 +1,5 @@
 //! One connection: reads requests, executes them in batches, sends their replies in order.
 
-use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -16,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::buffers::{self, RETAINED_BYTES, TURN_BYTES};
 use super::output::{Output, over_limit};
+use super::turns::{Wakeup, after_others};
 use super::window::Window;
 use crate::commands::session::{ReplyMode, Session};
 use crate::commands::{
@@ -25,6 +25,7 @@ use crate::commands::{
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
 use crate::node::long_commands::Needs;
+use crate::store::Prefetch;
 use crate::wakeups::without_wakeups;
 
 /// Replies are flushed when they grow past this, in the middle of a pipeline too.
@@ -63,6 +64,8 @@ pub struct Connection<S> {
     output: Output,
     /// Whether replies in the output are still being completed.
     incomplete: bool,
+    /// Whether the last read has brought just one short request.
+    is_single: bool,
 }
 
 impl<S: Stream> Connection<S> {
@@ -80,6 +83,7 @@ impl<S: Stream> Connection<S> {
             input_held: 0,
             output: Output::default(),
             incomplete: false,
+            is_single: false,
         }
     }
 
@@ -114,6 +118,18 @@ impl<S: Stream> Connection<S> {
                 Box::pin(self.monitor()).await?;
             }
             self.fill().await?;
+            self.gather().await;
+        }
+    }
+
+    /// A single request has no pipeline to share its waits for memory with. It lets the thread's other connections read
+    /// theirs first, and their data is prefetched together.
+    async fn gather(&mut self) {
+        let store = self.node.engine.store();
+        self.is_single = Window::announce(&self.input, (store, self.session.origin.database));
+        if self.is_single {
+            after_others().await;
+            Prefetch::catch_up(store);
         }
     }
 
@@ -148,7 +164,20 @@ impl<S: Stream> Connection<S> {
                 }
             }
         }
+        if !self.is_single && self.output.unsent() > 0 && self.may_send() {
+            // Replies that leave together wake a client with several connections once.
+            after_others().await;
+        }
         self.flush().await
+    }
+
+    /// Returns whether the replies wait for nothing.
+    fn may_send(&self) -> bool {
+        let outstanding = &self.session.outstanding;
+        match outstanding.only_local() {
+            Some(local) => local.is_reached(self.node.engine.log()),
+            None => outstanding.is_empty(),
+        }
     }
 
     fn show_buffers(&self) {
@@ -160,16 +189,10 @@ impl<S: Stream> Connection<S> {
     /// Has the records and calls of a batch synced and sent. If replies wait for that, the thread's other connections go
     /// first, so that theirs share the sync and the packet.
     async fn wake_others(&mut self) {
-        let outstanding = &self.session.outstanding;
-        let is_awaited = match outstanding.only_local() {
-            Some(local) => !local.is_reached(self.node.engine.log()),
-            None => !outstanding.is_empty(),
-        };
-        if !IS_WAKING.replace(true) {
-            let _wakeup = Wakeup(&self.node);
-            if is_awaited {
-                tokio::task::yield_now().await;
-            }
+        if let Some(_wakeup) = Wakeup::take_on(&self.node)
+            && !self.may_send()
+        {
+            tokio::task::yield_now().await;
         }
     }
 
@@ -572,22 +595,4 @@ enum Progress {
     /// The next request, of this many bytes, must move to another thread.
     Aside(Option<Needs>, usize),
     Close,
-}
-
-thread_local! {
-    /// Whether a connection of this thread has a [`Wakeup`], which will do for the others.
-    static IS_WAKING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Makes up for wakeups that were held back when it is dropped, so that a connection that is killed does, too.
-struct Wakeup<'a>(&'a Node);
-
-impl Drop for Wakeup<'_> {
-    fn drop(&mut self) {
-        IS_WAKING.set(false);
-        self.0.engine.log().wake();
-        if let Some(replication) = self.0.replication() {
-            replication.peers.wake_links();
-        }
-    }
 }

@@ -4,6 +4,7 @@ mod buffers;
 mod connection;
 mod listener;
 mod output;
+mod turns;
 mod window;
 mod workers;
 

@@ -10,6 +10,9 @@ use crate::store::{PREFETCH_KEYS, Prefetch, Store};
 /// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.
 const AHEAD_BYTES: usize = 16 * 1024;
 
+/// Longer requests are not scanned twice for a prefetch.
+const SINGLE_BYTES: usize = 512;
+
 thread_local!(static SPARE: Cell<Vec<Scanned>> = const { Cell::new(Vec::new()) });
 
 #[derive(Default)]
@@ -74,6 +77,27 @@ impl Window {
         }
         keys.finish();
         Ok(count)
+    }
+
+    /// If the input is one short request, leaves its keys to be prefetched with those of other connections. Returns
+    /// whether it is.
+    pub fn announce(input: &[u8], (store, database): (&Store, DatabaseId)) -> bool {
+        if input.len() > SINGLE_BYTES {
+            return false;
+        }
+        let mut window = Window::new();
+        let scanner = &mut window.0[0].scanner;
+        let Ok(Some(length)) = scanner.scan(input, &Limits::default()) else {
+            *scanner = Scanner::new();
+            return false;
+        };
+        if length < input.len() {
+            return false;
+        }
+        let mut keys = Prefetch::new(store);
+        prepare(&mut keys, database, scanner.request(input));
+        keys.postpone();
+        true
     }
 
     /// Returns a request and its size in bytes. `input` begins with it.

@@ -84,6 +84,8 @@ pub struct Store {
     partitions: Box<[Padded]>,
     layout: Partitions,
     databases: u32,
+    /// The partitions' seed, for hashing a key before its partition is locked.
+    seed: AtomicU64,
     allocated: Account,
     /// For each partition, a time before which nothing in it expires, Unix milliseconds.
     due: Box<[AtomicU64]>,
@@ -174,6 +176,7 @@ impl Store {
             partitions,
             layout,
             databases,
+            seed: AtomicU64::new(seed),
             allocated: Account::default(),
             due: layout.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
             actor: AtomicU32::new(0),
@@ -195,12 +198,13 @@ impl Store {
 
     /// Seed of the key hashes.
     pub fn seed(&self) -> u64 {
-        self.lock(PartitionId(0)).seed()
+        self.seed.load(Ordering::Relaxed)
     }
 
     /// Changes the hash seed. The store must be empty.
     pub fn reseed(&self, seed: u64) {
         debug_assert!(!self.has_keys());
+        self.seed.store(seed, Ordering::Relaxed);
         self.ids().for_each(|id| {
             let mut partition = self.lock(id);
             partition

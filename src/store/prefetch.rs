@@ -1,7 +1,9 @@
 //! Brings the data of many keys into the processor's caches at once.
 //!
-//! A lookup waits for memory twice, for the bucket and then for the entry. Here each of these steps is begun for all keys
-//! before the next one, so that the waits overlap.
+//! A lookup waits for memory three times: for the partition, the bucket and the entry. Here each of these steps is begun
+//! for all keys before the next one, so that the waits overlap.
+
+use std::cell::RefCell;
 
 use coterie_protocol::{DatabaseId, PartitionId};
 use smallvec::SmallVec;
@@ -13,21 +15,25 @@ use super::{Entry, Store};
 /// Number of keys that are worth prefetching together: more would push each other out of the caches.
 pub const PREFETCH_KEYS: usize = 32;
 
-/// Offsets in the cache lines of an entry. The end of one of 112 bytes may be on a third line.
-pub(super) const ENTRY_LINES: [usize; 3] = [0, 64, 111];
+/// Offsets in the first cache lines of an entry. A third one costs small entries more than it saves large ones.
+pub(super) const ENTRY_LINES: [usize; 2] = [0, 64];
+
+type Targets = SmallVec<[Target; PREFETCH_KEYS]>;
+
+thread_local!(static POSTPONED: RefCell<Targets> = RefCell::default());
 
 /// Keys that are about to be looked up.
 pub struct Prefetch<'a> {
     store: &'a Store,
-    targets: SmallVec<[Target<'a>; PREFETCH_KEYS]>,
+    targets: Targets,
 }
 
-struct Target<'a> {
+#[derive(Clone, Copy, PartialEq)]
+struct Target {
     place: (PartitionId, DatabaseId),
     hash: u64,
-    element: Option<&'a [u8]>,
-    /// The memory that its next step reads. It may have been freed by then.
-    next: *const u8,
+    /// Hash of the field or member.
+    element: Option<u64>,
 }
 
 impl<'a> Prefetch<'a> {
@@ -53,99 +59,105 @@ impl<'a> Prefetch<'a> {
         key: &[u8],
         element: Option<&'a [u8]>,
     ) -> PartitionId {
-        let place = (self.store.partition_of(key), database);
-        self.store.with_table(place, |table| {
-            let hash = xxh3_64_with_seed(key, table.seed());
-            self.targets.push(Target {
-                place,
-                hash,
-                element,
-                next: table.bucket_address(hash),
-            });
-        });
-        place.0
+        let (partition, seed) = (self.store.partition_of(key), self.store.seed());
+        let target = Target {
+            place: (partition, database),
+            hash: xxh3_64_with_seed(key, seed),
+            element: element.map(|element| xxh3_64_with_seed(element, seed)),
+        };
+        if self.targets.last() != Some(&target) {
+            let state = &self.store.partitions[partition.index()];
+            let start = std::ptr::from_ref(state).cast::<u8>();
+            for offset in (0..size_of_val(state)).step_by(64) {
+                prefetch_line(start.wrapping_add(offset));
+            }
+            self.targets.push(target);
+        }
+        partition
     }
 
     /// Prefetches the buckets and the entries of the keys, then those of their elements. Forgets the keys.
     pub fn finish(&mut self) {
-        self.load(&[0]);
-        self.step(|table, target| entry_address(table, target.hash));
-        self.load(&ENTRY_LINES);
-        self.targets.retain(|target| target.element.is_some());
-        self.step(|table, target| {
-            target
-                .elements_in(table)
-                .map(|(elements, hash)| elements.bucket_address(hash))
+        self.store.prefetch_all(&mut self.targets);
+    }
+
+    /// Leaves the keys to [`Prefetch::catch_up`], which takes those of this thread's other connections along.
+    pub(crate) fn postpone(&mut self) {
+        POSTPONED.with_borrow_mut(|all| {
+            if all.len() + self.targets.len() > PREFETCH_KEYS {
+                self.store.prefetch_all(all);
+            }
+            all.extend(self.targets.drain(..));
         });
-        self.load(&[0]);
-        self.step(|table, target| {
-            target
-                .elements_in(table)
-                .and_then(|(elements, hash)| entry_address(elements, hash))
+    }
+
+    /// Prefetches the keys that this thread has postponed.
+    pub(crate) fn catch_up(store: &Store) {
+        POSTPONED.with_borrow_mut(|all| match all.len() {
+            // There is nothing for a wait to overlap with.
+            0 | 1 => all.clear(),
+            _ => store.prefetch_all(all),
         });
-        self.load(&ENTRY_LINES);
-        self.targets.clear();
-    }
-
-    #[inline]
-    fn step(&mut self, find: impl Fn(&Table<Entry>, &Target<'_>) -> Option<*const u8>) {
-        for target in &mut self.targets {
-            self.store.with_table(target.place, |table| {
-                target.next = find(table, target).unwrap_or(target.next)
-            });
-        }
-    }
-
-    /// In a loop of its own: a lock would wait until the address of each prefetch before it is translated.
-    #[inline]
-    fn load(&self, offsets: &[usize]) {
-        for offset in offsets {
-            self.targets
-                .iter()
-                .for_each(|target| prefetch_line(target.next.wrapping_add(*offset)));
-        }
-    }
-}
-
-impl Target<'_> {
-    /// Returns the table that has the element, and its hash there. Another key with a similar hash only wastes a prefetch.
-    fn elements_in<'t>(&self, keys: &'t Table<Entry>) -> Option<(&'t Table<Entry>, u64)> {
-        let elements = keys.find(self.hash, |_| true)?.collection()?.hash_table()?;
-        Some((elements, xxh3_64_with_seed(self.element?, elements.seed())))
     }
 }
 
 impl Store {
-    /// Looks at the keys of a database in a partition, unless it is locked. One lock at a time, so that other cores
-    /// hardly ever wait for a prefetch.
+    fn prefetch_all(&self, targets: &mut Targets) {
+        self.prefetch_in(targets, |keys, target| Some((keys, target.hash)));
+        targets.retain(|target| target.element.is_some());
+        self.prefetch_in(targets, |keys, target| {
+            // Another key with a similar hash only wastes a prefetch.
+            let collection = keys.find(target.hash, |_| true)?.collection()?;
+            collection.hash_table().zip(target.element)
+        });
+        targets.clear();
+    }
+
+    /// Prefetches the way to an entry for each target. `place` returns its table and its hash, given the keys.
     #[inline]
-    fn with_table(
+    fn prefetch_in(
         &self,
-        (id, database): (PartitionId, DatabaseId),
-        look: impl FnOnce(&Table<Entry>),
+        targets: &[Target],
+        place: impl Fn(&Table<Entry>, Target) -> Option<(&Table<Entry>, u64)>,
     ) {
-        if let Some(halves) = self.partitions[id.index()].0.try_lock()
-            && let Some(keyspace) = halves.get(halves.half_of(database)).keyspace(database)
-        {
-            look(keyspace.table());
+        self.step(targets, &place, |table, hash| {
+            prefetch_line(table.bucket_address(hash));
+        });
+        self.step(targets, &place, |table, hash| {
+            table.find(hash, |_| true).inspect(|entry| entry.prefetch());
+        });
+    }
+
+    /// Skips partitions that are locked. One lock at a time, so that other cores hardly ever wait for a prefetch.
+    #[inline]
+    fn step(
+        &self,
+        targets: &[Target],
+        place: impl Fn(&Table<Entry>, Target) -> Option<(&Table<Entry>, u64)>,
+        load: impl Fn(&Table<Entry>, u64),
+    ) {
+        for neighbours in targets.chunk_by(|one, other| one.place == other.place) {
+            let (id, database) = neighbours[0].place;
+            if let Some(partition) = self.partitions.get(id.index())
+                && let Some(halves) = partition.0.try_lock()
+                && let Some(keyspace) = halves.get(halves.half_of(database)).keyspace(database)
+            {
+                let places = neighbours.iter().map(|it| place(keyspace.table(), *it));
+                places.flatten().for_each(|(table, hash)| load(table, hash));
+            }
         }
     }
 }
 
-/// Returns the address of the first entry that may have a hash.
-#[inline]
-fn entry_address(table: &Table<Entry>, hash: u64) -> Option<*const u8> {
-    table.find(hash, |_| true).map(Entry::start)
-}
-
-/// Begins to load the cache line with an address, which need not be valid.
+/// Begins to load the cache line with an address, which need not be valid. Into the second level: the first has room for
+/// fewer loads at a time.
 #[inline]
 #[allow(unsafe_code, unused_variables)]
 pub(super) fn prefetch_line(address: *const u8) {
     #[cfg(target_arch = "x86_64")]
     // SAFETY: a prefetch never faults, whatever the address, and changes nothing a program can see.
     unsafe {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(address.cast());
+        use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
+        _mm_prefetch::<_MM_HINT_T1>(address.cast());
     }
 }

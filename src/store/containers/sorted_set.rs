@@ -10,6 +10,7 @@ use std::cmp::Ordering;
 use super::chunked::Chunked;
 use super::numbered::Numbered;
 use super::score_index::{Bound, Entries, Members, ScoreIndex};
+use crate::store::prefetch::prefetch_line;
 use crate::store::table::{Hashed, Table, position};
 use std::num::NonZeroU32;
 
@@ -169,12 +170,15 @@ impl<E: Scored> SortedSet<E> {
     pub fn remove(&mut self, hash: u64, member: &[u8]) -> Option<E> {
         let slot = self.slot(hash, member)?;
         let score = self.elements.get(slot.number as usize)?.score();
-        let rank = self
-            .order
-            .rank_at_an_end(slot.number)
-            .unwrap_or_else(|| self.order.rank(score, member, &self.elements));
+        let at_an_end = self.order.rank_at_an_end(slot.number);
+        let rank = at_an_end.unwrap_or_else(|| self.order.rank(score, member, &self.elements));
         let removed = self.order.remove(rank);
         debug_assert_eq!(removed.map(|(_, handle)| handle), Some(slot.number));
+        // A queue loses the next element at the same end soon.
+        if let Some(next) = at_an_end.and_then(|rank| self.nth(rank.saturating_sub(1))) {
+            let slot = Slot::new(next.hash_with(self.seed), 0);
+            prefetch_line(self.table.bucket_address(slot.spread()));
+        }
         self.take(slot)
     }
 
