@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access::AccessClock;
 use super::deadlines::Deadlines;
-use super::entry::Entry;
+use super::entry::{Entry, Parts};
 use super::table::{Hashed, Table};
 
 impl Hashed for Entry {
@@ -164,6 +164,22 @@ impl Keyspace {
         let after = Times::of(entry);
         self.note_times(hash, before, after);
         Some(result)
+    }
+
+    /// Replaces a string with one of the same size, neither of which expires: that changes no account and no index.
+    /// Returns whether the key has such a string.
+    #[inline]
+    pub(super) fn overwrite(&mut self, hash: u64, parts: &Parts<'_>, clock: &AccessClock) -> bool {
+        let found = (parts.expire_at.is_none())
+            .then(|| (self.entries).find_mut(hash, |entry| entry.key() == parts.key));
+        found.flatten().is_some_and(|entry| {
+            let fits = entry.overwrite(parts.value, parts.encoding, None);
+            if fits {
+                entry.set_version(parts.version);
+                Self::touch(entry, clock);
+            }
+            fits
+        })
     }
 
     /// Updates the expiry indexes after a change of an entry.

@@ -48,6 +48,8 @@ pub struct Table<T> {
     length: usize,
     /// Memory of all segments' slots.
     slot_bytes: usize,
+    /// Memory of the directory and of the vector of segments.
+    index_bytes: usize,
     seed: u64,
 }
 
@@ -80,6 +82,7 @@ impl<T: Hashed> Table<T> {
             segments: vec![first],
             length: 0,
             slot_bytes: 0,
+            index_bytes: size_class(size_of::<Segment<T>>()),
             seed,
         }
     }
@@ -100,14 +103,15 @@ impl<T: Hashed> Table<T> {
     }
 
     /// Memory of the table itself, in bytes, without what its elements point to.
+    #[inline]
     pub fn allocated_bytes(&self) -> usize {
-        self.slot_bytes
-            + size_class(self.segments.capacity() * size_of::<Segment<T>>())
-            + if self.directory.spilled() {
-                size_class(self.directory.capacity() * size_of::<u32>())
-            } else {
-                0
-            }
+        self.slot_bytes + self.index_bytes
+    }
+
+    fn measure_index(&mut self) {
+        let directory = self.directory.spilled().then(|| self.directory.capacity());
+        self.index_bytes = size_class(self.segments.capacity() * size_of::<Segment<T>>())
+            + size_class(directory.unwrap_or(0) * size_of::<u32>());
     }
 
     fn index(&self, hash: u64) -> usize {
@@ -319,6 +323,7 @@ impl<T: Hashed> Table<T> {
             prefix: prefix | 1,
         });
         self.point(prefix | 1, depth, sibling);
+        self.measure_index();
         self.check();
     }
 
@@ -366,6 +371,7 @@ impl<T: Hashed> Table<T> {
         segment.elements.resize(MERGE_BELOW, |e| e.hash_with(seed));
         self.slot_bytes = self.slot_bytes + segment.allocated_bytes() - before;
         self.halve_directory();
+        self.measure_index();
         self.check();
     }
 

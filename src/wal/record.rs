@@ -153,8 +153,11 @@ impl<'a> Draft<'a> {
             .iter()
             .filter(|part| !part.is_empty())
             .for_each(|part| checksum.update(part));
-        checksum.update(&bytes[16..32]);
-        checksum.update(&bytes[0..4]);
+        // Each update has a fixed cost that is most of it at this size.
+        let mut rest = [0; 20];
+        rest[..16].copy_from_slice(&bytes[16..32]);
+        rest[16..].copy_from_slice(&bytes[0..4]);
+        checksum.update(&rest);
         Self {
             header: bytes,
             checksum,

@@ -37,8 +37,8 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.null();
         return Ok(());
     }
-    let mut mark = stream.map_or(StreamMark::default(), StreamView::mark);
-    let id = id_of(options.id, mark.last_id, now_ms, actor)?;
+    let last_id = stream.map_or(StreamId::MIN, StreamView::last_id);
+    let id = id_of(options.id, last_id, now_ms, actor)?;
     let bytes: usize = fields.iter().map(<[u8]>::len).sum();
     if bytes > ENTRY_BYTES_MAX {
         return Err(CommandError::line(
@@ -47,17 +47,27 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     }
     let mut value = Vec::with_capacity(bytes + fields.len() * size_of::<u32>());
     encode_fields(fields.iter(), &mut value);
-    mark.last_id = id;
-    mark.entries_added = mark.entries_added.wrapping_add(1);
-    let whole = Whole {
-        stream,
-        added: Some((id, &value)),
-        mark,
-    };
-    let trimmed = options
-        .trim
-        .map_or(0, |trim| whole.count(&trim, &call.node.config.load()));
-    if trimmed == 0 {
+    // Only a trim needs the mark, which takes a search.
+    let trimming = options.trim.and_then(|trim| {
+        let mut mark = stream.map_or(StreamMark::default(), StreamView::mark);
+        mark.last_id = id;
+        mark.entries_added = mark.entries_added.wrapping_add(1);
+        let whole = Whole {
+            stream,
+            added: Some((id, &value)),
+            mark,
+        };
+        let count = whole.count(&trim, &call.node.config.load());
+        (count > 0).then_some((whole, count))
+    });
+    let is_trimmed = trimming.is_some();
+    if let Some((whole, count)) = trimming {
+        let mut change = Change::default();
+        change.mark(&whole.mark);
+        change.add(id, value.clone());
+        whole.trim(count, &mut change);
+        change.make(call, key)?;
+    } else {
         // The room reserved for the arguments is enough for this effect.
         let set = Effect::ElementSet {
             kind: Kind::Stream,
@@ -66,16 +76,10 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
             value: &value,
         };
         call.transaction.apply(call.database, &set);
-    } else {
-        let mut change = Change::default();
-        change.mark(&mark);
-        change.add(id, value.clone());
-        whole.trim(trimmed, &mut change);
-        change.make(call, key)?;
     }
     write_id(call.reply, id);
     call.notify(EventClasses::STREAM, "xadd", key);
-    if trimmed > 0 {
+    if is_trimmed {
         call.notify(EventClasses::STREAM, "xtrim", key);
     }
     Ok(())

@@ -71,7 +71,29 @@ impl Seen {
             }
     }
 
-    /// Caches these sizes, so that the next [`Node::first`] of this stream continues from them.
+    /// Returns what is known of the first node of a stream, which begins with its first remaining entry. `deleted`
+    /// entries were removed from the start of the stream. If all nodes were full by number of entries, the remainder of
+    /// `deleted` was removed from this node.
+    pub fn recall(limits: Limits, deleted: u64, (first, fields): &(StreamId, Fields<'_>)) -> Self {
+        let unread = Seen {
+            limits,
+            first: *first,
+            place: fields.address(),
+            first_bytes: fields.clone().map(<[u8]>::len).sum(),
+            deleted: deleted % limits.entries,
+            entries: 0,
+            bytes: 0,
+        };
+        let known = FIRST_NODES.with_borrow(|seen| seen[Seen::slot(unread.place)]);
+        known.filter(|known| known.is_of(unread)).unwrap_or(unread)
+    }
+
+    /// Returns the number of entries that the node is known to have.
+    pub fn len(self) -> usize {
+        self.entries as usize
+    }
+
+    /// Caches these sizes, so that the next [`Seen::recall`] of this stream finds them.
     pub fn remember(self) {
         FIRST_NODES.with_borrow_mut(|nodes| nodes[Self::slot(self.place)] = Some(self));
     }
@@ -111,32 +133,24 @@ impl<'a> Node<'a> {
         node
     }
 
-    /// Returns the first node of a stream, which begins with its first remaining entry. `deleted` entries were removed
-    /// from the start of the stream. If all nodes were full by number of entries, the remainder of `deleted` was
-    /// removed from this node. The node already contains the entries that the cache knows of.
-    pub fn first(limits: Limits, deleted: u64, entry: (StreamId, Fields<'a>)) -> Self {
+    /// Returns the first node of a stream, with its first entry and those that it is known to have.
+    pub fn first(known: Seen, entry: (StreamId, Fields<'a>)) -> Self {
         let mut node = Node {
-            deleted: deleted % limits.entries,
-            ..Node::new(limits, entry)
+            deleted: known.deleted,
+            ..Node::new(known.limits, entry)
         };
-        let own = node.seen();
-        let known = FIRST_NODES.with_borrow(|seen| seen[Seen::slot(own.place)]);
-        if let Some(known) = known.filter(|known| known.is_of(own)) {
+        if known.entries > 0 {
             (node.entries, node.bytes) = (known.entries, known.bytes);
         }
         node
     }
 
-    /// Returns the present sizes, for [`Seen::remember`].
-    pub fn seen(&self) -> Seen {
+    /// Returns what is known of a first node by now, for [`Seen::remember`].
+    pub fn seen(&self, before: Seen) -> Seen {
         Seen {
-            limits: self.limits,
-            first: self.first,
-            place: self.fields.address(),
-            first_bytes: self.fields.clone().map(<[u8]>::len).sum(),
-            deleted: self.deleted,
             entries: self.entries,
             bytes: self.bytes,
+            ..before
         }
     }
 

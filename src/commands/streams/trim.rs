@@ -7,7 +7,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::change::Change;
 use super::id::{GivenId, id, new_id};
-use super::nodes::{Limits, Node};
+use super::nodes::{Limits, Node, Seen};
 use super::stream;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::config::Config;
@@ -19,6 +19,8 @@ const NODES_FREED_MAX: u64 = 100;
 /// Maximum number of entries that one command removes without `LIMIT` if the size of nodes is unlimited.
 const LIMIT_WITHOUT_NODES: u64 = 10_000;
 const LIMIT_MAX: u64 = 1_000_000;
+/// Number of entries of a first node that are read before they may go, so that the next commands need not look.
+const AHEAD: usize = 128;
 
 /// Entries that trimming keeps.
 #[derive(Clone, Copy)]
@@ -217,16 +219,22 @@ impl Whole<'_> {
             return 0;
         };
         let deleted = self.mark.entries_added.saturating_sub(self.len() as u64);
-        let mut node = Node::first(limits, deleted, first);
-        let (known, mut whole) = (node.len(), 0);
-        let mut seen = node.seen();
-        let entries = stream.entries(known..most + 1).chain(self.added());
-        for (index, (id, fields)) in (known..=most).zip(entries) {
-            if !node.add(id, &fields) {
+        let before = Seen::recall(limits, deleted, &first);
+        if most < before.len() {
+            return 0;
+        }
+        let mut node = Node::first(before, first);
+        let (known, mut whole, mut seen) = (node.len(), 0, before);
+        let entries = stream.entries(known..most + AHEAD + 1).chain(self.added());
+        for (index, (id, fields)) in (known..=most + AHEAD).zip(entries) {
+            let fits = node.add(id, &fields);
+            if index > most && (whole > 0 || !fits) {
+                break;
+            } else if !fits {
                 node = Node::new(limits, (id, fields));
                 whole = index;
             } else if whole == 0 && index < stream.len() {
-                seen = node.seen();
+                seen = node.seen(before);
             }
         }
         seen.remember();

@@ -4,6 +4,7 @@ use coterie_protocol::text::parse_i64;
 
 use crate::commands::value::string_of;
 use crate::commands::{Call, CommandError, CommandResult, long_double};
+use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;
 
@@ -34,14 +35,14 @@ pub fn decrby(call: &mut Call<'_, '_>) -> CommandResult {
 
 fn add(call: &mut Call<'_, '_>, increment: i64) -> CommandResult {
     let key = call.request.arg(1);
-    let old = match string_of(call.transaction.get(call.database, key))? {
-        Some(entry) => parse_i64(entry.value()).ok_or(CommandError::NotInteger)?,
-        None => 0,
-    };
+    let found = string_of(call.transaction.get(call.database, key))?;
+    let old = found.map_or(Some(0), |entry| parse_i64(entry.value()));
+    let old = old.ok_or(CommandError::NotInteger)?;
+    let expire_at = found.and_then(Entry::expire_at);
     let new = old.checked_add(increment).ok_or(CommandError::line(
         "ERR increment or decrement would overflow",
     ))?;
-    call.transaction.count(call.database, key, increment, new);
+    (call.transaction).count_until(call.database, key, (increment, new), expire_at);
     call.notify(EventClasses::STRING, "incrby", key);
     call.reply.integer(new);
     Ok(())

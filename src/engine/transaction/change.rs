@@ -139,6 +139,20 @@ impl Transaction<'_> {
 
     /// Adds `delta` to the number in a key, and keeps its expiry. `new` is the result.
     pub fn count(&mut self, database: DatabaseId, key: &[u8], delta: i64, new: i64) {
+        let index = self.guard(key);
+        let found = self.guards[index].get(database, key, self.moment.now_ms, None);
+        let expire_at = found.and_then(Entry::expire_at);
+        self.count_until(database, key, (delta, new), expire_at);
+    }
+
+    /// The same for a caller that has looked the key up, and knows its expiry.
+    pub(crate) fn count_until(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        (delta, new): (i64, i64),
+        expire_at: Option<u64>,
+    ) {
         if self.is_replicated() {
             // Base and total are determined by the merge.
             let (base, total) = (Stamp::ZERO, 0);
@@ -152,9 +166,6 @@ impl Transaction<'_> {
                 },
             );
         }
-        let index = self.guard(key);
-        let found = self.guards[index].get(database, key, self.moment.now_ms, None);
-        let expire_at = found.and_then(Entry::expire_at);
         let mut digits = itoa::Buffer::new();
         let put = Effect::Put {
             key,

@@ -36,18 +36,7 @@ impl Entry {
     /// Replaces value and expiry of an entry without metadata; in place if the sizes of all fields stay the
     /// same.
     pub fn replace(&mut self, value: &[u8], encoding: StringEncoding, expire_at: Option<u64>) {
-        let flags = self.flags();
-        let fields = self.fields();
-        let same_shape = flags & BOXED == 0
-            && !self.is_object()
-            && (flags & EXPIRES != 0) == expire_at.is_some()
-            && self.inline_length(&fields) == value.len();
-        if same_shape {
-            self.write(fields.value_at(), value);
-            if let Some(at) = expire_at {
-                self.write(fields.expiry_at, &at.to_ne_bytes());
-            }
-            self.set_encoding(encoding);
+        if self.overwrite(value, encoding, expire_at) {
             return;
         }
         *self = Entry::new(&Parts {
@@ -56,6 +45,29 @@ impl Entry {
             expire_at,
             ..self.parts()
         });
+    }
+
+    /// Like [`Entry::replace`], but only if that is possible in place. Returns whether it is.
+    #[inline]
+    pub(in crate::store) fn overwrite(
+        &mut self,
+        value: &[u8],
+        encoding: StringEncoding,
+        expire_at: Option<u64>,
+    ) -> bool {
+        let (flags, fields) = (self.flags(), self.fields());
+        let is_same_shape = flags & BOXED == 0
+            && !self.is_object()
+            && (flags & EXPIRES != 0) == expire_at.is_some()
+            && self.inline_length(&fields) == value.len();
+        if is_same_shape {
+            self.write(fields.value_at(), value);
+            if let Some(at) = expire_at {
+                self.write(fields.expiry_at, &at.to_ne_bytes());
+            }
+            self.set_encoding(encoding);
+        }
+        is_same_shape
     }
 
     /// Like [`Entry::replace`], for an element without a stamp.

@@ -296,6 +296,11 @@ impl Partition {
 
     fn put(&mut self, database: DatabaseId, parts: &Parts<'_>, access: &AccessClock) {
         let (hash, now_ms) = (self.hash(parts.key), self.time_of(parts.version));
+        if let Some(Some(keyspace)) = self.databases.get_mut(database.index())
+            && keyspace.overwrite(hash, parts, access)
+        {
+            return;
+        }
         self.make_keyspace(database);
         let is_new = self.change(database, |keyspace, garbage| {
             let replaced = keyspace.update(parts.key, hash, |entry| {
