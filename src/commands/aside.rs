@@ -156,8 +156,13 @@ pub async fn run_aside<R: Send + 'static>(
         std::mem::replace(session, Session::of(session.origin.clone())),
         std::mem::take(out),
     ));
+    // Other runtimes use their pools of threads for more urgent work, too.
+    let gives_way = crate::wakeups::is_worker();
     let done = tokio::task::spawn_blocking(move || {
         let _held = (running, thread);
+        if gives_way {
+            crate::wal::priority::give_way();
+        }
         let haste = std::mem::replace(&mut lent.0.haste, Haste::Aside(request));
         let result = work(&node, &mut lent.0, &mut lent.1);
         lent.0.haste = haste;

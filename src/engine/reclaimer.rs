@@ -44,6 +44,7 @@ impl Reclaimer {
         let counts = Arc::<Counts>::default();
         let shared = counts.clone();
         vital_thread("reclaimer", move || {
+            crate::wal::priority::give_way();
             bundles.into_iter().for_each(|bundle| shared.free(bundle));
         })?;
         Ok(Reclaimer { queue, counts })
