@@ -193,6 +193,10 @@ impl<'r> Cluster<'r> {
         if waited.as_secs() >= patience.into() {
             return Err(Error::Violation(format!("waited {patience} s for {aim}")));
         }
+        // From here on, attempts are a second apart at least.
+        if waited.as_secs() >= 10 && waited.as_secs().is_multiple_of(5) {
+            eprintln!("has waited {} of {patience} s for {aim}", waited.as_secs());
+        }
         pause((waited.as_millis() as u64 / 4).clamp(20, 1000))
     }
 
