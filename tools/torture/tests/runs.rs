@@ -8,7 +8,7 @@ use std::{env, fs};
 
 const TORTURE: &str = env!("CARGO_BIN_EXE_coterie-torture");
 /// The commit from which clusters are upgraded: the last released one.
-const OLDER: &str = "e8d8288";
+const OLDER: &str = "fc8c070";
 /// Few partitions move quickly, and no verdict depends on how long a sync takes.
 const SHORT: &str =
     "run --seed 1 --rate 300 --fault-seconds 1 --data-mb 1 --loss-ms 600000 --set partitions=16";
