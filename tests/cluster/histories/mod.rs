@@ -209,16 +209,22 @@ fn a_node_can_not_write() {
             let (mut healthy, mut sick) = (cluster.client(0), cluster.client(node));
             assert!(sick.run("SET probe 1").is_ok());
             let before = cluster.limit(node, resource, Some(limit));
-            // Uses up the part of the log that was prepared.
-            cluster.eventually(|| {
-                let reply = healthy.call(&["SET", "ballast", &"x".repeat(200_000)]);
+            let ballast = "x".repeat(200_000);
+            let mut add_ballast = || {
+                let reply = healthy.call(&["SET", "ballast", &ballast]);
                 assert!(reply.is_ok(), "{reply}");
-                let reply = sick.run("SET probe 1");
+            };
+            // Uses up the part of the log that was prepared. Room may be left for a write that is smaller than the
+            // batches of the leaders, so the probe is a large one.
+            cluster.eventually(|| {
+                add_ballast();
+                let reply = sick.call(&["SET", "probe", &ballast]);
                 reply
                     .is_error("MISCONF")
                     .then_some(())
                     .ok_or(reply.to_string())
             });
+            (0..3).for_each(|_| add_ballast());
             sleep(lasting());
             cluster.limit(node, resource, before);
         });
