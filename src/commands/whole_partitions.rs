@@ -65,7 +65,7 @@ impl WholePartitions {
                 || self.other(route).is_none())
     }
 
-    /// Returns whether this node's terms in those of some partitions that it leads still went on when it was called.
+    /// Confirms the lease of each of these partitions that this node leads. Returns whether all held at the call.
     pub(super) async fn confirm_leases(&self, partitions: Vec<PartitionId>) -> bool {
         let (called_ns, deadline) = (now_ns(), Instant::now() + time_limit(&self.node, 0));
         for partition in partitions.into_iter().filter(|_| !self.takes_any) {

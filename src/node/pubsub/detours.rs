@@ -104,12 +104,12 @@ pub(super) struct Detours {
     number: u64,
     kept: VecDeque<Kept>,
     kept_bytes: usize,
-    /// When the latest frame was sent that had to go before its time, until that time is over.
+    /// Send time of the last frame that was dropped for lack of room; cleared after `KEPT_FOR`.
     overflowed_at: Option<Instant>,
 }
 
 impl Detours {
-    /// Has numbers go on behind those of earlier runs of this node, which ended before this time.
+    /// Continues the numbering above that of earlier runs of this node, which ended before this time.
     pub fn begin_life(&mut self, life_ms: u64) {
         self.number = self.number.max(life_ms << 20);
     }
@@ -142,7 +142,7 @@ impl Detours {
         is_sent
     }
 
-    /// Returns when that frame was sent.
+    /// Drops the oldest frame. Returns when it was sent.
     fn forget_first(&mut self) -> Option<Instant> {
         let first = self.kept.pop_front()?;
         self.kept_bytes -= first.memory();
@@ -172,7 +172,7 @@ impl Detours {
             }
             is_in_doubt |= self.is_direct(peer) && !peer.is_live();
         }
-        // What was sent to a silent node may have to be repeated, however long it takes to find another route.
+        // Frames for a silent node may have to be repeated, however long it takes to find another route.
         if !is_in_doubt {
             self.overflowed_at.take_if(|at| at.elapsed() > KEPT_FOR);
             while (self.kept.front()).is_some_and(|first| first.at.elapsed() > KEPT_FOR) {

@@ -130,7 +130,7 @@ impl Remote {
         }
     }
 
-    /// Has frames be numbered above those of earlier runs of this node, which ended before this time.
+    /// Numbers frames above those of earlier runs of this node, which ended before this time.
     pub(crate) fn begin_life(&self, life_ms: u64) {
         self.detours.lock().begin_life(life_ms);
     }

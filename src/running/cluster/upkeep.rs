@@ -10,7 +10,7 @@ use crate::cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, Topolog
 use crate::lasting::lasting;
 use crate::running::background;
 
-/// How often it is looked whether published messages need another route.
+/// Interval between checks of the routes of published messages.
 const STEERED_EVERY: Duration = Duration::from_millis(20);
 
 /// State that the tasks share.
