@@ -13,6 +13,7 @@ use super::delay::Delay;
 use super::error::{CommandError, CommandResult};
 use super::session::Session;
 use super::spec::{CommandSpec, Flags, Handler};
+use super::time_limit::request_bytes;
 use super::transactions;
 use crate::node::Node;
 use crate::node::long_commands::Needs;
@@ -106,14 +107,14 @@ pub(super) fn delay(
     request: Request<'_>,
 ) -> Option<Delay> {
     let is_large = request.len() > ELEMENTS_MAX
-        || spec.flags.contains(Flags::WRITE)
-            && request.iter().map(<[u8]>::len).sum::<usize>() > BYTES_MAX;
+        || spec.flags.contains(Flags::WRITE) && request_bytes(request) > BYTES_MAX;
     let is_large = is_large && matches!(spec.handler, Handler::Data(_));
     if !(is_large || node.long_commands.is_any()) || !matches!(session.haste, Haste::Shared) {
         return None;
     }
     let needs = needs(node, session, spec, request);
     if is_large {
+        node.announce(request_bytes(request));
         return Some(Delay::Aside(Some(needs)));
     }
     if transactions::flags(session, spec).intersects(Flags::WRITE | Flags::MAY_REPLICATE)

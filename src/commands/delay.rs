@@ -41,7 +41,10 @@ impl Delay {
     /// Waits until the request can be tried again.
     pub async fn over(self, node: &Node) {
         match self {
-            Delay::Room(bytes) => node.engine.log().wait_for_room(bytes).await,
+            Delay::Room(bytes) => {
+                node.announce(bytes);
+                node.engine.log().wait_for_room(bytes).await;
+            }
             Delay::Pause(until_ms) => node.pause.wait(until_ms, node.now_ms()).await,
             // The caller sees to these.
             Delay::EarlierReplies | Delay::Aside(_) => {}

@@ -305,6 +305,7 @@ fn execute_elsewhere(
             scripts::remember(node, request);
             let spelled_out = scripts::spelled_out(node, request);
             let sent = spelled_out.as_ref().map_or(request, OwnedRequest::request);
+            node.announce(super::time_limit::request_bytes(sent));
             let leads = || {
                 node.replication()
                     .is_some_and(|it| it.is_leader(partition, &peer))

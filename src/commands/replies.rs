@@ -49,6 +49,7 @@ pub(super) struct Replies(Vec<Reply>);
 impl Replies {
     /// Takes a reply. Returns its task if it has one of its own; otherwise it may wait for [`Replies::flush`].
     pub fn add(&mut self, node: &Arc<Node>, reply: Reply) -> Option<JoinHandle<()>> {
+        node.announce(reply.out.len());
         let outstanding = &reply.outstanding;
         if outstanding.is_empty() {
             reply.send();

@@ -284,6 +284,14 @@ impl Node {
         self.place.get()?.replication.as_ref()
     }
 
+    /// Tells the cluster, if there is one, that this many bytes are about to be copied.
+    #[inline]
+    pub fn announce(&self, bytes: usize) {
+        if let Some(replication) = self.replication() {
+            replication.announce(bytes);
+        }
+    }
+
     /// Returns the node's clock.
     pub fn clock(&self) -> &Clock {
         &self.clock

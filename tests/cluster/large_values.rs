@@ -1,5 +1,7 @@
 //! Values of many megabytes, while other clients go on.
 
+use std::time::{Duration, Instant};
+
 use crate::common::{Cluster, Link, Setup};
 use crate::workload::Workload;
 
@@ -41,6 +43,35 @@ fn a_large_value_disturbs_nobody() {
         }
     }
     workload.finish();
+}
+
+/// A short freeze stands for a machine that takes long to copy the value. One that stays frozen is replaced all the same.
+#[test]
+fn a_node_may_be_slow_with_a_large_value() {
+    let setup = Setup::new(NODES.len(), Link::Loopback).flag("write-timeout-ms", "20000");
+    let cluster = Cluster::start(setup);
+    cluster.wait_until_all_lead();
+    let led_by_others = || {
+        let led = |node| cluster.statistic(node, "led_partitions");
+        led(0).zip(led(2)).map(|(first, last)| first + last)
+    };
+    let (before, value) = (led_by_others(), vec![b'x'; 64_000_000]);
+    let sent = Instant::now();
+    let reply = cluster
+        .client(0)
+        .call(&[b"SET", b"large".as_slice(), &value]);
+    assert!(reply.is_ok(), "{reply}");
+    cluster.stop(1);
+    let frozen = Instant::now();
+    std::thread::sleep(Duration::from_millis(500));
+    let is_kept = led_by_others() == before;
+    // This test may have been held up itself, beyond the grace.
+    let is_late = sent.elapsed().as_secs() >= 6 || frozen.elapsed().as_secs() >= 1;
+    assert!(is_kept || is_late, "{}", cluster.logs());
+    cluster.eventually(|| match led_by_others() {
+        Some(256) => Ok(()),
+        led => Err(format!("the others lead {led:?}")),
+    });
 }
 
 /// An edit of a replicated string sends the whole value, but all edits of one command together send it once.

@@ -8,6 +8,7 @@
 //! | `routes` | where each partition's requests go |
 //! | `epochs` | which epochs still have requests under way |
 //! | `hearing`, `silence` | which peers are heard |
+//! | `grace` | how much longer they may be silent while a large value is under way |
 //! | `outflow`, `intake` | the two ends of a log stream |
 //! | `thrift` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
@@ -17,6 +18,7 @@
 
 pub mod barrier;
 mod epochs;
+mod grace;
 mod hearing;
 mod intake;
 mod merging;

@@ -11,8 +11,10 @@ use coterie_protocol::{Actor, Epoch, NodeId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::grace::Grace;
 use super::hearing::Hearing;
 use super::ordered::{Fitness, Health, Lacking, Lease};
+use crate::clock::now_ns;
 use crate::cluster::transport::Link;
 use crate::wal::LogOffset;
 
@@ -72,6 +74,7 @@ pub struct Peer {
     pub lacks: Lacking,
     /// Its lease.
     pub lease: Lease,
+    pub(super) grace: Grace,
     health: Mutex<Health>,
     hearing: Mutex<Hearing>,
     /// Told when it has fallen out of reach.
@@ -153,6 +156,7 @@ impl Peer {
             rests: AtomicBool::new(true),
             lacks: Lacking::default(),
             lease: Lease::default(),
+            grace: Grace::default(),
             health: Mutex::default(),
             hearing: Mutex::default(),
             lost: Notify::new(),
@@ -232,14 +236,29 @@ impl Peer {
             silent_for.is_some_and(|time| time < LOST_AFTER)
                 || link.is_up() && !link.arriving().is_zero()
         };
-        self.index == 0 || self.link.load().as_ref().is_some_and(is_heard)
+        self.index == 0 || self.link.load().as_ref().is_some_and(is_heard) || self.is_excused()
+    }
+
+    /// How much longer than usual it may be silent.
+    pub fn grace(&self) -> Duration {
+        self.grace.at(now_ns())
+    }
+
+    /// Whether a large value accounts for its silence.
+    pub fn is_excused(&self) -> bool {
+        let (grace, link) = (self.grace(), self.link());
+        let silent_for = link.and_then(|link| link.silent_for());
+        !grace.is_zero() && silent_for.is_some_and(|time| time < LOST_AFTER + grace)
     }
 
     /// Notes whether it is heard. To be called now and then.
     pub fn look(&self) {
         // While a large frame comes, nothing else does.
         let is_sending = self.is_connected() && !self.arriving().is_zero();
-        let (is_heard, now) = (self.is_live() || is_sending, Instant::now());
+        let (is_heard, now) = (
+            self.is_live() || is_sending || self.is_excused(),
+            Instant::now(),
+        );
         let mut hearing = self.hearing.lock();
         hearing.note(is_heard, now);
         let is_lost = hearing.is_news(OUT_OF_REACH_AFTER, now);
@@ -275,7 +294,7 @@ impl Peer {
     /// Whether it is connected, even if it has not been heard from for a moment.
     pub fn is_connected(&self) -> bool {
         let is_heard = |link: &Arc<Link>| link.silent_for().is_some_and(|time| time < GONE_AFTER);
-        self.index == 0 || self.link.load().as_ref().is_some_and(is_heard)
+        self.index == 0 || self.link.load().as_ref().is_some_and(is_heard) || self.is_excused()
     }
 
     /// How slowly it reaches a majority of the nodes, in microseconds; the maximum if it is not to lead.

@@ -68,17 +68,20 @@ impl Cluster {
         self.wait_for_statistic("led_partitions", share..=share + 1);
     }
 
+    /// Returns a number from a node's `INFO stats`.
+    pub fn statistic(&self, index: usize, name: &str) -> Option<usize> {
+        let stats = self.client(index).run("INFO stats").text();
+        let number = |line: &str| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok();
+        stats.lines().find_map(number)
+    }
+
     fn wait_for_statistic(&self, name: &str, wanted: RangeInclusive<usize>) {
         for index in self.running() {
-            self.eventually(|| {
-                let stats = self.client(index).run("INFO stats").text();
-                let number = |line: &str| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok();
-                match stats.lines().find_map(number) {
-                    Some(found) if wanted.contains(&found) => Ok(()),
-                    other => Err(format!(
-                        "node {index}: {name} is {other:?}, not in {wanted:?}"
-                    )),
-                }
+            self.eventually(|| match self.statistic(index, name) {
+                Some(found) if wanted.contains(&found) => Ok(()),
+                other => Err(format!(
+                    "node {index}: {name} is {other:?}, not in {wanted:?}"
+                )),
             });
         }
     }

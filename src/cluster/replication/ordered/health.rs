@@ -115,7 +115,7 @@ impl Replication {
         let peers = self.peers.all();
         let heard = peers
             .iter()
-            .filter(|peer| peer.is_live() && !peer.is_fickle());
+            .filter(|peer| (peer.is_live() || peer.is_excused()) && !peer.is_fickle());
         let time = |peer: &Arc<Peer>| {
             peer.link()
                 .map_or(0, |link| link.status().round_trip.as_micros() as u32)

@@ -125,6 +125,7 @@ impl Replication {
                     self.count_leases();
                 }
             }
+            Ok(Renewal::Large(bytes)) => self.allow_for(bytes),
             Err(error) => tracing::debug!(peer = %from, %error, "bad message about leases"),
         }
     }
@@ -209,12 +210,13 @@ impl Replication {
     fn give_up_unheard(&self) {
         let (leaders, now) = (&self.ordered.leaders, now_ns());
         let round_trip = u64::from(self.peers.own().health().round_trip_us) * 1000;
+        let grace = self.peers.own().grace().as_nanos() as u64;
         let (routes, grants) = (self.routes(), self.grants());
         for partition in leaders.led() {
             let (term, began) = (leaders.term(partition), leaders.began_ns(partition));
             let sets = routes.route(partition).sets();
             let heard = leased_until((partition, &sets), (OWN, began), &grants).max(began);
-            if now.saturating_sub(heard) > UNHEARD_NS + round_trip {
+            if now.saturating_sub(heard) > UNHEARD_NS + round_trip + grace {
                 self.give_up(partition, term);
             }
         }

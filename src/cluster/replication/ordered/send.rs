@@ -207,6 +207,7 @@ impl Sending<'_> {
             let is_concerned = matches!(record.kind, EFFECTS | START | CHANGED_OVER)
                 && record.partition != MANY
                 && routes.route(record.partition).all_holders() & bit != 0;
+            self.replication.announce(record.payload.len());
             if is_concerned && record.kind == START {
                 let start = Item::Start {
                     end: record.end(),
@@ -325,6 +326,7 @@ impl Sending<'_> {
             return Ok(());
         };
         let (partition, term) = (filling.partition, filling.term);
+        self.replication.announce(piece.block.len());
         let mut body = Vec::with_capacity(piece.block.len() + 64);
         wire::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
         if filling.next == (DatabaseId(0), 0) {

@@ -117,6 +117,8 @@ pub enum Renewal {
     Asked(Grant, Health),
     /// "I do in these."
     Granted(Grant),
+    /// "A value of this many bytes is under way." Earlier versions ignore it.
+    Large(u64),
 }
 
 impl Renewal {
