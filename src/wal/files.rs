@@ -25,6 +25,12 @@ pub trait File: Send + Sync {
     fn allocate(&self, _length: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Makes all of it read as zeros without a look at the disk. It keeps its length and its disk space.
+    fn blank(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Takes its pages out of the page cache, as far as they are synced and not mapped.
+    fn uncache(&self) {}
 }
 
 /// The directory operations of the log.
@@ -126,6 +132,16 @@ impl File for SystemFile {
             0,
             length,
         )?)
+    }
+
+    fn blank(&self) -> io::Result<()> {
+        let flags = rustix::fs::FallocateFlags::ZERO_RANGE;
+        Ok(rustix::fs::fallocate(&self.0, flags, 0, self.size()?)?)
+    }
+
+    fn uncache(&self) {
+        // It is only advice.
+        let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
     }
 
     fn map(&self, length: usize) -> io::Result<MmapRaw> {

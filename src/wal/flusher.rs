@@ -9,6 +9,7 @@ use crate::lock::MutexGuard;
 use tokio::time::Instant;
 
 use super::LogOffset;
+use super::cache::Cache;
 use super::files::is_out_of_space;
 use super::log::Shared;
 use super::options::Durability;
@@ -43,6 +44,7 @@ pub(crate) struct Flusher {
     /// Segments that were written to or filled since the last sync. The next one syncs them and the current segment.
     unsynced: Vec<Arc<Segment>>,
     reserve: Reserve,
+    cache: Cache,
     last_look: Option<Instant>,
     /// Free bytes of the file system at the last check.
     free_bytes: u64,
@@ -54,6 +56,7 @@ impl Flusher {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self {
             reserve: Reserve::new(&shared.directory),
+            cache: Cache::default(),
             shared,
             last_sync: Instant::now(),
             unsynced: Vec::new(),
@@ -217,7 +220,11 @@ impl Flusher {
             self.shared.marks.set_durable(batch.taken.target);
             self.shared.drop_settled_loss();
         }
+        let is_synced = batch.sync;
         self.settle(batch);
+        if is_synced {
+            self.cache.trim(&self.shared);
+        }
         Ok(())
     }
 

@@ -12,6 +12,7 @@
 //! those of a segment's header in `segment.rs`, and checkpoints in [`checkpoint`].
 
 pub mod checkpoint;
+mod cache;
 mod directory;
 mod error;
 mod files;

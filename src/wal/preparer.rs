@@ -21,7 +21,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// segments to be removed.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// A log that uses a segment up within this time has few syncs for each byte.
-const FILLED_FAST: Duration = Duration::from_secs(5);
+pub(super) const FILLED_FAST: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Job {
@@ -148,21 +148,27 @@ impl Preparer {
         if !job.owed && !shared.may_grow_by(job.capacity).unwrap_or(true) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, KEPT));
         }
-        if job.capacity == shared.segment_bytes
-            && let Some(old) = shared.take_free()
-        {
-            match workshop.reopen(&old) {
-                Ok(file) => return self.finish(&workshop, job, file, true),
-                Err(error) => {
-                    tracing::warn!(%error, path = %old.display(), "can't recycle a segment");
-                }
-            }
-        }
         // Zeros double what the disk has to write, and writers would wait for them.
         let is_fast = self
             .last_prepared
             .is_some_and(|at| at.elapsed() < FILLED_FAST)
             && shared.durability() != Durability::Always;
+        if job.capacity == shared.segment_bytes
+            && let Some(old) = shared.take_free()
+        {
+            match workshop.reopen(&old) {
+                Ok(file) => {
+                    if is_fast && !shared.takes_space {
+                        // Its pages have left the cache (`cache.rs`). If this fails, they are read before they are overwritten.
+                        let _ = file.blank();
+                    }
+                    return self.finish(&workshop, job, file, true);
+                }
+                Err(error) => {
+                    tracing::warn!(%error, path = %old.display(), "can't recycle a segment");
+                }
+            }
+        }
         let file = match !shared.takes_space && (is_fast || job.capacity > shared.segment_bytes) {
             true => workshop.allocate(job.capacity)?,
             false => workshop.fill(job.capacity)?,

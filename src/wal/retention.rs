@@ -51,6 +51,12 @@ impl Retention {
         limit
     }
 
+    /// Returns the first segment that is held or being read.
+    pub(crate) fn first_needed(&self) -> Option<u32> {
+        let held = self.holds.values().map(|offset| offset.segment());
+        held.chain(self.open.values().copied()).min()
+    }
+
     /// Whether a reader has this segment open. Readers can't open a segment that was given up.
     pub(crate) fn is_open(&self, segment: u32) -> bool {
         self.open.values().any(|&open| open == segment)
