@@ -8,11 +8,14 @@
 //!
 //! Of blocks the reader has a clone instead, which shares their memory until it changes.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Collection;
 use crate::store::blocks::{BlockView, Blocks};
+use crate::store::entry::Entry;
+use crate::store::table::Table;
 
 /// Identifies one reader of a collection. Dropping it ends the reading.
 #[derive(Default)]
@@ -50,12 +53,48 @@ pub(super) struct Reading {
     reader: Weak<()>,
     /// Position in the order of the container before which everything was read; `None` when all of it was.
     from: Option<u128>,
-    /// Old values of elements that changed before they were read; `None` if the element did not exist.
-    before: BTreeMap<Box<[u8]>, Option<Value>>,
+    /// Elements that changed before they were read, as they were.
+    changed: Saved,
+    /// Names of those that did not exist.
+    added: Saved,
 }
 
-/// A value, and its expiry in Unix milliseconds.
-type Value = (Box<[u8]>, Option<u64>);
+/// Elements by name. Each write to a large collection looks here during a checkpoint, so it is a hash table.
+struct Saved(Table<Entry>);
+
+impl Saved {
+    fn hash(&self, element: &[u8]) -> u64 {
+        xxh3_64_with_seed(element, self.0.seed())
+    }
+
+    fn has(&self, element: &[u8]) -> bool {
+        let is_it = |entry: &Entry| entry.key() == element;
+        self.0.find(self.hash(element), is_it).is_some()
+    }
+
+    fn add(&mut self, entry: Entry) {
+        self.0.insert(self.hash(entry.key()), entry);
+    }
+
+    fn take(&mut self, element: &[u8]) -> Option<Entry> {
+        if self.0.is_empty() {
+            return None;
+        }
+        self.0
+            .remove(self.hash(element), |entry| entry.key() == element)
+    }
+
+    /// Visits and removes elements until `visit` returns true. Returns whether any are left.
+    fn drain(&mut self, mut visit: impl FnMut(&Entry) -> bool) -> bool {
+        let mut names = Vec::new();
+        self.0.scan_until(0, |entry| {
+            names.push(entry.key().to_vec());
+            visit(entry)
+        });
+        names.iter().for_each(|name| drop(self.take(name)));
+        !self.0.is_empty()
+    }
+}
 
 /// Limits of one slice, which ends when either is reached.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +123,8 @@ impl Collection {
         self.reading = Some(Box::new(Reading {
             reader: Arc::downgrade(&reader.identity),
             from: self.blocks().is_none().then_some(0),
-            before: BTreeMap::new(),
+            changed: Saved(Table::new(self.seed)),
+            added: Saved(Table::new(self.seed)),
         }));
         if let Some(attributes) = &mut self.attributes {
             attributes.begin_reading(reader);
@@ -137,29 +177,25 @@ impl Collection {
         mut slice: Slice,
         mut visit: impl FnMut(&[u8], &[u8], Option<u64>),
     ) -> bool {
+        let mut read = |entry: &Entry, existed| {
+            if existed {
+                visit(entry.key(), entry.value(), entry.expire_at());
+            }
+            slice.is_enough_with(entry.key().len() + entry.value().len())
+        };
+        let Reading { changed, added, .. } = reading;
         if let Some(from) = reading.from {
-            let before = &reading.before;
-            reading.from = self.elements.walk(from, |entry| {
-                let (element, value) = (entry.key(), entry.value());
-                if !before.contains_key(element) {
-                    visit(element, value, entry.expire_at());
-                }
-                slice.is_enough_with(element.len() + value.len())
-            });
-            if reading.from.is_some() {
-                return true;
-            }
+            reading.from = self
+                .elements
+                .walk(from, |entry| match changed.take(entry.key()) {
+                    Some(old) => read(&old, true),
+                    None => read(entry, added.take(entry.key()).is_none()),
+                });
         }
-        while let Some((element, value)) = reading.before.pop_first() {
-            if let Some((value, expire_at)) = &value {
-                visit(&element, value, *expire_at);
-            }
-            let bytes = element.len() + value.map_or(0, |(value, _)| value.len());
-            if slice.is_enough_with(bytes) {
-                break;
-            }
-        }
-        !reading.before.is_empty()
+        // What is left of them was removed before the walk got there.
+        reading.from.is_some()
+            || changed.drain(|old| read(old, true))
+            || added.drain(|name| read(name, false))
     }
 
     /// Whether there is a reader, which may have been dropped since.
@@ -183,11 +219,12 @@ impl Collection {
         };
         let place = self.elements.place(element);
         let is_read = reading.from.is_none_or(|from| place < from);
-        if is_read || reading.before.contains_key(element) {
+        if is_read || reading.changed.has(element) || reading.added.has(element) {
             return;
         }
-        let found = self.elements.find(element);
-        let value = found.map(|entry| (entry.value().into(), entry.expire_at()));
-        reading.before.insert(element.into(), value);
+        match self.elements.find(element) {
+            Some(entry) => reading.changed.add(entry.duplicate()),
+            None => reading.added.add(Entry::element(element, &[], None)),
+        }
     }
 }
