@@ -103,49 +103,50 @@ impl<'a> Prefetch<'a> {
 
 impl Store {
     fn prefetch_all(&self, targets: &mut Targets) {
-        self.prefetch_in(targets, |keys, target| Some((keys, target.hash)));
+        self.step(targets, |keys, same| prefetch_bucket(keys, same[0].hash));
+        self.step(targets, |keys, same| prefetch_entry(keys, same[0].hash));
         targets.retain(|target| target.element.is_some());
-        self.prefetch_in(targets, |keys, target| {
-            // Another key with a similar hash only wastes a prefetch.
-            let collection = keys.find(target.hash, |_| true)?.collection()?;
-            collection.hash_table().zip(target.element)
-        });
+        self.step(targets, |keys, same| elements(keys, same, prefetch_bucket));
+        self.step(targets, |keys, same| elements(keys, same, prefetch_entry));
         targets.clear();
     }
 
-    /// Prefetches the way to an entry for each target. `place` returns its table and its hash, given the keys.
+    /// Calls `load` with the keys of a database, for each run of targets with the same key. Skips partitions that are locked.
+    /// One lock at a time, so that other cores hardly ever wait for a prefetch.
     #[inline]
-    fn prefetch_in(
-        &self,
-        targets: &[Target],
-        place: impl Fn(&Table<Entry>, Target) -> Option<(&Table<Entry>, u64)>,
-    ) {
-        self.step(targets, &place, |table, hash| {
-            prefetch_line(table.bucket_address(hash));
-        });
-        self.step(targets, &place, |table, hash| {
-            table.find(hash, |_| true).inspect(|entry| entry.prefetch());
-        });
-    }
-
-    /// Skips partitions that are locked. One lock at a time, so that other cores hardly ever wait for a prefetch.
-    #[inline]
-    fn step(
-        &self,
-        targets: &[Target],
-        place: impl Fn(&Table<Entry>, Target) -> Option<(&Table<Entry>, u64)>,
-        load: impl Fn(&Table<Entry>, u64),
-    ) {
-        for neighbours in targets.chunk_by(|one, other| one.place == other.place) {
-            let (id, database) = neighbours[0].place;
+    fn step(&self, targets: &[Target], load: impl Fn(&Table<Entry>, &[Target])) {
+        for same in targets.chunk_by(|one, other| one.hash == other.hash) {
+            let (id, database) = same[0].place;
             if let Some(partition) = self.partitions.get(id.index())
                 && let Some(halves) = partition.0.try_lock()
                 && let Some(keyspace) = halves.get(halves.half_of(database)).keyspace(database)
             {
-                let places = neighbours.iter().map(|it| place(keyspace.table(), *it));
-                places.flatten().for_each(|(table, hash)| load(table, hash));
+                load(keyspace.table(), same);
             }
         }
+    }
+}
+
+#[inline]
+fn prefetch_bucket(table: &Table<Entry>, hash: u64) {
+    prefetch_line(table.bucket_address(hash));
+}
+
+#[inline]
+fn prefetch_entry(table: &Table<Entry>, hash: u64) {
+    table.find(hash, |_| true).inspect(|entry| entry.prefetch());
+}
+
+/// Calls `load` for the elements that are wanted of one key.
+#[inline]
+fn elements(keys: &Table<Entry>, same: &[Target], load: impl Fn(&Table<Entry>, u64)) {
+    // Another key with a similar hash only wastes a prefetch.
+    let collection = keys
+        .find(same[0].hash, |_| true)
+        .and_then(Entry::collection);
+    if let Some(table) = collection.and_then(|it| it.hash_table()) {
+        let hashes = same.iter().filter_map(|target| target.element);
+        hashes.for_each(|hash| load(table, hash));
     }
 }
 

@@ -245,8 +245,7 @@ impl<T: Hashed> Table<T> {
         let slot = from >> (POSITION_BITS - self.depth);
         let segment = &self.segments[self.directory[slot as usize] as usize];
         let due = segment
-            .elements
-            .iter()
+            .prefetched()
             .map(|element| (position(element.hash_with(self.seed)), element))
             .filter(|(at, _)| *at >= from)
             .collect();
@@ -277,9 +276,7 @@ impl<T: Hashed> Table<T> {
 
     /// Iterates over all elements, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.segments
-            .iter()
-            .flat_map(|segment| segment.elements.iter())
+        self.segments.iter().flat_map(Segment::prefetched)
     }
 
     /// Consumes the table and iterates over its elements, in no particular order.
@@ -410,7 +407,13 @@ impl<T: Hashed> Table<T> {
     }
 }
 
-impl<T> Segment<T> {
+impl<T: Hashed> Segment<T> {
+    /// Iterates over the elements. They lie all over the memory, so the waits for them are made to overlap.
+    fn prefetched(&self) -> impl Iterator<Item = &T> {
+        self.elements.iter().for_each(T::prefetch_name);
+        self.elements.iter()
+    }
+
     fn allocated_bytes(&self) -> usize {
         self.elements.allocated_bytes()
     }

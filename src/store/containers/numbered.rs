@@ -34,6 +34,12 @@ impl<E> Numbered<E> {
         self.places.get(number)?.as_ref()
     }
 
+    /// Returns the address of a place, without reading it.
+    pub fn address(&self, number: usize) -> *const u8 {
+        let place = self.places.get(number);
+        place.map_or(std::ptr::null(), |place| std::ptr::from_ref(place).cast())
+    }
+
     pub fn get_mut(&mut self, number: usize) -> Option<&mut E> {
         self.places.get_mut(number)?.as_mut()
     }

@@ -17,6 +17,9 @@ use std::num::NonZeroU32;
 /// Steps of compaction with each removal: more than it takes to keep up with removals.
 const COMPACTION_STEPS: usize = 12;
 
+/// Number of elements at an end that each step of prefetching takes.
+const AHEAD: usize = 8;
+
 /// An element of a sorted set.
 pub trait Scored: Hashed {
     /// The member's bytes, which never change.
@@ -174,12 +177,30 @@ impl<E: Scored> SortedSet<E> {
         let rank = at_an_end.unwrap_or_else(|| self.order.rank(score, member, &self.elements));
         let removed = self.order.remove(rank);
         debug_assert_eq!(removed.map(|(_, handle)| handle), Some(slot.number));
-        // A queue loses the next element at the same end soon.
-        if let Some(next) = at_an_end.and_then(|rank| self.nth(rank.saturating_sub(1))) {
-            let slot = Slot::new(next.hash_with(self.seed), 0);
-            prefetch_line(self.table.bucket_address(slot.spread()));
+        if at_an_end.is_some() && self.len().is_multiple_of(AHEAD) {
+            self.prefetch_end(rank == 0);
         }
         self.take(slot)
+    }
+
+    /// Prepares for a queue that goes on losing elements at one end. Each takes three waits for memory, one after the other:
+    /// for its place, for itself, and for its bucket. Those of different elements overlap here.
+    fn prefetch_end(&self, is_front: bool) {
+        let mut order = self.order.range(0..usize::MAX);
+        let mut next = std::iter::from_fn(|| match is_front {
+            true => order.next(),
+            false => order.next_back(),
+        })
+        .map(|(_, number)| number as usize);
+        let element = |number| self.elements.get(number);
+        for soon in next.by_ref().take(AHEAD).filter_map(element) {
+            let slot = Slot::new(soon.hash_with(self.seed), 0);
+            prefetch_line(self.table.bucket_address(slot.spread()));
+        }
+        let later = next.by_ref().take(AHEAD).filter_map(element);
+        later.for_each(E::prefetch_name);
+        next.take(AHEAD)
+            .for_each(|number| prefetch_line(self.elements.address(number)));
     }
 
     /// Removes and returns the element at a rank. O(log n).
