@@ -1,9 +1,12 @@
 //! The keys of one database in one partition.
 
+use coterie_protocol::Version;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access::AccessClock;
+use super::collection::Collection;
 use super::deadlines::Deadlines;
+use super::effect::Kind;
 use super::entry::{Entry, Parts};
 use super::table::{Hashed, Table};
 
@@ -180,6 +183,31 @@ impl Keyspace {
             }
             fits
         })
+    }
+
+    /// Changes a large collection of a kind without expiring fields, which changes no index. `change` must leave elements in
+    /// it and make none expire. Returns by how many bytes it has grown; `None` if the key is something else.
+    #[inline]
+    pub(super) fn edit_collection(
+        &mut self,
+        (key, hash, kind): (&[u8], u64, Kind),
+        (version, access): (Version, Option<&AccessClock>),
+        change: impl FnOnce(&mut Collection),
+    ) -> Option<isize> {
+        let entry = self.entries.find_mut(hash, |entry| entry.key() == key)?;
+        let collection = entry.collection_mut()?;
+        if collection.kind() != kind || collection.len() < 2 || collection.next_lapse().is_some() {
+            return None;
+        }
+        let before = collection.allocated_bytes();
+        change(collection);
+        let grown = collection.allocated_bytes() as isize - before as isize;
+        self.entry_bytes = self.entry_bytes.wrapping_add_signed(grown);
+        entry.set_version(version);
+        if let Some(clock) = access {
+            Self::touch(entry, clock);
+        }
+        Some(grown)
     }
 
     /// Updates the expiry indexes after a change of an entry.

@@ -8,7 +8,7 @@ use super::trim::{Options, Whole};
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{Kind, StreamId, StreamMark, StreamView, encode_fields};
+use crate::store::{Kind, StreamId, StreamView, encode_fields};
 
 /// Maximum total size of an entry's fields and values in bytes.
 const ENTRY_BYTES_MAX: usize = 1 << 30;
@@ -47,15 +47,10 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     }
     let mut value = Vec::with_capacity(bytes + fields.len() * size_of::<u32>());
     encode_fields(fields.iter(), &mut value);
-    // Only a trim needs the mark, which takes a search.
     let trimming = options.trim.and_then(|trim| {
-        let mut mark = stream.map_or(StreamMark::default(), StreamView::mark);
-        mark.last_id = id;
-        mark.entries_added = mark.entries_added.wrapping_add(1);
         let whole = Whole {
             stream,
             added: Some((id, &value)),
-            mark,
         };
         let count = whole.count(&trim, &call.node.config.load());
         (count > 0).then_some((whole, count))
@@ -63,7 +58,7 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     let is_trimmed = trimming.is_some();
     if let Some((whole, count)) = trimming {
         let mut change = Change::default();
-        change.mark(&whole.mark);
+        change.mark(&whole.mark());
         change.add(id, value.clone());
         whole.trim(count, &mut change);
         change.make(call, key)?;

@@ -62,30 +62,37 @@ impl Seen {
     }
 
     fn is_of(self, other: Seen) -> bool {
-        let Seen { entries, bytes, .. } = other;
-        other
-            == Seen {
-                entries,
-                bytes,
-                ..self
-            }
+        let name = |it: Seen| (it.limits, it.first, it.place, it.first_bytes);
+        name(self) == name(other)
     }
 
-    /// Returns what is known of the first node of a stream, which begins with its first remaining entry. `deleted`
-    /// entries were removed from the start of the stream. If all nodes were full by number of entries, the remainder of
-    /// `deleted` was removed from this node.
-    pub fn recall(limits: Limits, deleted: u64, (first, fields): &(StreamId, Fields<'_>)) -> Self {
+    /// Returns what is known of the first node of a stream, which begins with its first remaining entry.
+    pub fn recall(limits: Limits, (first, fields): &(StreamId, Fields<'_>)) -> Self {
         let unread = Seen {
             limits,
             first: *first,
             place: fields.address(),
             first_bytes: fields.clone().map(<[u8]>::len).sum(),
-            deleted: deleted % limits.entries,
+            deleted: 0,
             entries: 0,
             bytes: 0,
         };
         let known = FIRST_NODES.with_borrow(|seen| seen[Seen::slot(unread.place)]);
         known.filter(|known| known.is_of(unread)).unwrap_or(unread)
+    }
+
+    /// Returns what still holds if `deleted` entries were removed from the stream. If all nodes were full by number of
+    /// entries, the remainder was removed from this node.
+    pub fn after(self, deleted: u64) -> Self {
+        match deleted % self.limits.entries {
+            deleted if deleted == self.deleted => self,
+            deleted => Seen {
+                deleted,
+                entries: 0,
+                bytes: 0,
+                ..self
+            },
+        }
     }
 
     /// Returns the number of entries that the node is known to have.

@@ -161,11 +161,19 @@ pub struct Whole<'a> {
     pub stream: Option<StreamView<'a>>,
     /// The entry about to be added, with its encoded fields.
     pub added: Option<(StreamId, &'a [u8])>,
-    /// Mark of the stream, which includes the added entry.
-    pub mark: StreamMark,
 }
 
 impl Whole<'_> {
+    /// Returns the mark of the stream, which includes the added entry. Takes a search.
+    pub fn mark(&self) -> StreamMark {
+        let mut mark = self.stream.map_or(StreamMark::default(), StreamView::mark);
+        if let Some((id, _)) = self.added {
+            mark.last_id = id;
+            mark.entries_added = mark.entries_added.wrapping_add(1);
+        }
+        mark
+    }
+
     fn len(&self) -> usize {
         self.stream.map_or(0, StreamView::len) + usize::from(self.added.is_some())
     }
@@ -218,11 +226,12 @@ impl Whole<'_> {
         let (Some(stream), Some(first)) = (self.stream, self.entry(0)) else {
             return 0;
         };
-        let deleted = self.mark.entries_added.saturating_sub(self.len() as u64);
-        let before = Seen::recall(limits, deleted, &first);
+        let before = Seen::recall(limits, &first);
         if most < before.len() {
             return 0;
         }
+        let deleted = self.mark().entries_added.saturating_sub(self.len() as u64);
+        let before = before.after(deleted);
         let mut node = Node::first(before, first);
         let (known, mut whole, mut seen) = (node.len(), 0, before);
         let entries = stream.entries(known..most + AHEAD + 1).chain(self.added());
@@ -272,12 +281,11 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
     let whole = Whole {
         stream: Some(stream),
         added: None,
-        mark: stream.mark(),
     };
     let count = whole.count(&trim, &config);
     if count > 0 {
         let mut change = Change::default();
-        change.mark(&whole.mark);
+        change.mark(&whole.mark());
         whole.trim(count, &mut change);
         change.make(call, key)?;
         call.notify(EventClasses::STREAM, "xtrim", key);

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use super::view::{BlockView, Cursor, put_gap};
 use super::{coded, fields, name_of, step, varint};
-use crate::store::containers::{buffer_bytes, give_back, splice};
+use crate::store::containers::{buffer_bytes, give_back, reserve_to_class, splice};
 use crate::store::effect::Kind;
 use crate::store::size_class::size_class;
 
@@ -114,7 +114,7 @@ impl Block {
     /// Sets an element to a value as effects have it.
     pub fn set(&mut self, name: u128, value: &[u8]) {
         if self.kind == Kind::List {
-            return self.replace(name, name, Some(coded(value).as_deref().unwrap_or(value)));
+            return self.put(name, coded(value).as_deref().unwrap_or(value));
         }
         if self.len == 0 {
             self.bytes = fields::shared_of(value).to_vec();
@@ -122,12 +122,64 @@ impl Block {
         }
         let mut packed = fields::Buffer::new();
         fields::pack(self.view().shared, value, &mut packed);
-        self.replace(name, name, Some(&packed));
+        self.put(name, &packed);
+    }
+
+    /// Sets an element to a value as it is stored. Most are short, and a step beyond an end.
+    #[inline]
+    fn put(&mut self, name: u128, value: &[u8]) {
+        let is_usual = self.len > 0 && value.len() < 64;
+        let heads_at = self.bytes.len() - usize::from(self.head_bytes);
+        let (value_at, head_at) = match step(self.kind) {
+            step if is_usual && name.checked_sub(step) == Some(self.last) => {
+                self.last = name;
+                (heads_at, self.bytes.len())
+            }
+            step if is_usual && name.checked_add(step) == Some(self.first) => {
+                self.first = name;
+                (self.shared_bytes.into(), heads_at)
+            }
+            _ => return self.replace(name, name, Some(value)),
+        };
+        let (end, length) = (self.bytes.len(), value.len());
+        reserve_to_class(&mut self.bytes, length + 1);
+        self.bytes.resize(end + length + 1, 0);
+        self.bytes.copy_within(head_at..end, head_at + length + 1);
+        self.bytes.copy_within(value_at..head_at, value_at + length);
+        self.bytes[value_at..][..length].copy_from_slice(value);
+        self.bytes[head_at + length] = (length as u8) << 1;
+        (self.len, self.head_bytes) = (self.len + 1, self.head_bytes + 1);
+    }
+
+    /// Removes an element at an end of a block in which each has a head of one byte and no gap. Returns whether it is one.
+    #[inline]
+    fn pop(&mut self, name: u128) -> bool {
+        if self.len < 2 || self.head_bytes != self.len {
+            return false;
+        }
+        let (end, heads_at) = (self.bytes.len(), self.bytes.len() - self.len());
+        let length_at = |head_at: usize| usize::from(self.bytes[head_at] >> 1);
+        let (value_at, head_at) = if name == self.first {
+            self.first += step(self.kind);
+            (self.shared_bytes.into(), heads_at)
+        } else if name == self.last {
+            self.last -= step(self.kind);
+            (heads_at - length_at(end - 1), end - 1)
+        } else {
+            return false;
+        };
+        let length = length_at(head_at);
+        self.bytes.copy_within(value_at + length..head_at, value_at);
+        self.bytes.copy_within(head_at + 1..end, head_at - length);
+        self.bytes.truncate(end - length - 1);
+        (self.len, self.head_bytes) = (self.len - 1, self.head_bytes - 1);
+        give_back(&mut self.bytes);
+        true
     }
 
     /// Removes the elements from one name to another, both included.
     pub fn remove(&mut self, first: u128, last: u128) {
-        if first <= last {
+        if first < last || first == last && !self.pop(first) {
             self.replace(first, last, None);
         }
     }

@@ -152,6 +152,9 @@ impl Blocks {
         if index >= self.len {
             return None;
         }
+        if index == 0 {
+            return Some((self.shelves[0].blocks[0].view(), 0));
+        }
         let (shelf, index) = part_at(&self.shelves, self.len, index, |shelf| shelf.len)?;
         let (block, index) = part_at(&shelf.blocks, shelf.len, index, Block::len)?;
         Some((block.view(), index))

@@ -283,6 +283,7 @@ impl<'a> BlockView<'a> {
         match self.len.checked_sub(index)? {
             0 => None,
             1 => Some(self.back()),
+            _ if index == 0 => Some(self.front()),
             _ => Some(self.search(|other, _| other < index)),
         }
     }

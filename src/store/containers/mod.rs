@@ -33,6 +33,7 @@ pub(super) fn buffer_bytes<T>(vector: &Vec<T>) -> usize {
 }
 
 /// Reserves room for `more` elements, rounded up to what the allocator's size class holds anyway.
+#[inline]
 pub(super) fn reserve_to_class<T>(vector: &mut Vec<T>, more: usize) {
     let length = vector.len() + more;
     if length > vector.capacity() {

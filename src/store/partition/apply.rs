@@ -6,7 +6,7 @@ use super::{Garbage, Partition, discard, note_gone};
 use crate::store::Half;
 use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
-use crate::store::collection::Bounds;
+use crate::store::collection::{Bounds, Collection};
 use crate::store::effect::{Effect, Effects, Kind, MalformedEffect, StringEncoding};
 use crate::store::entry::{Entry, Parts};
 use crate::store::keyspace::Keyspace;
@@ -70,9 +70,12 @@ impl Partition {
             }
             Effect::ElementDelete { kind, key, element } => {
                 self.remove_expired(database, key, version);
-                self.take_from(database, key, kind, version, |entry| {
-                    entry.remove_element(element);
-                });
+                let remove = |collection: &mut Collection| collection.remove(element);
+                if !self.edit_collection((database, key, kind), (version, None), remove) {
+                    self.take_from(database, key, kind, version, |entry| {
+                        entry.remove_element(element);
+                    });
+                }
             }
             Effect::AttributeDelete { key, name } => {
                 self.remove_expired(database, key, version);
@@ -130,26 +133,54 @@ impl Partition {
         };
         let (seed, mut added) = (self.seed, 0);
         self.remove_expired(database, key, last);
-        self.add_to(database, key, kind, (last, access), |entry| {
-            let before = entry.element_count();
-            for effect in effects {
-                if let Effect::ElementSet { element, value, .. } = effect {
-                    entry.set_element(element, value, seed);
-                }
-            }
-            added = entry.element_count() - before;
+        let pairs = effects.iter().filter_map(|effect| match effect {
+            Effect::ElementSet { element, value, .. } => Some((*element, *value)),
+            _ => None,
         });
+        let is_done = self.edit_collection((database, key, kind), (last, Some(access)), |all| {
+            let before = all.len();
+            pairs.clone().for_each(|(name, value)| all.set(name, value));
+            added = all.len() - before;
+        });
+        if !is_done {
+            self.add_to(database, key, kind, (last, access), |entry| {
+                let before = entry.element_count();
+                (pairs.clone()).for_each(|(name, value)| entry.set_element(name, value, seed));
+                added = entry.element_count() - before;
+            });
+        }
         self.clock.observe(last);
         added
     }
 
+    /// The short way for the usual change of a large collection: see [`Keyspace::edit_collection`]. Returns whether it applies.
+    #[inline]
+    fn edit_collection(
+        &mut self,
+        (database, key, kind): (DatabaseId, &[u8], Kind),
+        stamp: (Version, Option<&AccessClock>),
+        change: impl FnOnce(&mut Collection),
+    ) -> bool {
+        let hash = self.hash(key);
+        let Some(Some(keyspace)) = self.databases.get_mut(database.index()) else {
+            return false;
+        };
+        let grown = keyspace.edit_collection((key, hash, kind), stamp, change);
+        self.allocated_bytes = self.allocated_bytes.wrapping_add_signed(grown.unwrap_or(0));
+        grown.is_some()
+    }
+
     /// Removes the key or fields that have expired at this version. Removals by expiry are not logged, so a
     /// replay may find what no longer existed when the change was made.
+    #[inline]
     fn remove_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
         let expires = |keyspace: &Keyspace| keyspace.volatile_len() > 0 || keyspace.has_lapsing();
-        if !self.keyspace(database).is_some_and(expires) {
-            return;
+        if self.keyspace(database).is_some_and(expires) {
+            self.remove_if_expired(database, key, version);
         }
+    }
+
+    fn remove_if_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
         let (hash, now_ms) = (self.hash(key), self.time_of(version));
         let expired = self.change(database, |keyspace, _| {
             let found = keyspace.find(key, hash);
