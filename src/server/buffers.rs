@@ -77,20 +77,38 @@ pub fn make_room(input: &mut BytesMut, announced: usize) {
         return input.reserve(READ_BYTES);
     }
     if input.len() == input.capacity() {
-        let mut size = announced + READ_BYTES;
-        while size > LEAP * input.len() {
-            size = size.div_ceil(LEAP);
-        }
-        // Many short arguments would make it grow in many short steps.
-        let size = if announced < input.len() / 8 * 9 {
-            2 * input.len()
-        } else {
-            size
-        };
-        let mut grown = BytesMut::with_capacity(size);
+        let mut grown = BytesMut::with_capacity(next_size(input.len(), announced));
         grown.extend_from_slice(input);
         *input = grown;
     }
+}
+
+/// Returns whether [`make_room`] would copy for longer than a turn.
+#[inline]
+pub fn is_outgrown(input: &BytesMut) -> bool {
+    input.len() > TURN_BYTES && input.len() == input.capacity()
+}
+
+/// Like [`make_room`] for such a buffer. Other tasks run in between.
+pub async fn grow(input: &mut BytesMut, announced: usize) {
+    let mut grown = BytesMut::with_capacity(next_size(input.len(), announced));
+    for part in input.chunks(TURN_BYTES) {
+        grown.extend_from_slice(part);
+        tokio::task::yield_now().await;
+    }
+    *input = grown;
+}
+
+fn next_size(length: usize, announced: usize) -> usize {
+    // Many short arguments would make it grow in many short steps.
+    if announced < length / 8 * 9 {
+        return 2 * length;
+    }
+    let mut size = announced + READ_BYTES;
+    while size > LEAP * length {
+        size = size.div_ceil(LEAP);
+    }
+    size
 }
 
 #[cfg(test)]

@@ -452,6 +452,9 @@ impl<S: Stream> Connection<S> {
             );
             return Err(End::Closed);
         }
+        if buffers::is_outgrown(&self.input) {
+            Box::pin(buffers::grow(&mut self.input, self.scanner.announced())).await;
+        }
         let unsent = self.output.unsent();
         let read = self.read_while_sending().await?;
         if unsent > 0 {
