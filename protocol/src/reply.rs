@@ -141,6 +141,11 @@ impl<'a> ReplyWriter<'a> {
         self.header(b':', value);
     }
 
+    /// Makes room for about this many more bytes, which spares a long reply the copies of a growing buffer.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.out.reserve(bytes);
+    }
+
     /// A bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {

@@ -92,7 +92,7 @@ pub(super) fn check_resources(
     if session.origin.forwarded && is_for_next_leader(node, session, spec, request) {
         return Err(MOVING);
     }
-    if spec.flags.contains(Flags::WRITE) {
+    if spec.flags.contains(Flags::WRITE) && !surely_fits(node, request) {
         let bytes = record_bytes(request);
         node.engine
             .log()
@@ -100,6 +100,14 @@ pub(super) fn check_resources(
             .map_err(|error| CommandError::NoRoom(error, bytes))?;
     }
     Ok(())
+}
+
+/// Returns whether the log has room for more than [`record_bytes`], without a look at the arguments.
+#[inline]
+fn surely_fits(node: &Node, request: Request<'_>) -> bool {
+    let (all, each) = (request.bytes_max(), Effect::encoded_bytes_max(0, 0));
+    let bytes = Effect::encoded_bytes_max(all, all) + request.len() * each;
+    node.engine.log().has_room(bytes)
 }
 
 /// Returns whether another node can soon execute a request for which the log has no room here.

@@ -22,6 +22,9 @@ use crate::node::long_commands::Needs;
 const ELEMENTS_MAX: usize = 16 * 1024;
 const BYTES_MAX: usize = 1 << 20;
 
+/// Bytes that a short string takes in a reply, besides its own.
+pub(super) const BULK_BYTES: usize = 8;
+
 /// Whether a request may take its time on the thread where it is.
 #[derive(Default)]
 pub enum Haste {
@@ -107,7 +110,9 @@ pub(super) fn delay(
     request: Request<'_>,
 ) -> Option<Delay> {
     let is_large = request.len() > ELEMENTS_MAX
-        || spec.flags.contains(Flags::WRITE) && request_bytes(request) > BYTES_MAX;
+        || spec.flags.contains(Flags::WRITE)
+            && request.bytes_max() > BYTES_MAX
+            && request_bytes(request) > BYTES_MAX;
     let is_large = is_large && matches!(spec.handler, Handler::Data(_));
     if !(is_large || node.long_commands.is_any()) || !matches!(session.haste, Haste::Shared) {
         return None;

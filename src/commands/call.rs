@@ -19,6 +19,11 @@ use crate::node::cluster_view::is_cluster;
 use crate::store::View;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+use crate::wal::NoRoom;
+
+/// How long a long command keeps its locks while the log prepares room. After that it begins afresh, since room may depend on a
+/// checkpoint, which needs them.
+const ROOM_WITHIN: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Encoded reply that becomes ready later, in the protocol version that the session had.
 pub type Deferred = Pin<Box<dyn Future<Output = Vec<u8>> + Send>>;
@@ -114,9 +119,19 @@ impl Call<'_, '_> {
         if self.transaction.is_replicated() {
             bytes += self.transaction.edited_bytes(self.database, effects);
         }
-        self.transaction
-            .reserve(bytes)
-            .map_err(|error| CommandError::NoRoom(error, bytes))
+        self.reserve_bytes(bytes)
+    }
+
+    /// The same for effects of at most this many bytes, none of which edits a string.
+    #[inline]
+    pub(super) fn reserve_bytes(&mut self, bytes: usize) -> CommandResult {
+        let mut reserved = self.transaction.reserve(bytes);
+        if let (Err(NoRoom::Preparing), Haste::Aside(_)) = (&reserved, self.haste) {
+            self.node.announce(bytes);
+            self.node.engine.log().block_for_room(bytes, ROOM_WITHIN);
+            reserved = self.transaction.reserve(bytes);
+        }
+        reserved.map_err(|error| CommandError::NoRoom(error, bytes))
     }
 
     /// Edits a string in place. If the data is replicated, reserves log room first, because the whole value is logged.

@@ -73,6 +73,8 @@ pub struct Command {
 struct Table {
     commands: Vec<Command>,
     by_name: HashTable<usize>,
+    /// The usual names once more, each as one number: see [`packed`].
+    by_packed: HashTable<(u64, usize)>,
 }
 
 fn table() -> &'static Table {
@@ -89,7 +91,18 @@ fn table() -> &'static Table {
             let hash = |&index: &usize| hash_of(commands[index].spec.name.as_bytes());
             by_name.insert_unique(hash(&command.index), command.index, hash);
         }
-        Table { commands, by_name }
+        let mut by_packed = HashTable::with_capacity(commands.len());
+        for command in &commands {
+            let name = command.spec.name.as_bytes();
+            if let Some(word) = packed(name).filter(|_| name.iter().all(u8::is_ascii_lowercase)) {
+                by_packed.insert_unique(mixed(word), (word, command.index), |it| mixed(it.0));
+            }
+        }
+        Table {
+            commands,
+            by_name,
+            by_packed,
+        }
     })
 }
 
@@ -99,8 +112,20 @@ fn hash_of(name: &[u8]) -> u64 {
     let folded = name
         .iter()
         .fold(0u64, |sum, byte| sum.rotate_left(5) ^ u64::from(byte & 31));
-    let mixed = folded.wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    mixed(folded)
+}
+
+#[inline]
+fn mixed(number: u64) -> u64 {
+    let mixed = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     mixed ^ mixed >> 32
+}
+
+/// Packs a name of up to eight bytes into a number. That of a word of letters is shared only by its other cases.
+#[inline]
+fn packed(name: &[u8]) -> Option<u64> {
+    let lower = name.iter().map(|byte| u64::from(byte | 0x20));
+    (name.len() <= 8).then(|| lower.fold(0, |word, byte| word << 8 | byte))
 }
 
 /// Returns the number of commands, subcommands included.
@@ -116,6 +141,15 @@ pub fn all() -> &'static [Command] {
 /// Finds a command by its name in any case. Subcommands are named `container|subcommand`.
 #[inline]
 pub fn by_name(name: &[u8]) -> Option<&'static Command> {
+    let table = table();
+    let found = packed(name).and_then(|word| table.by_packed.find(mixed(word), |it| it.0 == word));
+    match found {
+        Some((_, index)) => Some(&table.commands[*index]),
+        None => by_any_name(name),
+    }
+}
+
+fn by_any_name(name: &[u8]) -> Option<&'static Command> {
     if name.len() > NAME_BYTES_MAX {
         return None;
     }
@@ -172,6 +206,7 @@ fn find_subcommand(container: &CommandSpec, word: &[u8]) -> Result<&'static Comm
 const QUOTED_BYTES_MAX: usize = 128;
 
 /// Returns the error of Redis for an unknown command, which quotes the first arguments.
+#[cold]
 pub(super) fn unknown(request: Request<'_>) -> CommandError {
     let clip = |bytes: &[u8], max: usize| {
         let bytes = &bytes[..bytes.len().min(max)];

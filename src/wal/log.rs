@@ -119,8 +119,8 @@ pub(crate) struct Shared {
     pub(crate) can_grow: AtomicBool,
     durable: watch::Sender<LogOffset>,
     progress: watch::Sender<u64>,
-    /// Wakes threads in [`Log::wait_until_durable`].
-    advanced: Condvar,
+    /// Wakes threads in [`Log::wait_until_durable`] and [`Log::block_for_room`].
+    pub(super) advanced: Condvar,
     room: watch::Sender<u64>,
 }
 
@@ -220,6 +220,7 @@ impl Shared {
 
     pub(crate) fn room_changed(&self) {
         self.room.send_modify(|count| *count += 1);
+        self.advanced.notify_all();
     }
 
     /// Stops the log after a failed write or sync: nothing is accepted or acknowledged any more.
@@ -321,10 +322,22 @@ impl Log {
 
     /// Checks that a record with a payload of `bytes` can be appended, together with what other threads may append at
     /// the same time (1 MiB, less for small segments). Costs one atomic load if so.
+    #[inline]
     pub fn room(&self, bytes: usize) -> Result<(), NoRoom> {
-        if (bytes as u64) < self.shared.marks.room() {
-            return Ok(());
+        match self.has_room(bytes) {
+            true => Ok(()),
+            false => self.look_for_room(bytes),
         }
+    }
+
+    /// Returns `true` only if [`Log::room`] would approve. Never locks.
+    #[inline]
+    pub fn has_room(&self, bytes: usize) -> bool {
+        (bytes as u64) < self.shared.marks.room()
+    }
+
+    #[cold]
+    fn look_for_room(&self, bytes: usize) -> Result<(), NoRoom> {
         if bytes > MAX_PAYLOAD {
             return Err(NoRoom::TooLarge { bytes });
         }

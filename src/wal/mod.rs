@@ -11,8 +11,8 @@
 //! The files of the directory are described in `directory.rs`, the bytes of a record in `record.rs`,
 //! those of a segment's header in `segment.rs`, and checkpoints in [`checkpoint`].
 
-pub mod checkpoint;
 mod cache;
+pub mod checkpoint;
 mod directory;
 mod error;
 mod files;

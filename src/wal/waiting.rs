@@ -1,7 +1,8 @@
-//! Asynchronous waiting for room, acknowledgements and syncs.
+//! Waiting for room, acknowledgements and syncs.
 
 use std::sync::Arc;
 use std::thread::{self, ThreadId};
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
@@ -75,6 +76,19 @@ impl Log {
         if self.room(bytes) == Err(NoRoom::Preparing) {
             // Can't fail, as the log keeps the sender.
             let _ = changes.changed().await;
+        }
+    }
+
+    /// Like [`Log::wait_for_room`], but blocks the thread, and for no longer than a limit.
+    pub fn block_for_room(&self, bytes: usize, limit: Duration) {
+        let (shared, began) = (self.shared(), Instant::now());
+        self.make_room(bytes);
+        let mut tail = shared.tail.lock();
+        while bytes as u64 >= shared.marks.room()
+            && tail.refusal(bytes).is_none()
+            && let Some(left) = limit.checked_sub(began.elapsed())
+        {
+            shared.advanced.wait_for(&mut tail, left);
         }
     }
 

@@ -55,6 +55,12 @@ impl<'a> Request<'a> {
         self.spans.len()
     }
 
+    /// An upper bound of the bytes of all arguments together, which takes no look at them.
+    #[inline]
+    pub fn bytes_max(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Whether the request has no arguments, not even a name.
     #[inline]
     pub fn is_empty(&self) -> bool {

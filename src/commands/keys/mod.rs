@@ -245,6 +245,8 @@ fn copy_value(
         .collect::<Result<_, _>>()
         .map_err(CommandError::err)?;
     call.reserve(&effects, Effect::encoded_bytes_max(from.len(), 0))?;
+    let deletion = Effect::encoded_bytes_max(from.len(), 0);
+    call.transaction.expect_bytes(encoded.len() + deletion);
     call.transaction.apply_all(database, &effects);
     Ok(())
 }

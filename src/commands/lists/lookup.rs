@@ -4,6 +4,7 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::{index_of, indices, integer, list};
+use crate::commands::aside::{BULK_BYTES, Haste};
 use crate::commands::value::list_of;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::ListView;
@@ -25,6 +26,10 @@ pub fn lrange(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let range = indices(first, last, list.len());
     call.haste.allow_elements(range.len())?;
+    if let (Haste::Aside(_), Some(entry)) = (call.haste, entry) {
+        let each = entry.allocated_bytes() / list.len() + BULK_BYTES;
+        call.reply.reserve(range.len() * each);
+    }
     call.reply.array(range.len());
     list.values_at(range)
         .for_each(|value| call.reply.bulk(&value));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
+use smallvec::SmallVec;
 
 use super::declaration::{Declared, admit, declared_by};
 use super::host::{GivenUp, IS_MOVING, RESTARTED, UnitHost};
@@ -161,7 +162,7 @@ fn execute(
         is_known,
     } = find(node, request, is_by_name)?;
     let declared = declared_by(&text)?;
-    let words: Vec<&[u8]> = request.iter().skip(3).collect();
+    let words: SmallVec<[&[u8]; 8]> = request.iter().skip(3).collect();
     let (keys, arguments) = words.split_at(count);
     run_in(
         unit,

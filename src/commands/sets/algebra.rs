@@ -6,6 +6,7 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::added;
+use crate::commands::aside::BULK_BYTES;
 use crate::commands::spec::Positions;
 use crate::commands::value::set_of;
 use crate::commands::{Call, CommandError, CommandResult};
@@ -21,32 +22,48 @@ enum Operation {
     Difference,
 }
 
-/// Copies of members in one buffer.
+/// Copies of members. They are kept in parts, which never have to move as a whole.
 #[derive(Default)]
-struct Members {
+struct Members(Vec<Part>);
+
+/// Members one behind the other.
+#[derive(Default)]
+struct Part {
     bytes: Vec<u8>,
-    places: Vec<std::ops::Range<usize>>,
+    lengths: Vec<u32>,
 }
+
+const PART_MEMBERS: usize = 4096;
 
 impl Members {
     fn len(&self) -> usize {
-        self.places.len()
+        self.0.iter().map(|part| part.lengths.len()).sum()
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|part| part.bytes.len()).sum()
     }
 
     fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        self.places.iter().map(|place| &self.bytes[place.clone()])
+        self.0.iter().flat_map(|part| {
+            let mut rest = &part.bytes[..];
+            (part.lengths.iter()).map_while(move |length| rest.split_off(..*length as usize))
+        })
     }
 }
 
 impl<'a> FromIterator<Text<'a>> for Members {
     fn from_iter<I: IntoIterator<Item = Text<'a>>>(members: I) -> Self {
-        let mut all = Members::default();
+        let (mut all, mut part) = (Vec::new(), Part::default());
         members.into_iter().for_each(|member| {
-            let start = all.bytes.len();
-            all.bytes.extend_from_slice(&member);
-            all.places.push(start..all.bytes.len());
+            part.bytes.extend_from_slice(&member);
+            part.lengths.push(member.len() as u32);
+            if part.lengths.len() == PART_MEMBERS {
+                all.push(std::mem::take(&mut part));
+            }
         });
-        all
+        all.push(part);
+        Members(all)
     }
 }
 
@@ -82,6 +99,8 @@ pub fn sdiffstore(call: &mut Call<'_, '_>) -> CommandResult {
 
 fn answer(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     let members = combine(call, 1..call.request.len(), operation, usize::MAX)?;
+    call.reply
+        .reserve(members.bytes() + members.len() * BULK_BYTES);
     call.reply.set(members.len());
     members.iter().for_each(|member| call.reply.bulk(member));
     Ok(())
@@ -92,14 +111,14 @@ fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     let members = combine(call, 2..call.request.len(), operation, usize::MAX)?;
     let key = call.request.arg(1);
     let is_there = call.transaction.is_there(call.database, key);
-    let mut effects = Vec::with_capacity(members.len() + 1);
-    if is_there || call.transaction.is_replicated() {
-        effects.push(Effect::Delete { key });
-    }
-    effects.extend(members.iter().map(|member| added(key, member)));
-    if !effects.is_empty() {
-        call.reserve(&effects, 0)?;
-        call.transaction.apply_all(call.database, &effects);
+    let deletion = (is_there || call.transaction.is_replicated()).then_some(Effect::Delete { key });
+    if deletion.is_some() || members.len() > 0 {
+        let each = Effect::encoded_bytes_max(key.len(), 0);
+        call.reserve_bytes((members.len() + 1) * each + members.bytes())?;
+        let about = members.len() * (key.len() + 8) + members.bytes();
+        call.transaction.expect_bytes(about);
+        let additions = members.iter().map(|member| added(key, member));
+        (call.transaction).apply_each(call.database, deletion.into_iter().chain(additions));
     }
     let event = match operation {
         Operation::Intersection => "sinterstore",

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use smallvec::SmallVec;
 
 use super::{added, change, removed, set};
+use crate::commands::aside::Haste;
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::{is_compact_set, set_of};
 use crate::commands::{Call, CommandResult};
@@ -103,7 +104,11 @@ pub fn smismember(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// `SMEMBERS`: returns all members.
 pub fn smembers(call: &mut Call<'_, '_>) -> CommandResult {
-    let set = set_of(call.transaction.get(call.database, call.request.arg(1)))?;
+    let entry = call.transaction.get(call.database, call.request.arg(1));
+    let set = set_of(entry)?;
+    if let (Haste::Aside(_), Some(entry)) = (call.haste, entry) {
+        call.reply.reserve(entry.allocated_bytes());
+    }
     call.reply.set(set.map_or(0, SetView::len));
     for member in set.into_iter().flat_map(SetView::members) {
         call.reply.bulk(&member);

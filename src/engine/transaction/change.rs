@@ -10,6 +10,9 @@ use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::{Entry, element_effect};
 use crate::wal::NoRoom;
 
+/// Number of effects that [`Transaction::apply_each`] has in memory.
+const AT_ONCE: usize = 256;
+
 impl Transaction<'_> {
     /// Ensures that the log has room for changes of this many bytes in total. Called before the first change by
     /// commands whose changes are larger than their arguments, such as copying a value.
@@ -39,6 +42,28 @@ impl Transaction<'_> {
     /// Applies a change to a key that consists of several effects.
     pub fn apply_all(&mut self, database: DatabaseId, effects: &[Effect<'_>]) {
         self.apply_counting(database, effects);
+    }
+
+    /// Like [`Transaction::apply_all`], for so many effects that they should not be in memory all at once.
+    pub(crate) fn apply_each<'e>(
+        &mut self,
+        database: DatabaseId,
+        mut effects: impl Iterator<Item = Effect<'e>>,
+    ) {
+        // Without a rollback, or where replicas merge, a change is made in one piece.
+        let is_whole = self.undo.is_none() || self.is_replicated();
+        let at_once = if is_whole { usize::MAX } else { AT_ONCE };
+        let mut part: Vec<_> = effects.by_ref().take(at_once).collect();
+        self.apply_all(database, &part);
+        let index = part
+            .first()
+            .and_then(Effect::key)
+            .map(|key| self.guard(key));
+        while let Some(index) = index.filter(|_| part.len() == at_once) {
+            part.clear();
+            part.extend(effects.by_ref().take(at_once));
+            self.change_all(index, database, &part);
+        }
     }
 
     /// Like [`Transaction::apply_all`]. Returns how many [`Effect::ElementSet`]s have added an element; 0 where replicas

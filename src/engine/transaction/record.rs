@@ -44,6 +44,11 @@ impl Transaction<'_> {
         self.payload.len() + self.large_value.as_ref().map_or(0, |value| value.len())
     }
 
+    /// Makes room for changes of about this many bytes, which spares a long record the copies of a growing buffer.
+    pub(crate) fn expect_bytes(&mut self, bytes: usize) {
+        self.payload.reserve(bytes);
+    }
+
     /// Sets a key to a long string. Neither the entry nor the record copies it, unless replicas merge or it may be undone.
     pub fn put_large(
         &mut self,
