@@ -21,6 +21,8 @@ use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::wal::NoRoom;
 
+/// Size of changes from which making them a second time takes longer than the wait for room.
+const COSTLY_BYTES: usize = 32 << 20;
 /// How long a long command keeps its locks while the log prepares room. After that it begins afresh, since room may depend on a
 /// checkpoint, which needs them.
 const ROOM_WITHIN: std::time::Duration = std::time::Duration::from_millis(500);
@@ -126,7 +128,9 @@ impl Call<'_, '_> {
     #[inline]
     pub(super) fn reserve_bytes(&mut self, bytes: usize) -> CommandResult {
         let mut reserved = self.transaction.reserve(bytes);
-        if let (Err(NoRoom::Preparing), Haste::Aside(_)) = (&reserved, self.haste) {
+        if let (Err(NoRoom::Preparing), Haste::Aside(_)) = (&reserved, self.haste)
+            && bytes >= COSTLY_BYTES
+        {
             self.node.announce(bytes);
             self.node.engine.log().block_for_room(bytes, ROOM_WITHIN);
             reserved = self.transaction.reserve(bytes);

@@ -452,7 +452,8 @@ impl<S: Stream> Connection<S> {
             );
             return Err(End::Closed);
         }
-        if buffers::is_outgrown(&self.input) {
+        // Each line for a monitor would make it begin again.
+        if buffers::is_outgrown(&self.input) && !self.session.monitor {
             Box::pin(buffers::grow(&mut self.input, self.scanner.announced())).await;
         }
         let unsent = self.output.unsent();

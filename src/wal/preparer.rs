@@ -158,9 +158,15 @@ impl Preparer {
         {
             match workshop.reopen(&old) {
                 Ok(file) => {
-                    if is_fast && !shared.takes_space {
-                        // Its pages have left the cache (`cache.rs`). If this fails, they are read before they are overwritten.
-                        let _ = file.blank();
+                    // Its pages have left the cache (`cache.rs`), and would be read before they are overwritten.
+                    if is_fast
+                        && !shared.takes_space
+                        && let Err(error) = file.blank()
+                        && error.kind() != io::ErrorKind::Unsupported
+                    {
+                        // It may have holes now.
+                        workshop.discard();
+                        return Err(error);
                     }
                     return self.finish(&workshop, job, file, true);
                 }

@@ -174,3 +174,28 @@ fn an_element_takes_few_bytes_beyond_its_value() {
         client.run("DEL k");
     }
 }
+
+/// Results are copied and applied in parts, whose bounds these sizes meet.
+#[test]
+fn stored_sets_are_whole_also_after_a_kill() {
+    const SIZES: [i64; 6] = [255, 256, 257, 512, 4096, 9000];
+    let mut server = Server::subject();
+    let mut client = server.connect();
+    for size in SIZES {
+        let mut add = vec!["SADD".to_owned(), format!("set:{size}")];
+        add.extend((0..size).map(|number| format!("m{number}")));
+        assert_eq!(client.call(&add).integer(), Some(size));
+        assert!(client.run(&format!("SET replaced:{size} v")).is_ok());
+        for target in ["new", "replaced"] {
+            let stored = client.run(&format!("SUNIONSTORE {target}:{size} set:{size}"));
+            assert_eq!(stored.integer(), Some(size));
+        }
+    }
+    server.kill();
+    server.restart();
+    let mut client = server.connect();
+    for size in SIZES {
+        let common = format!("SINTERCARD 3 set:{size} new:{size} replaced:{size}");
+        assert_eq!(client.run(&common).integer(), Some(size));
+    }
+}

@@ -118,3 +118,17 @@ fn a_node_keeps_its_place_when_its_first_entries_are_deleted() {
     }
     report(&sides.differences);
 }
+
+#[test]
+fn a_deletion_in_the_first_node_counts_at_once() {
+    let (mut sides, _servers) = sides("XDEL");
+    (1..=200).for_each(|n| sides.run(&format!("XADD s {n}-1 f v")));
+    for line in [
+        "XTRIM s MAXLEN ~ 199",
+        "XDEL s 50-1",
+        "XTRIM s MAXLEN ~ 100",
+    ] {
+        sides.run(line);
+    }
+    report(&sides.differences);
+}

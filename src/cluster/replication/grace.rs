@@ -17,6 +17,8 @@ const LARGE_BYTES: usize = 4 << 20;
 const BYTES_MAX: u64 = 1 << 30;
 /// Copying is expected to be this many times as fast as sending.
 const COPY_SPEEDUP: u32 = 4;
+/// A link that is silent for much longer breaks anyway.
+const SILENCE_MAX: Duration = Duration::from_millis(1600);
 
 /// Additional silence that is allowed, and until when in nanoseconds. It does not add up, so a frozen node is replaced also
 /// while one large value follows the other.
@@ -37,9 +39,10 @@ impl Grace {
     /// Allows for a value of this size, for as long as sending it may take.
     fn allow(&self, bytes: u64, now_ns: u64) {
         let time = sending_time(bytes.min(BYTES_MAX) as usize);
-        let mut grace = self.0.lock();
-        if now_ns >= grace.1 || time / COPY_SPEEDUP >= grace.0 {
-            *grace = (time / COPY_SPEEDUP, now_ns + time.as_nanos() as u64);
+        let silence = SILENCE_MAX.min(time / COPY_SPEEDUP);
+        let (until_ns, mut grace) = (now_ns + time.as_nanos() as u64, self.0.lock());
+        if until_ns > grace.1 {
+            *grace = (silence, until_ns);
         }
     }
 }
@@ -85,10 +88,10 @@ mod tests {
         grace.allow(40 << 20, SECOND);
         grace.allow(10 << 20, 2 * SECOND);
         assert_eq!(grace.at(4 * SECOND).as_millis(), 1000);
+        grace.allow(10 << 20, 4 * SECOND + SECOND / 2);
+        assert_eq!(grace.at(5 * SECOND + SECOND / 4).as_millis(), 250);
         assert_eq!(grace.at(6 * SECOND), Duration::ZERO);
-        grace.allow(10 << 20, 6 * SECOND);
-        assert_eq!(grace.at(6 * SECOND).as_millis(), 250);
         grace.allow(u64::MAX, 6 * SECOND);
-        assert_eq!(grace.at(6 * SECOND).as_secs(), 25);
+        assert_eq!(grace.at(6 * SECOND), SILENCE_MAX);
     }
 }

@@ -16,6 +16,7 @@ mod read;
 mod reply;
 mod table;
 mod trim;
+mod whole;
 
 pub use group_table::COMMANDS as GROUP_COMMANDS;
 pub use read::waits;

@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 
+use super::whole::Whole;
 use crate::config::Config;
 use crate::store::rdb::{listpack_bytes, listpack_bytes_of_number as bytes_of};
 use crate::store::{Fields, StreamId};
@@ -52,6 +53,8 @@ pub struct Seen {
     /// Length of its fields and values.
     first_bytes: usize,
     deleted: u64,
+    /// Index and id of the last entry. As long as both agree, nothing was deleted.
+    last: (usize, StreamId),
     entries: u64,
     bytes: u64,
 }
@@ -61,38 +64,37 @@ impl Seen {
         (place / 16).wrapping_mul(0x9E37_79B9) / 1024 % SEEN
     }
 
-    fn is_of(self, other: Seen) -> bool {
-        let name = |it: Seen| (it.limits, it.first, it.place, it.first_bytes);
-        name(self) == name(other)
+    fn name(self) -> (Limits, StreamId, usize, usize) {
+        (self.limits, self.first, self.place, self.first_bytes)
     }
 
     /// Returns what is known of the first node of a stream, which begins with its first remaining entry.
-    pub fn recall(limits: Limits, (first, fields): &(StreamId, Fields<'_>)) -> Self {
-        let unread = Seen {
+    pub fn recall(
+        limits: Limits,
+        (first, fields): &(StreamId, Fields<'_>),
+        of: &Whole<'_>,
+    ) -> Self {
+        let last = of.len().saturating_sub(1);
+        let mut unread = Seen {
             limits,
             first: *first,
             place: fields.address(),
             first_bytes: fields.clone().map(<[u8]>::len).sum(),
             deleted: 0,
+            last: (last, of.id(last).unwrap_or_default()),
             entries: 0,
             bytes: 0,
         };
         let known = FIRST_NODES.with_borrow(|seen| seen[Seen::slot(unread.place)]);
-        known.filter(|known| known.is_of(unread)).unwrap_or(unread)
-    }
-
-    /// Returns what still holds if `deleted` entries were removed from the stream. If all nodes were full by number of
-    /// entries, the remainder was removed from this node.
-    pub fn after(self, deleted: u64) -> Self {
-        match deleted % self.limits.entries {
-            deleted if deleted == self.deleted => self,
-            deleted => Seen {
-                deleted,
-                entries: 0,
-                bytes: 0,
-                ..self
-            },
+        if let Some(known) = known.filter(|known| known.name() == unread.name())
+            && of.id(known.last.0) == Some(known.last.1)
+        {
+            let last = unread.last;
+            return Seen { last, ..known };
         }
+        // If all nodes were full by number of entries, the remainder was removed from this node.
+        unread.deleted = of.deleted() % limits.entries;
+        unread
     }
 
     /// Returns the number of entries that the node is known to have.

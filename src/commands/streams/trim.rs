@@ -9,10 +9,11 @@ use super::change::Change;
 use super::id::{GivenId, id, new_id};
 use super::nodes::{Limits, Node, Seen};
 use super::stream;
+use super::whole::Whole;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::config::Config;
+use crate::store::StreamId;
 use crate::store::events::EventClasses;
-use crate::store::{Fields, StreamId, StreamMark, StreamView};
 
 /// Maximum number of nodes that one command removes without `LIMIT`.
 const NODES_FREED_MAX: u64 = 100;
@@ -155,42 +156,7 @@ fn parse_trim(request: Request<'_>, at: usize) -> Result<(Trim, usize), CommandE
     Ok((trim, value_at + 1))
 }
 
-/// A stream to be trimmed: its entries, followed by the one that `XADD` is about to add.
-pub struct Whole<'a> {
-    /// The existing entries.
-    pub stream: Option<StreamView<'a>>,
-    /// The entry about to be added, with its encoded fields.
-    pub added: Option<(StreamId, &'a [u8])>,
-}
-
 impl Whole<'_> {
-    /// Returns the mark of the stream, which includes the added entry. Takes a search.
-    pub fn mark(&self) -> StreamMark {
-        let mut mark = self.stream.map_or(StreamMark::default(), StreamView::mark);
-        if let Some((id, _)) = self.added {
-            mark.last_id = id;
-            mark.entries_added = mark.entries_added.wrapping_add(1);
-        }
-        mark
-    }
-
-    fn len(&self) -> usize {
-        self.stream.map_or(0, StreamView::len) + usize::from(self.added.is_some())
-    }
-
-    fn added(&self) -> Option<(StreamId, Fields<'_>)> {
-        self.added.map(|(id, fields)| (id, Fields::encoded(fields)))
-    }
-
-    fn entry(&self, index: usize) -> Option<(StreamId, Fields<'_>)> {
-        let there = self.stream.and_then(|stream| stream.entry(index));
-        there.or_else(|| self.added())
-    }
-
-    fn id(&self, index: usize) -> Option<StreamId> {
-        self.entry(index).map(|(id, _)| id)
-    }
-
     /// Returns how many entries to remove from the start.
     pub fn count(&self, trim: &Trim, config: &Config) -> usize {
         let count = match trim.keep {
@@ -226,12 +192,11 @@ impl Whole<'_> {
         let (Some(stream), Some(first)) = (self.stream, self.entry(0)) else {
             return 0;
         };
-        let before = Seen::recall(limits, &first);
+        let before = Seen::recall(limits, &first, self);
         if most < before.len() {
+            before.remember();
             return 0;
         }
-        let deleted = self.mark().entries_added.saturating_sub(self.len() as u64);
-        let before = before.after(deleted);
         let mut node = Node::first(before, first);
         let (known, mut whole, mut seen) = (node.len(), 0, before);
         let entries = stream.entries(known..most + AHEAD + 1).chain(self.added());

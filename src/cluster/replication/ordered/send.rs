@@ -207,7 +207,9 @@ impl Sending<'_> {
             let is_concerned = matches!(record.kind, EFFECTS | START | CHANGED_OVER)
                 && record.partition != MANY
                 && routes.route(record.partition).all_holders() & bit != 0;
-            self.replication.announce(record.payload.len());
+            if is_concerned {
+                self.replication.announce(record.payload.len());
+            }
             if is_concerned && record.kind == START {
                 let start = Item::Start {
                     end: record.end(),
