@@ -66,12 +66,12 @@ mod tests {
         let mut passed = |current, needed, seconds| {
             Vec::from_iter(cache.passed(current, needed, began + Duration::from_secs(seconds)))
         };
-        assert_eq!(passed(7, None, 0), []);
-        assert_eq!(passed(7, None, 1), []);
+        assert_eq!(passed(7, None, 0), [0u32; 0]);
+        assert_eq!(passed(7, None, 1), [0u32; 0]);
         assert_eq!(passed(8, None, 2), [7]);
-        assert_eq!(passed(9, Some(3), 3), []);
+        assert_eq!(passed(9, Some(3), 3), [0u32; 0]);
         assert_eq!(passed(11, Some(10), 4), [8, 9]);
-        assert_eq!(passed(12, None, 60), []);
+        assert_eq!(passed(12, None, 60), [0u32; 0]);
         assert_eq!(passed(13, None, 61), [12]);
     }
 }
