@@ -9,7 +9,12 @@ use super::parameter::{Assignment, SERVICE_LINKS, entries, unknown_error};
 const PREFIX: &str = "COTERIE_";
 
 /// Prefixes of variables that are no settings: for tests, for tools, and for the start of a background process.
-const IGNORED: [&str; 3] = ["COTERIE_TEST_", "COTERIE_WRITE_EXAMPLE", "COTERIE_DETACHED"];
+const IGNORED: [&str; 4] = [
+    "COTERIE_TEST_",
+    "COTERIE_CTL_",
+    "COTERIE_WRITE_EXAMPLE",
+    "COTERIE_DETACHED",
+];
 
 /// Settings from the environment.
 #[derive(Debug, Default)]

@@ -124,6 +124,7 @@ fn bad_flags_and_variables_are_refused_by_name() {
     );
     let others = [
         ("COTERIE_TEST_X", "1"),
+        ("COTERIE_CTL_PASSWORD", "hidden"),
         ("COTERIE_WRITE_EXAMPLE", "1"),
         ("COTERIE", "1"),
     ];
