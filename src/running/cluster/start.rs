@@ -504,9 +504,9 @@ impl Begin {
         };
         let body = request.encode();
         let give_up = Instant::now() + JOIN_WITHIN;
-        let mut told = String::new();
+        let mut all_told = vec![String::new(); self.config.join.len()];
         loop {
-            for name in &self.config.join {
+            for (name, told) in self.config.join.iter().zip(&mut all_told) {
                 let error = match self.ask_to_join(name, &body).await {
                     Ok(joined) => {
                         tracing::info!(cluster = %joined.topology.cluster, seed = name, "joined the cluster");
@@ -518,9 +518,9 @@ impl Begin {
                     Err(error) => error.to_string(),
                 };
                 // Logged once, not for each attempt.
-                if told != error {
+                if *told != error {
                     tracing::warn!("not joined yet: {error}");
-                    told = error;
+                    *told = error;
                 }
             }
             tokio::time::sleep(JOIN_PAUSE).await;
