@@ -1,0 +1,16 @@
+# From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.0 .
+FROM rust:1.95-bookworm AS build
+WORKDIR /source
+COPY . .
+RUN cargo build --release --locked --package coterie --package coterie-ctl \
+    && strip --strip-debug target/release/coterie target/release/coterie-ctl
+
+FROM debian:bookworm-slim
+COPY --from=build /source/target/release/coterie /source/target/release/coterie-ctl /usr/local/bin/
+COPY packaging/container/start-member /usr/local/bin/
+RUN install -d -o 999 -g 999 /data
+USER 999:999
+ENV COTERIE_BIND=* COTERIE_DIR=/data
+VOLUME /data
+EXPOSE 6379 16379 16379/udp
+CMD ["coterie"]

@@ -1,0 +1,32 @@
+# Three nodes on the ports 7001 to 7003 of this machine. Set PASSWORD and CLUSTER_SECRET first.
+name: coterie
+
+x-node: &node
+  image: coterie:0.1.0
+  restart: unless-stopped
+  environment:
+    COTERIE_REQUIREPASS: ${PASSWORD:?the password of clients}
+    COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
+    COTERIE_CLUSTER_SECRET: ${CLUSTER_SECRET:?the secret that nodes share}
+
+services:
+  one:
+    <<: *node
+    command: [start-member, "one:6379", "one:6379", "two:6379", "three:6379"]
+    ports: ["127.0.0.1:7001:6379"]
+    volumes: ["one:/data"]
+  two:
+    <<: *node
+    command: [start-member, "two:6379", "one:6379", "two:6379", "three:6379"]
+    ports: ["127.0.0.1:7002:6379"]
+    volumes: ["two:/data"]
+  three:
+    <<: *node
+    command: [start-member, "three:6379", "one:6379", "two:6379", "three:6379"]
+    ports: ["127.0.0.1:7003:6379"]
+    volumes: ["three:/data"]
+
+volumes:
+  one:
+  two:
+  three:
