@@ -50,6 +50,7 @@ mod run;
 mod sampling;
 mod scan;
 mod scripts;
+mod sentinel;
 mod server;
 pub mod session;
 mod sets;
@@ -84,6 +85,7 @@ pub use perform::{append_reply, perform};
 pub use prefetching::{Prepared, prefetch, prepare};
 pub use record::Pending;
 pub use remote::Executors;
+pub use sentinel::announce_masters;
 pub use spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
 };

@@ -11,7 +11,7 @@ use super::spec::CommandSpec;
 use super::{
     acl, bitmaps, client, cluster, command, config, connection, coterie, debug, dump, expiry,
     functions, geo, hashes, hyperloglog, info, keys, latency, lists, memory, modules, object,
-    pubsub, scan, scripts, server, sets, slowlog, sort, sorted_sets, streams, strings,
+    pubsub, scan, scripts, sentinel, server, sets, slowlog, sort, sorted_sets, streams, strings,
     transactions, wait,
 };
 
@@ -44,6 +44,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     pubsub::COMMANDS,
     scan::COMMANDS,
     scripts::COMMANDS,
+    sentinel::COMMANDS,
     server::COMMANDS,
     sets::COMMANDS,
     slowlog::COMMANDS,

@@ -310,8 +310,8 @@ pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
     "loadmodule" = &[], AtStart =>
         "there are no modules: leave this out. Functions (FUNCTION LOAD) and scripts run inside the server";
     "sentinel" = &[], AtStart =>
-        "there is no Sentinel, and no need for one: the nodes of a cluster notice by themselves who fails, and clients may \
-         use any of them";
+        "there is no Sentinel to run: the nodes of a cluster notice by themselves who fails, and each answers clients \
+         that ask a sentinel; 'sentinel-master-name' is the name that they look for";
 };
 
 #[cfg(test)]

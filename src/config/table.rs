@@ -239,6 +239,9 @@ parameters! {
         /// FLUSHDB) apply to all keys with proxy, for clients that know one node; with moved they apply to the slots
         /// that CLUSTER SLOTS names this node as the master of, for cluster clients, which ask every master.
         redirect: Redirect = "proxy", Kind::Keyword(Redirect::WORDS), Live;
+        /// Names of the master that programs configured for Sentinel look for: SENTINEL MASTERS lists them, and changes
+        /// of the master are published for them on the channel +switch-master. Other questions accept any name.
+        sentinel_master_name: Vec<String> = "mymaster", Kind::List, Live;
         /// Number of replicas of each key, in databases without a policy of their own (COTERIE.POLICY); fewer while
         /// there are fewer nodes. A cluster takes this and the next four settings from the first start of its first
         /// node; COTERIE.POLICY SET DEFAULT changes them later.

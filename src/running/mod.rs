@@ -112,6 +112,7 @@ impl Running {
         running.keep("checkpoint", background::checkpoint);
         running.keep("sample", background::sample);
         running.keep("serve-waiting", commands::serve_always);
+        running.keep("announce-masters", commands::announce_masters);
         Ok(running)
     }
 

@@ -11,6 +11,7 @@ mod libraries;
 mod packages;
 mod programs;
 mod redis_crate;
+mod sentinel;
 mod tools;
 
 use common::{Options, Program, Server};

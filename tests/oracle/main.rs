@@ -21,6 +21,7 @@ mod runner;
 mod script;
 mod scripts;
 mod scripts_seen;
+mod sentinel;
 mod streams;
 mod streams_blocking;
 mod transactions;

@@ -15,8 +15,8 @@ use coterie_protocol::{NodeId, Slot};
 
 use super::{CommandError, CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, is_one_of_masters};
-use layout::Endpoints;
 
+pub use layout::Endpoints;
 pub use table::COMMANDS;
 
 const HELP: &[&str] = &[

@@ -1,0 +1,125 @@
+//! `SENTINEL`: every node answers as a sentinel would, so that programs configured for Sentinel find a node that is
+//! alive. Any name of a master stands for the cluster.
+
+mod describe;
+mod roles;
+mod switch;
+mod table;
+
+use super::cluster::Endpoints;
+use super::{CommandError, CommandResult, Control};
+use crate::node::cluster_view::{ClusterView, REMOVED};
+use roles::Roles;
+
+pub use switch::announce_masters;
+pub use table::COMMANDS;
+
+const HELP: &[&str] = &[
+    "CKQUORUM <master-name>",
+    "    Tell whether this node reaches a majority of the members.",
+    "GET-MASTER-ADDR-BY-NAME <master-name>",
+    "    Tell the address of the node to connect to. Any name stands for this cluster.",
+    "MASTER <master-name>",
+    "    Describe that node.",
+    "MASTERS",
+    "    Describe it once for each name in the setting sentinel-master-name.",
+    "MYID",
+    "    Tell the id of this node.",
+    "REPLICAS <master-name>",
+    "    Describe the other members, which take reads and writes as well.",
+    "SENTINELS <master-name>",
+    "    Describe the members besides this node: each answers these questions.",
+];
+
+/// Returns this node's view and the roles in it. Fails on a node that was removed from its cluster.
+fn look(call: &Control<'_, '_>) -> Result<(ClusterView, Roles), CommandError> {
+    let view = ClusterView::of(call.node);
+    let roles = Roles::of(&view, Endpoints::of(call.session));
+    let roles = roles.filter(|_| !call.node.is_removed());
+    Ok((view, roles.ok_or(CommandError::line(REMOVED))?))
+}
+
+fn master_address(call: &mut Control<'_, '_>) -> CommandResult {
+    let (_, roles) = look(call)?;
+    match roles.master_address() {
+        Some(address) => {
+            call.reply.array(2);
+            call.reply.bulk_display(address.ip());
+            call.reply.bulk_display(address.port());
+        }
+        None => call.reply.null_array(),
+    }
+    Ok(())
+}
+
+fn master(call: &mut Control<'_, '_>) -> CommandResult {
+    let (view, roles) = look(call)?;
+    let name = call.request.arg(2);
+    describe::master(call.reply, name, &roles, view.topology.epoch.0);
+    Ok(())
+}
+
+fn masters(call: &mut Control<'_, '_>) -> CommandResult {
+    let config = call.node.config.load();
+    // A removed node lists none: redis-py goes on to the next sentinel then, but not after an error.
+    let Ok((view, roles)) = look(call) else {
+        call.reply.array(0);
+        return Ok(());
+    };
+    call.reply.array(config.sentinel_master_name.len());
+    for name in &config.sentinel_master_name {
+        describe::master(call.reply, name.as_bytes(), &roles, view.topology.epoch.0);
+    }
+    Ok(())
+}
+
+fn replicas(call: &mut Control<'_, '_>) -> CommandResult {
+    let (_, roles) = look(call)?;
+    call.reply.array(roles.replicas.len());
+    for replica in &roles.replicas {
+        describe::replica(call.reply, replica, &roles.master);
+    }
+    Ok(())
+}
+
+fn sentinels(call: &mut Control<'_, '_>) -> CommandResult {
+    let (view, roles) = look(call)?;
+    let others: Vec<_> = roles.all().filter(|it| it.id != view.own).collect();
+    call.reply.array(others.len());
+    for other in others {
+        describe::sentinel(call.reply, other);
+    }
+    Ok(())
+}
+
+fn my_id(call: &mut Control<'_, '_>) -> CommandResult {
+    call.reply.bulk_display(ClusterView::of(call.node).own);
+    Ok(())
+}
+
+fn check_quorum(call: &mut Control<'_, '_>) -> CommandResult {
+    let (_, roles) = look(call)?;
+    let usable = roles.all().filter(|it| !it.is_down).count();
+    let majority = roles.majority();
+    if usable < majority {
+        let line = format!("NOQUORUM {usable} usable Sentinels. A majority is {majority}");
+        return Err(CommandError::Line(line.into()));
+    }
+    let line = format!("OK {usable} usable Sentinels. A majority is {majority}");
+    call.reply.simple(line);
+    Ok(())
+}
+
+/// Refuses the subcommands that configure or steer a sentinel.
+fn refuse(call: &mut Control<'_, '_>) -> CommandResult {
+    let word = String::from_utf8_lossy(call.request.arg(1)).to_ascii_uppercase();
+    Err(CommandError::err(format_args!(
+        "SENTINEL {word} is not how this cluster is run: its nodes watch each other and need no failover. \
+         COTERIE.NODE DRAIN empties a node before maintenance; SENTINEL HELP lists what is answered"
+    )))
+}
+
+fn help(call: &mut Control<'_, '_>) -> CommandResult {
+    super::help::help(call.reply, "SENTINEL", HELP);
+    Ok(())
+}

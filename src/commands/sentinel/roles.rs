@@ -1,0 +1,78 @@
+//! Which member clients of Sentinel take for the master, and which for its replicas.
+
+use std::net::SocketAddr;
+
+use coterie_protocol::NodeId;
+
+use crate::cluster::topology::MemberState;
+use crate::commands::cluster::Endpoints;
+use crate::node::cluster_view::{ClusterView, Liveness};
+
+/// A member, as clients of Sentinel see it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Instance {
+    /// Id of the member.
+    pub id: NodeId,
+    /// Where clients reach it.
+    pub address: SocketAddr,
+    /// Whether it is considered dead.
+    pub is_down: bool,
+    /// Whether it is drained or replaced, and so about to stop.
+    pub is_leaving: bool,
+}
+
+/// The members of a cluster in the roles of Sentinel.
+///
+/// Any node answers for all keys, so any could be the master. But clients ask several sentinels and drop their
+/// connections when the answers differ, so all nodes name the same: the longest-serving member that is alive and stays.
+pub struct Roles {
+    /// The member that clients are sent to.
+    pub master: Instance,
+    /// All other members.
+    pub replicas: Vec<Instance>,
+    /// Whether this node reaches too few replicas to read anything. Its idea of who is alive is then of no use, and
+    /// clients should ask another.
+    pub is_cut_off: bool,
+}
+
+impl Roles {
+    /// Returns the roles in a node's view; `None` if it knows of no member.
+    pub fn of(view: &ClusterView, endpoints: Endpoints) -> Option<Roles> {
+        let mut members: Vec<_> = view.topology.members.iter().collect();
+        // Actors are given out in the order of joining.
+        members.sort_by_key(|(_, member)| member.actor.0);
+        let instances = members.into_iter().map(|(id, member)| Instance {
+            id: *id,
+            address: SocketAddr::new(endpoints.ip(member), member.address.port()),
+            is_down: view.peer(*id).liveness == Liveness::Down,
+            is_leaving: member.state != MemberState::Normal,
+        });
+        let mut replicas: Vec<Instance> = instances.collect();
+        let master = *replicas
+            .iter()
+            .min_by_key(|it| (it.is_down, it.is_leaving))?;
+        replicas.retain(|it| it.id != master.id);
+        let partitions = view.partitions();
+        let is_cut_off = !partitions.iter().any(|it| view.serving(it).can_read());
+        Some(Roles {
+            master,
+            replicas,
+            is_cut_off,
+        })
+    }
+
+    /// Returns where clients are sent to; `None` if this node can't tell.
+    pub fn master_address(&self) -> Option<SocketAddr> {
+        (!self.is_cut_off).then_some(self.master.address)
+    }
+
+    /// Returns all members: each is a sentinel too.
+    pub fn all(&self) -> impl Iterator<Item = &Instance> {
+        std::iter::once(&self.master).chain(&self.replicas)
+    }
+
+    /// Returns the number of members that are a majority.
+    pub fn majority(&self) -> usize {
+        self.all().count() / 2 + 1
+    }
+}
