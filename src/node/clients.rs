@@ -33,6 +33,8 @@ pub struct Client {
     pub active_ms: AtomicU64,
     /// Sizes of its buffers.
     pub buffers: Buffers,
+    /// What it has sent and received.
+    pub traffic: Traffic,
     /// Messages to the client besides replies (pub/sub, invalidations).
     pub outbox: Outbox,
     /// Mode of client-side caching; `None` if it is off.
@@ -77,6 +79,35 @@ pub struct ClientDetails {
     /// Number of channels, patterns and shard channels that it is subscribed to, in the order of
     /// [`crate::node::pubsub::Topic::ALL`].
     pub listens_to: [usize; 3],
+}
+
+/// Totals of a connection since it was opened.
+#[derive(Default)]
+pub struct Traffic {
+    /// Bytes read from the client.
+    pub input_bytes: Total,
+    /// Bytes sent to the client.
+    pub output_bytes: Total,
+    /// Commands of the client.
+    pub commands: Total,
+}
+
+/// A count that only its connection adds to, and so needs no atomic addition.
+#[derive(Default)]
+pub struct Total(AtomicU64);
+
+impl Total {
+    /// Adds to the count.
+    #[inline]
+    pub fn add(&self, more: usize) {
+        self.0.store(self.get() + more as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the count.
+    #[inline]
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 /// Sizes of a connection's buffers in bytes, updated by its task whenever they change.
@@ -172,6 +203,7 @@ impl Client {
             connected_ms: now_ms,
             active_ms: AtomicU64::new(now_ms),
             buffers: Buffers::default(),
+            traffic: Traffic::default(),
             outbox: Outbox::default(),
             tracking: Mutex::new(None),
             details: Mutex::new(ClientDetails {

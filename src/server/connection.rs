@@ -268,12 +268,17 @@ impl<S: Stream> Connection<S> {
                 batch,
             );
             self.take_messages();
+            let commands = &self.session.origin.client.traffic.commands;
             match outcome {
-                Outcome::Replied => {}
-                Outcome::Later(Delay::Aside(needs)) => return Some(Progress::Aside(needs, bytes)),
+                Outcome::Replied => commands.add(1),
+                Outcome::Later(Delay::Aside(needs)) => {
+                    commands.add(1);
+                    return Some(Progress::Aside(needs, bytes));
+                }
                 // The request stays in the buffer and is scanned again.
                 Outcome::Later(_) => return Some(Progress::Suspended(outcome)),
                 Outcome::Deferred(_) => {
+                    commands.add(1);
                     self.input.advance(bytes);
                     return Some(Progress::Suspended(outcome));
                 }
@@ -438,6 +443,7 @@ impl<S: Stream> Connection<S> {
         let statistics = &self.node.statistics;
         statistics.output_bytes.fetch_add(sent as u64, Relaxed);
         statistics.writes.fetch_add(u64::from(sent > 0), Relaxed);
+        self.session.origin.client.traffic.output_bytes.add(sent);
         self.show_buffers();
     }
 
@@ -470,6 +476,7 @@ impl<S: Stream> Connection<S> {
         let statistics = &self.node.statistics;
         statistics.input_bytes.fetch_add(read as u64, Relaxed);
         statistics.reads.fetch_add(1, Relaxed);
+        self.session.origin.client.traffic.input_bytes.add(read);
         Ok(())
     }
 

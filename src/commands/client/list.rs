@@ -91,7 +91,7 @@ pub fn describe(session: &Session, request: Request<'_>, now_ms: u64) -> String 
     line
 }
 
-/// Appends a client's line: the fields of Redis 7.0 in their order, and then those of `CLIENT SETINFO`.
+/// Appends a client's line: the fields of Redis 7.0 in their order, and then some of later versions.
 ///
 /// `own_arguments` is the size of the request's arguments in bytes, for the client that asks: it is the only one that
 /// is shown while it executes a command. Replies of a connection are in one buffer, so `oll` is always 0, and `omem`
@@ -114,7 +114,8 @@ fn write_line(text: &mut String, client: &Client, now_ms: u64, own_arguments: Op
          flags={flags} db={database} sub={channels} psub={patterns} ssub={shard_channels} multi={multi} qbuf={qbuf} \
          qbuf-free={qbuf_free} argv-mem={argument_bytes} multi-mem={multi_bytes} rbs={rbs} rbp={rbp} obl={obl} oll=0 \
          omem={omem} tot-mem={total} events={events} cmd={command} user={user} redir={redirect} resp={resp} \
-         lib-name={library} lib-ver={library_version} watch={watched}",
+         lib-name={library} lib-ver={library_version} watch={watched} tot-net-in={input} tot-net-out={output} \
+         tot-cmds={commands}",
         id = client.id,
         address = client.address,
         local = client.local_address,
@@ -156,6 +157,9 @@ fn write_line(text: &mut String, client: &Client, now_ms: u64, own_arguments: Op
         },
         library = String::from_utf8_lossy(&details.library_name),
         library_version = String::from_utf8_lossy(&details.library_version),
+        input = client.traffic.input_bytes.get(),
+        output = client.traffic.output_bytes.get(),
+        commands = client.traffic.commands.get(),
     );
 }
 
