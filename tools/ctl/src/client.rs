@@ -51,7 +51,7 @@ impl ClientError {
     }
 }
 
-/// Connection to a node that sends one command at a time.
+/// Connection to a node that waits for the answers to what it sends.
 pub struct Client {
     address: String,
     stream: TcpStream,
@@ -82,49 +82,74 @@ impl Client {
 
     /// Sends a command and waits for its answer.
     pub fn call(&mut self, words: &[&str]) -> Result<Frame, ClientError> {
-        let answer = self.exchange(words).map_err(|source| {
+        let words = words.iter().map(|word| word.as_bytes()).collect();
+        match self.call_all(&[words])?.pop() {
+            Some(Frame::SimpleError { data, .. }) => Err(ClientError::Refused(data)),
+            answer => answer.ok_or_else(|| self.unexpected()),
+        }
+    }
+
+    /// Sends commands at once and waits for their answers, of which each may be an error. Nothing is read before all
+    /// are sent, so the answers must be short enough for the socket's buffers.
+    pub fn call_all(&mut self, commands: &[Vec<&[u8]>]) -> Result<Vec<Frame>, ClientError> {
+        self.exchange(commands).map_err(|source| {
             let address = self.address.clone();
             match source.kind() {
                 io::ErrorKind::InvalidData => ClientError::Unexpected(address),
                 _ => ClientError::Connection { address, source },
             }
-        })?;
-        match answer {
-            Frame::SimpleError { data, .. } => Err(ClientError::Refused(data)),
-            answer => Ok(answer),
-        }
+        })
     }
 
-    fn exchange(&mut self, words: &[&str]) -> io::Result<Frame> {
-        let mut request = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words {
-            request.extend(format!("${}\r\n{word}\r\n", word.len()).into_bytes());
+    fn exchange(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<Vec<Frame>> {
+        let mut request = Vec::new();
+        for words in commands {
+            write!(request, "*{}\r\n", words.len())?;
+            for word in words {
+                write!(request, "${}\r\n", word.len())?;
+                request.extend_from_slice(word);
+                request.extend_from_slice(b"\r\n");
+            }
         }
         self.stream.write_all(&request)?;
-        let mut answer = Vec::new();
+        let mut answers = Vec::with_capacity(commands.len());
+        let mut unread = Vec::new();
         let mut chunk = [0; 16 << 10];
-        loop {
+        while answers.len() < commands.len() {
             let read = self.stream.read(&mut chunk)?;
             if read == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            answer.extend_from_slice(&chunk[..read]);
+            unread.extend_from_slice(&chunk[..read]);
             // Every answer ends in a line end. Checking for it first avoids parsing a long answer after each read.
-            if !answer.ends_with(b"\r\n") {
-                continue;
-            }
-            match frame::decode(&answer) {
-                Ok(Some((frame, _))) => return Ok(frame),
-                Ok(None) if answer.len() < ANSWER_BYTES_MAX => {}
-                Ok(None) | Err(_) => return Err(io::ErrorKind::InvalidData.into()),
+            if unread.ends_with(b"\r\n") {
+                take_answers(&mut unread, &mut answers)?;
             }
         }
+        Ok(answers)
     }
 
     /// Returns the error for an answer of an unexpected form.
     pub fn unexpected(&self) -> ClientError {
         ClientError::Unexpected(self.address.clone())
     }
+}
+
+/// Decodes the complete answers at the start of `unread`, and removes them from there.
+fn take_answers(unread: &mut Vec<u8>, answers: &mut Vec<Frame>) -> io::Result<()> {
+    let mut used = 0;
+    while used < unread.len() {
+        match frame::decode(&unread[used..]) {
+            Ok(Some((answer, length))) => {
+                answers.push(answer);
+                used += length;
+            }
+            Ok(None) if unread.len() < ANSWER_BYTES_MAX => break,
+            Ok(None) | Err(_) => return Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+    unread.drain(..used);
+    Ok(())
 }
 
 fn open(address: &str, patience: Duration) -> io::Result<TcpStream> {

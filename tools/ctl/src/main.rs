@@ -1,8 +1,12 @@
 //! Operates and inspects Coterie nodes.
 
 mod client;
+mod clients;
 mod cluster;
+mod doctor;
+mod keys;
 mod local;
+mod output;
 mod wal;
 
 use std::io;
@@ -10,9 +14,16 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  done, and all is well
+  1  the command failed, or wal check found damage
+  2  part of the data can't be read or written; also a wrong command line
+  3  something needs attention, or a report is incomplete";
+
 /// Operates and inspects Coterie nodes.
 #[derive(Parser)]
-#[command(name = "coterie-ctl", version, max_term_width = 100)]
+#[command(name = "coterie-ctl", version, max_term_width = 100, after_help = EXIT_CODES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -26,6 +37,20 @@ enum Command {
     /// Drains, removes and replaces nodes of a cluster
     #[command(subcommand)]
     Node(cluster::node::Command),
+    /// Says what is wrong with a cluster, and what to do about it
+    ///
+    /// Exit codes:
+    ///   0  nothing is wrong
+    ///   1  the node at the address could not be asked
+    ///   2  requests fail
+    ///   3  something needs attention
+    #[command(verbatim_doc_comment)]
+    Doctor(output::Question),
+    /// Finds the largest and the most used keys of a cluster
+    #[command(subcommand)]
+    Keys(keys::Command),
+    /// Lists the clients of all nodes, the busiest first
+    Clients(clients::Arguments),
     /// Runs a cluster of several processes on this machine, until Ctrl-C
     Local(local::Arguments),
     /// Checks the log and checkpoints of a node, prints the log, and repairs it
@@ -45,6 +70,8 @@ enum Error {
     #[error(transparent)]
     Client(#[from] client::ClientError),
     #[error(transparent)]
+    Keys(#[from] keys::Uncounted),
+    #[error(transparent)]
     Local(#[from] local::LocalError),
     #[error("writing the output: {0}")]
     Output(#[from] io::Error),
@@ -56,6 +83,9 @@ fn main() -> ExitCode {
     let result = match arguments.command {
         Command::Cluster(command) => cluster::run(command, &mut output),
         Command::Node(command) => cluster::node::run(command, &mut output),
+        Command::Doctor(question) => doctor::run(&question, &mut output),
+        Command::Keys(command) => keys::run(command, &mut output),
+        Command::Clients(arguments) => clients::run(&arguments, &mut output),
         Command::Local(arguments) => local::run(&arguments, &mut output),
         Command::Wal(command) => wal::run(command, &mut output),
     };

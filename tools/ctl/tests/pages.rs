@@ -113,6 +113,11 @@ fn a_cluster_is_started_watched_and_backed_up() {
         );
     }
 
+    let found = shell.run_until(block("Find what is wrong"), |it| it.status.success());
+    let found = String::from_utf8_lossy(&found.stdout);
+    assert!(found.contains("Nothing is wrong."), "{found}");
+    assert!(found.contains("\"key\"\n"), "{found}");
+
     for log in ["data.log", "data2.log", "data3.log"] {
         let log = fs::read_to_string(directory.path().join(log)).expect("a log");
         assert!(!log.contains("panicked"), "{log}");

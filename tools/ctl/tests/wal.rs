@@ -87,12 +87,20 @@ fn a_sound_log_checks_out() {
     let text = expect(true, ctl(&["check"], directory.path()));
     assert!(text.contains("2990 records, the log ends at"), "{text}");
     assert!(text.contains("1 partitions, 1 blocks"), "{text}");
+    let as_json = |success| -> serde_json::Value {
+        let text = expect(success, ctl(&["check", "--json"], directory.path()));
+        serde_json::from_str(&text).unwrap()
+    };
+    let report = as_json(true);
+    assert!(report["sound"] == true && report["records"] == 2990);
 
     let mut bytes = fs::read(&path).unwrap();
     bytes[60] ^= 1;
     fs::write(&path, bytes).unwrap();
     let text = expect(false, ctl(&["check"], directory.path()));
     assert!(text.contains("DAMAGED"), "{text}");
+    let report = as_json(false);
+    assert!(report["sound"] == false && report["damage"][0].is_string());
 }
 
 #[test]

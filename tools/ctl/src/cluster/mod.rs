@@ -1,9 +1,12 @@
 //! `coterie-ctl cluster`: shows the health, nodes and partitions of a cluster.
 
+pub mod info;
+mod json;
 pub mod node;
-mod progress;
+pub mod progress;
 mod status;
-mod table;
+pub mod survey;
+pub mod table;
 pub mod topology;
 
 use std::io::Write;
@@ -12,14 +15,15 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use crate::Error;
-use crate::client::{Client, Target};
+use crate::client::Client;
+use crate::output::{Question, write_json};
 use table::Table;
 use topology::Topology;
 
 /// Number of digits shown of a node id: enough to tell nodes apart.
 const ID_DIGITS: usize = 8;
 /// Advice on how to use a removed node again.
-const USE_AGAIN: &str =
+pub const USE_AGAIN: &str =
     "To use it again, stop it, and start it with an empty data directory and --join";
 /// Number of slots of all partitions together.
 const SLOTS: usize = 16_384;
@@ -35,27 +39,34 @@ pub enum Command {
     ///   3  all data is available, but a node is not up or does not answer,
     ///      a partition has too few live replicas, or the topology can't change
     #[command(verbatim_doc_comment)]
-    Status(#[command(flatten)] Target),
+    Status(#[command(flatten)] Question),
     /// Lists the members
-    Nodes(#[command(flatten)] Target),
+    Nodes(#[command(flatten)] Question),
     /// Lists the partitions and the nodes that hold them
-    Partitions(#[command(flatten)] Target),
+    Partitions(#[command(flatten)] Question),
 }
 
 pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
     match command {
-        Command::Status(target) => status::status(&target, output),
-        Command::Nodes(target) => {
-            let topology = Topology::ask(&mut Client::connect(&target)?)?;
-            nodes(&topology).write(output)?;
-            Ok(ExitCode::SUCCESS)
-        }
-        Command::Partitions(target) => {
-            let topology = Topology::ask(&mut Client::connect(&target)?)?;
-            partitions(&topology).write(output)?;
-            Ok(ExitCode::SUCCESS)
-        }
+        Command::Status(question) => status::status(&question, output),
+        Command::Nodes(question) => list(&question, nodes, json::nodes, output),
+        Command::Partitions(question) => list(&question, partitions, json::partitions, output),
     }
+}
+
+/// Prints a part of the topology, in the form that is asked for.
+fn list(
+    question: &Question,
+    as_table: fn(&Topology) -> Table,
+    as_json: fn(&Topology) -> serde_json::Value,
+    output: &mut dyn Write,
+) -> Result<ExitCode, Error> {
+    let topology = Topology::ask(&mut Client::connect(&question.target)?)?;
+    match question.json {
+        true => write_json(output, &as_json(&topology))?,
+        false => as_table(&topology).write(output)?,
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn nodes(topology: &Topology) -> Table {
@@ -67,9 +78,6 @@ fn nodes(topology: &Topology) -> Table {
         .map(str::to_owned),
     );
     for (index, member) in topology.members.iter().enumerate() {
-        let index = index as i64;
-        let first = topology.partitions.iter();
-        let first = first.filter(|holders| holders.first() == Some(&index));
         let is_leader = topology.leader.as_ref() == Some(&member.id);
         table.row([
             short(&member.id).to_owned(),
@@ -78,7 +86,7 @@ fn nodes(topology: &Topology) -> Table {
             member.weight.to_string(),
             member.state.clone(),
             member.liveness.clone(),
-            first.count().to_string(),
+            topology.first_of(index).to_string(),
             topology.held_by(&member.id).to_string(),
             if is_leader { "leader" } else { "" }.to_owned(),
         ]);
@@ -94,9 +102,7 @@ fn partitions(topology: &Topology) -> Table {
         moves.find(|it| it.partition == partition as i64)
     };
     let name = |index: &i64| {
-        let member = usize::try_from(*index)
-            .ok()
-            .and_then(|it| topology.members.get(it));
+        let member = topology.member(*index);
         member.map_or("?", |member| short(&member.id)).to_owned()
     };
     let names = |ids: &[i64]| ids.iter().map(name).collect::<Vec<_>>().join(" ");
@@ -137,11 +143,12 @@ fn partitions(topology: &Topology) -> Table {
 }
 
 /// Returns the first digits of a node id.
-fn short(id: &str) -> &str {
+pub fn short(id: &str) -> &str {
     id.get(..ID_DIGITS).unwrap_or(id)
 }
 
-fn dash_if_empty(text: &str) -> String {
+/// Returns a text for a cell, in which nothing would look like a missing column.
+pub fn dash_if_empty(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
 

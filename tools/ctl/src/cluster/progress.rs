@@ -1,4 +1,4 @@
-//! Progress of a move of partitions: a bar on a terminal, lines elsewhere.
+//! Progress of long work: a bar on a terminal, lines elsewhere.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -7,24 +7,33 @@ const WIDTH: usize = 40;
 
 /// Progress display on the standard error.
 pub struct Progress {
+    /// What is counted, in the plural.
+    unit: &'static str,
     is_terminal: bool,
     last: Option<(usize, usize)>,
 }
 
 impl Progress {
+    /// Creates the display for a move of partitions.
     pub fn new() -> Progress {
+        Progress::of("partitions")
+    }
+
+    /// Creates the display for work on other things.
+    pub fn of(unit: &'static str) -> Progress {
         Progress {
+            unit,
             is_terminal: io::stderr().is_terminal(),
             last: None,
         }
     }
 
-    /// Shows that `done` of `total` partitions have moved, if that has changed.
+    /// Shows that `done` of `total` are done, if that has changed.
     pub fn show(&mut self, done: usize, total: usize) {
         if self.last.replace((done, total)) == Some((done, total)) {
             return;
         }
-        let text = format!("{} {done} of {total} partitions", bar(done, total));
+        let text = format!("{} {done} of {total} {}", bar(done, total), self.unit);
         // Errors of this output do not matter.
         let _ = match self.is_terminal {
             true => write!(io::stderr(), "\r{text}"),

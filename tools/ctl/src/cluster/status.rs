@@ -1,145 +1,47 @@
 //! `coterie-ctl cluster status`: shows what clients can read and write through each node, and what needs attention.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::ExitCode;
-use std::time::Duration;
 
+use serde_json::{Value, json};
+
+use super::info::Info;
+use super::survey::{self, survey};
 use super::table::Table;
-use super::topology::{Member, Topology, text};
-use super::{SLOTS, USE_AGAIN, short};
+use super::topology::{Member, Topology};
+use super::{USE_AGAIN, short};
 use crate::Error;
-use crate::client::{Client, ClientError, Target};
+use crate::client::Client;
+use crate::output::{FAILING, IMPAIRED, Question, write_json};
 
-/// Exit code when part of the data can't be read or written.
-const FAILING: u8 = 2;
-/// Exit code when all data can be read and written, but something needs attention.
-const IMPAIRED: u8 = 3;
-/// Time limit for the answers of nodes other than the given one.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Number of nodes that are asked in parallel.
-const ASKED_AT_ONCE: usize = 32;
+/// `CLUSTER INFO` of each member.
+type Answers = survey::Answers<Info>;
 
-/// Fields of a node's `CLUSTER INFO`.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
-struct Info(BTreeMap<String, String>);
-
-impl Info {
-    fn ask(client: &mut Client) -> Result<Info, ClientError> {
-        let answer = match client.call(&["CLUSTER", "INFO"]) {
-            Err(ClientError::Refused(error)) if error.contains("cluster support disabled") => {
-                return Info::ask_alone(client);
-            }
-            answer => answer?,
-        };
-        let answer = text(&answer).ok_or_else(|| client.unexpected())?;
-        Ok(Info::read(&answer))
-    }
-
-    /// Builds the same fields for a single server: it can read everything, and write if its log can.
-    fn ask_alone(client: &mut Client) -> Result<Info, ClientError> {
-        let answer = client.call(&["INFO", "persistence"])?;
-        let answer = text(&answer).ok_or_else(|| client.unexpected())?;
-        let writes = Info::read(&answer).text("aof_last_write_status") == "ok";
-        let unwritable = if writes { 0 } else { SLOTS };
-        let field = |name: &str, value: String| (name.to_owned(), value);
-        Ok(Info(BTreeMap::from([
-            field("coterie_partitions_unreadable", "0".into()),
-            field("coterie_partitions_unwritable", unwritable.to_string()),
-        ])))
-    }
-
-    fn read(text: &str) -> Info {
-        let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Info(fields.map(|(k, v)| (k.into(), v.into())).collect())
-    }
-
-    fn text(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    fn number(&self, name: &str) -> usize {
-        self.text(name).parse().unwrap_or(0)
-    }
-
-    /// Returns the number of partitions that can't be read through the node, and of those that can't be written. Nodes
-    /// of earlier versions report slots instead.
-    fn failing(&self, partitions: usize) -> [usize; 2] {
-        if self.0.contains_key("coterie_partitions_unreadable") {
-            ["unreadable", "unwritable"].map(|it| {
-                self.number(&format!("coterie_partitions_{it}"))
-                    .min(partitions)
-            })
-        } else {
-            let slots_each = SLOTS / partitions.max(1);
-            [self.number("cluster_slots_fail") / slots_each.max(1); 2]
-        }
-    }
-
-    /// Returns how many bytes of this node's log another node has not replicated yet; `None` if that is unknown.
-    fn behind(&self, other: &str) -> Option<u64> {
-        let peer = self.text(&format!("coterie_peer_{other}"));
-        let mut fields = peer.split(',').filter_map(|field| field.split_once('='));
-        let (_, bytes) = fields.find(|(name, _)| *name == "behind_bytes")?;
-        bytes.parse().ok()
-    }
-}
-
-/// Answer or error of each member, in their order; `None` for members that are down, which are not asked.
-type Answers = Vec<Option<Result<Info, String>>>;
-
-pub fn status(target: &Target, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let mut client = Client::connect(target)?;
+pub fn status(question: &Question, output: &mut dyn Write) -> Result<ExitCode, Error> {
+    let mut client = Client::connect(&question.target)?;
     let topology = Topology::ask(&mut client)?;
-    let is_member = |own: &String| topology.members.iter().any(|member| member.id == *own);
-    if let Some(own) = topology.own.as_ref().filter(|own| !is_member(own)) {
-        let own = short(own);
-        writeln!(
-            output,
-            "node {own} was removed from the cluster and serves no data. {USE_AGAIN}"
-        )?;
+    if let Some(own) = topology.removed() {
+        if question.json {
+            write_json(output, &json!({"state": "removed", "node": own}))?;
+        } else {
+            let own = short(own);
+            writeln!(
+                output,
+                "node {own} was removed from the cluster and serves no data. {USE_AGAIN}"
+            )?;
+        }
         return Ok(FAILING.into());
     }
-    let own = Info::ask(&mut client)?;
-    let answers = ask_all(target, &topology, &own);
+    let answers = survey(&question.target, &mut client, &topology, Info::ask)?;
     let report = Report::new(&topology, &answers);
-    summary(&topology, &report).write(output)?;
-    writeln!(output)?;
-    nodes(&topology, &answers).write(output)?;
-    Ok(report.exit_code())
-}
-
-fn ask_all(target: &Target, topology: &Topology, own: &Info) -> Answers {
-    let ask = |member: &Member| {
-        if topology.own.as_ref() == Some(&member.id) {
-            return Some(Ok(own.clone()));
-        }
-        if member.liveness == "down" {
-            return None;
-        }
-        let target = Target {
-            address: member.address.clone(),
-            ..target.clone()
-        };
-        let client = Client::connect_within(&target, PATIENCE);
-        let info = client.and_then(|mut client| Info::ask(&mut client));
-        Some(info.map_err(|error| error.to_string()))
-    };
-    let mut answers = Vec::with_capacity(topology.members.len());
-    for members in topology.members.chunks(ASKED_AT_ONCE) {
-        std::thread::scope(|scope| {
-            let asked: Vec<_> = (members.iter())
-                .map(|member| scope.spawn(move || ask(member)))
-                .collect();
-            let gone = || Some(Err("could not be asked".to_owned()));
-            answers.extend(
-                asked
-                    .into_iter()
-                    .map(|it| it.join().unwrap_or_else(|_| gone())),
-            );
-        });
+    if question.json {
+        write_json(output, &as_json(&topology, &report, &answers))?;
+    } else {
+        summary(&topology, &report).write(output)?;
+        writeln!(output)?;
+        nodes(&topology, &answers).write(output)?;
     }
-    answers
+    Ok(report.exit_code())
 }
 
 /// Summary of the problems that all nodes reported.
@@ -248,11 +150,7 @@ fn nodes(topology: &Topology, answers: &Answers) -> Table {
         _ if failing >= partitions => "none".to_owned(),
         _ => format!("{} of {partitions}", partitions - failing),
     };
-    let behind = |id: &str| {
-        let told = answers.iter().flatten().flatten();
-        let most = told.filter_map(|info| info.behind(id)).max();
-        most.map_or("-".to_owned(), |bytes| format!("{bytes} bytes"))
-    };
+    let behind = |id| behind(answers, id).map_or("-".to_owned(), |bytes| format!("{bytes} bytes"));
     let mut table = Table::default();
     table.row(["ID", "ADDRESS", "LIVENESS", "READS", "WRITES", "BEHIND", ""].map(str::to_owned));
     for (member, answer) in topology.members.iter().zip(answers) {
@@ -280,6 +178,45 @@ fn nodes(topology: &Topology, answers: &Answers) -> Table {
         ]);
     }
     table
+}
+
+/// Returns a member's largest replication lag behind any other, in bytes.
+fn behind(answers: &Answers, id: &str) -> Option<u64> {
+    let told = answers.iter().flatten().flatten();
+    told.filter_map(|info| info.behind(id)).max()
+}
+
+fn as_json(topology: &Topology, report: &Report, answers: &Answers) -> Value {
+    let partitions = topology.partitions.len();
+    let node = |(member, answer): (&Member, &Option<Result<Info, String>>)| {
+        let info = answer.as_ref().and_then(|it| it.as_ref().ok());
+        let failing = info.map(|it| it.failing(partitions));
+        let log_failure = info.map(|it| it.text("coterie_log_failure"));
+        json!({
+            "id": member.id,
+            "address": member.address,
+            "liveness": member.liveness,
+            "unreadable": failing.map(|it| it[0]),
+            "unwritable": failing.map(|it| it[1]),
+            "behind_bytes": behind(answers, &member.id),
+            "log_failure": log_failure.filter(|it| !it.is_empty()),
+            "error": answer.as_ref().and_then(|it| it.as_ref().err()),
+        })
+    };
+    json!({
+        "cluster": topology.cluster,
+        "state": report.state(),
+        "epoch": topology.epoch,
+        "leader": topology.leader,
+        "quorum": report.has_quorum,
+        "partitions": partitions,
+        "unreadable": report.unreadable,
+        "unwritable": report.unwritable,
+        "under_replicated": report.under_replicated,
+        "moving": topology.moves.len(),
+        "waits": topology.waits(),
+        "nodes": topology.members.iter().zip(answers).map(node).collect::<Value>(),
+    })
 }
 
 #[cfg(test)]

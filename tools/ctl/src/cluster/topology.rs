@@ -109,6 +109,28 @@ impl Topology {
         }
     }
 
+    /// Whether this member is the node that was asked.
+    pub fn is_own(&self, member: &Member) -> bool {
+        self.own.as_ref() == Some(&member.id)
+    }
+
+    /// Returns the id of the node that was asked, if it is no member any more.
+    pub fn removed(&self) -> Option<&str> {
+        let own = self.own.as_deref();
+        own.filter(|own| self.members.iter().all(|member| member.id != *own))
+    }
+
+    /// Returns the member at an index of `partitions` or of a move; `None` for a node that has left.
+    pub fn member(&self, index: i64) -> Option<&Member> {
+        self.members.get(usize::try_from(index).ok()?)
+    }
+
+    /// Returns the number of partitions whose first replica is the member at this index.
+    pub fn first_of(&self, index: usize) -> usize {
+        let firsts = self.partitions.iter().filter_map(|holders| holders.first());
+        firsts.filter(|first| **first == index as i64).count()
+    }
+
     /// Returns the reasons for which moves are blocked, each with the number of moves.
     pub fn waits(&self) -> BTreeMap<&str, usize> {
         let mut waits = BTreeMap::new();
@@ -144,7 +166,8 @@ impl Topology {
     }
 }
 
-fn field<'a>(frame: &'a Frame, name: &str) -> Option<&'a Frame> {
+/// Returns a field of a map.
+pub fn field<'a>(frame: &'a Frame, name: &str) -> Option<&'a Frame> {
     let Frame::Map { data, .. } = frame else {
         return None;
     };
@@ -153,7 +176,8 @@ fn field<'a>(frame: &'a Frame, name: &str) -> Option<&'a Frame> {
     fields.find(|(key, _)| named(key)).map(|(_, value)| value)
 }
 
-fn list(frame: &Frame) -> Option<&[Frame]> {
+/// Returns the elements of an array.
+pub fn list(frame: &Frame) -> Option<&[Frame]> {
     match frame {
         Frame::Array { data, .. } => Some(data),
         _ => None,
@@ -174,7 +198,8 @@ fn is_true(frame: &Frame) -> bool {
     matches!(frame, Frame::Boolean { data: true, .. })
 }
 
-fn integer(frame: &Frame) -> Option<i64> {
+/// Returns the value of an integer.
+pub fn integer(frame: &Frame) -> Option<i64> {
     match frame {
         Frame::Number { data, .. } => Some(*data),
         _ => None,

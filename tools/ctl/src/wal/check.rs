@@ -7,33 +7,74 @@ use std::process::ExitCode;
 use coterie::topology::Salvage;
 use coterie::wal::checkpoint::{Checkpoint, CheckpointError};
 use coterie::wal::{Inspection, LogOffset, inspect};
+use serde_json::json;
 
 use crate::Error;
+use crate::output::write_json;
 
 #[derive(clap::Args)]
 pub struct Arguments {
     /// The data directory of the node, which may be running
     #[arg(value_name = "DIR")]
     directory: PathBuf,
+    /// Print one JSON object, for programs
+    #[arg(long)]
+    json: bool,
 }
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let topology = arguments.directory.join("topology");
     let damaged = Salvage::damaged_files(&topology)?;
-    let is_sound = report(&arguments.directory, output)? && damaged.is_empty();
-    for name in damaged {
-        let path = topology.join(name);
-        writeln!(
-            output,
-            "DAMAGED outside the log: {}, which the node restores from the others when it starts",
-            path.display()
-        )?;
-    }
+    let damaged = damaged.into_iter().map(|name| topology.join(name));
+    let damaged: Vec<String> = damaged.map(|path| path.display().to_string()).collect();
+    let is_sound = if arguments.json {
+        report_as_json(&arguments.directory, &damaged, output)?
+    } else {
+        let is_log_sound = report(&arguments.directory, output)?;
+        for path in &damaged {
+            writeln!(
+                output,
+                "DAMAGED outside the log: {path}, which the node restores from the others when it starts"
+            )?;
+        }
+        is_log_sound && damaged.is_empty()
+    };
     Ok(if is_sound {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     })
+}
+
+/// Prints the verdict on a directory for programs. Returns whether all of it is sound.
+fn report_as_json(
+    directory: &Path,
+    damaged_topology: &[String],
+    output: &mut dyn Write,
+) -> Result<bool, Error> {
+    let (mut start, mut damage) = (LogOffset::ZERO, Vec::new());
+    for path in Checkpoint::list(directory)? {
+        match verify(&path) {
+            Ok((checkpoint, _)) => start = checkpoint.log_start(),
+            Err(error) => damage.push(error.to_string()),
+        }
+    }
+    let inspection = inspect(directory, start)?;
+    damage.extend(inspection.end.as_ref().err().map(ToString::to_string));
+    let is_sound = damage.is_empty() && damaged_topology.is_empty();
+    let segments = inspection.segments.iter();
+    let report = json!({
+        "sound": is_sound,
+        "damage": damage,
+        "damaged_topology_files": damaged_topology,
+        "in_use": inspection.in_use,
+        "records": segments.map(|it| it.record_count()).sum::<u64>(),
+        "start": start.to_string(),
+        "end": inspection.end.as_ref().ok().map(ToString::to_string),
+        "torn_tail": inspection.torn_tail.as_ref().map(ToString::to_string),
+    });
+    write_json(output, &report)?;
+    Ok(is_sound)
 }
 
 /// Prints what a directory has. Returns whether all of it is sound.

@@ -1,0 +1,99 @@
+//! What a node tells of itself, as named fields.
+
+use std::collections::BTreeMap;
+
+use coterie_protocol::Frame;
+
+use super::SLOTS;
+use super::topology::text;
+use crate::client::{Client, ClientError};
+
+/// Fields of a node's `CLUSTER INFO`, `INFO` or `CONFIG GET`.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Info(BTreeMap<String, String>);
+
+impl Info {
+    /// Asks for `CLUSTER INFO`.
+    pub fn ask(client: &mut Client) -> Result<Info, ClientError> {
+        let answer = match client.call(&["CLUSTER", "INFO"]) {
+            Err(ClientError::Refused(error)) if error.contains("cluster support disabled") => {
+                return Info::ask_alone(client);
+            }
+            answer => answer?,
+        };
+        let answer = text(&answer).ok_or_else(|| client.unexpected())?;
+        Ok(Info::read(&answer))
+    }
+
+    /// Builds the same fields for a single server: it can read everything, and write if its log can.
+    fn ask_alone(client: &mut Client) -> Result<Info, ClientError> {
+        let answer = client.call(&["INFO", "persistence"])?;
+        let answer = text(&answer).ok_or_else(|| client.unexpected())?;
+        let writes = Info::read(&answer).text("aof_last_write_status") == "ok";
+        let unwritable = if writes { 0 } else { SLOTS };
+        let field = |name: &str, value: String| (name.to_owned(), value);
+        Ok(Info(BTreeMap::from([
+            field("coterie_partitions_unreadable", "0".into()),
+            field("coterie_partitions_unwritable", unwritable.to_string()),
+        ])))
+    }
+
+    /// Asks for `INFO`.
+    pub fn ask_server(client: &mut Client) -> Result<Info, ClientError> {
+        let answer = client.call(&["INFO"])?;
+        let answer = text(&answer).ok_or_else(|| client.unexpected())?;
+        Ok(Info::read(&answer))
+    }
+
+    /// Asks for the values of these settings.
+    pub fn ask_settings(client: &mut Client, names: &[&str]) -> Result<Info, ClientError> {
+        let Frame::Map { data, .. } = client.call(&[&["CONFIG", "GET"], names].concat())? else {
+            return Err(client.unexpected());
+        };
+        let fields = data.iter().map(|(name, value)| text(name).zip(text(value)));
+        Ok(Info(fields.flatten().collect()))
+    }
+
+    /// Reads lines of `name:value`.
+    pub fn read(text: &str) -> Info {
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Info(fields.map(|(k, v)| (k.into(), v.into())).collect())
+    }
+
+    /// Returns a field, if the node has it.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// Returns a field; empty if it is missing.
+    pub fn text(&self, name: &str) -> &str {
+        self.get(name).unwrap_or_default()
+    }
+
+    /// Returns a field as a number; 0 if it is missing.
+    pub fn number(&self, name: &str) -> usize {
+        self.text(name).parse().unwrap_or(0)
+    }
+
+    /// Returns the number of partitions that can't be read through the node, and of those that can't be written. Nodes
+    /// of earlier versions report slots instead.
+    pub fn failing(&self, partitions: usize) -> [usize; 2] {
+        if self.0.contains_key("coterie_partitions_unreadable") {
+            ["unreadable", "unwritable"].map(|it| {
+                self.number(&format!("coterie_partitions_{it}"))
+                    .min(partitions)
+            })
+        } else {
+            let slots_each = SLOTS / partitions.max(1);
+            [self.number("cluster_slots_fail") / slots_each.max(1); 2]
+        }
+    }
+
+    /// Returns how many bytes of this node's log another node has not replicated yet; `None` if that is unknown.
+    pub fn behind(&self, other: &str) -> Option<u64> {
+        let peer = self.text(&format!("coterie_peer_{other}"));
+        let mut fields = peer.split(',').filter_map(|field| field.split_once('='));
+        let (_, bytes) = fields.find(|(name, _)| *name == "behind_bytes")?;
+        bytes.parse().ok()
+    }
+}

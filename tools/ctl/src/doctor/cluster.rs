@@ -1,0 +1,179 @@
+//! The doctor's checks of the cluster as a whole: partitions, agreement, and what differs between nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coterie::topology::Wait;
+
+use super::facts::{Facts, SHARED_SETTINGS};
+use super::finding::Finding;
+use super::finding::Severity::{Failure, Note, Warning};
+use crate::cluster::short;
+use crate::cluster::survey::Answers;
+use crate::cluster::topology::{Member, Topology};
+use crate::output::escaped;
+
+/// The members that have answered, each with its answer.
+type Heard<'a> = [(&'a Member, &'a Facts)];
+
+/// Returns the findings that concern no single node.
+pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
+    let members = topology.members.iter().zip(answers);
+    let heard: Vec<_> = members
+        .filter_map(|(member, answer)| Some((member, answer.as_ref()?.as_ref().ok()?)))
+        .collect();
+    let mut findings = Vec::from_iter(unavailable(topology, &heard));
+    // A node that is alive but was not heard may lead the rest, and what is unavailable has no leader anyway.
+    if findings.is_empty() && answers.iter().flatten().all(Result::is_ok) {
+        findings.extend(leaderless(topology, &heard));
+    }
+    findings.extend(majority(topology));
+    findings.extend(under_replicated(&heard));
+    findings.extend(moves(topology));
+    findings.extend(zones(topology));
+    findings.extend(versions(&heard));
+    findings.extend(SHARED_SETTINGS.iter().filter_map(|it| setting(it, &heard)));
+    findings
+}
+
+fn unavailable(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
+    let all = topology.partitions.len();
+    // A full log is a finding of its own, with other advice.
+    let failing = heard.iter().map(|(member, facts)| {
+        let [unreadable, unwritable] = facts.cluster.failing(all);
+        match facts.server.text("aof_last_write_status") {
+            "err" => (unreadable, member),
+            _ => (unreadable.max(unwritable), member),
+        }
+    });
+    let (count, member) = failing.max_by_key(|(count, _)| *count)?;
+    let id = short(&member.id);
+    (count > 0).then(|| {
+        Failure.of(
+            "unavailable",
+            format!("Requests for {count} of {all} partitions fail at node {id}: too few of their replicas answer it."),
+            "Start the nodes that are down, or mend the network between them.",
+        )
+    })
+}
+
+fn leaderless(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
+    let mut led = 0;
+    for (_, facts) in heard {
+        // Earlier versions have no leaders, and a partition that merges its replicas may need none.
+        if facts.server.get("merging_partitions")? != "0" {
+            return None;
+        }
+        led += facts.server.number("led_partitions");
+    }
+    let all = topology.partitions.len();
+    (topology.members.len() > 1 && led < all).then(|| {
+        Warning.of(
+            "leaderless",
+            format!(
+                "{} of {all} partitions have no leader; their requests wait for one.",
+                all - led
+            ),
+            "Elections take seconds, so ask again. If it stays, start the nodes that are down.",
+        )
+    })
+}
+
+fn majority(topology: &Topology) -> Option<Finding> {
+    (!topology.has_quorum).then(|| {
+        Warning.of(
+            "no-majority",
+            "No majority of the nodes is in touch, so members and policies can't change, nor partitions move.".to_owned(),
+            "Start the nodes that are down, or mend the network between them.",
+        )
+    })
+}
+
+fn under_replicated(heard: &Heard<'_>) -> Option<Finding> {
+    let each = heard.iter().map(|(_, facts)| &facts.cluster);
+    let count = each
+        .map(|it| it.number("coterie_partitions_under_replicated"))
+        .max()?;
+    (count > 0).then(|| {
+        Warning.of(
+            "under-replicated",
+            format!("{count} partitions have fewer live replicas than they should; the next failure may stop them."),
+            "Bring the missing nodes back, or remove those that are lost for good. Stop no other node until then.",
+        )
+    })
+}
+
+fn moves(topology: &Topology) -> Vec<Finding> {
+    let in_turn = Wait::Turn.to_string();
+    let waits = topology.waits().into_iter();
+    let stuck = waits.filter(|(wait, _)| *wait != in_turn).map(|(wait, count)| {
+        Warning.of(
+            "stuck-moves",
+            format!("{count} partitions can't move on. They wait for: {wait}."),
+            "They go on by themselves once that is mended; coterie-ctl cluster partitions lists them.",
+        )
+    });
+    stuck.collect()
+}
+
+fn zones(topology: &Topology) -> Option<Finding> {
+    let is_in_one_zone = |holders: &&Vec<i64>| {
+        let members = holders.iter().filter_map(|index| topology.member(*index));
+        let zones: BTreeSet<&str> = members.map(|it| it.zone.as_str()).collect();
+        holders.len() > 1 && zones.len() == 1
+    };
+    let count = topology.partitions.iter().filter(is_in_one_zone).count();
+    if count == 0 {
+        return None;
+    }
+    let advice =
+        "Spread the nodes over racks or availability zones, and start each with its --zone.";
+    Some(match topology.members.iter().all(|it| it.zone.is_empty()) {
+        true => Note.of(
+            "no-zones",
+            "No node has a zone, so all replicas of a partition may be in one place.".to_owned(),
+            advice,
+        ),
+        false => Warning.of(
+            "one-zone",
+            format!(
+                "{count} partitions have all their replicas in one zone, and are gone with it."
+            ),
+            advice,
+        ),
+    })
+}
+
+fn versions(heard: &Heard<'_>) -> Option<Finding> {
+    let values = differing(heard, |facts| facts.server.get("coterie_version"))?;
+    Some(Warning.of(
+        "versions",
+        format!("The nodes run different versions: {values}."),
+        "Finish the upgrade, one node after the other.",
+    ))
+}
+
+fn setting(name: &str, heard: &Heard<'_>) -> Option<Finding> {
+    let values = differing(heard, |facts| facts.setting(name))?;
+    Some(Warning.of(
+        "settings",
+        format!("The setting {name} differs between the nodes: {values}."),
+        "Give all nodes the same value, also in their configuration files.",
+    ))
+}
+
+/// Lists the values that nodes have, each with these nodes; `None` if all have the same.
+fn differing<'a>(
+    heard: &Heard<'a>,
+    value: impl Fn(&'a Facts) -> Option<&'a str>,
+) -> Option<String> {
+    let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (member, facts) in heard {
+        if let Some(value) = value(facts) {
+            nodes.entry(value).or_default().push(short(&member.id));
+        }
+    }
+    let each = nodes.iter();
+    let each =
+        each.map(|(value, ids)| format!("\"{}\" at {}", escaped(value.as_bytes()), ids.join(", ")));
+    (nodes.len() > 1).then(|| each.collect::<Vec<_>>().join("; "))
+}

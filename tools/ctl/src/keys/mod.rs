@@ -1,0 +1,174 @@
+//! `coterie-ctl keys`: the largest and the most used keys of a cluster.
+
+mod ranking;
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use crate::Error;
+use crate::client::{Client, ClientError, Target};
+use crate::cluster::info::Info;
+use crate::cluster::survey::{survey, target_of};
+use crate::cluster::table::Table;
+use crate::cluster::topology::Topology;
+use crate::output::{Question, escaped, exit_code, size, write_json};
+use ranking::{Key, Ranking, Search};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Lists the keys that take the most memory
+    Big(Arguments),
+    /// Lists the keys that are used most; nodes count uses only with an LFU maxmemory-policy
+    Hot(Arguments),
+}
+
+#[derive(Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    question: Question,
+    /// List at most this many keys
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    top: usize,
+    /// Look only at this database [default: all]
+    #[arg(long, value_name = "N")]
+    database: Option<u16>,
+    /// Look only at keys that match this pattern, as in SCAN
+    #[arg(long, default_value = "*")]
+    pattern: String,
+}
+
+/// Error for nodes that can't tell which keys are hot, with their addresses.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "uses of keys are not counted at {}: a node counts them only while its maxmemory-policy is volatile-lfu or \
+     allkeys-lfu. Set that on every node, let clients work for a minute, and ask again. Mind that these policies \
+     evict keys once a maxmemory is reached",
+    .0.join(", ")
+)]
+pub struct Uncounted(Vec<String>);
+
+/// What keys are ranked by.
+struct Measure {
+    /// The command that tells it, without the key.
+    command: [&'static str; 2],
+    /// Its name in JSON, and in capitals in the table.
+    name: &'static str,
+    shown: fn(u64) -> String,
+}
+
+const MEMORY: Measure = Measure {
+    command: ["MEMORY", "USAGE"],
+    name: "bytes",
+    shown: size,
+};
+const FREQUENCY: Measure = Measure {
+    command: ["OBJECT", "FREQ"],
+    name: "frequency",
+    shown: |count| count.to_string(),
+};
+
+pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
+    let (arguments, measure) = match &command {
+        Command::Big(arguments) => (arguments, MEMORY),
+        Command::Hot(arguments) => (arguments, FREQUENCY),
+    };
+    let target = &arguments.question.target;
+    let mut client = Client::connect(target)?;
+    let topology = Topology::ask(&mut client)?;
+    if matches!(command, Command::Hot(_)) {
+        check_counted(target, &mut client, &topology)?;
+    }
+    let search = Search {
+        command: measure.command,
+        pattern: &arguments.pattern,
+        database: arguments.database,
+        top: arguments.top,
+    };
+    let ranking = search.rank(&mut connect_to_shares(target, client, &topology)?)?;
+    if arguments.question.json {
+        write_json(output, &as_json(&ranking, &measure))?;
+    } else {
+        as_table(&ranking, &measure).write(output)?;
+        writeln!(
+            output,
+            "\n{} of {} keys",
+            ranking.keys.len(),
+            ranking.measured
+        )?;
+        if let Some(error) = &ranking.last_error {
+            let (skipped, error) = (ranking.skipped, escaped(error.as_bytes()));
+            writeln!(output, "without {skipped} that could not be read: {error}")?;
+        }
+    }
+    Ok(exit_code(ranking.skipped == 0))
+}
+
+/// Checks that all nodes that answer count the uses of keys.
+fn check_counted(target: &Target, client: &mut Client, topology: &Topology) -> Result<(), Error> {
+    let answers = survey(target, client, topology, Info::ask_server)?;
+    let mut uncounted = Vec::new();
+    for (member, answer) in topology.members.iter().zip(answers) {
+        if matches!(answer, Some(Ok(info)) if !info.text("maxmemory_policy").ends_with("-lfu")) {
+            uncounted.push(member.address.clone());
+        }
+    }
+    match uncounted.is_empty() {
+        true => Ok(()),
+        false => Err(Uncounted(uncounted).into()),
+    }
+}
+
+/// Returns connections whose `SCAN`s together cover every key once: any one, or with `redirect moved` one to each live
+/// member.
+fn connect_to_shares(
+    target: &Target,
+    mut client: Client,
+    topology: &Topology,
+) -> Result<Vec<Client>, ClientError> {
+    let others = topology.members.iter();
+    let others = others.filter(|it| !topology.is_own(it) && it.liveness != "down");
+    let is_shared = topology.members.len() > 1
+        && Info::ask_settings(&mut client, &["redirect"])?.text("redirect") == "moved";
+    let mut clients = vec![client];
+    for member in others.filter(|_| is_shared) {
+        clients.push(Client::connect(&target_of(target, member))?);
+    }
+    Ok(clients)
+}
+
+fn as_table(ranking: &Ranking, measure: &Measure) -> Table {
+    let mut table = Table::default();
+    let name = measure.name.to_uppercase();
+    table.row([name.as_str(), "TYPE", "LENGTH", "DATABASE", "KEY"].map(str::to_owned));
+    for key in &ranking.keys {
+        table.row([
+            (measure.shown)(key.score),
+            key.kind.clone().unwrap_or("-".to_owned()),
+            key.length.map_or("-".to_owned(), |it| it.to_string()),
+            key.database.to_string(),
+            format!("\"{}\"", escaped(&key.name)),
+        ]);
+    }
+    table
+}
+
+fn as_json(ranking: &Ranking, measure: &Measure) -> Value {
+    let key = |key: &Key| {
+        json!({
+            "key": escaped(&key.name),
+            "database": key.database,
+            "type": key.kind,
+            "length": key.length,
+            measure.name: key.score,
+        })
+    };
+    json!({
+        "keys": ranking.keys.iter().map(key).collect::<Value>(),
+        "measured": ranking.measured,
+        "skipped": ranking.skipped,
+        "error": ranking.last_error,
+    })
+}
