@@ -73,6 +73,7 @@ pub use acl::{known_commands, load_at_start as load_users};
 pub use aside::{Haste, run_aside};
 pub use blocking::{Patience, Wait, serve_always};
 pub use call::{Call, Control, Deferred};
+pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
 pub use conclude::{conclude, conclude_commits};
 pub use delay::Delay;
 pub use error::{CommandError, CommandResult};

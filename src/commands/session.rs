@@ -156,7 +156,9 @@ impl Session {
         if self.reply_mode == ReplyMode::Off {
             self.reply_mode = ReplyMode::On;
         }
-        self.origin.client.details.lock().name.clear();
+        let mut details = self.origin.client.details.lock();
+        details.name.clear();
+        details.awaits_notice = None;
     }
 
     /// Drops the queued commands and the watched keys.

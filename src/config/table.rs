@@ -242,6 +242,9 @@ parameters! {
         /// Names of the master that programs configured for Sentinel look for: SENTINEL MASTERS lists them, and changes
         /// of the master are published for them on the channel +switch-master. Other questions accept any name.
         sentinel_master_name: Vec<String> = "mymaster", Kind::List, Live;
+        /// Seconds that clients get to move to another node when this one is drained or stops, if they have sent CLIENT
+        /// MAINT_NOTIFICATIONS; a stop waits for them that long at most. 0 refuses that command.
+        maintenance_notice: u32 = "0", integer(0, 3600), Live;
         /// Number of replicas of each key, in databases without a policy of their own (COTERIE.POLICY); fewer while
         /// there are fewer nodes. A cluster takes this and the next four settings from the first start of its first
         /// node; COTERIE.POLICY SET DEFAULT changes them later.

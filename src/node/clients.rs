@@ -68,6 +68,8 @@ pub struct ClientDetails {
     pub no_evict: bool,
     /// `CLIENT NO-TOUCH on`.
     pub no_touch: bool,
+    /// `CLIENT MAINT_NOTIFICATIONS on`, until the notice is sent.
+    pub awaits_notice: Option<Destination>,
     /// Number of commands queued since `MULTI`; `None` outside a transaction.
     pub queued: Option<usize>,
     /// Number of watched keys.
@@ -79,6 +81,17 @@ pub struct ClientDetails {
     /// Number of channels, patterns and shard channels that it is subscribed to, in the order of
     /// [`crate::node::pubsub::Topic::ALL`].
     pub listens_to: [usize; 3],
+}
+
+/// How a notice of maintenance names the node that a client is to move to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Destination {
+    /// By its address.
+    Ip,
+    /// By its host name.
+    Hostname,
+    /// Not at all: the client connects again as it did at first.
+    Unnamed,
 }
 
 /// Totals of a connection since it was opened.
@@ -217,6 +230,7 @@ impl Client {
                 monitor: false,
                 no_evict: false,
                 no_touch: false,
+                awaits_notice: None,
                 queued: None,
                 watched: 0,
                 blocked: false,

@@ -113,6 +113,7 @@ impl Running {
         running.keep("sample", background::sample);
         running.keep("serve-waiting", commands::serve_always);
         running.keep("announce-masters", commands::announce_masters);
+        running.keep("give-notice", commands::give_notice_of_drains);
         Ok(running)
     }
 
@@ -140,6 +141,7 @@ impl Running {
             .await
             .map(|phase| *phase);
         tracing::info!("stopping");
+        commands::give_notice_of_stop(&self.node).await;
         self.background.shutdown().await;
         self.server.stop().await;
         if let Some(cluster) = self.cluster.take() {

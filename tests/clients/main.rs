@@ -8,6 +8,7 @@
 mod common;
 
 mod libraries;
+mod maintenance;
 mod packages;
 mod programs;
 mod redis_crate;

@@ -2,6 +2,7 @@
 
 mod kill;
 pub mod list;
+pub mod maintenance;
 mod table;
 mod tracking;
 
@@ -224,6 +225,8 @@ fn help(call: &mut Control<'_, '_>) -> CommandResult {
             "    LADDR <ip:port> for the server's end, SKIPME (YES|NO) for this connection.",
             "LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB) | ID <id> [<id> ...]]",
             "    Describe all connections, a line for each.",
+            "MAINT_NOTIFICATIONS (ON [MOVING-ENDPOINT-TYPE <type>] | OFF)",
+            "    Have this connection told where to go when its node is drained or stops.",
             "NO-EVICT (ON|OFF)",
             "    Spare this connection when clients use too much memory.",
             "NO-TOUCH (ON|OFF)",

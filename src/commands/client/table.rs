@@ -161,6 +161,23 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         ..SUBCOMMAND
     },
     CommandSpec {
+        name: "client|maint_notifications",
+        arity: -3,
+        handler: Handler::Control(super::maintenance::ask_for_notices),
+        docs: Docs {
+            summary: "Chooses whether this connection is told to move before its node leaves.",
+            since: "8.2.0",
+            arguments: &[
+                ON_OR_OFF,
+                Argument::new("type", "string")
+                    .after("MOVING-ENDPOINT-TYPE")
+                    .optional(),
+            ],
+            ..DOCS
+        },
+        ..SUBCOMMAND
+    },
+    CommandSpec {
         name: "client|no-evict",
         arity: 3,
         handler: Handler::Control(super::no_evict),
