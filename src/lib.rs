@@ -7,6 +7,7 @@ pub mod commands;
 pub mod config;
 mod embed;
 pub mod engine;
+pub mod http;
 mod lasting;
 mod lock;
 pub mod lua;

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: [&str; 26] = [
+const LAYERS: [&str; 27] = [
     "simulation",
     "main",
     "embed",
     "running",
+    "http",
     "server",
     "commands",
     "node",

@@ -69,11 +69,13 @@ mod value;
 mod wait;
 mod whole_partitions;
 
+pub(crate) use acl::{admit as check_rights, log_in};
 pub use acl::{known_commands, load_at_start as load_users};
 pub use aside::{Haste, run_aside};
 pub use blocking::{Patience, Wait, serve_always};
 pub use call::{Call, Control, Deferred};
 pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
+pub(crate) use cluster::Slots;
 pub use conclude::{conclude, conclude_commits};
 pub use delay::Delay;
 pub use error::{CommandError, CommandResult};

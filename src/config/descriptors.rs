@@ -9,6 +9,8 @@ use crate::config::Config;
 const RESERVED: u64 = 64;
 /// Descriptors that each thread that serves clients needs for its event loop.
 const EACH_THREAD: u64 = 4;
+/// Highest number of connections to each address of the HTTP port.
+pub const HTTP_CONNECTIONS_MAX: usize = 64;
 
 /// Error when the limit on descriptors is too low for `maxclients`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,7 +25,11 @@ pub struct TooFew {
 
 /// Returns the number of descriptors to keep for the server itself.
 fn reserved(config: &Config) -> u64 {
-    RESERVED + EACH_THREAD * config.thread_count() as u64
+    let http = match config.http_port {
+        0 => 0,
+        _ => 2 * EACH_THREAD + (HTTP_CONNECTIONS_MAX * config.http_bind.len()) as u64,
+    };
+    RESERVED + EACH_THREAD * config.thread_count() as u64 + http
 }
 
 /// Raises the process' limit on descriptors as far as `maxclients` needs it and the system allows it.

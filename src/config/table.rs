@@ -111,6 +111,10 @@ parameters! {
         maxclients: u32 = "10000", integer(1, u32::MAX as i64), Live;
         /// Threads that serve clients; 0 is one for each core.
         threads: usize = "0", integer(0, 1024), AtStart;
+        /// TCP port for health checks, metrics and the cluster page; 0 for none.
+        http_port: u16 = "0", integer(0, 65_535), AtStart;
+        /// Addresses to listen on for HTTP, written as those of bind.
+        http_bind: Vec<String> = "127.0.0.1 -::1", Kind::List, AtStart;
     }
     "Security" {
         /// Refuse clients from other machines as long as no password is set.

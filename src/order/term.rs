@@ -29,6 +29,11 @@ impl Term {
         Actor(self.0 as u16)
     }
 
+    /// Returns the counter, which every election raises.
+    pub const fn counter(self) -> u64 {
+        self.0 >> ACTOR_BITS
+    }
+
     /// Returns the term as a number, for storing and sending.
     pub const fn to_bits(self) -> u64 {
         self.0

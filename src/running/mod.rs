@@ -14,6 +14,7 @@ use crate::commands;
 pub use crate::config::log_durability;
 use crate::config::{Config, descriptors, redis_files};
 use crate::engine::{Engine, EngineOptions, RecoveryError};
+use crate::http::{self, Http, HttpError};
 use crate::lasting::lasting;
 use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::node::{Node, Phase, uses_counted};
@@ -26,6 +27,7 @@ use cluster::{ClusterError, ClusterNode};
 pub struct Running {
     node: Arc<Node>,
     server: Server,
+    http: Option<Http>,
     background: JoinSet<()>,
     cluster: Option<Arc<ClusterNode>>,
 }
@@ -45,6 +47,9 @@ pub enum NodeError {
     /// Its server for clients could not start.
     #[error(transparent)]
     Start(#[from] StartError),
+    /// Its HTTP port could not be opened.
+    #[error(transparent)]
+    Http(#[from] HttpError),
     /// Its users could not be loaded.
     #[error("the users can't be loaded: {0}")]
     Users(String),
@@ -93,13 +98,17 @@ impl Running {
         if !node.engine.store().has_keys() {
             redis_files::warn_of_unread(&node.config.load());
         }
+        // A port that is taken stops the start before the node has joined a cluster.
+        let http_listeners = http::bind(&node.config.load())?;
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let cluster = cluster::start(&node)?;
         settle_repair(&node.engine);
         let server = Server::start(&node)?;
+        let http = Http::start(&node, http_listeners)?;
         let mut running = Running {
             node,
             server,
+            http,
             background: JoinSet::new(),
             cluster,
         };
@@ -144,6 +153,9 @@ impl Running {
         commands::give_notice_of_stop(&self.node).await;
         self.background.shutdown().await;
         self.server.stop().await;
+        if let Some(http) = self.http.take() {
+            http.stop();
+        }
         if let Some(cluster) = self.cluster.take() {
             cluster.stop().await;
         }

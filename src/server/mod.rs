@@ -6,7 +6,7 @@ mod listener;
 mod output;
 mod turns;
 mod window;
-mod workers;
+pub(crate) mod workers;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

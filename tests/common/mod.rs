@@ -22,5 +22,5 @@ pub use internal::Dialler;
 pub use quoting::{encode_command, escape, glob_match, split_line};
 pub use reply::Reply;
 pub use seed::seed;
-pub use server::{Options, Program, Server};
+pub use server::{Options, Program, Server, free_port};
 pub use wait::{DEADLINE, wait_until};

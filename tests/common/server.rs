@@ -393,7 +393,7 @@ fn spawn(options: &Options, port: u16, temporary: &Path) -> Child {
 }
 
 /// Returns a port that nobody listens on at this moment.
-pub(super) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
     let address: io::Result<_> = listener.local_addr();
     address.expect("a bound socket has an address").port()

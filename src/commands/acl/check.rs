@@ -179,17 +179,31 @@ pub fn account_of_rights(node: &Node, rights: &[u8]) -> Result<Arc<Account>, Com
 /// # Errors
 /// The name or the password is wrong, or the user is disabled.
 pub fn authenticate(call: &mut Control<'_, '_>, name: &[u8], password: &[u8]) -> CommandResult {
-    if let Some(account) = call.node.acl.authenticate(name, password) {
-        call.session.log_in(&account);
+    log_in(call.node, call.session, call.request, name, password)
+}
+
+/// Logs a session in. `request` is what `ACL LOG` names if that fails.
+///
+/// # Errors
+/// The name or the password is wrong, or the user is disabled.
+pub fn log_in(
+    node: &Node,
+    session: &mut Session,
+    request: Request<'_>,
+    name: &[u8],
+    password: &[u8],
+) -> CommandResult {
+    if let Some(account) = node.acl.authenticate(name, password) {
+        session.log_in(&account);
         return Ok(());
     }
     let entry = LogEntry {
         reason: Reason::Authentication,
-        object: call.request.name().to_vec(),
+        object: request.name().to_vec(),
         username: name.to_vec(),
-        ..entry(call.node, call.session, call.request, context(call.session))
+        ..entry(node, session, request, context(session))
     };
-    keep(call.node, entry);
+    keep(node, entry);
     Err(WRONG_PASSWORD)
 }
 

@@ -18,7 +18,7 @@ use crate::acl::Denied;
 
 pub use check::{
     UNKNOWN_IN_SCRIPT, account_of_rights, admit, admit_in_script, admit_queued, authenticate,
-    is_allowed, rights_of_script, wrong,
+    is_allowed, log_in, rights_of_script, wrong,
 };
 pub use files::load_at_start;
 use rights::Checked;

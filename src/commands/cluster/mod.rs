@@ -17,6 +17,7 @@ use super::{CommandError, CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, is_one_of_masters};
 
 pub use layout::Endpoints;
+pub use summary::Slots;
 pub use table::COMMANDS;
 
 const HELP: &[&str] = &[

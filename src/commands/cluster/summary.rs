@@ -9,22 +9,23 @@ use crate::node::cluster_view::{ClusterView, Liveness, Serving};
 
 /// Number of slots, by whether clients can use them through this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Slots {
+pub struct Slots {
     /// Slots of which enough replicas answer.
-    ok: usize,
+    pub ok: usize,
     /// Slots that can be read but not written, because this node's log accepts nothing; or that can be used only if
     /// suspected replicas are alive.
-    doubtful: usize,
+    pub doubtful: usize,
     /// Slots of which too few replicas answer to read or to write.
-    failed: usize,
+    pub failed: usize,
     /// Number of partitions that can't be read.
-    unreadable: usize,
+    pub unreadable: usize,
     /// Number of partitions that can't be written.
-    unwritable: usize,
+    pub unwritable: usize,
 }
 
 impl Slots {
-    fn count(view: &ClusterView) -> Slots {
+    /// Counts the slots of all partitions.
+    pub fn count(view: &ClusterView) -> Slots {
         let partitions = view.partitions();
         let mut slots = Slots::default();
         for partition in partitions.iter() {

@@ -82,14 +82,17 @@ impl ClusterView {
     /// Returns the number of partitions with fewer answering replicas than the policy asks for, as far as there are
     /// enough members to hold them.
     pub fn under_replicated(&self) -> usize {
+        let placements = self.topology.placements.iter();
+        placements.filter(|it| self.is_under_replicated(it)).count()
+    }
+
+    /// Returns whether a partition is one of these.
+    pub fn is_under_replicated(&self, placement: &Placement) -> bool {
         let policy = self.policy(DatabaseId::DEFAULT);
         let members = self.topology.members.values();
         let holders = members.filter(|it| it.state == MemberState::Normal && it.weight > 0);
         let wanted = usize::from(policy.replicas).min(holders.count());
-        let is_short = |placement: &&Placement| {
-            self.answering(placement.read_set(policy.replicas.into())) < wanted
-        };
-        self.topology.placements.iter().filter(is_short).count()
+        self.answering(placement.read_set(policy.replicas.into())) < wanted
     }
 }
 

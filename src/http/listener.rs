@@ -1,0 +1,103 @@
+//! Accepts HTTP connections, and bounds their number, their buffers and the time for a request to arrive.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+
+use super::HttpError;
+use crate::config::Config;
+use crate::config::descriptors::HTTP_CONNECTIONS_MAX;
+use crate::config::doors::{self, Door};
+
+/// Pause after an accept has failed, usually for lack of file descriptors.
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Time for the head of a request to arrive.
+const HEAD_WITHIN: Duration = Duration::from_secs(30);
+/// Largest head of a request. Browsers send the cookies of all ports of a host.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+
+/// The addresses of a connection, which each of its requests carries.
+#[derive(Clone, Copy)]
+pub(super) struct Ends {
+    pub peer: SocketAddr,
+    pub local: SocketAddr,
+}
+
+/// Opens the configured sockets; none if there is no `http-port`.
+pub fn bind(config: &Config) -> Result<Vec<std::net::TcpListener>, HttpError> {
+    let mut listeners = Vec::new();
+    let port = config.http_port;
+    if port == 0 {
+        return Ok(listeners);
+    }
+    for word in &config.http_bind {
+        let listen = |address| doors::listen(address, config.tcp_backlog);
+        let opened = Door::read(word, port).and_then(|door| door.open(listen));
+        listeners.extend(opened.map_err(|source| HttpError::Listen {
+            address: format!("{}:{port}", word.trim_start_matches('-')),
+            source,
+        })?);
+    }
+    Ok(listeners)
+}
+
+/// Accepts connections for ever. At the limit the oldest one is closed, so that idle clients can't lock a health check
+/// out.
+pub(super) async fn accept(listener: Arc<TcpListener>, routes: Router) {
+    let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
+    loop {
+        let accepted = listener.accept().await.and_then(|(stream, peer)| {
+            let local = stream.local_addr()?;
+            Ok((stream, Ends { peer, local }))
+        });
+        let (stream, ends) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "accept for HTTP failed");
+                tokio::time::sleep(ACCEPT_RETRY).await;
+                continue;
+            }
+        };
+        open.retain(|connection| !connection.is_finished());
+        if open.len() >= HTTP_CONNECTIONS_MAX
+            && let Some(oldest) = open.pop_front()
+        {
+            oldest.abort();
+            // Its descriptor is free only once the task has ended.
+            let _aborted = oldest.await;
+        }
+        open.push_back(tokio::spawn(serve(stream, ends, routes.clone())));
+    }
+}
+
+/// Answers the requests of one connection.
+async fn serve<S>(stream: S, ends: Ends, routes: Router)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(ends);
+        routes.call(request)
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_WITHIN)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    if let Err(error) = connection.await {
+        tracing::debug!(peer = %ends.peer, %error, "HTTP connection ended");
+    }
+}

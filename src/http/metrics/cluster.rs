@@ -1,0 +1,89 @@
+//! Metrics of the cluster as this node sees it: members, partitions, terms, leases, moves, lag.
+
+use super::exposition::{Exposition, Kind};
+use crate::cluster::topology::Wait;
+use crate::commands::Slots;
+use crate::http::health::obstacles;
+use crate::http::partitions::{Lead, leads};
+use crate::node::Node;
+use crate::node::cluster_view::{ClusterView, Liveness, PeerView};
+
+/// Name and help of a gauge of each other member, and how to read it.
+type Row = (&'static str, &'static str, fn(&PeerView) -> Option<u64>);
+
+#[rustfmt::skip]
+const OF_PEERS: [Row; 3] = [
+    ("coterie_peer_up", "Whether another member was heard from lately.", |it| Some(it.answers.into())),
+    ("coterie_replica_lag_bytes", "This node's log that a member has not acknowledged.", |it| it.behind_bytes),
+    ("coterie_peer_unsent_bytes", "Bytes that wait to be sent to a member.", |it| Some(it.unsent_bytes as u64)),
+];
+
+/// Writes these metrics. A node without a cluster is a cluster of one.
+pub fn write(node: &Node, out: &mut Exposition) {
+    let view = ClusterView::of(node);
+    let is_ready = obstacles(node, &view).is_empty();
+    out.gauge(
+        "coterie_ready",
+        "Whether /health/ready succeeds.",
+        u8::from(is_ready),
+    );
+    members(&view, out);
+    availability(&view, out);
+    leaders(&view, &leads(node, &view), out);
+    peers(&view, out);
+}
+
+#[rustfmt::skip]
+fn members(view: &ClusterView, out: &mut Exposition) {
+    let topology = &view.topology;
+    let down = view.peers.values().filter(|peer| peer.liveness == Liveness::Down).count();
+    out.gauge("redis_cluster_known_nodes", "Members of the cluster.", topology.members.len());
+    out.gauge("redis_cluster_current_epoch", "Number of the topology in force.", topology.epoch);
+    out.gauge("redis_cluster_messages_sent_total", "Datagrams sent to other nodes.", view.messages_sent);
+    out.gauge("redis_cluster_messages_received_total", "Datagrams from other nodes.", view.messages_received);
+    out.gauge("coterie_nodes_down", "Members that are considered dead.", down);
+    out.gauge("coterie_topology_quorum", "Whether the topology can change.", u8::from(view.has_quorum));
+    out.gauge("coterie_moves", "Partitions that move to other replicas, or are planned to.", view.moving());
+    let stuck = view.waits().into_iter().filter(|(_, wait)| *wait != Wait::Turn).count();
+    out.gauge("coterie_moves_blocked", "Moves that wait for a node that is down.", stuck);
+}
+
+#[rustfmt::skip]
+fn availability(view: &ClusterView, out: &mut Exposition) {
+    let slots = Slots::count(view);
+    out.gauge("redis_cluster_state", "Whether enough replicas of all slots answer.", u8::from(slots.failed == 0));
+    out.gauge("redis_cluster_slots_assigned", "All slots.", slots.ok + slots.doubtful + slots.failed);
+    out.gauge("redis_cluster_slots_ok", "Slots of which enough replicas answer.", slots.ok);
+    out.gauge("redis_cluster_slots_pfail", "Slots that depend on suspected nodes or a full log.", slots.doubtful);
+    out.gauge("redis_cluster_slots_fail", "Slots of which too few replicas answer.", slots.failed);
+    out.gauge("coterie_partitions", "All partitions.", view.topology.placements.len());
+    out.gauge("coterie_partitions_unreadable", "Partitions that can't be read through this node.", slots.unreadable);
+    out.gauge("coterie_partitions_unwritable", "Partitions that can't be written through it.", slots.unwritable);
+    out.gauge("coterie_partitions_under_replicated", "Partitions that lack a replica.", view.under_replicated());
+}
+
+#[rustfmt::skip]
+fn leaders(view: &ClusterView, leads: &[Lead], out: &mut Exposition) {
+    let led_by = |leader| leads.iter().filter(|lead| lead.leader == leader).count();
+    let leases = leads.iter().filter(|lead| lead.has_lease).count();
+    let terms: u64 = leads.iter().map(|lead| lead.term).sum();
+    out.gauge("coterie_partitions_led", "Partitions that this node leads.", led_by(Some(view.own)));
+    out.gauge("coterie_partitions_leaderless", "Partitions without a leader that it can reach.", led_by(None));
+    out.gauge("coterie_leases", "Partitions whose reads it answers without asking others.", leases);
+    out.counter("coterie_terms_total", "Sum of the terms of all partitions; elections raise it.", terms);
+}
+
+fn peers(view: &ClusterView, out: &mut Exposition) {
+    for (name, help, read) in OF_PEERS {
+        let mut family = out.family(Kind::Gauge, name, help);
+        for (id, member) in &view.topology.members {
+            if let Some(value) = view.peers.get(id).and_then(read) {
+                let (id, address) = (id.to_string(), member.address.to_string());
+                family.sample(
+                    &[("peer", &id), ("address", &address), ("zone", &member.zone)],
+                    value,
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Prometheus' text format (<https://prometheus.io/docs/instrumenting/exposition_formats/>).
+
+use std::fmt::{Display, Write};
+
+/// Media type of the format.
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Type of a metric.
+#[derive(Clone, Copy)]
+pub enum Kind {
+    Counter,
+    Gauge,
+    Histogram,
+    Summary,
+}
+
+/// The text of a scrape.
+#[derive(Default)]
+pub struct Exposition(String);
+
+/// A metric whose samples are being written.
+pub struct Family<'e> {
+    name: &'static str,
+    text: &'e mut String,
+}
+
+impl Exposition {
+    /// Begins a metric.
+    pub fn family(&mut self, kind: Kind, name: &'static str, help: &str) -> Family<'_> {
+        let kind = match kind {
+            Kind::Counter => "counter",
+            Kind::Gauge => "gauge",
+            Kind::Histogram => "histogram",
+            Kind::Summary => "summary",
+        };
+        // Writing to a string can't fail.
+        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        let text = &mut self.0;
+        Family { name, text }
+    }
+
+    /// Writes a gauge without labels.
+    pub fn gauge(&mut self, name: &'static str, help: &str, value: impl Display) {
+        self.family(Kind::Gauge, name, help).sample(&[], value);
+    }
+
+    /// Writes a counter without labels.
+    pub fn counter(&mut self, name: &'static str, help: &str, value: impl Display) {
+        self.family(Kind::Counter, name, help).sample(&[], value);
+    }
+
+    /// Returns all that was written.
+    pub fn into_text(self) -> String {
+        self.0
+    }
+}
+
+impl Family<'_> {
+    /// Writes a sample.
+    pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        self.part("", labels, value);
+    }
+
+    /// Writes a sample of a histogram or a summary, whose name ends in `suffix`.
+    pub fn part(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
+        let _ = write!(self.text, "{}{suffix}", self.name);
+        for (index, (label, text)) in labels.iter().enumerate() {
+            let before = if index == 0 { '{' } else { ',' };
+            let text = text.replace('\\', r"\\").replace('"', r#"\""#);
+            let _ = write!(
+                self.text,
+                r#"{before}{label}="{}""#,
+                text.replace('\n', r"\n")
+            );
+        }
+        let after = if labels.is_empty() { "" } else { "}" };
+        let _ = writeln!(self.text, "{after} {value}");
+    }
+}

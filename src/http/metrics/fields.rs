@@ -1,0 +1,146 @@
+//! Fields of `INFO` that are metrics as they stand.
+
+use coterie_protocol::{DatabaseId, PartitionId};
+
+use super::exposition::Exposition;
+use super::exposition::Kind::{self, Counter, Gauge};
+use crate::commands::report::{self, Field, Topic, Value};
+use crate::node::Node;
+use crate::store::{Partition, View};
+
+/// Field, type, name and help of a metric.
+pub type Row = (&'static str, Kind, &'static str, &'static str);
+
+/// None of these fields depends on the content of partitions.
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    ("uptime_in_seconds", Gauge, "redis_uptime_in_seconds", "Seconds since the start."),
+    ("process_id", Gauge, "redis_process_id", "Id of the process."),
+    ("connected_clients", Gauge, "redis_connected_clients", "Connections of clients."),
+    ("blocked_clients", Gauge, "redis_blocked_clients", "Clients that wait for something other than their own next request."),
+    ("maxclients", Gauge, "redis_max_clients", "Limit of connections."),
+    ("tracking_clients", Gauge, "redis_tracking_clients", "Clients that use CLIENT TRACKING."),
+    ("clients_in_timeout_table", Gauge, "redis_clients_in_timeout_table", "Blocked clients whose wait has a timeout."),
+    ("client_recent_max_input_buffer", Gauge, "redis_client_recent_max_input_buffer_bytes", "Largest input buffer of a client."),
+    ("client_recent_max_output_buffer", Gauge, "redis_client_recent_max_output_buffer_bytes", "Largest unsent output of a client."),
+    ("used_memory", Gauge, "redis_memory_used_bytes", "Allocated memory."),
+    ("used_memory_rss", Gauge, "redis_memory_used_rss_bytes", "Resident memory, with the mapped part of the log."),
+    ("used_memory_peak", Gauge, "redis_memory_used_peak_bytes", "Most memory that was allocated."),
+    ("used_memory_overhead", Gauge, "redis_memory_used_overhead_bytes", "Allocated memory that is not data."),
+    ("used_memory_startup", Gauge, "redis_memory_used_startup_bytes", "Memory that an idle server needs."),
+    ("used_memory_dataset", Gauge, "redis_memory_used_dataset_bytes", "Memory of keys, values and their tables."),
+    ("used_memory_lua", Gauge, "redis_memory_used_lua_bytes", "Memory of Lua's interpreters."),
+    ("used_memory_scripts", Gauge, "redis_memory_used_scripts_bytes", "Size of the sources of scripts and functions."),
+    ("maxmemory", Gauge, "redis_memory_max_bytes", "Limit of memory; 0 for none."),
+    ("total_system_memory", Gauge, "redis_total_system_memory_bytes", "Memory of the machine."),
+    ("allocator_allocated", Gauge, "redis_allocator_allocated_bytes", "Memory that the allocator has given out."),
+    ("allocator_active", Gauge, "redis_allocator_active_bytes", "Memory of the allocator's pages in use."),
+    ("allocator_resident", Gauge, "redis_allocator_resident_bytes", "Resident memory of the allocator."),
+    ("allocator_frag_ratio", Gauge, "redis_allocator_frag_ratio", "Active memory for each allocated byte."),
+    ("allocator_frag_bytes", Gauge, "redis_allocator_frag_bytes", "Active memory that is not allocated."),
+    ("allocator_rss_ratio", Gauge, "redis_allocator_rss_ratio", "Resident memory for each active byte."),
+    ("allocator_rss_bytes", Gauge, "redis_allocator_rss_bytes", "Resident memory that is not active."),
+    ("mem_fragmentation_ratio", Gauge, "redis_mem_fragmentation_ratio", "Physical memory for each allocated byte."),
+    ("mem_fragmentation_bytes", Gauge, "redis_mem_fragmentation_bytes", "Physical memory that is not allocated."),
+    ("mem_clients_normal", Gauge, "redis_mem_clients_normal", "Bytes of the buffers of clients."),
+    ("mem_cluster_links", Gauge, "redis_mem_cluster_links_bytes", "Bytes that wait to be sent to other nodes."),
+    ("mem_aof_buffer", Gauge, "redis_mem_aof_buffer_bytes", "Bytes of the log that wait to be written to a file."),
+    ("lazyfree_pending_objects", Gauge, "redis_lazyfree_pending_objects", "Large values that wait to be freed."),
+    ("number_of_cached_scripts", Gauge, "redis_number_of_cached_scripts", "Scripts in the cache."),
+    ("number_of_functions", Gauge, "redis_number_of_functions", "Loaded functions."),
+    ("number_of_libraries", Gauge, "redis_number_of_libraries", "Loaded libraries of functions."),
+    ("loading", Gauge, "redis_loading_dump_file", "Always 0: the port is served after recovery."),
+    ("rdb_changes_since_last_save", Gauge, "redis_rdb_changes_since_last_save", "Changes since the last checkpoint; the log has them."),
+    ("rdb_bgsave_in_progress", Gauge, "redis_rdb_bgsave_in_progress", "Whether a checkpoint is being made."),
+    ("rdb_last_save_time", Gauge, "redis_rdb_last_save_timestamp_seconds", "Time of the last checkpoint, or of the start."),
+    ("rdb_last_bgsave_status", Gauge, "redis_rdb_last_bgsave_status", "Whether the last checkpoint succeeded."),
+    ("rdb_last_bgsave_time_sec", Gauge, "redis_rdb_last_bgsave_duration_sec", "Duration of the last checkpoint; -1 for none."),
+    ("rdb_current_bgsave_time_sec", Gauge, "redis_rdb_current_bgsave_duration_sec", "Duration of the running checkpoint; -1 for none."),
+    ("rdb_saves", Gauge, "redis_rdb_saves_total", "Checkpoints since the start."),
+    ("aof_enabled", Gauge, "redis_aof_enabled", "Always 1: every write is logged."),
+    ("aof_rewrite_in_progress", Gauge, "redis_aof_rewrite_in_progress", "Whether a checkpoint is being made."),
+    ("aof_rewrite_scheduled", Gauge, "redis_aof_rewrite_scheduled", "Whether another checkpoint follows the running one."),
+    ("aof_last_rewrite_time_sec", Gauge, "redis_aof_last_rewrite_duration_sec", "Duration of the last checkpoint; -1 for none."),
+    ("aof_last_bgrewrite_status", Gauge, "redis_aof_last_bgrewrite_status", "Whether the last checkpoint succeeded."),
+    ("aof_last_write_status", Gauge, "redis_aof_last_write_status", "Whether the log can be written."),
+    ("aof_current_size", Gauge, "redis_aof_current_size_bytes", "Size of the last checkpoint and of the log since."),
+    ("aof_base_size", Gauge, "redis_aof_base_size_bytes", "Size of the last checkpoint."),
+    ("aof_pending_bio_fsync", Gauge, "redis_aof_pending_bio_fsync", "Whether part of the log is not synced."),
+    ("total_connections_received", Counter, "redis_connections_received_total", "Accepted connections."),
+    ("rejected_connections", Counter, "redis_rejected_connections_total", "Connections refused because of maxclients."),
+    ("total_commands_processed", Counter, "redis_commands_processed_total", "Executed commands."),
+    ("total_error_replies", Counter, "redis_total_error_replies", "Error replies."),
+    ("total_net_input_bytes", Counter, "redis_net_input_bytes_total", "Bytes read from clients."),
+    ("total_net_output_bytes", Counter, "redis_net_output_bytes_total", "Bytes sent to clients."),
+    ("total_net_repl_input_bytes", Counter, "redis_net_repl_input_bytes_total", "Bytes received from other nodes."),
+    ("total_net_repl_output_bytes", Counter, "redis_net_repl_output_bytes_total", "Bytes sent to other nodes."),
+    ("total_reads_processed", Counter, "redis_total_reads_processed", "Reads from the sockets of clients."),
+    ("total_writes_processed", Counter, "redis_total_writes_processed", "Writes to the sockets of clients."),
+    ("evicted_keys", Counter, "redis_evicted_keys_total", "Keys removed because of maxmemory."),
+    ("evicted_clients", Counter, "redis_evicted_clients_total", "Connections closed because of maxmemory-clients."),
+    ("total_eviction_exceeded_time", Counter, "redis_eviction_exceeded_time_ms_total", "Time above maxmemory."),
+    ("expire_cycle_cpu_milliseconds", Counter, "redis_expire_cycle_cpu_time_ms_total", "Time spent removing expired keys."),
+    ("expired_time_cap_reached_count", Counter, "redis_expired_time_cap_reached_total", "Cycles of expiry that ran out of time."),
+    ("keyspace_hits", Counter, "redis_keyspace_hits_total", "Lookups that found a key."),
+    ("keyspace_misses", Counter, "redis_keyspace_misses_total", "Lookups that found no key."),
+    ("pubsub_channels", Gauge, "redis_pubsub_channels", "Channels with subscribers."),
+    ("pubsub_patterns", Gauge, "redis_pubsub_patterns", "Patterns with subscribers."),
+    ("pubsubshard_channels", Gauge, "redis_pubsubshard_channels", "Shard channels with subscribers."),
+    ("tracking_total_keys", Gauge, "redis_tracking_total_keys", "Keys that clients may have cached."),
+    ("latest_fork_usec", Gauge, "redis_latest_fork_seconds", "Always 0: checkpoints do not fork."),
+    ("connected_slaves", Gauge, "redis_connected_slaves", "Always 0: replicas belong to partitions, not to nodes."),
+    ("used_cpu_sys", Counter, "redis_cpu_sys_seconds_total", "Processor time in the kernel."),
+    ("used_cpu_user", Counter, "redis_cpu_user_seconds_total", "Processor time outside the kernel."),
+    ("cluster_enabled", Gauge, "redis_cluster_enabled", "Whether clients are told of a cluster."),
+    ("merging_partitions", Gauge, "coterie_partitions_merging", "Partitions with a database that replicas merge."),
+    ("repaired_keys", Counter, "coterie_repaired_keys_total", "Keys that were mended from another replica."),
+];
+
+/// A view that shows no partition, and so locks none.
+struct NoData;
+
+impl View for NoData {
+    fn look(&self, _: PartitionId, _: DatabaseId, _: &mut dyn FnMut(&Partition)) {}
+
+    fn look_at_all(&self, _: PartitionId, _: &mut dyn FnMut(&Partition)) {}
+}
+
+/// Returns the fields of some topics, without a look at the data: what counts keys is 0.
+pub fn without_data(node: &Node, topics: &[Topic]) -> Vec<Field> {
+    let fields = |topic: &Topic| report::gather(node, &NoData, *topic).fields;
+    topics.iter().flat_map(fields).collect()
+}
+
+/// Writes the metrics of the table.
+pub fn write(node: &Node, out: &mut Exposition) {
+    use Topic::{Clients, Cluster, Cpu, Memory, Persistence, Replication, Server, Stats};
+    let topics = [
+        Server,
+        Clients,
+        Memory,
+        Persistence,
+        Stats,
+        Replication,
+        Cpu,
+        Cluster,
+    ];
+    write_rows(ROWS, &without_data(node, &topics), out);
+}
+
+/// Writes a metric for each row; without a sample if its field is missing.
+pub fn write_rows(rows: &[Row], fields: &[Field], out: &mut Exposition) {
+    for &(field, kind, name, help) in rows {
+        let mut family = out.family(kind, name, help);
+        match value_of(fields, field) {
+            Some(Value::Text(verdict)) => family.sample(&[], u8::from(verdict == "ok")),
+            Some(number) => family.sample(&[], number),
+            None => {}
+        }
+    }
+}
+
+/// Returns the value of the field with a name.
+pub fn value_of<'f>(fields: &'f [Field], name: &str) -> Option<&'f Value> {
+    let found = fields.iter().find(|field| field.name == name);
+    found.map(|field| &field.value)
+}

@@ -1,0 +1,135 @@
+//! The sender of a request: logged in as an ACL user, and held to that user's rules.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, header};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coterie_protocol::{DatabaseId, Frame, OwnedRequest, frame};
+
+use super::Site;
+use super::listener::Ends;
+use super::refusal::Refusal;
+use crate::acl::DEFAULT_USER;
+use crate::commands::session::Session;
+use crate::commands::{check_rights, log_in, perform, table};
+use crate::node::Node;
+use crate::node::clients::Client;
+
+/// A client for the time of one request.
+pub struct Visitor {
+    node: Arc<Node>,
+    session: Session,
+}
+
+impl FromRequestParts<Arc<Site>> for Visitor {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Refusal> {
+        let ends = parts.extensions.get::<Ends>().ok_or(Refusal::Protected)?;
+        let mut visitor = Visitor::arrive(site.node.clone(), *ends)?;
+        if let Some(header) = parts.headers.get(header::AUTHORIZATION) {
+            visitor.log_in(header).ok_or(Refusal::Login)?;
+        }
+        match visitor.session.needs_password() {
+            true => Err(Refusal::Login),
+            false => Ok(visitor),
+        }
+    }
+}
+
+impl Visitor {
+    /// Begins as the default user, like a new connection.
+    fn arrive(node: Arc<Node>, ends: Ends) -> Result<Self, Refusal> {
+        let is_local = ends.peer.ip().to_canonical().is_loopback();
+        let default = node.acl.default_account();
+        if node.config.load().protected_mode && default.user().no_password && !is_local {
+            return Err(Refusal::Protected);
+        }
+        let (peer, local) = (ends.peer.to_string(), ends.local.to_string());
+        let id = node.clients.next_id();
+        let client = Client::new(id, peer, local, is_local, -1, node.now_ms());
+        let mut session = Session::new(client.into(), false);
+        session.begin_as(default);
+        // A browser can't follow `MOVED`, and a look at a key must not save it from eviction.
+        session.origin.proxied = true;
+        session.origin.no_touch = true;
+        Ok(Visitor { node, session })
+    }
+
+    /// Logs in by HTTP Basic (RFC 7617). An empty name stands for the default user.
+    fn log_in(&mut self, header: &HeaderValue) -> Option<()> {
+        let (scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
+        if !scheme.eq_ignore_ascii_case("basic") {
+            return None;
+        }
+        let pair = BASE64_STANDARD.decode(encoded.trim()).ok()?;
+        let colon = pair.iter().position(|&byte| byte == b':')?;
+        let (name, password) = (&pair[..colon], &pair[colon + 1..]);
+        let name = if name.is_empty() { DEFAULT_USER } else { name };
+        let (session, auth) = (&mut self.session, OwnedRequest::new(&["AUTH"]));
+        log_in(&self.node, session, auth.request(), name, password).ok()
+    }
+
+    /// Refuses a request that may come from another site's script, whose name was made to resolve to this node (DNS
+    /// rebinding). Such a script knows no password, but it can name a user who needs none.
+    pub fn check_host(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+        let user = self.session.origin.user.as_ref();
+        let has_password = user.is_some_and(|account| !account.user().no_password);
+        let announced = &self.node.config.load().cluster_announce_hostname;
+        let host = headers.get(header::HOST);
+        match has_password || host.is_some_and(|host| is_own(host, announced)) {
+            true => Ok(()),
+            false => Err(Refusal::ForeignHost),
+        }
+    }
+
+    /// Checks that the user may run a command, without running it.
+    pub fn check_right(&self, words: &[&str]) -> Result<(), Refusal> {
+        let request = OwnedRequest::new(words);
+        let request = request.request();
+        table::lookup(request)
+            .and_then(|command| check_rights(&self.node, &self.session, command, request))
+            .map_err(|_| Refusal::Rights(words.join(" ")))
+    }
+
+    /// Selects the database of the commands that follow.
+    pub fn select(&mut self, database: u16) -> Result<(), Refusal> {
+        if u32::from(database) >= self.node.engine.store().databases() {
+            return Err(Refusal::Parameter("db"));
+        }
+        if database != 0 {
+            // A rule against `SELECT` keeps a user in the first database.
+            self.check_right(&["SELECT", &database.to_string()])?;
+        }
+        self.session.origin.database = DatabaseId(database);
+        Ok(())
+    }
+
+    /// Runs a command as any client's. It may lock partitions, so this is for the data thread only.
+    pub async fn call(&mut self, words: &[&[u8]]) -> Result<Frame, Refusal> {
+        let request = OwnedRequest::new(words);
+        let reply = perform(&self.node, &mut self.session, &request).await;
+        match frame::decode(&reply) {
+            Ok(Some((Frame::SimpleError { data, .. }, _))) => Err(Refusal::Command(data)),
+            Ok(Some((reply, _))) => Ok(reply),
+            // Can't happen: the replies of this process are complete.
+            Ok(None) | Err(_) => Ok(Frame::Null),
+        }
+    }
+}
+
+/// Returns whether a `Host` header names this node in a way that no stranger's DNS decides about.
+fn is_own(host: &HeaderValue, announced: &str) -> bool {
+    let Ok(authority) = Authority::try_from(host.as_bytes()) else {
+        return false;
+    };
+    let name = authority.host();
+    name.parse::<Ipv4Addr>().is_ok()
+        || name.trim_matches(['[', ']']).parse::<Ipv6Addr>().is_ok()
+        || name.eq_ignore_ascii_case("localhost")
+        || !announced.is_empty() && name.eq_ignore_ascii_case(announced)
+}
