@@ -5,4 +5,5 @@ mod common;
 
 mod health;
 mod metrics;
+mod monitoring;
 mod site;

@@ -1,0 +1,116 @@
+# Alert rules for Prometheus. Each cluster is a job; the first rule expects it to be named "coterie".
+groups:
+  - name: coterie
+    rules:
+      - alert: CoterieNotScraped
+        expr: up{job="coterie"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes."
+          description: "Check the process, and the password that Prometheus sends."
+
+      - alert: CoterieNotReady
+        expr: coterie_ready == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} can't serve all requests."
+          description: "Its /health/ready says why."
+
+      - alert: CoterieNodeDown
+        expr: max by (job) (coterie_nodes_down) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} nodes are down."
+          description: "Start them, or remove those that are lost for good with coterie-ctl node remove."
+
+      - alert: CoterieUnderReplicated
+        expr: max by (job) (coterie_partitions_under_replicated) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions lack a replica."
+          description: "One more failure may stop them. coterie-ctl cluster status names the nodes."
+
+      - alert: CoterieNoLeader
+        expr: coterie_partitions_leaderless > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reaches no leader of {{ $value }} partitions."
+          description: "Check that a majority of their replicas runs, and the network between the nodes."
+
+      - alert: CoterieFrequentElections
+        expr: max by (job) (increase(coterie_terms_total[10m]) / coterie_partitions) > 3
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Leaders keep changing."
+          description: "Look for a node that is overloaded, restarts or loses packets."
+
+      - alert: CoterieTopologyStuck
+        expr: coterie_topology_quorum == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} can't agree on changes of the topology."
+          description: "Too few nodes answer. Start those that are down."
+
+      - alert: CoterieMovesBlocked
+        expr: max by (job) (coterie_moves_blocked) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} moves wait for a node that is down."
+          description: "The cluster page names it. Start it, or drain it if it is gone for good."
+
+      - alert: CoterieReplicaLag
+        expr: coterie_replica_lag_bytes > 256e6 and coterie_peer_up == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.address }} is far behind {{ $labels.instance }}."
+          description: "Check its disk and the network between the two."
+
+      - alert: CoterieLogUnwritable
+        expr: coterie_log_writable == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The log of {{ $labels.instance }} can't grow."
+          description: "Free space on its disk; writes resume by themselves."
+
+      - alert: CoterieSlowSync
+        expr: avg_over_time(coterie_log_last_sync_duration_seconds[5m]) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Syncs of the log take long on {{ $labels.instance }}."
+          description: "Check the health of its disk, and what else uses it."
+
+      - alert: CoterieCheckpointsFail
+        expr: coterie_checkpoint_failures > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Checkpoints fail on {{ $labels.instance }}."
+          description: "The log grows until one succeeds. The node's log messages say why."
+
+      - alert: CoterieMemoryNearLimit
+        expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
+          and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse writes for lack of memory."
+          description: "Raise maxmemory, add nodes or delete keys."
+
+      - alert: CoterieClientsNearLimit
+        expr: redis_connected_clients / redis_max_clients > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse connections."
+          description: "Raise maxclients, or find the source in CLIENT LIST."
