@@ -6,6 +6,7 @@ mod data_thread;
 mod health;
 mod listener;
 mod metrics;
+mod page;
 mod partitions;
 mod refusal;
 mod visitor;
@@ -25,6 +26,7 @@ use crate::node::Node;
 use crate::server::workers::Worker;
 use data_thread::DataThread;
 pub use listener::bind;
+use page::History;
 
 /// The page may load its own files and ask its own node, and can't turn text into markup.
 const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -57,6 +59,7 @@ pub enum HttpError {
 struct Site {
     node: Arc<Node>,
     data: DataThread,
+    history: History,
 }
 
 impl Http {
@@ -70,6 +73,7 @@ impl Http {
         let site = Arc::new(Site {
             node: node.clone(),
             data: DataThread::new(reading.handle().clone()),
+            history: History::default(),
         });
         let routes = routes(site.clone());
         // The sockets belong to the runtime that they are registered in.
@@ -82,6 +86,7 @@ impl Http {
                 listener::accept(listener.clone(), routes.clone())
             }));
         }
+        tokio::spawn(lasting("sample-load", move || page::sample(site.clone())));
         drop(entered);
         Ok(Some(Http { serving, reading }))
     }
@@ -98,6 +103,7 @@ fn routes(site: Arc<Site>) -> Router {
         .route("/health/live", get(health::live))
         .route("/health/ready", get(health::ready))
         .route("/metrics", get(metrics::metrics))
+        .merge(page::routes(&site))
         .layer(map_response(confine))
         .with_state(site)
 }

@@ -28,7 +28,7 @@ pub fn run(command: &mut Command, hint: &str) -> Output {
 }
 
 /// Installs into `directory`, unless it already has an installation of the same `pins`.
-fn install_once(directory: &Path, pins: &str, install: impl FnOnce()) {
+pub fn install_once(directory: &Path, pins: &str, install: impl FnOnce()) {
     let done = directory.join("installed");
     if fs::read_to_string(&done).is_ok_and(|found| found == pins) {
         return;

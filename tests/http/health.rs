@@ -74,6 +74,7 @@ fn a_script_that_holds_a_partition_holds_up_neither_checks_nor_metrics() {
     assert_eq!(site.metric("redis_up"), Some(1.0));
     assert_eq!(site.text("/health/live"), "live\n");
     assert_eq!(site.text("/health/ready"), "ready\n");
+    assert_eq!(site.json("/api/cluster")["nodes"][0]["liveness"], "up");
 }
 
 #[test]

@@ -2,8 +2,14 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[allow(dead_code, reason = "these tests run no Python")]
+#[path = "../clients/packages.rs"]
+mod packages;
 
+mod access;
+mod browser;
 mod health;
+mod keys;
 mod metrics;
 mod monitoring;
 mod site;

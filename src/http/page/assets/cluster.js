@@ -1,0 +1,134 @@
+// Shows the verdict on the cluster, its nodes, its partitions and their moves.
+
+import { counted, element, fill, size, table } from "./elements.js";
+
+/**
+ * Nodes are referred to by their index in `nodes`.
+ * @typedef {{id: string, address: string, zone: string, isOwn: boolean, liveness: "up" | "suspect" | "down",
+ *   state: string, lagBytes: number | null}} Member
+ * @typedef {{leader: number | null, term: number, replicas: number[], state: string}} Partition
+ * @typedef {{partition: number, from: number[], to: number[], step: number, waitsFor: string | null}} Move
+ * @typedef {{epoch: number, hasQuorum: boolean, obstacles: string[], nodes: Member[], partitions: Partition[],
+ *   moves: Move[]}} Cluster
+ */
+
+const HUES = [215, 145, 280, 180, 320, 95, 245];
+const TONES = { up: "good", suspect: "warn", down: "bad" };
+const STEPS = ["planned", "copying", "handing over"];
+const ROWS_MAX = 256;
+
+/** @param {Cluster} cluster */
+export function showCluster(cluster) {
+  const own = cluster.nodes.find((node) => node.isOwn);
+  fill("viewpoint", `as ${own?.address ?? "a removed node"} sees it, epoch ${cluster.epoch}`);
+  showVerdict(cluster);
+  fill("nodes", ...cluster.nodes.map((node, index) => card(cluster, node, index)));
+  showPartitions(cluster.partitions);
+  showMoves(cluster);
+}
+
+/** @param {Cluster} cluster */
+function showVerdict({ nodes, partitions, obstacles, hasQuorum }) {
+  const ailing = nodes.filter((node) => node.liveness !== "up");
+  const warnings = ailing.map((node) => `Node ${node.address} is ${node.liveness}.`);
+  const short = partitions.filter((partition) => partition.state === "under-replicated").length;
+  if (short > 0) warnings.push(`Under-replicated: ${counted(short, "partition")}.`);
+  if (!hasQuorum) warnings.push("The topology can't change: too few nodes answer.");
+  let title = element("strong", "good", "All is well");
+  if (warnings.length > 0) title = element("strong", "warn", "All data is available, but not all is well");
+  if (obstacles.length > 0) title = element("strong", "bad", "This node can't serve all requests");
+  fill("verdict", title, ...[...obstacles, ...warnings].map((sentence) => element("p", "", sentence)));
+}
+
+/** @param {number | null} index of a node */
+function square(index) {
+  if (index === null) return element("span", "square leaderless", "–");
+  const made = element("span", "square", String(index + 1));
+  made.style.setProperty("--hue", String(HUES[index % HUES.length]));
+  return made;
+}
+
+/** @param {number[]} indices of nodes */
+const numbers = (indices) => indices.map((index) => index + 1).join(", ");
+
+/**
+ * @param {Cluster} cluster
+ * @param {Member} node
+ * @param {number} index
+ */
+function card({ partitions }, node, index) {
+  const led = partitions.filter((partition) => partition.leader === index).length;
+  const held = partitions.filter((partition) => partition.replicas.includes(index)).length;
+  const state = node.state === "normal" ? node.liveness : `${node.liveness}, ${node.state}`;
+  const lag = node.lagBytes === null ? "" : `, ${size(node.lagBytes)} behind`;
+  const facts = [node.zone ? `zone ${node.zone}` : "no zone", node.id.slice(0, 8)];
+  if (node.isOwn) facts.push("this node");
+  return element(
+    "li",
+    "",
+    element("h3", "", square(index), node.address, element("span", TONES[node.liveness], state)),
+    element("p", "quiet", facts.join(" · ")),
+    element("p", "", `leads ${led}, holds ${held}${lag}`),
+  );
+}
+
+/** @param {Partition[]} partitions */
+function showPartitions(partitions) {
+  const all = partitions.map((partition, number) => ({ ...partition, number }));
+  /** @param {string} state */
+  const that = (state) => all.filter((partition) => partition.state === state);
+  const [unavailable, short] = [that("unavailable"), that("under-replicated")];
+  const leaderless = all.filter((partition) => partition.leader === null);
+  fill(
+    "partitions-summary",
+    `${counted(all.length, "partition")}: ${short.length} under-replicated, ${unavailable.length} unavailable, `,
+    `${leaderless.length} without a leader.`,
+  );
+  const squares = all.map(({ leader, state, number, replicas }) => {
+    const made = square(leader);
+    made.classList.add(state);
+    made.title = `Partition ${number}: ${state}, on nodes ${numbers(replicas)}`;
+    return made;
+  });
+  fill("map", ...squares);
+  const rows = [...unavailable, ...short, ...that("whole")]
+    .slice(0, ROWS_MAX)
+    .map((it) => [`${it.number}`, it.leader === null ? "none" : `${it.leader + 1}`, `${it.term}`, numbers(it.replicas), it.state]);
+  fill("partitions", table(["Partition", "Leader", "Term", "Replicas", "State"], rows), ...leftOut(all.length));
+}
+
+/** @param {number} count of all rows */
+const leftOut = (count) => (count > ROWS_MAX ? [element("p", "quiet", `${count - ROWS_MAX} more are not listed.`)] : []);
+
+/**
+ * @param {number} value
+ * @param {number} max
+ * @param {string} text
+ */
+function progress(value, max, text) {
+  return element("label", "", Object.assign(element("progress", ""), { max, value }), ` ${text}`);
+}
+
+/** @param {Cluster} cluster */
+function showMoves({ moves, partitions }) {
+  if (moves.length === 0) {
+    fill("moves", element("p", "quiet", "No partition moves."));
+    return;
+  }
+  const settled = partitions.length - moves.length;
+  const rows = moves
+    .toSorted((a, b) => b.step - a.step)
+    .slice(0, ROWS_MAX)
+    .map((move) => [
+      `${move.partition}`,
+      `${numbers(move.from)} → ${numbers(move.to)}`,
+      progress(move.step, STEPS.length, STEPS[move.step]),
+      move.waitsFor ?? "",
+    ]);
+  fill(
+    "moves",
+    progress(settled, partitions.length, `${settled} of ${partitions.length} partitions are in place.`),
+    table(["Partition", "Nodes", "Step", "Waits because"], rows),
+    ...leftOut(moves.length),
+  );
+}

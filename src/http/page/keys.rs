@@ -1,0 +1,177 @@
+//! `/api/keys` and `/api/value`: the browser of keys, by ordinary commands that only read.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Query, State};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use coterie_protocol::Frame;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::ANSWERED_WITHIN;
+use super::replies::{SHOWN_BYTES, bytes, elements, integer, shown, text};
+use crate::http::Site;
+use crate::http::refusal::Refusal;
+use crate::http::visitor::Visitor;
+
+/// Number of elements shown of a value; also about the number of keys in one answer.
+const ROWS: usize = 100;
+/// Number of bytes shown of a string.
+const STRING_BYTES: usize = 64 * 1024;
+/// Number of fields shown of a stream's entry.
+const FIELDS_MAX: usize = 16;
+/// Longest key that can be opened: its name has to fit into an address.
+const KEY_BYTES_MAX: usize = 8 * SHOWN_BYTES;
+/// Highest number of steps of a scan in one request, which bounds the search for a rare pattern.
+const STEPS_MAX: usize = 200;
+
+/// Parameters of `/api/keys`.
+#[derive(Deserialize)]
+pub struct Search {
+    #[serde(default)]
+    db: u16,
+    pattern: Option<String>,
+    cursor: Option<String>,
+}
+
+/// Parameters of `/api/value`.
+#[derive(Deserialize)]
+pub struct Choice {
+    #[serde(default)]
+    db: u16,
+    /// The key in Base64 for URLs, since it may be any bytes.
+    id: String,
+}
+
+/// Returns the next keys that match a pattern, and the cursor to go on from; "0" at the end.
+pub async fn keys(
+    State(site): State<Arc<Site>>,
+    mut visitor: Visitor,
+    Query(search): Query<Search>,
+) -> Result<Json<Value>, Refusal> {
+    visitor.select(search.db)?;
+    let searching = async move {
+        let pattern = search.pattern.as_deref().unwrap_or("*").as_bytes();
+        let cursor = search.cursor.as_deref().unwrap_or("0").as_bytes();
+        let (names, cursor) = scan(&mut visitor, &[b"SCAN"], cursor, pattern).await?;
+        let keys: Vec<Value> = names.iter().map(key).collect();
+        Ok(Json(
+            json!({ "keys": keys, "cursor": text(&cursor, SHOWN_BYTES) }),
+        ))
+    };
+    site.data.run(ANSWERED_WITHIN, searching).await?
+}
+
+fn key(name: &Frame) -> Value {
+    let can_open = bytes(name).len() <= KEY_BYTES_MAX;
+    let id = can_open.then(|| BASE64_URL_SAFE_NO_PAD.encode(bytes(name)));
+    json!({ "name": shown(name), "id": id })
+}
+
+/// Repeats a command of the `SCAN` family until it has found enough. Returns what it found, and its last cursor.
+async fn scan(
+    visitor: &mut Visitor,
+    command: &[&[u8]],
+    cursor: &[u8],
+    pattern: &[u8],
+) -> Result<(Vec<Frame>, Vec<u8>), Refusal> {
+    let (mut found, mut cursor) = (Vec::new(), cursor.to_vec());
+    let count = ROWS.to_string();
+    for _ in 0..STEPS_MAX {
+        let options: [&[u8]; 5] = [&cursor, b"MATCH", pattern, b"COUNT", count.as_bytes()];
+        let reply = visitor.call(&[command, &options].concat()).await?;
+        let [next, step] = elements(&reply) else {
+            break;
+        };
+        found.extend_from_slice(elements(step));
+        cursor = bytes(next).to_vec();
+        if cursor == b"0" || found.len() >= ROWS {
+            break;
+        }
+    }
+    Ok((found, cursor))
+}
+
+/// Returns a key's type, size and time to live, and the beginning of its value as rows of text.
+pub async fn value(
+    State(site): State<Arc<Site>>,
+    mut visitor: Visitor,
+    Query(choice): Query<Choice>,
+) -> Result<Json<Value>, Refusal> {
+    visitor.select(choice.db)?;
+    let key = BASE64_URL_SAFE_NO_PAD.decode(&choice.id);
+    let key = key.map_err(|_| Refusal::Parameter("id"))?;
+    let reading = async move {
+        let kind = shown(&visitor.call(&[b"TYPE", &key]).await?);
+        let (measure, rows) = beginning(&mut visitor, &kind, &key).await?;
+        let size = integer(&visitor.call(&[measure.as_bytes(), &key]).await?);
+        let ttl_ms = integer(&visitor.call(&[b"PTTL", &key]).await?).filter(|ms| *ms >= 0);
+        Ok(Json(
+            json!({ "type": kind, "size": size, "ttlMs": ttl_ms, "rows": rows }),
+        ))
+    };
+    site.data.run(ANSWERED_WITHIN, reading).await?
+}
+
+/// Returns the command that tells the size of a value of this type, and the value's first rows.
+async fn beginning(
+    visitor: &mut Visitor,
+    kind: &str,
+    key: &[u8],
+) -> Result<(&'static str, Vec<Vec<String>>), Refusal> {
+    let (count, last) = (ROWS.to_string(), (ROWS - 1).to_string());
+    let (count, last) = (count.as_bytes(), last.as_bytes());
+    Ok(match kind {
+        "string" => {
+            let end = (STRING_BYTES - 1).to_string();
+            let head = visitor
+                .call(&[b"GETRANGE", key, b"0", end.as_bytes()])
+                .await?;
+            ("STRLEN", vec![vec![text(bytes(&head), STRING_BYTES)]])
+        }
+        "list" => {
+            let reply = visitor.call(&[b"LRANGE", key, b"0", last]).await?;
+            ("LLEN", rows(elements(&reply), 1))
+        }
+        "set" => {
+            let (members, _) = scan(visitor, &[b"SSCAN", key], b"0", b"*").await?;
+            ("SCARD", rows(&members, 1))
+        }
+        "hash" => {
+            let (pairs, _) = scan(visitor, &[b"HSCAN", key], b"0", b"*").await?;
+            ("HLEN", rows(&pairs, 2))
+        }
+        "zset" => {
+            let reply = visitor
+                .call(&[b"ZRANGE", key, b"0", last, b"WITHSCORES"])
+                .await?;
+            ("ZCARD", rows(elements(&reply), 2))
+        }
+        "stream" => {
+            let reply = visitor
+                .call(&[b"XRANGE", key, b"-", b"+", b"COUNT", count])
+                .await?;
+            ("XLEN", elements(&reply).iter().filter_map(entry).collect())
+        }
+        _ => return Err(Refusal::NoKey),
+    })
+}
+
+fn rows(cells: &[Frame], width: usize) -> Vec<Vec<String>> {
+    let rows = cells.chunks(width).take(ROWS);
+    rows.map(|row| row.iter().map(shown).collect()).collect()
+}
+
+/// Returns the row of a stream's entry: its id, and a line for each field.
+fn entry(reply: &Frame) -> Option<Vec<String>> {
+    let [id, fields] = elements(reply) else {
+        return None;
+    };
+    let pairs = rows(elements(fields), 2).into_iter().take(FIELDS_MAX);
+    let mut lines: Vec<String> = pairs.map(|pair| pair.join(": ")).collect();
+    if let more @ 1.. = elements(fields).len() / 2 - lines.len() {
+        lines.push(format!("… ({more} more fields)"));
+    }
+    Some(vec![shown(id), lines.join("\n")])
+}
