@@ -31,6 +31,7 @@ fn every_metric_that_is_named_exists() {
     for file in [
         "tools/monitoring/dashboard.json",
         "tools/monitoring/alerts.yml",
+        "docs/monitoring.md",
     ] {
         let text = read(file);
         let named = names(&text);
