@@ -133,3 +133,26 @@ fn is_own(host: &HeaderValue, announced: &str) -> bool {
         || name.eq_ignore_ascii_case("localhost")
         || !announced.is_empty() && name.eq_ignore_ascii_case(announced)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::known_commands;
+    use crate::config::Config;
+
+    #[test]
+    fn protected_mode_refuses_other_machines_while_there_is_no_password() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = Node::made_up(directory.path(), Config::default(), known_commands());
+        let from = |peer: &str| {
+            let (peer, local) = (peer.parse().unwrap(), "192.0.2.1:80".parse().unwrap());
+            Visitor::arrive(node.clone(), Ends { peer, local })
+        };
+        assert!(matches!(from("192.0.2.2:1"), Err(Refusal::Protected)));
+        for peer in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
+            assert!(!from(peer).unwrap().session.needs_password(), "{peer}");
+        }
+        node.acl.set_default_password(b"hidden");
+        assert!(from("192.0.2.2:1").unwrap().session.needs_password());
+    }
+}

@@ -1,9 +1,5 @@
-//! Who may see what: logins, rules of users, foreign names, protected mode, secrets.
+//! Who may see what: logins, rules of users, foreign names, secrets.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
-use crate::common::{Cluster, DEADLINE, Link, Setup};
 use crate::site::server;
 
 /// `a2V5` is `key`.
@@ -131,33 +127,4 @@ fn without_a_password_foreign_names_are_refused() {
         head.contains("content-security-policy: default-src 'none'"),
         "{head}"
     );
-}
-
-#[test]
-fn protected_mode_serves_other_machines_only_the_health_checks() {
-    let setup = Setup::new(1, Link::Network).flag("protected-mode", "yes");
-    let mut cluster = Cluster::empty(setup.flag("http-port", "8080").flag("http-bind", "*"));
-    // Its own host reaches the node by an address that is not loopback, so that protected mode applies.
-    let node = cluster.spawn_new();
-    cluster.wait_for_log(node, &["serving http"]);
-    let ip = cluster.address(node).ip();
-    let get = |path: &'static str| {
-        cluster.run_beside(node, move || {
-            let mut stream = TcpStream::connect((ip, 8080)).expect("the HTTP port");
-            stream.set_read_timeout(Some(DEADLINE)).expect("a timeout");
-            let request = format!("GET {path} HTTP/1.0\r\nHost: {ip}\r\n\r\n");
-            stream.write_all(request.as_bytes()).expect("a request");
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).expect("an answer");
-            answer
-        })
-    };
-    for path in GUARDED {
-        let answer = get(path);
-        assert!(
-            answer.contains(" 403 ") && answer.contains("protected mode"),
-            "{answer}"
-        );
-    }
-    assert!(get("/health/live").ends_with("live\n"));
 }

@@ -91,7 +91,9 @@ fn a_node_without_a_majority_says_why_it_is_not_ready() {
     wait_until("every leader has a lease", || {
         total("coterie_leases") == 256.0
     });
-    cluster.wait_until_all_lead();
+    wait_until("the third node leads", || {
+        sites[2].metric("coterie_partitions_led") > Some(0.0)
+    });
     becomes("coterie_partitions_under_replicated", 0.0);
     wait_until("a replica tells its lag", || {
         site.metric("coterie_replica_lag_bytes").is_some()

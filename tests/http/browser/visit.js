@@ -39,7 +39,11 @@ async function healthy(page) {
   await sees(page, "#load figcaption", /Execution time: p99 \d/);
   await sees(page, "#slow-log td", "DEBUG SLEEP");
   await sees(page, "#moves", "No partition moves.");
-  if (process.env.PAGE_SCREENSHOTS) await page.waitForTimeout(20_000);
+  if (process.env.PAGE_SCREENSHOTS) {
+    // A picture is to show charts with some history, and leaders that have spread.
+    await page.waitForTimeout(20_000);
+    await page.locator("#nodes li", { hasText: /leads 8[56]/ }).nth(2).waitFor();
+  }
   await picture(page, "page-healthy");
 }
 
