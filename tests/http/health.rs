@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use crate::common::{Options, Program, Server, encode_command, wait_until};
-use crate::site::{cluster, server};
+use crate::site::{Site, cluster, server};
 
 #[test]
 fn the_port_is_off_unless_set_and_a_taken_one_stops_the_start() {
@@ -80,29 +80,30 @@ fn a_script_that_holds_a_partition_holds_up_neither_checks_nor_metrics() {
 #[test]
 fn a_node_without_a_majority_says_why_it_is_not_ready() {
     let (mut cluster, sites) = cluster();
-    let site = &sites[0];
+    let total = |series: &str| sites.iter().filter_map(|it| it.metric(series)).sum::<f64>();
+    for series in ["coterie_partitions_led", "coterie_leases"] {
+        wait_until(series, || total(series) == 256.0);
+    }
+    // On a busy machine, a node may lead nothing for a while.
+    let mut nodes = [0, 1, 2];
+    nodes.sort_by_cached_key(|&node| {
+        sites[node]
+            .metric("coterie_partitions_led")
+            .map(|led| led as u32)
+    });
+    let [other, own, busiest] = nodes;
+    let site = &sites[own];
     let becomes = |series: &str, value: f64| {
         wait_until(series, || site.metric(series) == Some(value));
     };
-    let total = |series: &str| sites.iter().filter_map(|it| it.metric(series)).sum::<f64>();
-    wait_until("every partition has a leader", || {
-        total("coterie_partitions_led") == 256.0
-    });
-    wait_until("every leader has a lease", || {
-        total("coterie_leases") == 256.0
-    });
-    wait_until("the third node leads", || {
-        sites[2].metric("coterie_partitions_led") > Some(0.0)
-    });
     becomes("coterie_partitions_under_replicated", 0.0);
-    wait_until("a replica tells its lag", || {
-        site.metric("coterie_replica_lag_bytes").is_some()
-    });
+    let lags = |site: &Site| site.metric("coterie_replica_lag_bytes").is_some();
+    wait_until("a replica's lag", || sites.iter().any(lags));
     let terms = site.metric("coterie_terms_total");
-    let peer = format!("coterie_peer_up{{peer=\"{}\"", cluster.node_id(2));
+    let peer = format!("coterie_peer_up{{peer=\"{}\"", cluster.node_id(busiest));
     becomes(&peer, 1.0);
 
-    cluster.kill(2);
+    cluster.kill(busiest);
     becomes(&peer, 0.0);
     becomes("coterie_nodes_down", 1.0);
     becomes("coterie_partitions_under_replicated", 256.0);
@@ -111,7 +112,7 @@ fn a_node_without_a_majority_says_why_it_is_not_ready() {
         site.get("/health/ready").status == 200
     });
 
-    cluster.kill(1);
+    cluster.kill(other);
     becomes("redis_cluster_state", 0.0);
     let answer = site.get("/health/ready");
     assert_eq!(answer.status, 503);
