@@ -10,7 +10,7 @@ use crate::commands::Slots;
 use crate::node::cluster_view::ClusterView;
 use crate::node::{Node, Phase};
 
-/// `/health/live`: the process runs. A restart would mend nothing of what makes it not ready.
+/// `/health/live`: the process runs. What makes it not ready is no reason for a restart.
 pub async fn live() -> &'static str {
     "live\n"
 }
