@@ -54,6 +54,7 @@ impl Builder {
     pub fn listen(mut self, listen: bool) -> Self {
         if !listen {
             self.config.port = 0;
+            self.config.tls_port = 0;
             self.config.unixsocket = None;
             self.config.http_port = 0;
         }

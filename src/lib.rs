@@ -21,6 +21,7 @@ pub mod service;
 mod simulation;
 pub mod store;
 mod text;
+pub mod tls;
 mod wakeups;
 pub mod wal;
 

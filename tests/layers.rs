@@ -19,6 +19,7 @@ const LAYERS: [&str; 27] = [
     "cluster::membership",
     "cluster::transport",
     "engine",
+    "tls",
     "service",
     "config",
     "lua",

@@ -50,6 +50,11 @@ impl Haste {
         self.allow(count <= BYTES_MAX)
     }
 
+    /// Asks to read files, before anything is changed.
+    pub fn allow_files(&self) -> CommandResult {
+        self.allow(false)
+    }
+
     #[inline]
     fn allow(&self, is_short: bool) -> CommandResult {
         match self {

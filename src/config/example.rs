@@ -68,7 +68,7 @@ pub(super) fn text() -> String {
             text += "\n";
             text += &wrapped(&parameter.summary(), "# ");
             let change = match parameter.change {
-                Change::AtStart => "Read at start.",
+                Change::AtStart | Change::Settled => "Read at start.",
                 Change::Live => "CONFIG SET changes it at run time.",
             };
             let mut accepted = match parameter.kind {

@@ -235,17 +235,13 @@ pub(super) static INERT: &[Parameter] = inert! {
     "syslog-enabled" = "no", Kind::Bool, AtStart;
     "syslog-facility" = "local0", FACILITIES, AtStart;
     "syslog-ident" = "redis", Kind::Text, AtStart;
-    "tls-auth-clients" = "yes", Kind::Keyword(&["no", "yes", "optional"]), Live;
     "tls-ca-cert-dir" = "", Kind::Text, Live;
-    "tls-ca-cert-file" = "", Kind::Text, Live;
-    "tls-cert-file" = "", Kind::Text, Live;
     "tls-ciphers" = "", Kind::Text, Live;
     "tls-ciphersuites" = "", Kind::Text, Live;
     "tls-client-cert-file" = "", Kind::Text, Live;
     "tls-client-key-file" = "", Kind::Text, Live;
     "tls-client-key-file-pass" = "", Kind::Text, Live;
     "tls-dh-params-file" = "", Kind::Text, Live;
-    "tls-key-file" = "", Kind::Text, Live;
     "tls-key-file-pass" = "", Kind::Text, Live;
     "tls-prefer-server-ciphers" = "no", Kind::Bool, Live;
     "tls-protocols" = "", Kind::Text, Live;
@@ -299,14 +295,8 @@ pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
          and --join HOST:PORT";
     "min-replicas-to-write" = &["0"], Live, "min-slaves-to-write" =>
         "'write-quorum' says how many replicas hold a write before it is acknowledged";
-    "tls-port" = &["0"], Live =>
-        "there is no TLS here: have a proxy (stunnel, HAProxy) take the connections and pass them on to 'port'";
-    "tls-cluster" = &["no"], Live =>
-        "nodes don't speak TLS with each other: connect them by a private network or a tunnel (WireGuard), and set \
-         'cluster-secret'";
     "tls-replication" = &["no"], Live =>
-        "nodes don't speak TLS with each other: connect them by a private network or a tunnel (WireGuard), and set \
-         'cluster-secret'";
+        "there are no replicas of a master: 'tls-cluster' encrypts what the nodes of a cluster send each other";
     "loadmodule" = &[], AtStart =>
         "there are no modules: leave this out. Functions (FUNCTION LOAD) and scripts run inside the server";
     "sentinel" = &[], AtStart =>

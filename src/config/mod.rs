@@ -45,8 +45,9 @@ use std::path::{Path, PathBuf};
 pub use error::{ConfigError, Place, RewriteError, SetError, ValueError};
 pub use table::Config;
 pub use values::{
-    ChannelDefault, DebugCommand, Durability, LogFormat, LogLevel, MaxmemoryPolicy, MemoryLimit,
-    OutputBufferLimit, OutputBufferLimits, Redirect, Secret, Supervisor, log_durability,
+    ChannelDefault, ClientCertificates, DebugCommand, Durability, LogFormat, LogLevel,
+    MaxmemoryPolicy, MemoryLimit, OutputBufferLimit, OutputBufferLimits, Redirect, Secret,
+    Supervisor, log_durability,
 };
 
 pub(crate) use rewrite::replace as replace_file;
@@ -171,6 +172,9 @@ impl Config {
             entry
                 .assign_bytes(&mut config, value)
                 .map_err(|reason| SetError::failed(name, reason))?;
+            if entry.parameter.change == Change::Settled && entry.get(&config) != entry.get(self) {
+                return Err(SetError::failed(name, ValueError::IMMUTABLE));
+            }
         }
         Ok(config)
     }
@@ -206,6 +210,22 @@ impl Config {
         match self.threads {
             0 => std::thread::available_parallelism().map_or(1, usize::from),
             threads => threads,
+        }
+    }
+
+    /// Returns whether the node needs certificates.
+    #[must_use]
+    pub fn uses_tls(&self) -> bool {
+        self.tls_port != 0 || self.tls_cluster
+    }
+
+    /// Returns the port for clients that a cluster knows this node by: `port`, or `tls-port` if that is the only one or
+    /// `tls-cluster` is set. 0 if there is none.
+    #[must_use]
+    pub fn client_port(&self) -> u16 {
+        match self.tls_port != 0 && (self.port == 0 || self.tls_cluster) {
+            true => self.tls_port,
+            false => self.port,
         }
     }
 

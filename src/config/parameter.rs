@@ -11,6 +11,8 @@ use super::table::{Config, PARAMETERS, TESTS};
 pub(super) enum Change {
     /// Only by restarting with another value.
     AtStart,
+    /// As `AtStart`, but `CONFIG SET` accepts the value in force, as it did when that was the only one.
+    Settled,
     /// At any time, by `CONFIG SET`.
     Live,
 }

@@ -3,11 +3,11 @@
 use super::Sources;
 use super::inert::Inert;
 use super::kind::{Kind, integer, memory, natural};
-use super::parameter::Change::{AtStart, Live};
+use super::parameter::Change::{AtStart, Live, Settled};
 use super::parameter::{Alias, Parameter};
 use super::values::{
-    ChannelDefault, DebugCommand, Durability, Field, LogFormat, LogLevel, MaxmemoryPolicy,
-    MemoryLimit, OutputBufferLimits, Redirect, Secret, Supervisor,
+    ChannelDefault, ClientCertificates, DebugCommand, Durability, Field, LogFormat, LogLevel,
+    MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret, Supervisor,
 };
 use crate::store::events::EventClasses;
 use coterie_protocol::quorum::Quorum;
@@ -135,6 +135,22 @@ parameters! {
         acllog_max_len: u64 = "128", integer(0, i64::MAX), Live;
         /// Who may use the DEBUG command: nobody, everyone, or clients on this machine.
         enable_debug_command: DebugCommand = "no", Kind::Keyword(DebugCommand::WORDS), AtStart;
+    }
+    "TLS" {
+        /// TCP port for clients that use TLS, at the addresses of bind; 0 for none. With port 0, it is the only one.
+        tls_port: u16 = "0", integer(0, 65_535), Settled;
+        /// PEM file with this node's certificate, followed by those that lead to its authority. It is read again when
+        /// it changes, as are the next two.
+        tls_cert_file: Option<std::path::PathBuf> = "", Kind::File, Live;
+        /// PEM file with the certificate's private key, without a passphrase.
+        tls_key_file: Option<std::path::PathBuf> = "", Kind::File, Live;
+        /// PEM file with the authorities whose certificates clients and other nodes may show.
+        tls_ca_cert_file: Option<std::path::PathBuf> = "", Kind::File, Live;
+        /// Whether clients must show a certificate of one of these authorities, may do so, or are not asked.
+        tls_auth_clients: ClientCertificates = "yes", Kind::Keyword(ClientCertificates::WORDS), Live;
+        /// Use TLS on the connections between nodes, which show each other their certificates; the same on all nodes.
+        /// Clients are then told the tls-port of nodes that have one.
+        tls_cluster: bool = "no", Kind::Bool, Settled;
     }
     "Limits of clients" {
         /// Largest bulk string in a request, and largest string value, in bytes.

@@ -489,6 +489,16 @@ keywords! {
         None = "resetchannels",
     }
 
+    /// Whether clients that use TLS show a certificate.
+    pub enum ClientCertificates {
+        /// They are not asked for one.
+        No = "no",
+        /// They must show one of a trusted authority.
+        Yes = "yes",
+        /// They may show none, but not one of another authority.
+        Optional = "optional",
+    }
+
     /// Who may use the `DEBUG` command.
     pub enum DebugCommand {
         /// Nobody.

@@ -36,6 +36,7 @@ use crate::lua::functions::Functions;
 use crate::lua::scripts::Scripts;
 use crate::store::access::LfuSettings;
 use crate::store::{AccessClock, Partition, View};
+use crate::tls::Certificates;
 use blocked::BlockedClients;
 use clients::Registry;
 use cluster_view::Cluster;
@@ -112,6 +113,8 @@ pub struct Node {
     pub statistics: Statistics,
     /// Users and their permissions.
     pub acl: Acl,
+    /// Certificates for TLS; set at the start if the settings use it.
+    pub certificates: OnceLock<Arc<Certificates>>,
     /// Connections.
     pub clients: Registry,
     /// `MONITOR`.
@@ -140,7 +143,7 @@ pub struct Node {
     pub run_id: String,
     /// Time of the start, Unix milliseconds.
     pub started_ms: u64,
-    /// TCP port for clients; 0 if there is none.
+    /// TCP port for clients, that for TLS if it is the only one; 0 if there is none.
     pub port: AtomicU64,
     /// Number of threads that serve clients.
     pub threads: AtomicUsize,
@@ -204,6 +207,7 @@ impl Node {
             ),
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),
+            certificates: OnceLock::new(),
             clients: Registry::default(),
             monitors: Monitors::default(),
             pause: Pause::default(),

@@ -1,4 +1,4 @@
-//! Background tasks of a node: expiry, eviction, checkpoints, statistics, and limits of clients.
+//! Background tasks of a node: expiry, eviction, checkpoints, statistics, certificates, and limits of clients.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -87,6 +87,23 @@ pub async fn sample(node: Arc<Node>) {
         statistics.rates.link_input.sample(received, elapsed);
         statistics.rates.link_output.sample(sent, elapsed);
         node.note_memory(memory::allocated_bytes());
+    }
+}
+
+/// Interval at which the files of the certificates are read.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Puts certificates in force whose files were replaced.
+pub async fn renew_certificates(node: Arc<Node>) {
+    let Some(certificates) = node.certificates.get() else {
+        return;
+    };
+    loop {
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        let certificates = certificates.clone();
+        if let Err(error) = tokio::task::spawn_blocking(move || certificates.refresh()).await {
+            tracing::error!(%error, "the certificates were not read again");
+        }
     }
 }
 

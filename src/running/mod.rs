@@ -19,6 +19,7 @@ use crate::lasting::lasting;
 use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::node::{Node, Phase, uses_counted};
 use crate::server::{Server, StartError};
+use crate::tls::{CertificateError, Certificates};
 use crate::wal;
 
 use cluster::{ClusterError, ClusterNode};
@@ -50,6 +51,9 @@ pub enum NodeError {
     /// Its HTTP port could not be opened.
     #[error(transparent)]
     Http(#[from] HttpError),
+    /// Its certificates could not be loaded.
+    #[error(transparent)]
+    Certificates(#[from] CertificateError),
     /// Its users could not be loaded.
     #[error("the users can't be loaded: {0}")]
     Users(String),
@@ -71,10 +75,13 @@ impl Running {
             return Err(NodeError::Command(name.clone()));
         }
         // A process that only embeds a node keeps its limit of open files.
-        if config.port != 0 || config.unixsocket.is_some() {
+        if config.client_port() != 0 || config.unixsocket.is_some() {
             descriptors::fit_clients(&mut config);
         }
         tell_ineffective(&config);
+        // Before the recovery, which may take long.
+        let certificates = config.uses_tls().then(|| Certificates::open(&config));
+        let certificates = certificates.transpose()?;
         let (engine, summary) =
             Engine::open_counting(engine_options(&config)?, uses_counted(&config))?;
         tracing::info!(
@@ -91,6 +98,9 @@ impl Running {
         let clock = Steady::default();
         clock.offset_ms.store(config.debug_clock_offset_ms, Relaxed);
         let node = Node::new(engine, config, Clock::Steady(clock.into()), known);
+        if let Some(certificates) = certificates {
+            node.certificates.get_or_init(|| certificates.into());
+        }
         let loaded = &node.statistics.loaded_keys;
         loaded.store(summary.checkpoint_entries, Relaxed);
         commands::load_users(&node).map_err(NodeError::Users)?;
@@ -119,6 +129,7 @@ impl Running {
         running.keep("tell-emptied", background::tell_emptied);
         running.keep("evict-clients", background::evict_clients);
         running.keep("checkpoint", background::checkpoint);
+        running.keep("renew-certificates", background::renew_certificates);
         running.keep("sample", background::sample);
         running.keep("serve-waiting", commands::serve_always);
         running.keep("announce-masters", commands::announce_masters);

@@ -33,7 +33,7 @@ const FLUSH_BYTES: usize = 256 * 1024;
 /// Highest number of requests executed before other connections of the thread get their turn.
 const BATCH_REQUESTS: usize = 1024;
 
-/// A byte stream to a client: TCP or a Unix socket.
+/// A byte stream to a client: TCP, TLS or a Unix socket.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for T {}
 
@@ -103,6 +103,11 @@ impl<S: Stream> Connection<S> {
             let deadline = Instant::now() + Duration::from_secs(1);
             let _ = Box::pin(timeout_at(deadline, self.flush())).await;
         }
+    }
+
+    /// Ends the session, and returns the stream.
+    pub fn into_stream(self) -> S {
+        self.stream
     }
 
     async fn run(&mut self) -> Result<(), End> {

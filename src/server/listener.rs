@@ -5,27 +5,20 @@ use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
-use super::connection::{Connection, Stream};
+use super::admission::{Arrival, serve};
+use super::encrypted::Encryption;
 use super::workers::Workers;
-use crate::commands::session::Session;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
 use crate::node::Node;
-use crate::node::clients::Client;
 
 /// Pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-
-const PROTECTED: &str = "-DENIED Coterie is in protected mode: no password is set, so only connections from \
-    this machine are accepted. Set a password with 'requirepass', or turn protected mode off with \
-    'CONFIG SET protected-mode no' from this machine, if the network is trusted.\r\n";
 
 /// Why a listening socket could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -36,10 +29,9 @@ pub struct ListenError {
     source: io::Error,
 }
 
-/// Opens the configured TCP sockets. An address with a leading `-` may be missing on this machine.
-pub fn bind_tcp(config: &Config) -> Result<Vec<TcpListener>, ListenError> {
+/// Opens a port at the configured addresses. An address with a leading `-` may be missing on this machine.
+pub fn bind_tcp(config: &Config, port: u16) -> Result<Vec<TcpListener>, ListenError> {
     let mut listeners = Vec::new();
-    let port = config.port;
     if port == 0 {
         return Ok(listeners);
     }
@@ -77,8 +69,13 @@ pub fn bind_unix(path: &Path, mode: u32) -> Result<UnixListener, ListenError> {
     })
 }
 
-/// Accepts TCP connections for ever.
-pub async fn accept_tcp(listener: Arc<TcpListener>, node: Arc<Node>, workers: Arc<Workers>) {
+/// Accepts TCP connections for ever, with TLS if there is `encryption`.
+pub async fn accept_tcp(
+    listener: Arc<TcpListener>,
+    encryption: Option<Arc<Encryption>>,
+    node: Arc<Node>,
+    workers: Arc<Workers>,
+) {
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => match prepare_tcp(stream, &node) {
@@ -86,7 +83,8 @@ pub async fn accept_tcp(listener: Arc<TcpListener>, node: Arc<Node>, workers: Ar
                     // Assigned here, so that ids are in order of arrival.
                     let id = node.clients.next_id();
                     let is_busy = node.scripts.is_busy();
-                    let served = serve_tcp(stream, node.clone(), id, (peer, local));
+                    let served =
+                        serve_tcp(stream, encryption.clone(), node.clone(), id, (peer, local));
                     workers.spawn(is_busy, served).await;
                 }
                 Err(error) => tracing::debug!(%error, "connection lost before it was served"),
@@ -101,16 +99,19 @@ pub async fn accept_tcp(listener: Arc<TcpListener>, node: Arc<Node>, workers: Ar
 
 async fn serve_tcp(
     stream: std::net::TcpStream,
+    encryption: Option<Arc<Encryption>>,
     node: Arc<Node>,
     id: u64,
-    (peer, local): (SocketAddr, SocketAddr),
+    addresses: (SocketAddr, SocketAddr),
 ) {
     match TcpStream::from_std(stream) {
         Ok(stream) => {
-            let descriptor = stream.as_raw_fd();
-            let (is_local, peer) = (peer.ip().to_canonical().is_loopback(), peer.to_string());
-            let local = local.to_string();
-            serve(stream, node, id, peer, local, is_local, descriptor).await;
+            let arrival = Arrival::over_tcp(id, addresses, stream.as_raw_fd());
+            match encryption {
+                // Boxed, so that the tasks of other clients keep no room for TLS.
+                Some(encryption) => Box::pin(encryption.serve(stream, node, arrival)).await,
+                None => serve(stream, node, arrival).await,
+            }
         }
         Err(error) => tracing::debug!(%error, "connection lost before a worker could serve it"),
     }
@@ -149,8 +150,14 @@ pub async fn accept_unix(
                 let is_busy = node.scripts.is_busy();
                 let served = async move {
                     if let Ok(stream) = UnixStream::from_std(stream) {
-                        let descriptor = stream.as_raw_fd();
-                        serve(stream, node, id, address.clone(), address, true, descriptor).await;
+                        let arrival = Arrival {
+                            id,
+                            local_address: address.clone(),
+                            address,
+                            is_local: true,
+                            descriptor: stream.as_raw_fd(),
+                        };
+                        serve(stream, node, arrival).await;
                     }
                 };
                 workers.spawn(is_busy, served).await;
@@ -161,61 +168,4 @@ pub async fn accept_unix(
             }
         }
     }
-}
-
-/// Removes a client from the registry however its task ends, a panic included.
-struct Registered {
-    node: Arc<Node>,
-    id: u64,
-}
-
-impl Drop for Registered {
-    fn drop(&mut self) {
-        self.node.clients.remove(self.id);
-    }
-}
-
-async fn serve<S: Stream>(
-    mut stream: S,
-    node: Arc<Node>,
-    id: u64,
-    address: String,
-    local_address: String,
-    is_local: bool,
-    descriptor: i32,
-) {
-    let config = node.config.load_full();
-    node.statistics.connections.fetch_add(1, Relaxed);
-    let default = node.acl.default_account();
-    if config.protected_mode && default.user().no_password && !is_local {
-        let _ = stream.write_all(PROTECTED.as_bytes()).await;
-        return;
-    }
-    let client = Arc::new(Client::new(
-        id,
-        address,
-        local_address,
-        is_local,
-        descriptor,
-        node.now_ms(),
-    ));
-    if !node.clients.add(client.clone(), config.maxclients as usize) {
-        node.statistics.rejected_connections.fetch_add(1, Relaxed);
-        let _ = stream
-            .write_all(b"-ERR max number of clients reached\r\n")
-            .await;
-        return;
-    }
-    let _registered = Registered {
-        node: node.clone(),
-        id,
-    };
-    drop(config);
-    // In a block, so that the task does not keep room for a second session.
-    let mut connection = {
-        let mut session = Session::new(client, false);
-        session.begin_as(node.acl.default_account());
-        Connection::new(stream, node, session)
-    };
-    connection.serve().await;
 }

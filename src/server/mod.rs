@@ -1,7 +1,9 @@
 //! The RESP server: sockets, connections, threads.
 
+mod admission;
 mod buffers;
 mod connection;
+mod encrypted;
 mod listener;
 mod output;
 mod turns;
@@ -11,10 +13,13 @@ pub(crate) mod workers;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use crate::config::Config;
 use crate::lasting::lasting;
 use crate::node::Node;
+use encrypted::Encryption;
 pub use listener::ListenError;
 use workers::{Worker, Workers};
 
@@ -34,19 +39,32 @@ impl Server {
         let accepting = Worker::start("accept".to_owned())?;
         // The sockets belong to the runtime that they are opened in.
         let entered = accepting.handle().enter();
-        let listeners = listener::bind_tcp(&config)?;
+        let listeners = open_ports(node, &config)?;
         let threads = config.thread_count();
         let workers = Arc::new(Workers::start(threads)?);
         node.threads.store(workers.count(), Relaxed);
         let mut acceptors = JoinSet::new();
-        for listener in listeners {
+        for Port {
+            listener,
+            encryption,
+        } in listeners
+        {
             if let Ok(address) = listener.local_addr() {
-                node.port.store(address.port().into(), Relaxed);
-                tracing::info!(%address, threads, "ready to accept connections");
+                let tls = encryption.is_some();
+                if !tls || config.port == 0 {
+                    node.port.store(address.port().into(), Relaxed);
+                }
+                let how = if tls { " with TLS" } else { "" };
+                tracing::info!(%address, threads, "ready to accept connections{how}");
             }
             let (listener, node, workers) = (Arc::new(listener), node.clone(), workers.clone());
             acceptors.spawn(lasting("accept", move || {
-                listener::accept_tcp(listener.clone(), node.clone(), workers.clone())
+                listener::accept_tcp(
+                    listener.clone(),
+                    encryption.clone(),
+                    node.clone(),
+                    workers.clone(),
+                )
             }));
         }
         if let Some(path) = &config.unixsocket {
@@ -77,6 +95,30 @@ impl Server {
             workers.stop();
         }
     }
+}
+
+/// A TCP socket that clients connect to.
+struct Port {
+    listener: TcpListener,
+    /// `None` without TLS.
+    encryption: Option<Arc<Encryption>>,
+}
+
+/// Opens `port` and `tls-port` at each address.
+fn open_ports(node: &Node, config: &Config) -> Result<Vec<Port>, ListenError> {
+    let mut ports = Vec::new();
+    let certificates = node.certificates.get().cloned();
+    let encrypted = certificates.map(|it| (config.tls_port, Some(Arc::new(Encryption::new(it)))));
+    for (number, encryption) in [(config.port, None)].into_iter().chain(encrypted) {
+        for listener in listener::bind_tcp(config, number)? {
+            let encryption = encryption.clone();
+            ports.push(Port {
+                listener,
+                encryption,
+            });
+        }
+    }
+    Ok(ports)
 }
 
 /// Why the server could not start.

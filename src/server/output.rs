@@ -44,6 +44,8 @@ impl Output {
             }
             self.sent += sent;
         }
+        // TLS keeps back what the socket has not taken. Other streams have nothing to flush.
+        ready!(Pin::new(stream).poll_flush(context))?;
         self.sent = 0;
         self.above_soft_since = None;
         buffers::return_output(std::mem::take(&mut self.bytes));
@@ -134,6 +136,21 @@ mod tests {
         let mut read = [0; 100];
         client.read_exact(&mut read).await.unwrap();
         assert_eq!(read, [b'x'; 100]);
+    }
+
+    #[tokio::test]
+    async fn a_stream_that_keeps_bytes_back_is_flushed() {
+        let (server, mut client) = tokio::io::duplex(100);
+        let mut server = tokio::io::BufWriter::new(server);
+        let mut output = Output::default();
+        output.bytes.extend([b'x'; 300]);
+        let send = async move {
+            let no_limit = OutputBufferLimit::default();
+            output.send(&mut server, &no_limit).await.unwrap();
+        };
+        let mut received = Vec::new();
+        let ((), read) = tokio::join!(send, client.read_to_end(&mut received));
+        assert_eq!(read.unwrap(), 300);
     }
 
     #[tokio::test]

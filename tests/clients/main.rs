@@ -13,6 +13,7 @@ mod packages;
 mod programs;
 mod redis_crate;
 mod sentinel;
+mod tls;
 mod tools;
 
 use common::{Options, Program, Server};

@@ -5,6 +5,7 @@
     reason = "every test binary uses its own part of this module"
 )]
 
+mod authority;
 mod cluster;
 mod connection;
 mod internal;
@@ -15,6 +16,7 @@ mod seed;
 mod server;
 mod wait;
 
+pub use authority::{Authority, Identity};
 pub use cluster::{Cluster, Door, Link, Setup};
 pub use connection::{Connection, Protocol};
 pub use coterie_torture::network::{Datagram, Host, Network, Path};

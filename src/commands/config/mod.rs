@@ -40,6 +40,13 @@ fn set(call: &mut Control<'_, '_>) -> CommandResult {
     let arguments: Vec<&[u8]> = call.request.iter().skip(2).collect();
     let (pairs, _) = arguments.as_chunks::<2>();
     let pairs: Vec<(&[u8], &[u8])> = pairs.iter().map(|[name, value]| (*name, *value)).collect();
+    // Even the path in force has the files read again, as in Redis.
+    let mut names = pairs.iter().map(|(name, _)| name.to_ascii_lowercase());
+    let tls_setting = names.find(|name| name.starts_with(b"tls-"));
+    let renewal = call.node.certificates.get().zip(tls_setting);
+    if renewal.is_some() && call.transaction.is_none() {
+        call.session.haste.allow_files()?;
+    }
     call.node.change_config(|current| {
         let config = current.set(&pairs).map_err(CommandError::err)?;
         if config.maxclients != current.maxclients {
@@ -51,7 +58,17 @@ fn set(call: &mut Control<'_, '_>) -> CommandResult {
                 ))
             })?;
         }
-        Ok(config)
+        // Last, because it takes effect.
+        if let Some((certificates, name)) = &renewal {
+            certificates.configure(&config).map_err(|error| {
+                CommandError::err(format_args!(
+                    "CONFIG SET failed (possibly related to argument '{}') - Unable to update TLS configuration: \
+                     {error}",
+                    name.escape_ascii()
+                ))
+            })?;
+        }
+        Ok::<_, CommandError>(config)
     })?;
     call.reply.ok();
     Ok(())

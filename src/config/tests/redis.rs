@@ -99,8 +99,7 @@ fn what_is_not_there_is_refused_with_another_way() {
         ("slaveof 192.0.2.1 6379", "--join"),
         ("rename-command CONFIG secret", "-flushall"),
         ("loadmodule /usr/lib/x.so a b", "FUNCTION LOAD"),
-        ("tls-port 6380", "stunnel"),
-        ("tls-replication yes", "cluster-secret"),
+        ("tls-replication yes", "tls-cluster"),
         ("min-replicas-to-write 1", "write-quorum"),
         ("sentinel monitor a 192.0.2.1 6379 2", "Sentinel"),
     ] {

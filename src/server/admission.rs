@@ -1,0 +1,101 @@
+//! Lets a client in that has connected, or turns it away.
+
+use std::net::SocketAddr;
+use std::os::fd::RawFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use tokio::io::AsyncWriteExt;
+
+use super::connection::{Connection, Stream};
+use crate::commands::session::Session;
+use crate::node::Node;
+use crate::node::clients::Client;
+
+/// The answer to a client that [`is_denied`].
+pub const PROTECTED: &str = "-DENIED Coterie is in protected mode: no password is set, so only connections from \
+    this machine are accepted. Set a password with 'requirepass', or turn protected mode off with \
+    'CONFIG SET protected-mode no' from this machine, if the network is trusted.\r\n";
+
+/// A client that has just connected.
+pub struct Arrival {
+    pub id: u64,
+    pub address: String,
+    pub local_address: String,
+    pub is_local: bool,
+    pub descriptor: RawFd,
+}
+
+impl Arrival {
+    /// Describes a client that has connected from `peer` to `local`.
+    pub fn over_tcp(id: u64, (peer, local): (SocketAddr, SocketAddr), descriptor: RawFd) -> Self {
+        Arrival {
+            id,
+            address: peer.to_string(),
+            local_address: local.to_string(),
+            is_local: peer.ip().to_canonical().is_loopback(),
+            descriptor,
+        }
+    }
+}
+
+/// Returns whether protected mode keeps a client out.
+pub fn is_denied(node: &Node, is_local: bool) -> bool {
+    !is_local && node.config.load().protected_mode && node.acl.default_account().user().no_password
+}
+
+/// A client that counts against `maxclients`. It leaves the registry however its task ends, a panic included.
+pub struct Registered {
+    node: Arc<Node>,
+    pub client: Arc<Client>,
+}
+
+impl Registered {
+    /// Registers a client; `None` if there are too many.
+    pub fn new(node: Arc<Node>, arrival: Arrival) -> Option<Registered> {
+        let client = Arc::new(Client::new(
+            arrival.id,
+            arrival.address,
+            arrival.local_address,
+            arrival.is_local,
+            arrival.descriptor,
+            node.now_ms(),
+        ));
+        let most = node.config.load().maxclients as usize;
+        if !node.clients.add(client.clone(), most) {
+            node.statistics.rejected_connections.fetch_add(1, Relaxed);
+            return None;
+        }
+        Some(Registered { node, client })
+    }
+
+    /// Returns the client's connection, as the default user.
+    pub fn connection<S: Stream>(&self, stream: S) -> Connection<S> {
+        let mut session = Session::new(self.client.clone(), false);
+        session.begin_as(self.node.acl.default_account());
+        Connection::new(stream, self.node.clone(), session)
+    }
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        self.node.clients.remove(self.client.id);
+    }
+}
+
+/// Serves a client without TLS until it leaves.
+pub async fn serve<S: Stream>(mut stream: S, node: Arc<Node>, arrival: Arrival) {
+    node.statistics.connections.fetch_add(1, Relaxed);
+    if is_denied(&node, arrival.is_local) {
+        let _ = stream.write_all(PROTECTED.as_bytes()).await;
+        return;
+    }
+    let Some(registered) = Registered::new(node, arrival) else {
+        let _ = stream
+            .write_all(b"-ERR max number of clients reached\r\n")
+            .await;
+        return;
+    };
+    let mut connection = registered.connection(stream);
+    connection.serve().await;
+}

@@ -1,0 +1,96 @@
+//! Clients of `tls-port`: the handshake before their connection, and the farewell after it.
+
+use std::collections::HashMap;
+use std::mem::{Discriminant, discriminant};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
+
+use super::admission::{Arrival, PROTECTED, Registered, is_denied};
+use crate::lock::Mutex;
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::tls::{Certificates, Failure};
+
+/// Time limit of a handshake.
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
+/// Time limit for sending what is left when a connection ends.
+const FAREWELL_WITHIN: Duration = Duration::from_secs(1);
+/// Shortest time between two warnings of the same kind of failure.
+const WARNING_PAUSE: Duration = Duration::from_secs(10);
+
+/// What the connections of the TLS port share.
+pub struct Encryption {
+    certificates: Arc<Certificates>,
+    /// When each kind of failure was last warned of. A client that retries in a loop must not flood the log.
+    warned: Mutex<HashMap<Discriminant<Failure>, Instant>>,
+}
+
+impl Encryption {
+    /// Serves clients with these certificates.
+    pub fn new(certificates: Arc<Certificates>) -> Self {
+        Encryption {
+            certificates,
+            warned: Mutex::default(),
+        }
+    }
+
+    /// Serves a client until it leaves.
+    pub async fn serve(&self, stream: TcpStream, node: Arc<Node>, arrival: Arrival) {
+        node.statistics.connections.fetch_add(1, Relaxed);
+        let is_denied = is_denied(&node, arrival.is_local);
+        // One client too many is not told why: that would cost the handshake that the limit is to spare.
+        let Some(registered) = Registered::new(node, arrival) else {
+            return;
+        };
+        let Some(mut stream) = Box::pin(self.shake(stream, &registered.client)).await else {
+            return;
+        };
+        if is_denied {
+            let _ = timeout(FAREWELL_WITHIN, stream.write_all(PROTECTED.as_bytes())).await;
+        } else {
+            let mut connection = registered.connection(stream);
+            connection.serve().await;
+            stream = connection.into_stream();
+        }
+        drop(registered);
+        // Without TLS' own farewell, clients take the end for a cut connection.
+        let _ = timeout(FAREWELL_WITHIN, stream.shutdown()).await;
+    }
+
+    /// Performs the handshake. The stream is large, and boxed so that the task has it once.
+    async fn shake(&self, stream: TcpStream, client: &Client) -> Option<Box<TlsStream<TcpStream>>> {
+        let accepted = self.certificates.acceptor().accept(stream);
+        let shaken = tokio::select! {
+            shaken = timeout(HANDSHAKE_WITHIN, accepted) => shaken,
+            () = client.killed() => return None,
+        };
+        let error = match shaken {
+            Ok(Ok(stream)) => return Some(Box::new(stream)),
+            Ok(Err(error)) => error,
+            Err(late) => late.into(),
+        };
+        match Failure::of(&error).filter(|failure| self.is_news(failure)) {
+            Some(failure) => {
+                tracing::warn!(address = client.address, "no TLS with a client: {failure}");
+            }
+            None => tracing::debug!(address = client.address, %error, "no TLS with a client"),
+        }
+        None
+    }
+
+    fn is_news(&self, failure: &Failure) -> bool {
+        let (mut warned, kind) = (self.warned.lock(), discriminant(failure));
+        let last = warned.get(&kind);
+        let is_news = last.is_none_or(|last| last.elapsed() >= WARNING_PAUSE);
+        if is_news {
+            warned.insert(kind, Instant::now());
+        }
+        is_news
+    }
+}

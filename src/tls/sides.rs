@@ -1,0 +1,161 @@
+//! What a node shows and demands in a handshake: with a client, and on either side of a link between nodes.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+use rustls::version::TLS13;
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
+};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::error::CertificateError;
+use super::files::Contents;
+use crate::config::ClientCertificates;
+
+/// All sides that a node takes in handshakes.
+pub(super) struct Sides {
+    pub(super) clients: TlsAcceptor,
+    /// `None` without authorities.
+    pub(super) nodes: Option<Mutual>,
+}
+
+/// Both sides of a link between nodes.
+#[derive(Clone)]
+pub(super) struct Mutual {
+    pub(super) acceptor: TlsAcceptor,
+    pub(super) connector: TlsConnector,
+}
+
+impl Sides {
+    pub(super) fn new(
+        contents: &Contents,
+        asked: ClientCertificates,
+    ) -> Result<Sides, CertificateError> {
+        #[allow(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange, but builds without cmake"
+        )]
+        let provider = Arc::new(ring::default_provider());
+        let own = Arc::new(SingleCertAndKey::from(contents.identity(&provider)?));
+        let authorities = contents.authorities()?.map(Arc::new);
+        let clients = ServerConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(verifier(&provider, authorities.clone(), asked)?)
+            .with_cert_resolver(own.clone());
+        let nodes = authorities.map(|authorities| Mutual::new(provider, own, authorities));
+        Ok(Sides {
+            clients: Arc::new(clients).into(),
+            nodes: nodes.transpose()?,
+        })
+    }
+}
+
+impl Mutual {
+    fn new(
+        provider: Arc<CryptoProvider>,
+        own: Arc<SingleCertAndKey>,
+        authorities: Arc<RootCertStore>,
+    ) -> Result<Mutual, CertificateError> {
+        let diallers = verifier(
+            &provider,
+            Some(authorities.clone()),
+            ClientCertificates::Yes,
+        )?;
+        let mut accepting = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(diallers)
+            .with_cert_resolver(own.clone());
+        let acceptors = AnyName {
+            authorities,
+            algorithms: provider.signature_verification_algorithms,
+        };
+        let mut dialling = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(acceptors))
+            .with_client_cert_resolver(own);
+        // Links last long, and each new one is to check the certificates.
+        accepting.send_tls13_tickets = 0;
+        dialling.resumption = Resumption::disabled();
+        Ok(Mutual {
+            acceptor: Arc::new(accepting).into(),
+            connector: Arc::new(dialling).into(),
+        })
+    }
+}
+
+/// Returns the check of those who connect.
+fn verifier(
+    provider: &Arc<CryptoProvider>,
+    authorities: Option<Arc<RootCertStore>>,
+    asked: ClientCertificates,
+) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {
+    if asked == ClientCertificates::No {
+        return Ok(WebPkiClientVerifier::no_client_auth());
+    }
+    let authorities = authorities.ok_or(CertificateError::NoAuthority)?;
+    let mut builder = WebPkiClientVerifier::builder_with_provider(authorities, provider.clone());
+    if asked == ClientCertificates::Optional {
+        builder = builder.allow_unauthenticated();
+    }
+    builder.build().map_err(|_| CertificateError::NoAuthority)
+}
+
+/// Checks all of a certificate but its names. Nodes dial addresses, which change; the handshake within TLS tells which
+/// node answers.
+#[derive(Debug)]
+struct AnyName {
+    authorities: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for AnyName {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        verify_server_cert_signed_by_trust_anchor(
+            &ParsedCertificate::try_from(certificate)?,
+            &self.authorities,
+            intermediates,
+            now,
+            self.algorithms.all,
+        )?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

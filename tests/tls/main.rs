@@ -1,0 +1,15 @@
+//! TLS with real processes: clients, certificates that are replaced or unfit, and links between nodes.
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod certificates;
+mod client;
+mod connections;
+
+use common::{Server, wait_until};
+
+/// Waits until the server has logged these words.
+fn wait_for_log(server: &Server, words: &str) {
+    wait_until(words, || server.log_tail().contains(words));
+}
