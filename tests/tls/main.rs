@@ -2,10 +2,14 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../start/process.rs"]
+#[allow(dead_code, reason = "these tests use a part of it")]
+mod process;
 
 mod certificates;
 mod client;
 mod connections;
+mod nodes;
 
 use common::{Server, wait_until};
 

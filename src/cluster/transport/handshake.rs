@@ -12,11 +12,12 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use super::Shared;
+use super::encryption::{self, ReadHalf, WriteHalf};
 use super::error::Ended;
 use super::stream::{FrameReader, Silence};
 use super::traffic::Traffic;
 use crate::config::doors;
-use crate::seams::{OwnedWriteHalf, TcpStream};
+use crate::seams::TcpStream;
 
 /// A peer whose handshake succeeded.
 #[derive(Clone, Debug)]
@@ -33,7 +34,7 @@ pub(super) struct PeerIdentity {
 pub(super) struct Opened {
     pub(super) peer: PeerIdentity,
     pub(super) reader: FrameReader,
-    pub(super) writer: OwnedWriteHalf,
+    pub(super) writer: WriteHalf,
 }
 
 /// Connects to an address and performs the handshake. `expected` is the node that should answer
@@ -52,7 +53,8 @@ pub(super) async fn dial(
     let stream = timeout(limit, connect(shared, address))
         .await
         .map_err(|_| Ended::Handshake)??;
-    shake(shared, stream, address, traffic, async |line| {
+    let halves = encrypt(shared, stream, address, Side::Dialler).await?;
+    shake(shared, halves, address, traffic, async |line| {
         line.dial(shared, expected, purpose).await
     })
     .await
@@ -78,7 +80,8 @@ pub(super) async fn accept(
     traffic: &Traffic,
     admit: impl AsyncFnOnce(&PeerIdentity) -> Result<(), Ended>,
 ) -> Result<Opened, Ended> {
-    shake(shared, stream, address, traffic, async |line| {
+    let halves = encrypt(shared, stream, address, Side::Acceptor).await?;
+    shake(shared, halves, address, traffic, async |line| {
         if !shared.options.permits(address) {
             return Err(Ended::Refusing(loopback_only()));
         }
@@ -94,16 +97,34 @@ fn loopback_only() -> Refusal {
     )
 }
 
+/// Performs the handshake of TLS, if the nodes use it, within a time limit of its own.
+async fn encrypt(
+    shared: &Shared,
+    stream: TcpStream,
+    address: SocketAddr,
+    side: Side,
+) -> Result<(ReadHalf, WriteHalf), Ended> {
+    stream.set_nodelay(true)?;
+    let certificates = shared.options.certificates.as_deref();
+    let wrapped = encryption::wrap(certificates, stream.into_split(), side, address.ip());
+    let wrapped = timeout(shared.options.handshake_timeout, wrapped).await;
+    let halves = wrapped
+        .map_err(|_| Ended::Handshake)?
+        .map_err(encryption::explain);
+    if let Err(Ended::Refusing(refusal)) = &halves {
+        shared.refusing(address, refusal);
+    }
+    halves
+}
+
 /// Runs one side's steps within the time limit. If they end in a refusal, tells the peer.
 async fn shake(
     shared: &Shared,
-    stream: TcpStream,
+    (read, writer): (ReadHalf, WriteHalf),
     address: SocketAddr,
     traffic: &Traffic,
     steps: impl AsyncFnOnce(&mut Line) -> Result<PeerIdentity, Ended>,
 ) -> Result<Opened, Ended> {
-    stream.set_nodelay(true)?;
-    let (read, writer) = stream.into_split();
     let mut line = Line {
         reader: FrameReader::new(read),
         writer,
@@ -123,6 +144,8 @@ async fn shake(
                 writer: line.writer,
             })
         }
+        // A dialler learns only here that its certificate is refused.
+        Ok(Err(Ended::Io(error))) => Err(encryption::explain(error)),
         Ok(Err(ended)) => {
             if let Ended::Refusing(refusal) = &ended {
                 shared.refusing(address, refusal);
@@ -142,7 +165,7 @@ async fn shake(
 /// A connection during its handshake.
 struct Line<'a> {
     reader: FrameReader,
-    writer: OwnedWriteHalf,
+    writer: WriteHalf,
     traffic: &'a Traffic,
     silence: Silence,
 }
@@ -154,7 +177,12 @@ impl Line<'_> {
             bytes.extend_from_slice(&PREAMBLE);
         }
         frame::encode(kind, 0, 0, body, &mut bytes);
-        self.writer.write_all(&bytes).await?;
+        self.write(&bytes).await
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), Ended> {
+        self.writer.write_all(bytes).await?;
+        self.writer.flush().await?;
         self.traffic.add_sent(bytes.len());
         Ok(())
     }
@@ -235,8 +263,7 @@ impl Line<'_> {
         admit: impl AsyncFnOnce(&PeerIdentity) -> Result<(), Ended>,
     ) -> Result<PeerIdentity, Ended> {
         // Sent first, so that the peer can read any refusal as part of this protocol.
-        self.writer.write_all(&PREAMBLE).await?;
-        self.traffic.add_sent(PREAMBLE.len());
+        self.write(&PREAMBLE).await?;
         self.reader.preamble(self.traffic, &self.silence).await?;
         let hello = self.hear(Kind::Hello).await?;
         let versions = &shared.options.versions;

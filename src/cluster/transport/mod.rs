@@ -4,6 +4,7 @@
 //! own runtime, so that a node that is busy with clients still answers its peers at once.
 
 mod datagrams;
+mod encryption;
 mod error;
 mod handshake;
 mod inbound;

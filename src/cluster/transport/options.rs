@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::internal::{NEWEST_VERSION, OLDEST_VERSION, Secret, frame};
@@ -9,6 +10,7 @@ use coterie_protocol::{ClusterId, NodeId, Partitions};
 
 use crate::clock::Clock;
 use crate::config::doors::Door;
+use crate::tls::Certificates;
 
 /// Settings of a [`Transport`](super::Transport).
 #[derive(Clone, Debug)]
@@ -22,6 +24,8 @@ pub struct Options {
     pub advertise: Option<SocketAddr>,
     /// The cluster secret. Without one, the node communicates over loopback addresses only.
     pub secret: Option<Secret>,
+    /// Certificates for mutual TLS on all connections. `None`: they are not encrypted. Datagrams never are.
+    pub certificates: Option<Arc<Certificates>>,
     /// Cluster that the node belongs to. 0 for none: the node can then only ask to join one.
     pub cluster: ClusterId,
     /// Id of this node.
@@ -66,7 +70,7 @@ pub struct Options {
     pub backoff_limit: Duration,
     /// A simulated network that takes the place of sockets.
     #[cfg(test)]
-    pub(super) wires: Option<std::sync::Arc<dyn super::simulated::Wires>>,
+    pub(super) wires: Option<Arc<dyn super::simulated::Wires>>,
 }
 
 impl Options {
@@ -91,6 +95,7 @@ impl Options {
             source: None,
             advertise: None,
             secret: None,
+            certificates: None,
             cluster,
             node,
             partitions,

@@ -1,5 +1,6 @@
 //! Reading and writing frames on a socket.
 
+use std::io;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -8,10 +9,10 @@ use coterie_protocol::internal::{Frame, PREAMBLE, Reason, Refusal, Scan, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::encryption::{self, ReadHalf, WriteHalf};
 use super::error::Ended;
 use super::output::Output;
 use super::traffic::Traffic;
-use crate::seams::{OwnedReadHalf, OwnedWriteHalf};
 
 /// Minimum and maximum of the buffer space that is reserved for one read, in bytes.
 const ROOM: std::ops::RangeInclusive<usize> = 16 << 10..=1 << 20;
@@ -40,7 +41,7 @@ impl Silence {
 
 /// The receiving half of a connection.
 pub(super) struct FrameReader {
-    half: OwnedReadHalf,
+    half: ReadHalf,
     buffer: BytesMut,
     /// Maximum size of a frame's body, in bytes. Larger frames are refused.
     pub(super) body_limit: usize,
@@ -48,7 +49,7 @@ pub(super) struct FrameReader {
 
 impl FrameReader {
     /// Creates a reader with the size limit of the handshake.
-    pub(super) fn new(half: OwnedReadHalf) -> FrameReader {
+    pub(super) fn new(half: ReadHalf) -> FrameReader {
         FrameReader {
             half,
             buffer: BytesMut::new(),
@@ -66,7 +67,11 @@ impl FrameReader {
     ) -> Result<(), Ended> {
         let trusted = self.buffer.len().clamp(*ROOM.start(), *ROOM.end());
         self.buffer.reserve(missing.clamp(*ROOM.start(), trusted));
-        let count = self.half.read_buf(&mut self.buffer).await?;
+        let count = match self.half.read_buf(&mut self.buffer).await {
+            // How TLS reports that the peer has closed its socket.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            read => read?,
+        };
         if count == 0 {
             return Err(Ended::ByPeer);
         }
@@ -84,10 +89,11 @@ impl FrameReader {
         loop {
             let compared = self.buffer.len().min(PREAMBLE.len());
             if self.buffer[..compared] != PREAMBLE[..compared] {
-                return Err(Ended::Refusing(Refusal::new(
-                    Reason::Garbage,
-                    "what arrived is not Coterie's internal protocol",
-                )));
+                let other = "what arrived is not Coterie's internal protocol";
+                let refusal = encryption::unexpected(&self.buffer);
+                return Err(refusal
+                    .unwrap_or_else(|| Refusal::new(Reason::Garbage, other))
+                    .into());
             }
             if compared == PREAMBLE.len() {
                 let _ = self.buffer.split_to(compared);
@@ -152,7 +158,7 @@ impl FrameReader {
 /// Sends everything that is queued, in one write each time, until the queue is closed and empty.
 pub(super) async fn write_queued(
     output: &Output,
-    half: &mut OwnedWriteHalf,
+    half: &mut WriteHalf,
     traffic: &Traffic,
     stuck_after: Duration,
 ) -> Ended {
@@ -160,7 +166,7 @@ pub(super) async fn write_queued(
     while output.take(&mut buffer).await {
         let mut sent = 0;
         while sent < buffer.len() {
-            match timeout(stuck_after, half.write(&buffer[sent..])).await {
+            match timeout(stuck_after, write_some(half, &buffer[sent..])).await {
                 Ok(Ok(0)) => return Ended::ByPeer,
                 Ok(Ok(count)) => {
                     sent += count;
@@ -173,6 +179,13 @@ pub(super) async fn write_queued(
         }
     }
     Ended::Here
+}
+
+/// Sends some of the bytes, and returns how many. None of these waits in the half afterwards.
+async fn write_some(half: &mut WriteHalf, bytes: &[u8]) -> io::Result<usize> {
+    let count = half.write(bytes).await?;
+    half.flush().await?;
+    Ok(count)
 }
 
 /// Closes the queue, and gives the writer time to finish and the peer time to read (each up to [`LINGER`]).

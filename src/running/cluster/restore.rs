@@ -100,7 +100,7 @@ async fn other_addresses(dispatch: &Dispatch) -> Vec<SocketAddr> {
     let mut addresses: Vec<_> = dispatch.early_callers.lock().values().copied().collect();
     let config = dispatch.node.config.load_full();
     for name in &config.join {
-        addresses.extend(search::places(name, config.bind_source_addr).await);
+        addresses.extend(search::places(name, &dispatch.node).await);
     }
     addresses
 }

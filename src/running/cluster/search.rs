@@ -4,7 +4,7 @@
 //! Nodes tell each other their addresses in each handshake. Members also tell each other which nodes they are connected
 //! to, and the nodes in `join` are asked, too.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use coterie_protocol::NodeId;
 use super::seed::Seed;
 use super::upkeep::Upkeep;
 use crate::cluster::transport::{Service, Transport};
+use crate::node::Node;
 
 /// Interval at which the search checks for missing members.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -48,7 +49,7 @@ pub(super) async fn search(upkeep: Upkeep) {
         }
         let config = upkeep.cluster.node.config.load_full();
         if let Some(name) = config.join.get(turn % config.join.len().max(1)) {
-            ask(transport, name, config.bind_source_addr).await;
+            ask(transport, name, &upkeep.cluster.node).await;
         }
     }
 }
@@ -72,8 +73,8 @@ fn take_in(transport: &Transport, answer: &[u8]) {
 }
 
 /// Asks a node in `join`. The handshake alone tells both sides each other's address.
-async fn ask(transport: &Arc<Transport>, name: &str, source: Option<IpAddr>) {
-    for address in places(name, source).await {
+async fn ask(transport: &Arc<Transport>, name: &str, node: &Node) {
+    for address in places(name, node).await {
         if address == transport.advertised() {
             continue;
         }
@@ -88,8 +89,8 @@ async fn ask(transport: &Arc<Transport>, name: &str, source: Option<IpAddr>) {
 
 /// Returns the addresses where a node may listen for others: the one that it reports, which may be outdated, and the
 /// default one.
-pub(super) async fn places(name: &str, source: Option<IpAddr>) -> Vec<SocketAddr> {
-    let Ok(seed) = Seed::find(name, source).await else {
+pub(super) async fn places(name: &str, node: &Node) -> Vec<SocketAddr> {
+    let Ok(seed) = Seed::find(name, node).await else {
         return Vec::new();
     };
     let mut places = vec![seed.internal, seed.usual()];

@@ -1,15 +1,18 @@
 //! A node to join, given by its address for clients. Finds its address for other nodes, and whether it is a Coterie
 //! node.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::lookup_host;
+use tokio::time::timeout;
 
 use super::ClusterError;
 use crate::config::doors::connect;
+use crate::node::Node;
 use crate::node::cluster_view::INTERNAL_PORT_DISTANCE;
+use crate::tls::Failure;
 
 /// Timeout of one question.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
@@ -30,12 +33,12 @@ pub(super) struct Seed {
 impl Seed {
     /// Finds the node whose clients connect to `name`, by asking it. If it can't be asked, for example because it needs
     /// a password, its port for nodes is assumed to be the one for clients + 10000.
-    pub(super) async fn find(name: &str, source: Option<IpAddr>) -> Result<Seed, ClusterError> {
+    pub(super) async fn find(name: &str, node: &Node) -> Result<Seed, ClusterError> {
         let unresolved = || ClusterError::Address(name.to_owned());
         let mut addresses = lookup_host(name).await.map_err(|_| unresolved())?;
         let clients = addresses.next().ok_or_else(unresolved)?;
         let is_found = |answer: &[u8]| parse(answer, clients).is_some();
-        let answer = ask(source, clients, QUESTION, is_found).await;
+        let answer = ask(node, clients, QUESTION, is_found).await;
         let answers = answer.is_some();
         let told = answer.and_then(|answer| parse(&answer, clients));
         Ok(Seed {
@@ -51,9 +54,9 @@ impl Seed {
     }
 
     /// Returns the name and version of the server if it is not a Coterie node and reports them.
-    pub(super) async fn stranger(&self, source: Option<IpAddr>) -> Option<String> {
+    pub(super) async fn stranger(&self, node: &Node) -> Option<String> {
         let question = b"*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n";
-        stranger(&ask(source, self.clients, question, is_whole).await?)
+        stranger(&ask(node, self.clients, question, is_whole).await?)
     }
 }
 
@@ -63,26 +66,48 @@ fn usual(clients: SocketAddr) -> SocketAddr {
     SocketAddr::new(clients.ip(), port.unwrap_or(0))
 }
 
-/// Sends a request and returns the reply as received so far, once that is enough or is an error.
+/// Asks the server at an address. If it hangs up and this node has certificates, the port may be one for TLS.
 async fn ask(
-    source: Option<IpAddr>,
+    node: &Node,
     address: SocketAddr,
     question: &[u8],
     is_enough: impl Fn(&[u8]) -> bool,
 ) -> Option<Vec<u8>> {
+    let source = node.config.load().bind_source_addr;
     let asked = async {
-        let mut stream = connect(source, address).await.ok()?;
-        stream.write_all(question).await.ok()?;
-        let mut answer = Vec::new();
-        while !(is_enough(&answer) || answer.starts_with(b"-") && is_whole(&answer)) {
-            let count = stream.read_buf(&mut answer).await.ok()?;
-            if count == 0 || answer.len() > ANSWER_BYTES_MAX {
-                return None;
-            }
+        let stream = connect(source, address).await.ok()?;
+        if let Some(answer) = exchange(stream, question, &is_enough).await {
+            return Some(answer);
         }
-        Some(answer)
+        let certificates = node.certificates.get()?;
+        let stream = connect(source, address).await.ok()?;
+        let stream = certificates.connect_node(address.ip(), stream).await;
+        let stream = stream.inspect_err(|error| {
+            if let Some(failure) = Failure::of(error) {
+                tracing::warn!(%address, "no TLS with a node in 'join': {failure}");
+            }
+        });
+        exchange(stream.ok()?, question, &is_enough).await
     };
-    tokio::time::timeout(ASK_WITHIN, asked).await.ok()?
+    timeout(ASK_WITHIN, Box::pin(asked)).await.ok()?
+}
+
+/// Sends a request and returns the reply as received so far, once that is enough or is an error.
+async fn exchange(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    question: &[u8],
+    is_enough: impl Fn(&[u8]) -> bool,
+) -> Option<Vec<u8>> {
+    stream.write_all(question).await.ok()?;
+    stream.flush().await.ok()?;
+    let mut answer = Vec::new();
+    while !(is_enough(&answer) || answer.starts_with(b"-") && is_whole(&answer)) {
+        let count = stream.read_buf(&mut answer).await.ok()?;
+        if count == 0 || answer.len() > ANSWER_BYTES_MAX {
+            return None;
+        }
+    }
+    Some(answer)
 }
 
 /// Returns whether this is a complete reply: a line, or a bulk string of the announced length.

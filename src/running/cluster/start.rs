@@ -141,7 +141,7 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
     }
     let is_member = TopologyHandle::exists(&directory);
     let must = is_member || !config.join.is_empty() || config.cluster_port != 0;
-    let client_port = config.port;
+    let client_port = config.client_port();
     if client_port == 0 && config.cluster_port == 0 {
         return if config.join.is_empty() {
             Ok(None)
@@ -214,7 +214,8 @@ fn transport_options(
     own: NodeId,
     description: &Description,
 ) -> Result<transport::Options, ClusterError> {
-    let port = cluster_view::internal_port(config, config.port).ok_or(ClusterError::Port)?;
+    let port =
+        cluster_view::internal_port(config, config.client_port()).ok_or(ClusterError::Port)?;
     let secret = secret(config)?;
     let partitions = node.engine.store().layout();
     let internal = description.internal;
@@ -228,6 +229,9 @@ fn transport_options(
     // Room for the largest record and its framing.
     options.node_body_limit = wal::MAX_PAYLOAD + (1 << 20);
     options.secret = secret;
+    if config.tls_cluster {
+        options.certificates = node.certificates.get().cloned();
+    }
     options.clock = node.clock().clone();
     // Reconnects sooner than TCP would retransmit what was lost in a short network failure.
     options.broken_after = BROKEN_AFTER;
@@ -290,7 +294,7 @@ fn warn_if_unreachable(internal: SocketAddr, listen: &[Door]) {
 
 /// Returns this node's description for the topology.
 fn describe(config: &Config) -> Description {
-    let mut member = cluster_view::own_member(config, config.port);
+    let mut member = cluster_view::own_member(config, config.client_port());
     let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
     if !has_secret && !member.internal.ip().is_loopback() {
         // Without a secret, only loopback addresses are of use.
@@ -529,8 +533,8 @@ impl Begin {
 
     /// Makes one attempt to join through one node.
     async fn ask_to_join(&self, name: &str, body: &[u8]) -> Result<Joined, ClusterError> {
-        let source = self.config.bind_source_addr;
-        let seed = Seed::find(name, source).await?;
+        let node = &self.dispatch.node;
+        let seed = Seed::find(name, node).await?;
         let deadline = std::time::Instant::now() + JOIN_ATTEMPT;
         let transport = &self.transport;
         let called = transport.call_address(seed.internal, Service::Join, body, deadline);
@@ -540,7 +544,7 @@ impl Begin {
             Err(error) if !seed.answers || matches!(error, CallError::Refused(_)) => {
                 Err(ClusterError::Unreachable { address, error })
             }
-            Err(error) => Err(match seed.stranger(source).await {
+            Err(error) => Err(match seed.stranger(node).await {
                 Some(server) => ClusterError::Stranger { address, server },
                 None => ClusterError::Silent {
                     address,
