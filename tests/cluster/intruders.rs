@@ -177,6 +177,19 @@ struct State {
 }
 
 impl State {
+    /// Waits until it has stayed the same for a second: the topology changes a few more times after a join.
+    fn at_rest(cluster: &Cluster, nodes: &[usize]) -> State {
+        cluster.eventually(|| {
+            let before = State::of(cluster, nodes).epochs;
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            match State::of(cluster, nodes).epochs {
+                after if after == before => Ok(()),
+                after => Err(format!("the epochs went from {before:?} to {after:?}")),
+            }
+        });
+        State::of(cluster, nodes)
+    }
+
     fn of(cluster: &Cluster, nodes: &[usize]) -> State {
         let said = |field: &str| {
             let nodes = nodes.iter();
@@ -218,7 +231,7 @@ impl Guarded {
         let joiner = newcomer();
         let (_, host) = Dialler::shake(address, VERSIONS, &joiner, &secret).expect("welcome");
         Guarded {
-            before: State::of(&cluster, &[0, 1]),
+            before: State::at_rest(&cluster, &[0, 1]),
             cluster,
             secret,
             address,
