@@ -23,6 +23,7 @@ PROGRAMS = Path(os.environ["PROGRAMS"]).resolve()
 PATH = f"{PROGRAMS}:{HERE / 'container'}:{os.environ['PATH']}"
 PASSWORD = "a password"
 PATIENCE_SECONDS = 120
+FOUNDING = {"FOUND_CLUSTER": "yes"}
 
 Environment = dict[str, str]
 
@@ -143,7 +144,7 @@ class Containers(Processes):
     def test_compose_forms_a_cluster_that_outlives_its_addresses_and_a_volume(self) -> None:
         services = load("compose.yaml")["services"].values()
         nodes = [(it["command"], dict.fromkeys(it["environment"], PASSWORD)) for it in services]
-        started = self.start_all(nodes)
+        started = self.start_all([(command, given | FOUNDING) for command, given in nodes])
         self.wait_until_healthy(started[2][0])
         eventually("a key is set", lambda: self.ask(started[1][0], "SET", "key", "kept") == "OK")
         for _, process in started:
@@ -166,7 +167,7 @@ class Containers(Processes):
         environment = {it["name"]: it.get("value", PASSWORD) for it in container["env"]}
         environment["COTERIE_CLUSTER_ANNOUNCE_IP"] = "127.0.0.1"
         commands = [[word.replace("$(POD_NAME)", f"coterie-{n}") for word in container["command"]] for n in range(spec["replicas"])]
-        for node, _ in self.start_all([(command, environment) for command in commands]):
+        for node, _ in self.start_all([(command, environment | FOUNDING) for command in commands]):
             self.wait_until_healthy(node)
             for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
                 url = f"http://127.0.0.1:{node['COTERIE_HTTP_PORT']}{container[probe]['httpGet']['path']}"

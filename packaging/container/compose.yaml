@@ -1,4 +1,5 @@
-# Three nodes on the ports 7001 to 7003 of this machine. Set PASSWORD and CLUSTER_SECRET first.
+# Three nodes on the ports 7001 to 7003 of this machine. Set PASSWORD and CLUSTER_SECRET, and for the first start
+# FOUND_CLUSTER=yes.
 name: coterie
 
 x-node: &node
@@ -8,6 +9,7 @@ x-node: &node
     COTERIE_REQUIREPASS: ${PASSWORD:?the password of clients}
     COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
     COTERIE_CLUSTER_SECRET: ${CLUSTER_SECRET:?the secret that nodes share}
+    FOUND_CLUSTER: ${FOUND_CLUSTER:-no}
 
 services:
   one:

@@ -1,4 +1,5 @@
-# Three nodes. Clients connect to the service `coterie`. Needs a secret `coterie` with `password` and `cluster-secret`.
+# Three nodes. Clients connect to the service `coterie`. Needs a secret `coterie` with `password` and `cluster-secret`, and
+# until the three are ready for the first time a config map `coterie` with `found-cluster: "yes"`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -48,6 +49,8 @@ spec:
               valueFrom: {secretKeyRef: {name: coterie, key: password}}
             - name: COTERIE_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: coterie, key: cluster-secret}}
+            - name: FOUND_CLUSTER
+              valueFrom: {configMapKeyRef: {name: coterie, key: found-cluster, optional: true}}
             - {name: COTERIE_HTTP_BIND, value: "*"}
             - {name: COTERIE_HTTP_PORT, value: "9121"}
           ports:
