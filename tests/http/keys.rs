@@ -112,3 +112,15 @@ fn any_node_shows_the_keys_of_all() {
     }
     assert_eq!(found, keys);
 }
+
+#[test]
+fn of_large_elements_only_a_few_are_read() {
+    let (server, site) = crate::site::server(&[]);
+    let (mut client, large) = (server.connect(), "x".repeat(3 << 20));
+    for _ in 0..10 {
+        client.call(&["RPUSH", "list", &large]);
+    }
+    let list = value(&site, b"list");
+    assert_eq!(list["size"], 10);
+    assert_eq!(list["rows"].as_array().map(Vec::len), Some(3));
+}

@@ -17,6 +17,10 @@ use crate::http::visitor::Visitor;
 
 /// Number of elements shown of a value; also about the number of keys in one answer.
 const ROWS: usize = 100;
+/// Bytes of elements after which no further one is read.
+const READ_BYTES_MAX: usize = 8 << 20;
+/// No range of a stream can begin after this id.
+const LAST_ID: &str = "18446744073709551615-18446744073709551615";
 /// Number of bytes shown of a string.
 const STRING_BYTES: usize = 64 * 1024;
 /// Number of fields shown of a stream's entry.
@@ -54,7 +58,7 @@ pub async fn keys(
     let searching = async move {
         let pattern = search.pattern.as_deref().unwrap_or("*").as_bytes();
         let cursor = search.cursor.as_deref().unwrap_or("0").as_bytes();
-        let (names, cursor) = scan(&mut visitor, &[b"SCAN"], cursor, pattern).await?;
+        let (names, cursor) = scan(&mut visitor, cursor, pattern).await?;
         let keys: Vec<Value> = names.iter().map(key).collect();
         Ok(Json(
             json!({ "keys": keys, "cursor": text(&cursor, SHOWN_BYTES) }),
@@ -69,18 +73,24 @@ fn key(name: &Frame) -> Value {
     json!({ "name": shown(name), "id": id })
 }
 
-/// Repeats a command of the `SCAN` family until it has found enough. Returns what it found, and its last cursor.
+/// Repeats `SCAN` until it has found enough. Returns what it found, and its last cursor.
 async fn scan(
     visitor: &mut Visitor,
-    command: &[&[u8]],
     cursor: &[u8],
     pattern: &[u8],
 ) -> Result<(Vec<Frame>, Vec<u8>), Refusal> {
     let (mut found, mut cursor) = (Vec::new(), cursor.to_vec());
     let count = ROWS.to_string();
     for _ in 0..STEPS_MAX {
-        let options: [&[u8]; 5] = [&cursor, b"MATCH", pattern, b"COUNT", count.as_bytes()];
-        let reply = visitor.call(&[command, &options].concat()).await?;
+        let words: [&[u8]; 6] = [
+            b"SCAN",
+            &cursor,
+            b"MATCH",
+            pattern,
+            b"COUNT",
+            count.as_bytes(),
+        ];
+        let reply = visitor.call(&words).await?;
         let [next, step] = elements(&reply) else {
             break;
         };
@@ -120,42 +130,75 @@ async fn beginning(
     kind: &str,
     key: &[u8],
 ) -> Result<(&'static str, Vec<Vec<String>>), Refusal> {
-    let (count, last) = (ROWS.to_string(), (ROWS - 1).to_string());
-    let (count, last) = (count.as_bytes(), last.as_bytes());
-    Ok(match kind {
+    let measure = match kind {
         "string" => {
             let end = (STRING_BYTES - 1).to_string();
             let head = visitor
                 .call(&[b"GETRANGE", key, b"0", end.as_bytes()])
                 .await?;
-            ("STRLEN", vec![vec![text(bytes(&head), STRING_BYTES)]])
+            return Ok(("STRLEN", vec![vec![text(bytes(&head), STRING_BYTES)]]));
         }
-        "list" => {
-            let reply = visitor.call(&[b"LRANGE", key, b"0", last]).await?;
-            ("LLEN", rows(elements(&reply), 1))
-        }
-        "set" => {
-            let (members, _) = scan(visitor, &[b"SSCAN", key], b"0", b"*").await?;
-            ("SCARD", rows(&members, 1))
-        }
-        "hash" => {
-            let (pairs, _) = scan(visitor, &[b"HSCAN", key], b"0", b"*").await?;
-            ("HLEN", rows(&pairs, 2))
-        }
-        "zset" => {
-            let reply = visitor
-                .call(&[b"ZRANGE", key, b"0", last, b"WITHSCORES"])
-                .await?;
-            ("ZCARD", rows(elements(&reply), 2))
-        }
-        "stream" => {
-            let reply = visitor
-                .call(&[b"XRANGE", key, b"-", b"+", b"COUNT", count])
-                .await?;
-            ("XLEN", elements(&reply).iter().filter_map(entry).collect())
-        }
+        "list" => "LLEN",
+        "set" => "SCARD",
+        "hash" => "HLEN",
+        "zset" => "ZCARD",
+        "stream" => "XLEN",
         _ => return Err(Refusal::NoKey),
-    })
+    };
+    // One element at a time, since each may be large.
+    let (mut all, mut next, mut read) = (Vec::new(), Some("0".to_owned()), 0);
+    for _ in 0..STEPS_MAX {
+        let Some(place) = next.filter(|_| all.len() < ROWS && read < READ_BYTES_MAX) else {
+            break;
+        };
+        let reply = visitor.call(&request(kind, key, place.as_bytes())).await?;
+        read += size(&reply);
+        next = take(kind, &reply, &mut all);
+    }
+    all.truncate(ROWS);
+    Ok((measure, all))
+}
+
+/// Returns the request for the element of a collection at an index, a cursor or an id.
+fn request<'a>(kind: &str, key: &'a [u8], place: &'a [u8]) -> Vec<&'a [u8]> {
+    match kind {
+        "list" => vec![b"LRANGE", key, place, place],
+        "zset" => vec![b"ZRANGE", key, place, place, b"WITHSCORES"],
+        "set" => vec![b"SSCAN", key, place, b"COUNT", b"1"],
+        "hash" => vec![b"HSCAN", key, place, b"COUNT", b"1"],
+        _ => vec![b"XRANGE", key, place, b"+", b"COUNT", b"1"],
+    }
+}
+
+/// Adds the rows in the reply to [`request`]. Returns the place of the next one; `None` at the end.
+fn take(kind: &str, reply: &Frame, all: &mut Vec<Vec<String>>) -> Option<String> {
+    let width = if matches!(kind, "hash" | "zset") {
+        2
+    } else {
+        1
+    };
+    match (kind, elements(reply)) {
+        (_, []) => None,
+        ("set" | "hash", [cursor, cells]) => {
+            all.extend(rows(elements(cells), width));
+            Some(shown(cursor)).filter(|cursor| cursor != "0")
+        }
+        ("stream", [only]) => {
+            let row = entry(only)?;
+            let next = (row[0] != LAST_ID).then(|| format!("({}", row[0]));
+            all.push(row);
+            next
+        }
+        (_, cells) => {
+            all.extend(rows(cells, width));
+            Some(all.len().to_string())
+        }
+    }
+}
+
+/// Returns the bytes of all strings in a reply.
+fn size(reply: &Frame) -> usize {
+    bytes(reply).len() + elements(reply).iter().map(size).sum::<usize>()
 }
 
 fn rows(cells: &[Frame], width: usize) -> Vec<Vec<String>> {
