@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: [&str; 27] = [
+const LAYERS: [&str; 28] = [
     "simulation",
     "main",
     "embed",

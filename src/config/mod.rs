@@ -216,7 +216,7 @@ impl Config {
     /// Returns whether the node needs certificates.
     #[must_use]
     pub fn uses_tls(&self) -> bool {
-        self.tls_port != 0 || self.tls_cluster
+        self.tls_port != 0 || self.tls_cluster || self.tls_http
     }
 
     /// Returns the port for clients that a cluster knows this node by: `port`, or `tls-port` if that is the only one or

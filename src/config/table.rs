@@ -151,6 +151,8 @@ parameters! {
         /// Use TLS on the connections between nodes, which show each other their certificates; the same on all nodes.
         /// Clients are then told the tls-port of nodes that have one.
         tls_cluster: bool = "no", Kind::Bool, Settled;
+        /// Use TLS on the http-port, with the same certificates and the same tls-auth-clients.
+        tls_http: bool = "no", Kind::Bool, Settled;
     }
     "Limits of clients" {
         /// Largest bulk string in a request, and largest string value, in bytes.

@@ -13,13 +13,14 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::HttpError;
 use crate::config::Config;
 use crate::config::descriptors::HTTP_CONNECTIONS_MAX;
 use crate::config::doors::{self, Door};
+use crate::tls::Certificates;
 
 /// Pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -55,7 +56,11 @@ pub fn bind(config: &Config) -> Result<Vec<std::net::TcpListener>, HttpError> {
 
 /// Accepts connections for ever. At the limit the oldest one is closed, so that idle clients can't lock a health check
 /// out.
-pub(super) async fn accept(listener: Arc<TcpListener>, routes: Router) {
+pub(super) async fn accept(
+    listener: Arc<TcpListener>,
+    routes: Router,
+    certificates: Option<Arc<Certificates>>,
+) {
     let mut open: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
         let accepted = listener.accept().await.and_then(|(stream, peer)| {
@@ -78,7 +83,19 @@ pub(super) async fn accept(listener: Arc<TcpListener>, routes: Router) {
             // Its descriptor is free only once the task has ended.
             let _aborted = oldest.await;
         }
-        open.push_back(tokio::spawn(serve(stream, ends, routes.clone())));
+        let routes = routes.clone();
+        open.push_back(match certificates.clone() {
+            Some(certificates) => tokio::spawn(serve_tls(stream, ends, routes, certificates)),
+            None => tokio::spawn(serve(stream, ends, routes)),
+        });
+    }
+}
+
+async fn serve_tls(stream: TcpStream, ends: Ends, routes: Router, certificates: Arc<Certificates>) {
+    let shaken = tokio::time::timeout(HEAD_WITHIN, certificates.acceptor().accept(stream)).await;
+    match shaken.unwrap_or_else(|late| Err(late.into())) {
+        Ok(stream) => serve(stream, ends, routes).await,
+        Err(error) => tracing::debug!(peer = %ends.peer, %error, "no TLS with a client of HTTP"),
     }
 }
 

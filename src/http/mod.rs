@@ -76,14 +76,16 @@ impl Http {
             history: History::default(),
         });
         let routes = routes(site.clone());
+        let certificates = node.certificates.get();
+        let certificates = certificates.filter(|_| node.config.load().tls_http);
         // The sockets belong to the runtime that they are registered in.
         let entered = serving.handle().enter();
         for listener in listeners {
             tracing::info!(address = %listener.local_addr()?, "serving HTTP");
             let listener = Arc::new(tokio::net::TcpListener::from_std(listener)?);
-            let routes = routes.clone();
+            let (routes, certificates) = (routes.clone(), certificates.cloned());
             tokio::spawn(lasting("accept-http", move || {
-                listener::accept(listener.clone(), routes.clone())
+                listener::accept(listener.clone(), routes.clone(), certificates.clone())
             }));
         }
         tokio::spawn(lasting("sample-load", move || page::sample(site.clone())));

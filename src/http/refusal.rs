@@ -20,6 +20,11 @@ pub enum Refusal {
          'cluster-announce-hostname'. Use one of these, or set a password."
     )]
     ForeignHost,
+    #[error(
+        "Clients of this node need a certificate, which plain HTTP can't show. Set 'tls-http', or log in \
+         as a user with a password."
+    )]
+    Unproven,
     #[error("This needs the right to run {0}, which this user lacks.")]
     Rights(String),
     #[error("The parameter '{0}' is not valid.")]
@@ -42,7 +47,9 @@ impl IntoResponse for Refusal {
                 let headers = [(header::WWW_AUTHENTICATE, challenge)];
                 return (StatusCode::UNAUTHORIZED, headers, text).into_response();
             }
-            Refusal::Protected | Refusal::ForeignHost | Refusal::Rights(_) => StatusCode::FORBIDDEN,
+            Refusal::Protected | Refusal::Unproven | Refusal::ForeignHost | Refusal::Rights(_) => {
+                StatusCode::FORBIDDEN
+            }
             Refusal::Parameter(_) => StatusCode::BAD_REQUEST,
             Refusal::NoKey => StatusCode::NOT_FOUND,
             Refusal::Late => StatusCode::SERVICE_UNAVAILABLE,

@@ -16,6 +16,7 @@ use super::refusal::Refusal;
 use crate::acl::DEFAULT_USER;
 use crate::commands::session::Session;
 use crate::commands::{check_rights, log_in, perform, table};
+use crate::config::ClientCertificates;
 use crate::node::Node;
 use crate::node::clients::Client;
 
@@ -34,8 +35,13 @@ impl FromRequestParts<Arc<Site>> for Visitor {
         if let Some(header) = parts.headers.get(header::AUTHORIZATION) {
             visitor.log_in(header).ok_or(Refusal::Login)?;
         }
-        match visitor.session.needs_password() {
-            true => Err(Refusal::Login),
+        if visitor.session.needs_password() {
+            return Err(Refusal::Login);
+        }
+        let config = site.node.config.load();
+        let is_guarded = config.port == 0 && config.tls_auth_clients == ClientCertificates::Yes;
+        match config.tls_port != 0 && is_guarded && !config.tls_http && !visitor.has_password() {
+            true => Err(Refusal::Unproven),
             false => Ok(visitor),
         }
     }
@@ -74,14 +80,17 @@ impl Visitor {
         log_in(&self.node, session, auth.request(), name, password).ok()
     }
 
+    fn has_password(&self) -> bool {
+        let user = self.session.origin.user.as_ref();
+        user.is_some_and(|account| !account.user().no_password)
+    }
+
     /// Refuses a request that may come from another site's script, whose name was made to resolve to this node (DNS
     /// rebinding). Such a script knows no password, but it can name a user who needs none.
     pub fn check_host(&self, headers: &HeaderMap) -> Result<(), Refusal> {
-        let user = self.session.origin.user.as_ref();
-        let has_password = user.is_some_and(|account| !account.user().no_password);
         let announced = &self.node.config.load().cluster_announce_hostname;
         let host = headers.get(header::HOST);
-        match has_password || host.is_some_and(|host| is_own(host, announced)) {
+        match self.has_password() || host.is_some_and(|host| is_own(host, announced)) {
             true => Ok(()),
             false => Err(Refusal::ForeignHost),
         }

@@ -9,7 +9,7 @@ use rustls::crypto::{
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{
@@ -47,10 +47,13 @@ impl Sides {
         let provider = Arc::new(ring::default_provider());
         let own = Arc::new(SingleCertAndKey::from(contents.identity(&provider)?));
         let authorities = contents.authorities()?.map(Arc::new);
-        let clients = ServerConfig::builder_with_provider(provider.clone())
+        let mut clients = ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier(&provider, authorities.clone(), asked)?)
             .with_cert_resolver(own.clone());
+        // A resumed session would not notice that its certificate has expired.
+        clients.session_storage = Arc::new(NoServerSessionStorage {});
+        clients.send_tls13_tickets = 0;
         let nodes = authorities.map(|authorities| Mutual::new(provider, own, authorities));
         Ok(Sides {
             clients: Arc::new(clients).into(),

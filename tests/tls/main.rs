@@ -9,6 +9,7 @@ mod process;
 mod certificates;
 mod client;
 mod connections;
+mod http;
 mod nodes;
 
 use common::{Server, wait_until};

@@ -149,6 +149,11 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
             Err(ClusterError::Port)
         };
     }
+    let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
+    if config.port == 0 && !config.tls_cluster && !has_secret && !must {
+        // Its port for nodes would let any process of this machine in without a certificate.
+        return Ok(None);
+    }
     let started = start_on(node, &config, directory);
     match started {
         Ok(cluster) => Ok(Some(cluster)),
@@ -515,6 +520,12 @@ impl Begin {
                     Ok(joined) => {
                         tracing::info!(cluster = %joined.topology.cluster, seed = name, "joined the cluster");
                         return Ok(joined);
+                    }
+                    // Containers have a name only while they run.
+                    Err(error @ ClusterError::Address(_))
+                        if self.config.join.len() > 1 && Instant::now() < give_up =>
+                    {
+                        error.to_string()
                     }
                     Err(error) if error.is_final() || Instant::now() >= give_up => {
                         return Err(error);
