@@ -98,6 +98,7 @@ const KEYLESS: &[&str] = &[
     "SAVE",
     "SCAN",
     "SCRIPT",
+    "SENTINEL",
     "SHUTDOWN",
     "SLOWLOG",
     "SWAPDB",
