@@ -295,39 +295,42 @@ fn pages_lost_in_a_power_failure_are_cut_but_synced_ones_are_missed() {
 
 #[test]
 fn recycled_segments_resurrect_nothing() {
-    let directory = tempfile::tempdir().unwrap();
-    let (log, recovery) = Log::open(options(directory.path(), Durability::Os), START).unwrap();
-    drop(recovery);
-    let mut kept = Vec::new();
-    for round in 0..12_u64 {
-        for n in 0..400 {
-            let version = round * 400 + n;
-            let end = append(
-                &log,
-                version,
-                &vec![version as u8; 150 + round as usize * 8],
-            );
-            kept.push((end, version));
+    // Only `Always` is sure to leave the old records in a recycled segment: a fast log blanks them otherwise.
+    for durability in [Durability::Os, Durability::Always] {
+        let directory = tempfile::tempdir().unwrap();
+        let (log, _) = Log::open(options(directory.path(), durability), START).unwrap();
+        let mut kept = Vec::new();
+        // The preparer races with the removal, so it is open which rounds end in a recycled segment.
+        let mut rounds_in_recycled = 0;
+        for round in 0..200_u64 {
+            let payload = vec![0xAB; 150 + round as usize % 12 * 8];
+            for version in round * 400..(round + 1) * 400 {
+                kept.push((append(&log, version, &payload), version));
+            }
+            let end = log.appended();
+            log.wait_until_durable(end).unwrap();
+            log.remove_before(end).unwrap();
+            kept.retain(|(offset, _)| offset.segment() >= end.segment());
+            let copy = snapshot(directory.path());
+            let bytes = fs::read(segment(copy.path(), end.segment())).unwrap();
+            let has_old_records = bytes[end.position() as usize..]
+                .windows(100)
+                .any(|window| window == [0xAB; 100]);
+            if bytes[32] == 1 && (has_old_records || durability == Durability::Os) {
+                rounds_in_recycled += 1;
+            }
+            let start = LogOffset::new(end.segment(), 0);
+            let (_log, recovery) = Log::open(options(copy.path(), Durability::Os), start).unwrap();
+            let expected: Vec<_> = kept.iter().map(|(_, version)| *version).collect();
+            assert_eq!(versions(&recovery), expected);
+            assert_eq!(recovery.torn_tail(), None);
+            if rounds_in_recycled == 8 {
+                break;
+            }
         }
-        let end = log.appended();
-        log.wait_until_durable(end).unwrap();
-        assert!(log.durable() >= end);
-        log.remove_before(end).unwrap();
-        kept.retain(|(offset, _)| offset.segment() >= end.segment());
-        // The record that starts in the current segment's first bytes may have been cut off `kept`.
-        let copy = snapshot(directory.path());
-        let start = LogOffset::new(end.segment(), 0);
-        let (_log, recovery) = Log::open(options(copy.path(), Durability::Os), start).unwrap();
-        let expected: Vec<_> = kept.iter().map(|(_, version)| *version).collect();
-        assert_eq!(versions(&recovery), expected);
-        assert_eq!(recovery.torn_tail(), None);
+        assert_eq!(rounds_in_recycled, 8, "{durability:?}");
+        assert!(log.status().segments <= 4, "{:?}", log.status());
     }
-    assert!(log.appended().segment() > 8, "{}", log.appended());
-    assert!(log.status().segments <= 4, "{:?}", log.status());
-    let recycled = (1..=log.appended().segment()).filter(|&number| {
-        fs::read(segment(directory.path(), number)).is_ok_and(|bytes| bytes[32] == 1)
-    });
-    assert!(recycled.count() > 0);
 }
 
 #[test]
