@@ -1,11 +1,12 @@
 //! Retention of old segments: those that are held are not removed, and those that are being read are not overwritten.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
 use super::log::{Log, Shared};
 use super::offset::LogOffset;
-use super::segment::SEGMENT_HEADER_BYTES;
+use super::segment::{SEGMENT_HEADER_BYTES, free_name, segment_name};
 
 /// Holds and open readers, which keep segments from being removed or recycled.
 pub(crate) struct Retention {
@@ -108,6 +109,45 @@ impl Log {
             id
         };
         Hold { shared, id }
+    }
+
+    /// Removes the segments before `offset`, which a checkpoint covers, and keeps some of them for reuse. Segments that
+    /// are not durable yet or that are held ([`Log::hold`]) stay. Returns the number of removed segments. Does I/O.
+    ///
+    /// # Errors
+    ///
+    /// An error from the file system; some segments may have been removed by then.
+    pub fn remove_before(&self, offset: LogOffset) -> io::Result<usize> {
+        let shared = self.shared();
+        let limit = offset.segment().min(shared.marks.durable().segment());
+        let mut catalog = shared.catalog.lock();
+        let limit = shared.retention.lock().give_up(limit);
+        let old: Vec<_> = catalog
+            .segments
+            .range(..limit)
+            .map(|(&n, &bytes)| (n, bytes))
+            .collect();
+        for &(number, bytes) in &old {
+            let path = shared.directory.join(segment_name(number));
+            // A segment that is still being read may be unlinked, but not overwritten.
+            let read = self.readers.strong_count() > 0 || shared.retention.lock().is_open(number);
+            let reusable = bytes == shared.segment_bytes && !read;
+            let is_wanted = catalog.free.len() < catalog.free_limit;
+            if reusable && is_wanted && shared.leaves_enough().unwrap_or(true) {
+                let free = shared.directory.join(free_name(number));
+                shared.files.rename(&path, &free)?;
+                catalog.free.push(free);
+            } else {
+                shared.files.remove(&path)?;
+            }
+            catalog.segments.remove(&number);
+        }
+        if !old.is_empty() {
+            shared.files.sync_directory(&shared.directory)?;
+            // The preparer may have waited for space.
+            shared.prepare.notify_one();
+        }
+        Ok(old.len())
     }
 
     /// Returns the start of the oldest segment that is kept.
