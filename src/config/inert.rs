@@ -244,7 +244,6 @@ pub(super) static INERT: &[Parameter] = inert! {
     "tls-dh-params-file" = "", Kind::Text, Live;
     "tls-key-file-pass" = "", Kind::Text, Live;
     "tls-prefer-server-ciphers" = "no", Kind::Bool, Live;
-    "tls-protocols" = "", Kind::Text, Live;
     "tls-session-cache-size" = "20480", natural(), Live;
     "tls-session-cache-timeout" = "300", natural(), Live;
     "tls-session-caching" = "yes", Kind::Bool, Live;

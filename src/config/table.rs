@@ -148,6 +148,8 @@ parameters! {
         tls_ca_cert_file: Option<std::path::PathBuf> = "", Kind::File, Live;
         /// Whether clients must show a certificate of one of these authorities, may do so, or are not asked.
         tls_auth_clients: ClientCertificates = "yes", Kind::Keyword(ClientCertificates::WORDS), Live;
+        /// Versions of TLS that clients may use: "TLSv1.2", "TLSv1.3", or both if it is empty.
+        tls_protocols: String = "", Kind::Text, Live;
         /// Use TLS on the connections between nodes, which show each other their certificates; the same on all nodes.
         /// Clients are then told the tls-port of nodes that have one.
         tls_cluster: bool = "no", Kind::Bool, Settled;

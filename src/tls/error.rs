@@ -12,6 +12,9 @@ pub enum CertificateError {
     /// Certificates of peers are to be checked, and there is nothing to check them against.
     #[error("TLS needs 'tls-ca-cert-file', unless 'tls-auth-clients' and 'tls-cluster' are no")]
     NoAuthority,
+    /// `tls-protocols` names an unknown version, or only obsolete ones.
+    #[error("'tls-protocols' must name TLSv1.2, TLSv1.3 or both")]
+    Protocols,
     /// A setting holds a certificate or key itself.
     #[error("'{0}' takes the path of a file, not its content")]
     NoPath(&'static str),
@@ -22,7 +25,7 @@ pub enum CertificateError {
         setting: &'static str,
         /// Its path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// Its flaw.
         flaw: Flaw,
     },
     /// The library refuses the combination.
@@ -30,7 +33,7 @@ pub enum CertificateError {
     Library(#[from] rustls::Error),
 }
 
-/// What is wrong with a file.
+/// The reason why a file is unfit.
 #[derive(Debug, thiserror::Error)]
 pub enum Flaw {
     /// The operating system refuses it.

@@ -8,7 +8,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
-use rustls::{Error, RootCertStore};
+use rustls::version::{TLS12, TLS13};
+use rustls::{Error, RootCertStore, SupportedProtocolVersion};
 
 use super::error::{CertificateError, Flaw};
 use crate::config::{ClientCertificates, Config};
@@ -22,6 +23,7 @@ pub(super) struct Settings {
     key: Named,
     authorities: Option<Named>,
     pub(super) client_certificates: ClientCertificates,
+    pub(super) versions: Vec<&'static SupportedProtocolVersion>,
 }
 
 /// The files as they were at one time.
@@ -63,6 +65,7 @@ impl Settings {
             key,
             authorities,
             client_certificates: config.tls_auth_clients,
+            versions: versions(&config.tls_protocols)?,
         })
     }
 
@@ -72,6 +75,27 @@ impl Settings {
             key: self.key.read()?,
             authorities: self.authorities.as_ref().map(Named::read).transpose()?,
         })
+    }
+}
+
+/// Reads `tls-protocols`.
+fn versions(text: &str) -> Result<Vec<&'static SupportedProtocolVersion>, CertificateError> {
+    if text.is_empty() {
+        return Ok(vec![&TLS13, &TLS12]);
+    }
+    let mut versions = Vec::new();
+    for word in text.split_ascii_whitespace() {
+        match word.to_ascii_lowercase().as_str() {
+            "tlsv1.2" => versions.push(&TLS12),
+            "tlsv1.3" => versions.push(&TLS13),
+            // Files written for Redis may list these beside the others.
+            "tlsv1" | "tlsv1.1" => {}
+            _ => return Err(CertificateError::Protocols),
+        }
+    }
+    match versions.is_empty() {
+        true => Err(CertificateError::Protocols),
+        false => Ok(versions),
     }
 }
 

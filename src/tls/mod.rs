@@ -27,11 +27,11 @@ pub struct Certificates {
     origin: Mutex<Origin>,
 }
 
-/// What the certificates in force were made from.
+/// The settings and files that the certificates in force were made from.
 struct Origin {
     settings: Settings,
     contents: Contents,
-    /// What is wrong with the files now, so that it is logged once.
+    /// The present flaw of the files, so that it is logged once.
     complaint: Option<String>,
 }
 
@@ -79,7 +79,7 @@ impl Certificates {
         if contents == origin.contents {
             return contents.chain().map(drop);
         }
-        let sides = Sides::new(&contents, origin.settings.client_certificates)?;
+        let sides = Sides::new(&contents, &origin.settings)?;
         self.sides.store(Arc::new(sides));
         origin.contents = contents;
         tracing::info!("{RENEWED}");
@@ -132,7 +132,7 @@ const RENEWED: &str = "the certificates were read again: new connections use the
 fn load(config: &Config) -> Result<(Sides, Origin), CertificateError> {
     let settings = Settings::of(config)?;
     let contents = settings.read()?;
-    let sides = Sides::new(&contents, settings.client_certificates)?;
+    let sides = Sides::new(&contents, &settings)?;
     let origin = Origin {
         settings,
         contents,

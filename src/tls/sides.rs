@@ -1,4 +1,4 @@
-//! What a node shows and demands in a handshake: with a client, and on either side of a link between nodes.
+//! Configures handshakes: with a client, and on either side of a link between nodes.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use rustls::{
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::error::CertificateError;
-use super::files::Contents;
+use super::files::{Contents, Settings};
 use crate::config::ClientCertificates;
 
 /// All sides that a node takes in handshakes.
@@ -36,10 +36,8 @@ pub(super) struct Mutual {
 }
 
 impl Sides {
-    pub(super) fn new(
-        contents: &Contents,
-        asked: ClientCertificates,
-    ) -> Result<Sides, CertificateError> {
+    pub(super) fn new(contents: &Contents, settings: &Settings) -> Result<Sides, CertificateError> {
+        let asked = settings.client_certificates;
         #[allow(
             deprecated,
             reason = "ring lacks post-quantum key exchange, but builds without cmake"
@@ -48,7 +46,7 @@ impl Sides {
         let own = Arc::new(SingleCertAndKey::from(contents.identity(&provider)?));
         let authorities = contents.authorities()?.map(Arc::new);
         let mut clients = ServerConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()?
+            .with_protocol_versions(&settings.versions)?
             .with_client_cert_verifier(verifier(&provider, authorities.clone(), asked)?)
             .with_cert_resolver(own.clone());
         // A resumed session would not notice that its certificate has expired.

@@ -104,6 +104,11 @@ impl Process {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
+    #[allow(dead_code, reason = "only the tests of TLS use it")]
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         kill_process(pid.expect("a process id"), signal).expect("the process is ours");

@@ -6,13 +6,16 @@ use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
+};
 
 use crate::common::{DEADLINE, Identity, Protocol, Reply, encode_command, split_line};
 
 pub struct Client {
     pub stream: StreamOwned<ClientConnection, TcpStream>,
     received: Vec<u8>,
+    config: Arc<ClientConfig>,
 }
 
 pub fn certificate(path: &str) -> CertificateDer<'static> {
@@ -27,12 +30,22 @@ impl Client {
 
     /// Connects to a server with a certificate of `authority`.
     pub fn open(port: u16, authority: &str, identity: Option<&Identity>) -> Client {
+        Client::speaking(rustls::DEFAULT_VERSIONS, port, authority, identity)
+    }
+
+    /// As [`open`](Self::open), with only these versions of TLS.
+    pub fn speaking(
+        versions: &[&'static SupportedProtocolVersion],
+        port: u16,
+        authority: &str,
+        identity: Option<&Identity>,
+    ) -> Client {
         let mut trusted = RootCertStore::empty();
         trusted.add(certificate(authority)).expect("an authority");
         #[allow(deprecated, reason = "the server's own cryptography")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(versions)
             .expect("a version")
             .with_root_certificates(trusted);
         let config = match identity {
@@ -43,14 +56,24 @@ impl Client {
                 builder.with_client_auth_cert(chain, key).expect("a pair")
             }
         };
+        Client::with(Arc::new(config), port)
+    }
+
+    /// Opens another connection, which resumes this one's session if the server allows it.
+    pub fn again(&self, port: u16) -> Client {
+        Client::with(self.config.clone(), port)
+    }
+
+    fn with(config: Arc<ClientConfig>, port: u16) -> Client {
         let host = Ipv4Addr::LOCALHOST;
-        let session = ClientConnection::new(Arc::new(config), host.into()).expect("a session");
+        let session = ClientConnection::new(config.clone(), host.into()).expect("a session");
         let socket = TcpStream::connect((host, port)).expect("a connection");
         socket.set_read_timeout(Some(DEADLINE)).expect("a socket");
         socket.set_write_timeout(Some(DEADLINE)).expect("a socket");
         Client {
             stream: StreamOwned::new(session, socket),
             received: Vec::new(),
+            config,
         }
     }
 

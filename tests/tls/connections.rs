@@ -2,6 +2,8 @@
 
 use std::io::Read;
 
+use rustls::version::{TLS12, TLS13};
+
 use crate::client::Client;
 use crate::common::{Authority, Connection, Identity, Protocol, Reply, encode_command, wait_until};
 use crate::wait_for_log;
@@ -136,4 +138,39 @@ fn the_ports_are_settled_at_the_start() {
     }
     let told = format!("tcp_port:{}\r", server.port());
     assert!(plain.run("INFO server").text().contains(&told));
+}
+
+#[test]
+fn tls_protocols_decides_which_versions_are_spoken() {
+    let authority = Authority::new("ours");
+    let identity = authority.issue("node");
+    let (server, port) = identity.serve(&[("tls-protocols", "TLSv1.3")]);
+    let open = |version| Client::speaking(&[version], port, &identity.authority, Some(&identity));
+    let served = || [&TLS12, &TLS13].map(|version| open(version).is_served());
+    assert_eq!(served(), [false, true]);
+    let mut plain = server.connect();
+    let mut set = |words| plain.run(&format!("CONFIG SET tls-protocols \"{words}\""));
+    assert!(set("TLSv1.1 tlsv1.2").is_ok());
+    assert_eq!(served(), [true, false]);
+    for unfit in ["TLSv1.1", "TLSv1.3 SSLv3", " "] {
+        assert!(set(unfit).to_string().contains("must name TLSv1.2"));
+    }
+    assert_eq!(served(), [true, false]);
+    assert!(set("").is_ok());
+    assert_eq!(served(), [true, true]);
+}
+
+#[test]
+fn sessions_are_not_resumed() {
+    let authority = Authority::new("ours");
+    let identity = authority.issue("node");
+    let (_server, port) = identity.serve(&[]);
+    for version in [&TLS12, &TLS13] {
+        let mut first = Client::speaking(&[version], port, &identity.authority, Some(&identity));
+        assert!(first.is_served());
+        let mut second = first.again(port);
+        assert!(second.is_served());
+        let kind = second.stream.conn.handshake_kind();
+        assert_eq!(kind, Some(rustls::HandshakeKind::Full), "{version:?}");
+    }
 }

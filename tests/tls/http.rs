@@ -4,7 +4,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::client::Client;
-use crate::common::{Authority, free_port};
+use crate::common::{Authority, free_port, wait_until};
+use crate::nodes::without_plain_port;
 
 const REQUEST: &[u8] = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
@@ -31,4 +32,18 @@ fn tls_http_serves_only_those_with_a_certificate() {
     assert!(asked(Some(&trusted)).contains("redis_up 1"));
     assert_eq!(asked(None), "");
     assert!(!plain(port).contains("redis_up"));
+}
+
+#[test]
+fn plain_http_is_no_way_around_certificates() {
+    let authority = Authority::new("ours");
+    let (identity, port) = (authority.issue("node"), free_port());
+    let server = without_plain_port(&identity, &format!("--http-port {port}"));
+    wait_until("HTTP is served", || {
+        TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    assert!(plain(port).starts_with("HTTP/1.1 403"));
+    let mut client = Client::new(server.port, &identity);
+    assert!(client.run("CONFIG SET tls-auth-clients optional").is_ok());
+    assert!(plain(port).contains("redis_up 1"));
 }

@@ -1,6 +1,7 @@
 //! Clusters whose nodes speak TLS with each other.
 
 use std::fs;
+use std::process::Command;
 
 use crate::client::Client;
 use crate::common::{Authority, Cluster, Identity, Link, Setup, wait_until};
@@ -93,15 +94,21 @@ fn a_node_with_tls_does_not_join_a_cluster_without() {
     cluster.wait_for_log(0, &["the peer speaks tls"]);
 }
 
-/// Starts a node without a plain port, and waits until it serves.
+/// Starts a node of a cluster without a plain port, and waits until it serves.
 fn only_tls(identity: &Identity, more: &str) -> Process {
+    let port = free_port();
+    let flags =
+        format!("--cluster-port {port} --tls-cluster yes --redirect moved --replicas 1 {more}");
+    without_plain_port(identity, &flags)
+}
+
+/// Starts a server without a plain port, and waits until it serves.
+pub fn without_plain_port(identity: &Identity, more: &str) -> Process {
     let files = identity
         .flags()
         .map(|(name, path)| format!("--{name} {path}"));
     let words = format!(
-        "--port 0 --tls-port {{port}} --cluster-port {} --tls-cluster yes {} --redirect moved --replicas 1 \
-         --partitions 4 --log-segment-size 4mb {more}",
-        free_port(),
+        "--port 0 --tls-port {{port}} {} --partitions 4 --log-segment-size 4mb {more}",
         files.join(" ")
     );
     let process = Process::spawn(&words, &[], "");
@@ -126,4 +133,20 @@ fn nodes_without_a_plain_port_find_each_other_and_redirect_to_tls() {
         replies.any(|reply| reply.is_error("MOVED") && reply.to_string().contains(&there))
     });
     assert!(Client::new(second.port, &identity).is_served());
+}
+
+#[test]
+fn a_server_that_demands_certificates_has_no_port_for_nodes_unless_told() {
+    let authority = Authority::new("ours");
+    let identity = authority.issue("node");
+    let listening = |more: &str| {
+        let server = without_plain_port(&identity, &format!("--bind 127.0.0.1 {more}"));
+        let sockets = Command::new("ss").arg("-Hltnp").output().expect("ss");
+        let owner = format!("pid={},", server.id());
+        String::from_utf8_lossy(&sockets.stdout)
+            .matches(&owner)
+            .count()
+    };
+    assert_eq!(listening(""), 1);
+    assert_eq!(listening(&format!("--cluster-port {}", free_port())), 2);
 }
