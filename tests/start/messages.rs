@@ -56,3 +56,17 @@ fn data_of_redis_is_not_passed_over_in_silence() {
     let quiet = Process::start("--port {port} --dir data", &[], "");
     assert!(!quiet.log().contains("data of redis-server"));
 }
+
+#[test]
+fn a_join_goes_on_past_a_name_that_does_not_resolve() {
+    let first = Process::start("--port {port} --partitions 4", &[], "");
+    // An empty label fails without a question to a name server.
+    let seeds = format!("no..name:6379 127.0.0.1:{}", first.port);
+    let words = format!("--port {{port}} --partitions 4 --join {seeds}");
+    let log = Process::start(&words, &[], "").log();
+    assert!(
+        log.contains("not joined yet") && log.contains("no..name"),
+        "{log}"
+    );
+    assert!(log.contains("joined the cluster"), "{log}");
+}
