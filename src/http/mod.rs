@@ -55,7 +55,7 @@ pub enum HttpError {
     Thread(#[from] io::Error),
 }
 
-/// What all requests share.
+/// State that all requests share.
 struct Site {
     node: Arc<Node>,
     data: DataThread,

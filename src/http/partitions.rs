@@ -8,7 +8,7 @@ use crate::cluster::replication::ordered::Leader;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 
-/// Who orders the changes of a partition.
+/// The leader of a partition, as this node knows it.
 #[derive(Clone, Copy)]
 pub struct Lead {
     /// `None` during an election, or if too few replicas can be reached.

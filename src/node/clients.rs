@@ -33,7 +33,7 @@ pub struct Client {
     pub active_ms: AtomicU64,
     /// Sizes of its buffers.
     pub buffers: Buffers,
-    /// What it has sent and received.
+    /// Counts of the bytes and commands that it has sent and received.
     pub traffic: Traffic,
     /// Messages to the client besides replies (pub/sub, invalidations).
     pub outbox: Outbox,

@@ -24,7 +24,7 @@ const FAREWELL_WITHIN: Duration = Duration::from_secs(1);
 /// Shortest time between two warnings of the same kind of failure.
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
-/// What the connections of the TLS port share.
+/// State that the connections of the TLS port share.
 pub struct Encryption {
     certificates: Arc<Certificates>,
     /// When each kind of failure was last warned of. A client that retries in a loop must not flood the log.

@@ -1,4 +1,4 @@
-//! Who may see what: logins, rules of users, foreign names, secrets.
+//! Access to the HTTP port: logins, rules of users, foreign names, secrets.
 
 use crate::site::server;
 

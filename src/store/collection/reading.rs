@@ -192,7 +192,7 @@ impl Collection {
                     None => read(entry, added.take(entry.key()).is_none()),
                 });
         }
-        // What is left of them was removed before the walk got there.
+        // The remaining ones were removed before the walk got there.
         reading.from.is_some()
             || changed.drain(|old| read(old, true))
             || added.drain(|name| read(name, false))
