@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::io::Write as _;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use coterie::config::{Config, Loaded, logging};
 use coterie::running::Running;
@@ -55,9 +56,11 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     let running = Running::start(config)?;
     let node = running.node().clone();
     node.set_log_control(log_control.clone());
+    node.allow_restart();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let _pid_file = service::tell_ready(&node.config.load());
+    let signalled = node.clone();
     tokio::spawn(async move {
         loop {
             let name = tokio::select! {
@@ -69,9 +72,18 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
                 }
             };
             tracing::info!(signal = name, "asked to stop");
-            node.stop(false);
+            signalled.stop(false);
         }
     });
     running.until_stopped().await?;
+    if node.wants_restart() {
+        // The last steps have blocked this thread. A signal that came meanwhile must still cancel the restart.
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    if node.wants_restart() {
+        tracing::info!("starting again");
+        let Err(error) = service::start_again(&node.config.load());
+        return Err(format!("can't start again: {error}").into());
+    }
     Ok(())
 }

@@ -1,14 +1,19 @@
 //! Running as a service: in the background, under a supervisor such as systemd, and with a PID file.
 
+use std::convert::Infallible;
 use std::env;
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Seek as _, Write as _};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::config::{Config, Supervisor};
 
@@ -56,6 +61,21 @@ pub fn detach(config: &Config) -> io::Result<()> {
         }
         error => Err(io::Error::other(error.to_owned())),
     }
+}
+
+/// Replaces this process by a new start of its command line. The process id stays, so a supervisor sees no end. The
+/// program is looked up by its name again, which finds one that was upgraded.
+///
+/// # Errors
+/// The program can't be executed.
+pub fn start_again(config: &Config) -> io::Result<Infallible> {
+    // Settings that came from the standard input can't be read from there twice.
+    let mut input = File::from(memfd_create("settings", MemfdFlags::CLOEXEC)?);
+    input.write_all(config.input())?;
+    input.rewind()?;
+    let mut words = env::args_os();
+    let program = words.next().ok_or(io::ErrorKind::NotFound)?;
+    Err(Command::new(program).args(words).stdin(input).exec())
 }
 
 /// Starts a new session, without the terminal, in a process that [`detach`] has started.

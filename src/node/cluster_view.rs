@@ -137,6 +137,8 @@ pub struct PeerView {
     /// Approximate number of bytes of this node's log that it has not acknowledged; `None` if it has acknowledged
     /// nothing yet.
     pub behind_bytes: Option<u64>,
+    /// Whether it needs a new copy of a partition that this node leads.
+    pub needs_copies: bool,
     /// Whether there is a connection to it.
     pub connected: bool,
     /// When the connection was opened, Unix milliseconds.

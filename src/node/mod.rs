@@ -170,6 +170,10 @@ pub struct Node {
     place: OnceLock<ClusterPlace>,
     log_control: OnceLock<LogControl>,
     phase: watch::Sender<Phase>,
+    /// Whether the program around this node can start it again.
+    can_restart: AtomicBool,
+    /// Whether the last request to stop was one to start again.
+    wants_restart: AtomicBool,
     failure: OnceLock<String>,
     is_removed: AtomicBool,
     clock: Clock,
@@ -237,6 +241,8 @@ impl Node {
             place: OnceLock::new(),
             log_control: OnceLock::new(),
             phase: watch::Sender::new(Phase::Running),
+            can_restart: AtomicBool::new(false),
+            wants_restart: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_removed: AtomicBool::new(false),
             clock,
@@ -474,15 +480,38 @@ impl Node {
         (counters.bytes_received, counters.bytes_sent)
     }
 
-    /// Asks the node to stop, after a checkpoint if `checkpoint` is set.
+    /// Asks the node to stop, after a checkpoint if `checkpoint` is set. Cancels a restart that is under way.
     pub fn stop(&self, checkpoint: bool) {
         self.phase.send_if_modified(|phase| {
+            self.wants_restart.store(false, Ordering::Relaxed);
             let running = *phase == Phase::Running;
             if running {
                 *phase = Phase::Stopping { checkpoint };
             }
             running
         });
+    }
+
+    /// Notes that the program around this node starts it again if it [wants that](Self::wants_restart).
+    pub fn allow_restart(&self) {
+        self.can_restart.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks the node to stop and start again. Returns false if nobody would start it, or if it stops already.
+    pub fn restart(&self) -> bool {
+        self.phase.send_if_modified(|phase| {
+            let begins = *phase == Phase::Running && self.can_restart.load(Ordering::Relaxed);
+            if begins {
+                self.wants_restart.store(true, Ordering::Relaxed);
+                *phase = Phase::Stopping { checkpoint: false };
+            }
+            begins
+        })
+    }
+
+    /// Returns whether the node stops in order to start again.
+    pub fn wants_restart(&self) -> bool {
+        self.wants_restart.load(Ordering::Relaxed)
     }
 
     /// Stops the node because of an unrecoverable failure.

@@ -78,3 +78,45 @@ fn without_a_supervisor_it_starts_all_the_same() {
         process.log().contains("NOTIFY_SOCKET")
     });
 }
+
+#[test]
+fn a_restart_keeps_the_process_and_reads_the_settings_again() {
+    let files = [("settings", "maxclients 77\n")];
+    let input = "port {port}\ndir data\nlog-segment-size 4mb\n";
+    let process = Process::start("settings -", &files, input);
+    let process_id = |client: &mut Connection| {
+        let info = client.run("INFO server").text();
+        let line = info.lines().find(|line| line.starts_with("process_id:"));
+        line.expect("the process id").to_owned()
+    };
+    let mut client = process.connect().expect("it listens");
+    let before = process_id(&mut client);
+    assert!(client.run("SET key kept").is_ok());
+    assert!(
+        client
+            .run("COTERIE.NODE RESTART")
+            .is_error("ERR 256 partitions")
+    );
+    assert!(
+        client
+            .run("COTERIE.NODE RESTART NOW")
+            .is_error("ERR syntax")
+    );
+
+    std::fs::write(process.directory.path().join("settings"), "maxclients 78\n").expect("a file");
+    wait_until("it stops", || {
+        // It refuses until its start is complete.
+        !client
+            .try_run("COTERIE.NODE RESTART FORCE")
+            .is_ok_and(|it| it.is_error("ERR"))
+    });
+    wait_until("it has the new setting", || {
+        let reply = process
+            .connect()
+            .and_then(|mut it| it.try_run("CONFIG GET maxclients").ok());
+        reply.is_some_and(|it| it.items()[1].text() == "78")
+    });
+    let mut client = process.connect().expect("it listens");
+    assert_eq!(client.run("GET key").text(), "kept");
+    assert_eq!(process_id(&mut client), before);
+}

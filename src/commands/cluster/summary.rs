@@ -101,9 +101,10 @@ pub fn text(view: &ClusterView) -> String {
     for (id, peer) in &view.peers {
         let answers = u8::from(peer.answers);
         let behind = peer.behind_bytes.map_or(-1, |bytes| bytes as i64);
+        let needs_copies = u8::from(peer.needs_copies);
         field(
             &format!("coterie_peer_{id}"),
-            &format_args!("answers={answers},behind_bytes={behind}"),
+            &format_args!("answers={answers},behind_bytes={behind},needs_copies={needs_copies}"),
         );
     }
     text

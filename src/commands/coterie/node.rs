@@ -18,6 +18,9 @@ const HELP: &[&str] = &[
     "    Remove a node from the cluster that is drained or permanently lost.",
     "REPLACE <old-node-id> <new-node-id>",
     "    Give the partitions of a node to another member, which takes its place.",
+    "RESTART [FORCE]",
+    "    Stop this node in order, and start it again with its command line. With FORCE,",
+    "    also if partitions can't be used without it.",
     "RESUME <node-id>",
     "    Cancel an unfinished drain or replacement: the node gets partitions again.",
     "An id can be abbreviated to its first digits, four at least.",
@@ -36,6 +39,27 @@ pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
 pub fn drain(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let id = member(&ClusterView::of(call.node), call.request.arg(2))?;
     super::propose(call, Proposal::Drain(id))
+}
+
+pub fn restart(call: &mut Control<'_, '_>) -> CommandResult {
+    let is_forced = match call.request.len() {
+        2 => false,
+        3 if call.request.arg(2).eq_ignore_ascii_case(b"force") => true,
+        _ => return Err(CommandError::Syntax),
+    };
+    let needing = ClusterView::of(call.node).needing_own();
+    if needing > 0 && !is_forced {
+        return Err(CommandError::err(format_args!(
+            "{needing} partitions have too few replicas without this node"
+        )));
+    }
+    if !call.node.restart() {
+        return Err(CommandError::err(
+            "This node stops already, or is part of another program",
+        ));
+    }
+    call.reply.ok();
+    Ok(())
 }
 
 pub fn resume(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

@@ -153,6 +153,14 @@ const NODE: &[CommandSpec] = &[
         ],
     ),
     command(
+        "coterie.node|restart",
+        -2,
+        Handler::Control(super::node::restart),
+        CHANGES.union(Flags::NO_MULTI),
+        "Stops this node in order, and starts it again.",
+        &[Argument::word("force", "FORCE").optional()],
+    ),
+    command(
         "coterie.node|resume",
         3,
         Handler::Deferred(super::node::resume),

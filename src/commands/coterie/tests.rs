@@ -71,6 +71,19 @@ impl Drop for Server {
 }
 
 #[test]
+fn a_restart_needs_a_program_that_starts_again_and_yields_to_a_stop() {
+    const RESTART: &str = "COTERIE.NODE RESTART FORCE";
+    let mut server = Server::new(Config::default());
+    assert!(server.text(RESTART).contains("part of another program"));
+    server.node.allow_restart();
+    assert_eq!(server.text(RESTART), "+OK\r\n");
+    assert!(server.node.wants_restart());
+    server.node.stop(false);
+    assert!(server.text(RESTART).contains("stops already"));
+    assert!(!server.node.wants_restart());
+}
+
+#[test]
 fn clients_see_a_cluster_when_it_ever_had_two_members_or_is_called_one() {
     let mut config = Config::default();
     let mut alone = Server::new(config.clone());

@@ -4,7 +4,7 @@
 use coterie_protocol::{DatabaseId, NodeId, PartitionId, Quorum};
 
 use super::{ClusterView, Liveness};
-use crate::cluster::topology::{MemberState, Placement};
+use crate::cluster::topology::{MemberState, Placement, Policy};
 
 /// Availability of a partition, for databases with the same policy as database 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,6 +79,26 @@ impl ClusterView {
         reach.filter(|reach| *reach != Liveness::Down).count()
     }
 
+    /// Returns the number of partitions in which some database has no quorum without this node, even if all others
+    /// answer.
+    pub fn needing_own(&self) -> usize {
+        let topology = &self.topology;
+        let needs_own = |placement: &Placement, policy: &Policy| {
+            let replicas = placement.read_set(policy.replicas.into());
+            let quorums = [policy.read_quorum, policy.write_quorum];
+            let takes_all = quorums
+                .iter()
+                .any(|it| it.of(replicas.len()) >= replicas.len());
+            replicas.contains(&self.own)
+                && (replicas.len() == 1 || takes_all && !policy.sloppy_quorum)
+        };
+        let is_needing = |placement: &&Placement| {
+            let mut policies = topology.policies.values().chain([&topology.default_policy]);
+            policies.any(|policy| needs_own(placement, policy))
+        };
+        topology.placements.iter().filter(is_needing).count()
+    }
+
     /// Returns the number of partitions with fewer answering replicas than the policy asks for, as far as there are
     /// enough members to hold them.
     pub fn under_replicated(&self) -> usize {
@@ -137,6 +157,20 @@ mod tests {
         let [reads, writes] = served(&five);
         assert_eq!(reads, [true; 4]);
         assert_eq!(writes, [false, true, true, false]);
+    }
+
+    #[test]
+    fn a_node_is_needed_where_a_quorum_takes_all_replicas() {
+        let needing = [1, 2, 3].map(|nodes| view(nodes, 4).needing_own());
+        assert_eq!(needing, [4, 4, 0]);
+        let mut four = view(4, 4);
+        let mut policy = four.topology.default_policy;
+        policy.write_quorum = Quorum::All;
+        topology(&mut four).policies.insert(DatabaseId(7), policy);
+        assert_eq!(four.needing_own(), 3, "it holds three of the partitions");
+        policy.sloppy_quorum = true;
+        topology(&mut four).policies.insert(DatabaseId(7), policy);
+        assert_eq!(four.needing_own(), 0);
     }
 
     #[test]
