@@ -24,6 +24,7 @@ mod policies;
 mod registers;
 mod replies;
 mod reports;
+mod restarts;
 mod sketches;
 mod status;
 mod streams;

@@ -34,7 +34,7 @@ enum Command {
     /// Shows the health, nodes and partitions of a cluster
     #[command(subcommand)]
     Cluster(cluster::Command),
-    /// Drains, removes and replaces nodes of a cluster
+    /// Restarts, drains, removes and replaces nodes of a cluster
     #[command(subcommand)]
     Node(cluster::node::Command),
     /// Says what is wrong with a cluster, and what to do about it
@@ -71,6 +71,8 @@ enum Error {
     Client(#[from] client::ClientError),
     #[error(transparent)]
     Keys(#[from] keys::Uncounted),
+    #[error(transparent)]
+    Restart(#[from] cluster::restart::RestartError),
     #[error(transparent)]
     Local(#[from] local::LocalError),
     #[error("writing the output: {0}")]

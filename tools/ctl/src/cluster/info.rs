@@ -91,9 +91,14 @@ impl Info {
 
     /// Returns how many bytes of this node's log another node has not replicated yet; `None` if that is unknown.
     pub fn behind(&self, other: &str) -> Option<u64> {
+        self.of_peer(other, "behind_bytes")
+    }
+
+    /// Returns a number that this node tells of another node; `None` if it is unknown.
+    pub fn of_peer(&self, other: &str, name: &str) -> Option<u64> {
         let peer = self.text(&format!("coterie_peer_{other}"));
         let mut fields = peer.split(',').filter_map(|field| field.split_once('='));
-        let (_, bytes) = fields.find(|(name, _)| *name == "behind_bytes")?;
-        bytes.parse().ok()
+        let (_, number) = fields.find(|(it, _)| *it == name)?;
+        number.parse().ok()
     }
 }

@@ -3,7 +3,9 @@
 pub mod info;
 mod json;
 pub mod node;
+mod obstacle;
 pub mod progress;
+pub mod restart;
 mod status;
 pub mod survey;
 pub mod table;

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 
 use super::USE_AGAIN;
 use super::progress::Progress;
+use super::restart;
 use super::topology::Topology;
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
@@ -20,6 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Subcommand)]
 pub enum Command {
+    /// Restarts nodes one after the other, each when the cluster can spare it
+    Restart(restart::Arguments),
     /// Moves all partitions of a node to other nodes, so that it can be stopped
     Drain {
         /// The node's id, or its first digits
@@ -72,6 +75,7 @@ enum Aim {
 
 pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
     match command {
+        Command::Restart(arguments) => restart::run(&arguments, output),
         Command::Drain { node, options } => {
             change(&options, "DRAIN", &node, None, Aim::Empty, output)
         }
@@ -100,7 +104,7 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
 }
 
 /// Returns the id of the only member whose id starts with `prefix`.
-fn member(topology: &Topology, prefix: &str) -> Result<String, ClientError> {
+pub(super) fn member(topology: &Topology, prefix: &str) -> Result<String, ClientError> {
     let index = topology.find(prefix).ok_or_else(|| {
         ClientError::Refused(format!(
             "no member's id, or more than one, begins with '{prefix}'"
