@@ -99,6 +99,26 @@ fn versions(text: &str) -> Result<Vec<&'static SupportedProtocolVersion>, Certif
     }
 }
 
+/// Reads a certificate and its key, each with the option that names it.
+pub(super) fn read_identity(
+    [certificate, key]: [(&'static str, &Path); 2],
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, CertificateError> {
+    let contents = Contents {
+        certificate: Named::new(certificate.0, certificate.1)?.read()?,
+        key: Named::new(key.0, key.1)?.read()?,
+        authorities: None,
+    };
+    contents.identity(provider)
+}
+
+/// Reads the authorities in the file that an option names.
+pub(super) fn read_authorities(
+    (option, path): (&'static str, &Path),
+) -> Result<RootCertStore, CertificateError> {
+    Named::new(option, path)?.read()?.authorities()
+}
+
 impl Named {
     fn new(setting: &'static str, path: &Path) -> Result<Named, CertificateError> {
         // Errors show the path, which must not be a key that was pasted in its place.
@@ -140,6 +160,15 @@ impl Content {
         let all = all.ok().filter(|all| !all.is_empty());
         all.ok_or_else(|| self.file.has(Flaw::NoCertificate))
     }
+
+    fn authorities(&self) -> Result<RootCertStore, CertificateError> {
+        let mut authorities = RootCertStore::empty();
+        for certificate in self.certificates()? {
+            let added = authorities.add(certificate);
+            added.map_err(|_| self.file.has(Flaw::Malformed))?;
+        }
+        Ok(authorities)
+    }
 }
 
 impl Contents {
@@ -166,15 +195,10 @@ impl Contents {
 
     /// Returns the trusted authorities, at least one; `None` if no file is named.
     pub(super) fn authorities(&self) -> Result<Option<RootCertStore>, CertificateError> {
-        let Some(content) = &self.authorities else {
-            return Ok(None);
-        };
-        let mut authorities = RootCertStore::empty();
-        for certificate in content.certificates()? {
-            let added = authorities.add(certificate);
-            added.map_err(|_| content.file.has(Flaw::Malformed))?;
-        }
-        Ok(Some(authorities))
+        self.authorities
+            .as_ref()
+            .map(Content::authorities)
+            .transpose()
     }
 }
 

@@ -4,6 +4,7 @@ mod error;
 mod failure;
 mod files;
 mod sides;
+mod tool;
 
 use std::io;
 use std::net::IpAddr;
@@ -19,6 +20,7 @@ pub use error::{CertificateError, Flaw};
 pub use failure::Failure;
 use files::{Contents, Settings};
 use sides::{Mutual, Sides};
+pub use tool::tool_side;
 
 /// The certificates in force. A connection keeps those that it was opened with.
 pub struct Certificates {

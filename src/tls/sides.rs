@@ -38,11 +38,7 @@ pub(super) struct Mutual {
 impl Sides {
     pub(super) fn new(contents: &Contents, settings: &Settings) -> Result<Sides, CertificateError> {
         let asked = settings.client_certificates;
-        #[allow(
-            deprecated,
-            reason = "ring lacks post-quantum key exchange, but builds without cmake"
-        )]
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let own = Arc::new(SingleCertAndKey::from(contents.identity(&provider)?));
         let authorities = contents.authorities()?.map(Arc::new);
         let mut clients = ServerConfig::builder_with_provider(provider.clone())
@@ -94,6 +90,14 @@ impl Mutual {
     }
 }
 
+#[allow(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but builds without cmake"
+)]
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 /// Returns the check of those who connect.
 fn verifier(
     provider: &Arc<CryptoProvider>,
@@ -114,9 +118,9 @@ fn verifier(
 /// Checks all of a certificate but its names. Nodes dial addresses, which change; the handshake within TLS tells which
 /// node answers.
 #[derive(Debug)]
-struct AnyName {
-    authorities: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
+pub(super) struct AnyName {
+    pub(super) authorities: Arc<RootCertStore>,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerCertVerifier for AnyName {

@@ -9,6 +9,7 @@ mod process;
 mod certificates;
 mod client;
 mod connections;
+mod ctl;
 mod http;
 mod nodes;
 

@@ -95,7 +95,7 @@ fn a_node_with_tls_does_not_join_a_cluster_without() {
 }
 
 /// Starts a node of a cluster without a plain port, and waits until it serves.
-fn only_tls(identity: &Identity, more: &str) -> Process {
+pub fn only_tls(identity: &Identity, more: &str) -> Process {
     let port = free_port();
     let flags =
         format!("--cluster-port {port} --tls-cluster yes --redirect moved --replicas 1 {more}");

@@ -7,6 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use coterie_protocol::{Frame, frame};
 
+use crate::tls::{self, Disagreement, OptionError, Tls};
+
 /// Default time limit for connecting, and for each read or write.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Largest accepted answer in bytes. The topology of a cluster with 16384 partitions is far smaller.
@@ -27,6 +29,8 @@ pub struct Target {
     /// Password of the default user
     #[arg(long, env = "COTERIE_CTL_PASSWORD", hide_env_values = true)]
     pub password: Option<String>,
+    #[command(flatten)]
+    pub tls: Tls,
 }
 
 /// Error of a request to a node.
@@ -38,6 +42,13 @@ pub enum ClientError {
     Refused(String),
     #[error("{0} did not answer as a Coterie node does")]
     Unexpected(String),
+    #[error(transparent)]
+    TlsOptions(#[from] OptionError),
+    #[error("{address}: {source}")]
+    Tls {
+        address: String,
+        source: Disagreement,
+    },
 }
 
 impl ClientError {
@@ -46,15 +57,39 @@ impl ClientError {
         match self {
             ClientError::Connection { .. } => true,
             ClientError::Refused(error) => error.starts_with("LOADING"),
-            ClientError::Unexpected(_) => false,
+            ClientError::Unexpected(_) | ClientError::TlsOptions(_) | ClientError::Tls { .. } => {
+                false
+            }
         }
     }
+
+    /// Returns the error for a failure of the connection to an address.
+    fn at(address: &str, source: io::Error) -> ClientError {
+        let address = address.to_owned();
+        if let Some(source) = Disagreement::of(&source) {
+            return ClientError::Tls { address, source };
+        }
+        let source = match source.kind() {
+            io::ErrorKind::InvalidData => return ClientError::Unexpected(address),
+            // The system's words for a time limit are "Resource temporarily unavailable".
+            io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
+            // The words of the TLS library are for programmers.
+            io::ErrorKind::UnexpectedEof => io::ErrorKind::UnexpectedEof.into(),
+            _ => source,
+        };
+        ClientError::Connection { address, source }
+    }
 }
+
+/// A socket, with or without TLS.
+trait Stream: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Stream for T {}
 
 /// Connection to a node that waits for the answers to what it sends.
 pub struct Client {
     address: String,
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
 }
 
 impl Client {
@@ -65,13 +100,16 @@ impl Client {
 
     /// Connects and logs in, with `patience` as the time limit for connecting and for each read or write.
     pub fn connect_within(target: &Target, patience: Duration) -> Result<Client, ClientError> {
-        let stream = open(&target.address, patience).map_err(|source| ClientError::Connection {
-            address: target.address.clone(),
-            source,
-        })?;
+        let encryption = target.tls.begin()?;
+        let stream = open(&target.address, patience).and_then(|socket| {
+            Ok::<Box<dyn Stream>, _>(match encryption {
+                Some(connection) => Box::new(tls::shake_hands(connection, socket)?),
+                None => Box::new(socket),
+            })
+        });
         let mut client = Client {
             address: target.address.clone(),
-            stream,
+            stream: stream.map_err(|source| ClientError::at(&target.address, source))?,
         };
         match &target.password {
             Some(password) => client.call(&["HELLO", "3", "AUTH", "default", password])?,
@@ -92,16 +130,12 @@ impl Client {
     /// Sends commands at once and waits for their answers, of which each may be an error. Nothing is read before all
     /// are sent, so the answers must be short enough for the socket's buffers.
     pub fn call_all(&mut self, commands: &[Vec<&[u8]>]) -> Result<Vec<Frame>, ClientError> {
-        self.exchange(commands).map_err(|source| {
-            let address = self.address.clone();
-            match source.kind() {
-                io::ErrorKind::InvalidData => ClientError::Unexpected(address),
-                _ => ClientError::Connection { address, source },
-            }
-        })
+        let sent = self.send(commands);
+        sent.map_err(|source| ClientError::at(&self.address, source))?;
+        self.receive(commands.len())
     }
 
-    fn exchange(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<Vec<Frame>> {
+    fn send(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<()> {
         let mut request = Vec::new();
         for words in commands {
             write!(request, "*{}\r\n", words.len())?;
@@ -112,18 +146,27 @@ impl Client {
             }
         }
         self.stream.write_all(&request)?;
-        let mut answers = Vec::with_capacity(commands.len());
+        self.stream.flush()
+    }
+
+    fn receive(&mut self, count: usize) -> Result<Vec<Frame>, ClientError> {
+        let failed = |source| ClientError::at(&self.address, source);
+        let mut answers = Vec::with_capacity(count);
         let mut unread = Vec::new();
         let mut chunk = [0; 16 << 10];
-        while answers.len() < commands.len() {
-            let read = self.stream.read(&mut chunk)?;
+        while answers.len() < count {
+            let read = self.stream.read(&mut chunk).map_err(failed)?;
             if read == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+                return Err(failed(io::ErrorKind::UnexpectedEof.into()));
             }
             unread.extend_from_slice(&chunk[..read]);
+            if tls::is_alert(&unread) {
+                let (address, source) = (self.address.clone(), Disagreement::NeedsTls);
+                return Err(ClientError::Tls { address, source });
+            }
             // Every answer ends in a line end. Checking for it first avoids parsing a long answer after each read.
             if unread.ends_with(b"\r\n") {
-                take_answers(&mut unread, &mut answers)?;
+                take_answers(&mut unread, &mut answers).map_err(failed)?;
             }
         }
         Ok(answers)

@@ -18,6 +18,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use crate::Error;
 use crate::client::{Client, Target};
 use crate::cluster::topology::Topology;
+use crate::tls::Tls;
 
 /// Interval at which the processes are polled.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -322,6 +323,7 @@ fn sees_cluster(port: u16, count: u16) -> bool {
     let target = Target {
         address: format!("127.0.0.1:{port}"),
         password: None,
+        tls: Tls::default(),
     };
     let topology = Client::connect(&target).and_then(|mut client| Topology::ask(&mut client));
     topology.is_ok_and(|topology| {

@@ -41,7 +41,7 @@ pub fn survey<T: Send>(
     Ok(answers)
 }
 
-/// Returns the way to another member, with the same password.
+/// Returns the way to another member, with the same password and certificates.
 pub fn target_of(target: &Target, member: &Member) -> Target {
     Target {
         address: member.address.clone(),

@@ -1,0 +1,154 @@
+//! TLS on connections to nodes: its options, the handshake, and why that fails.
+
+use std::io;
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use coterie::tls::{CertificateError, Failure, Flaw, tool_side};
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, ClientConnection, StreamOwned};
+
+const WHICH_PORT: &str =
+    "Is it the tls-port? Nodes name that to clients only with tls-cluster yes or port 0";
+
+/// Options for TLS, named as those of `redis-cli`.
+#[derive(Args, Clone, Default)]
+pub struct Tls {
+    /// Connect with TLS, to all nodes
+    #[arg(long, env = "COTERIE_CTL_TLS", value_parser = BoolishValueParser::new())]
+    tls: bool,
+    /// PEM file with the authorities that sign the nodes' certificates
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "COTERIE_CTL_CACERT",
+        requires = "tls"
+    )]
+    cacert: Option<PathBuf>,
+    /// PEM file with the certificate to show
+    #[arg(long, value_name = "FILE", env = "COTERIE_CTL_CERT", requires_all = ["tls", "key"])]
+    cert: Option<PathBuf>,
+    /// PEM file with its private key
+    #[arg(long, value_name = "FILE", env = "COTERIE_CTL_KEY", requires = "cert")]
+    key: Option<PathBuf>,
+    /// Server name to send in the handshake
+    #[arg(long, value_name = "HOST", env = "COTERIE_CTL_SNI", requires = "tls")]
+    sni: Option<String>,
+}
+
+/// Why the options for TLS can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum OptionError {
+    #[error("--tls needs --cacert, the authority that signs the nodes' certificates")]
+    NoAuthority,
+    #[error("--sni needs a host name")]
+    Name,
+    #[error("the key in --key does not belong to the certificate in --cert")]
+    Mismatch,
+    #[error(transparent)]
+    Files(Box<CertificateError>),
+}
+
+/// Why a node and this program don't agree on TLS.
+#[derive(Debug, thiserror::Error)]
+pub enum Disagreement {
+    #[error("this port needs TLS: give --tls and --cacert")]
+    NeedsTls,
+    #[error("this port does not speak TLS. {WHICH_PORT}")]
+    NotTls,
+    #[error("the node's certificate is not signed by an authority in --cacert")]
+    Foreign,
+    #[error("the node's certificate has expired")]
+    Expired,
+    #[error("the node asks for a certificate: give --cert and --key")]
+    NoCertificate,
+    #[error(
+        "the node refuses the certificate in --cert ({0:?}): is it signed by an authority in the node's tls-ca-cert-file?"
+    )]
+    Refused(AlertDescription),
+    #[error(transparent)]
+    Other(Box<Failure>),
+}
+
+impl Tls {
+    /// Returns this side of a new connection, before its handshake; `None` without TLS.
+    pub fn begin(&self) -> Result<Option<ClientConnection>, OptionError> {
+        if !self.tls {
+            return Ok(None);
+        }
+        let authorities = self.cacert.as_deref().ok_or(OptionError::NoAuthority)?;
+        let identity = self.cert.as_deref().zip(self.key.as_deref());
+        let identity = identity.map(|(cert, key)| [("--cert", cert), ("--key", key)]);
+        let side = tool_side(("--cacert", authorities), identity)?;
+        let name = match &self.sni {
+            Some(name) => ServerName::try_from(name.clone()).map_err(|_| OptionError::Name)?,
+            // The library sends no name for an address.
+            None => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        let connection = ClientConnection::new(side.into(), name);
+        Ok(Some(connection.map_err(CertificateError::from)?))
+    }
+}
+
+impl From<CertificateError> for OptionError {
+    fn from(error: CertificateError) -> OptionError {
+        match error {
+            // The server's text for it names a setting.
+            CertificateError::File {
+                flaw: Flaw::Mismatch,
+                ..
+            } => OptionError::Mismatch,
+            error => OptionError::Files(error.into()),
+        }
+    }
+}
+
+impl Disagreement {
+    /// Returns the disagreement behind an error of a connection; `None` if the connection itself broke.
+    pub fn of(error: &io::Error) -> Option<Disagreement> {
+        use AlertDescription::{
+            BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown,
+            DecryptError, UnknownCA, UnsupportedCertificate,
+        };
+        Some(match Failure::of(error)? {
+            Failure::NotTls => Disagreement::NotTls,
+            Failure::Foreign => Disagreement::Foreign,
+            Failure::Expired => Disagreement::Expired,
+            Failure::Refused(CertificateRequired) => Disagreement::NoCertificate,
+            Failure::Refused(
+                alert @ (BadCertificate
+                | CertificateExpired
+                | CertificateUnknown
+                | DecryptError
+                | UnknownCA
+                | UnsupportedCertificate),
+            ) => Disagreement::Refused(alert),
+            other => Disagreement::Other(other.into()),
+        })
+    }
+}
+
+/// Completes the handshake on a socket that has time limits.
+pub fn shake_hands(
+    mut connection: ClientConnection,
+    mut socket: TcpStream,
+) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
+    while connection.is_handshaking() {
+        match connection.complete_io(&mut socket) {
+            // A plain port takes the handshake for the start of a command, and waits for its end.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let text = format!("no answer to the TLS handshake. {WHICH_PORT}");
+                return Err(io::Error::new(io::ErrorKind::TimedOut, text));
+            }
+            outcome => outcome?,
+        };
+    }
+    Ok(StreamOwned::new(connection, socket))
+}
+
+/// Whether an answer is an alert of TLS, which is what a port for TLS makes of a plain request.
+pub fn is_alert(answer: &[u8]) -> bool {
+    answer.starts_with(&[0x15, 0x03])
+}
