@@ -4,6 +4,8 @@ mod cluster;
 mod facts;
 mod finding;
 mod node;
+#[cfg(test)]
+mod tests;
 
 use std::cmp::Reverse;
 use std::io::{self, Write};

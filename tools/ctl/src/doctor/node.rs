@@ -30,8 +30,15 @@ pub fn examine(
     answer: Option<&Result<Facts, String>>,
 ) -> Vec<Finding> {
     let name = format!("Node {} ({})", short(&member.id), member.address);
+    let is_drained = member.state != "normal" && topology.held_by(&member.id) == 0;
     let mut findings = Vec::from_iter(presence(&name, member, answer));
-    findings.extend(left_over(&name, topology, member));
+    findings.extend(is_drained.then(|| left_over(&name, member)));
+    if is_drained && answer.is_none() {
+        // It was stopped as the drain intends, so neither starting nor stopping it helps.
+        for finding in &mut findings {
+            finding.advice = format!("Run: coterie-ctl node remove {}", short(&member.id));
+        }
+    }
     if let Some(Ok(facts)) = answer {
         findings.extend(CHECKS.iter().filter_map(|check| check(&name, facts)));
     }
@@ -60,7 +67,7 @@ fn presence(
         Some(Err(error)) => Warning.of(
             "node-silent",
             format!("{name} could not be asked: {}.", escaped(error.as_bytes())),
-            "Check that it runs, that this machine reaches it, and that it has the same password.",
+            "Check that it runs, that this machine reaches it, and that it takes the same password and certificates.",
         ),
         Some(Ok(_)) if member.liveness != "up" => Warning.of(
             "node-suspect",
@@ -71,15 +78,13 @@ fn presence(
     })
 }
 
-fn left_over(name: &str, topology: &Topology, member: &Member) -> Option<Finding> {
+fn left_over(name: &str, member: &Member) -> Finding {
     let id = short(&member.id);
-    (member.state != "normal" && topology.held_by(&member.id) == 0).then(|| {
-        Note.of(
-            "drained",
-            format!("{name} is drained, but still a member."),
-            format!("Stop it, then run: coterie-ctl node remove {id}"),
-        )
-    })
+    Note.of(
+        "drained",
+        format!("{name} is drained, but still a member."),
+        format!("Stop it, then run: coterie-ctl node remove {id}"),
+    )
 }
 
 fn log(name: &str, facts: &Facts) -> Option<Finding> {
