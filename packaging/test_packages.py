@@ -75,6 +75,7 @@ class Debian(Processes):
         root = self.folder / "root"
         subprocess.run(["dpkg-deb", "--extract", *self.folder.glob("*.deb"), root], check=True)
         self.assertIn("maxmemory", output("zcat", root / "usr/share/man/man1/coterie.1.gz"))
+        self.assertEqual(len(list(root.glob("usr/share/doc/coterie/examples/*.toml"))), 6)
 
         unit = self.folder / "coterie.service"
         text = (root / "lib/systemd/system/coterie.service").read_text()

@@ -240,7 +240,6 @@ impl Cluster {
         command.args(["--cluster-port", &node.cluster_port.to_string()]);
         command.args(["--bind", &node.address.ip().to_string()]);
         command.arg("--dir").arg(&dir);
-        command.args(["--enable-debug-command", "yes"]);
         let flags = self.setup.flags.iter();
         let own = self.setup.node_flags.get(&index);
         let named = |name: &str| {
@@ -248,6 +247,7 @@ impl Cluster {
             self.setup.flags.iter().chain(own).any(|(n, _)| n == name)
         };
         for (name, value) in [
+            ("enable-debug-command", "yes"),
             ("cluster-enabled", "yes"),
             ("durability", "os"),
             ("log-segment-size", "4mb"),
@@ -255,7 +255,8 @@ impl Cluster {
             // The default is too short on a machine that is busy with tests.
             ("write-timeout-ms", "2000"),
         ] {
-            if !named(name) {
+            // Flags would override a configuration file.
+            if !named(name) && !named("config") {
                 command.args([&format!("--{name}"), value]);
             }
         }
