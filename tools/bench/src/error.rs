@@ -36,6 +36,12 @@ pub enum Error {
         seconds: u64,
         state: String,
     },
+    #[error("no scenario at {0:?}: run this in the repository, or give --scenarios DIR")]
+    ScenarioMissing(PathBuf),
+    #[error("making a certificate: {0}")]
+    Certificate(#[from] rcgen::Error),
+    #[error("setting up TLS: {0}")]
+    Tls(#[from] rustls::Error),
     #[error("no case is named {0:?}; --list shows the names")]
     UnknownCase(String),
     #[error("interrupted")]

@@ -23,6 +23,7 @@ use crate::{
     error::{Context, Error, Result},
     interrupt,
     resp::{Reply, scan, write_command},
+    tls::Tls,
     workload::{Expected, Workload},
 };
 
@@ -96,8 +97,13 @@ struct Pending {
     since: u64,
 }
 
+/// A socket, with or without TLS.
+trait Stream: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Stream for T {}
+
 struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     out: Vec<u8>,
     sent: usize,
     in_flight: VecDeque<Pending>,
@@ -118,7 +124,11 @@ impl Connection {
         }
         self.out.clear();
         self.sent = 0;
-        Ok(())
+        // TLS keeps the records that the socket has not taken.
+        match self.stream.flush() {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            flushed => flushed.context("sending requests"),
+        }
     }
 
     /// Consumes every complete reply in `bytes`, and returns their total length.
@@ -156,7 +166,7 @@ pub fn check(expected: Expected, reply: &Reply<'_>) -> Result<()> {
 }
 
 /// Sends one request on a blocking connection, and checks that it is answered with OK.
-fn greet(stream: &mut TcpStream, args: &[&[u8]]) -> Result<()> {
+fn greet(stream: &mut dyn Stream, args: &[&[u8]]) -> Result<()> {
     let mut request = Vec::new();
     write_command(&mut request, args);
     stream.write_all(&request).context("greeting a server")?;
@@ -184,6 +194,7 @@ pub struct Generator {
     next_due: Option<f64>,
     turn: usize,
     exhausted: bool,
+    is_encrypted: bool,
 }
 
 impl Generator {
@@ -199,6 +210,20 @@ impl Generator {
         connections: usize,
         greeting: Option<&[&[u8]]>,
     ) -> Result<Self> {
+        Self::open(ports, connections, greeting, None)
+    }
+
+    /// Connects to one server's port for TLS.
+    pub fn connect_encrypted(port: u16, connections: usize, tls: &Tls) -> Result<Self> {
+        Self::open(&[port], connections, None, Some(tls))
+    }
+
+    fn open(
+        ports: &[u16],
+        connections: usize,
+        greeting: Option<&[&[u8]]>,
+        tls: Option<&Tls>,
+    ) -> Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).context("epoll_create")?;
         let timer = timerfd_create(
             TimerfdClockId::Monotonic,
@@ -209,16 +234,22 @@ impl Generator {
         epoll::add(&epoll, &timer, epoll::EventData::new_u64(TIMER), edge).context("epoll_ctl")?;
         let mut open = Vec::with_capacity(connections);
         for (id, &port) in ports.iter().cycle().take(connections).enumerate() {
-            let mut stream =
+            let socket =
                 TcpStream::connect((Ipv4Addr::LOCALHOST, port)).context("connecting to server")?;
-            stream.set_nodelay(true).context("TCP_NODELAY")?;
-            if let Some(args) = greeting {
-                greet(&mut stream, args)?;
-            }
-            stream.set_nonblocking(true).context("O_NONBLOCK")?;
+            socket.set_nodelay(true).context("TCP_NODELAY")?;
             let data = epoll::EventData::new_u64(id as u64);
-            epoll::add(&epoll, &stream, data, edge | epoll::EventFlags::OUT)
+            epoll::add(&epoll, &socket, data, edge | epoll::EventFlags::OUT)
                 .context("epoll_ctl")?;
+            // The stream takes the socket; the duplicate shares its mode.
+            let duplicate = socket.try_clone().context("dup")?;
+            let mut stream: Box<dyn Stream> = match tls {
+                Some(tls) => Box::new(tls.encrypt(socket)?),
+                None => Box::new(socket),
+            };
+            if let Some(args) = greeting {
+                greet(&mut *stream, args)?;
+            }
+            duplicate.set_nonblocking(true).context("O_NONBLOCK")?;
             open.push(Connection {
                 stream,
                 out: Vec::new(),
@@ -237,6 +268,7 @@ impl Generator {
             next_due: None,
             turn: 0,
             exhausted: false,
+            is_encrypted: tls.is_some(),
         })
     }
 
@@ -422,7 +454,8 @@ impl Generator {
                 connection.partial = whole;
             }
             // A short read has emptied the socket: the next byte raises a new edge (epoll(7)).
-            if n < READ_BYTES {
+            // TLS returns less than the socket has.
+            if n < READ_BYTES && !self.is_encrypted {
                 return Ok(());
             }
         }

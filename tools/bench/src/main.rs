@@ -15,6 +15,7 @@ mod resp;
 mod server;
 mod sockets;
 mod timeline;
+mod tls;
 mod workload;
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
@@ -88,6 +89,9 @@ struct Args {
     /// (CSV). With several rounds, those of the last one.
     #[arg(long, value_name = "PATH")]
     picture: Option<PathBuf>,
+    /// Directory with the configuration files of the cases scenario-*.
+    #[arg(long, value_name = "DIR", default_value = "scenarios")]
+    scenarios: PathBuf,
     /// Server to compare with redis-server.
     #[arg(long, value_enum, default_value = "coterie", hide = true)]
     subject: Subject,
@@ -137,7 +141,7 @@ fn run(args: &Args) -> Result<()> {
         println!("{name}: {value}");
     }
     let pinned = (!args.no_pin).then_some(&*args.client_cpu);
-    let outcomes = proc::on_cpus(pinned, || {
+    let outcomes = proc::on_cpus(pinned, || -> Result<_> {
         let mut outcomes = Vec::new();
         for case in &cases {
             let outcome = case.run(&settings)?;
@@ -167,7 +171,7 @@ fn run(args: &Args) -> Result<()> {
 }
 
 fn settings(args: &Args) -> Result<Settings> {
-    let beside = || {
+    let beside = || -> Result<_> {
         let own = std::env::current_exe().context("finding this program")?;
         Ok(own.with_file_name("coterie"))
     };
@@ -177,6 +181,8 @@ fn settings(args: &Args) -> Result<Settings> {
             coterie: args.coterie.clone().map_or_else(beside, Ok)?,
             bench: std::env::current_exe().context("finding this program")?,
             coterie_args: args.coterie_arg.clone(),
+            shared_args: Vec::new(),
+            config: None,
             cpus: (!args.no_pin).then(|| args.server_cpu.clone()),
             data: args.dir.clone().unwrap_or_else(std::env::temp_dir),
         },
@@ -192,6 +198,7 @@ fn settings(args: &Args) -> Result<Settings> {
             .unwrap_or(if args.quick { 50_000 } else { 1_000_000 }),
         timeline_rate: args.timeline_rate,
         picture: args.picture.clone(),
+        scenarios: args.scenarios.clone(),
     })
 }
 

@@ -94,6 +94,10 @@ pub struct Launcher {
     /// This program, which is also the bare echo.
     pub bench: PathBuf,
     pub coterie_args: Vec<OsString>,
+    /// Further arguments of both servers.
+    pub shared_args: Vec<OsString>,
+    /// Coterie's configuration file, which then decides its durability.
+    pub config: Option<PathBuf>,
     pub cpus: Option<Vec<usize>>,
     /// Directory in which the servers' data directories are created.
     pub data: PathBuf,
@@ -226,7 +230,8 @@ impl Launcher {
             Product::Echo => command.args(["--echo", &port.to_string()]),
             _ => command
                 .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"])
-                .arg(dir),
+                .arg(dir)
+                .args(&self.shared_args),
         };
         let output = File::create(dir.join(OUTPUT));
         let (out, err) = match output.and_then(|file| Ok((file.try_clone()?, file))) {
@@ -274,7 +279,11 @@ impl Launcher {
             Durability::Everysec => "everysec",
             Durability::Always => "always",
         };
-        command.args(["--durability", durability]);
+        match &self.config {
+            // The file's port for HTTP may be taken.
+            Some(file) => command.arg(file).args(["--http-port", "0"]),
+            None => command.args(["--durability", durability]),
+        };
         let threads = self.cpus.as_ref().map_or(1, Vec::len);
         command.args(["--threads", &threads.to_string()]);
         if role != Role::Alone {
@@ -368,7 +377,7 @@ fn wait_until_ready(child: &mut Child, port: u16, contender: Contender, dir: &Pa
 }
 
 /// Returns a free port for which the internal port, 10000 higher, is free too.
-fn free_port() -> Result<u16> {
+pub fn free_port() -> Result<u16> {
     const ATTEMPTS: u32 = 1000;
     const WHAT: &str = "looking for a free port";
     let is_free = |port| {

@@ -145,6 +145,41 @@ fn servers_with_the_same_data_are_measured_together() {
     assert!(is_empty(dir.path()));
 }
 
+/// Needs the server beside the bench, where `cargo test --workspace` puts it.
+#[test]
+fn tls_and_the_scenarios_are_measured() {
+    let dir = tempfile::tempdir().unwrap();
+    let scenarios = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios");
+    let mut command = bench(dir.path(), &["--markdown", "--scenarios", scenarios]);
+    command.args(["--seconds", "0.1", "--keys", "2000"]);
+    for word in [
+        "--log-segment-size=4mb",
+        "--write-timeout-ms=20000",
+        "--partitions=16",
+    ] {
+        command.args(["--coterie-arg", word]);
+    }
+    let cases = [
+        ("tls-get-p30", "Redis, no persistence"),
+        ("scenario-cache", "Coterie x1"),
+        ("scenario-latency", "Coterie x3"),
+        ("scenario-development", "Coterie x1"),
+    ];
+    for (case, _) in cases {
+        command.args(["--case", case]);
+    }
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+
+    let markdown = String::from_utf8(output.stdout).unwrap();
+    let rows = rows(&markdown);
+    for (case, server) in cases {
+        let row = rows.iter().find(|row| row[..2] == [case, server]);
+        assert!(row.is_some_and(|row| number(row[2]) > 0.0), "{markdown}");
+    }
+    assert!(is_empty(dir.path()));
+}
+
 #[test]
 fn the_timeline_is_drawn_with_the_killed_node_apart() {
     let dir = tempfile::tempdir().unwrap();
@@ -186,6 +221,10 @@ fn mistakes_are_named() {
         (
             &["--redis-server", "/no/such/redis"],
             "redis-server not found as \"/no/such/redis\"",
+        ),
+        (
+            &["--subject", "redis", "--case", "scenario-queue"],
+            "no scenario at \"scenarios/queue.toml\"",
         ),
         (&["--case", "nonsense"], "no case is named \"nonsense\""),
         (

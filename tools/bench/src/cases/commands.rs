@@ -12,10 +12,10 @@ pub const HSET: Words = &[b"HSET", b"hash", KEY, ITEM];
 pub const SADD: Words = &[b"SADD", b"set", KEY];
 pub const ZADD: Words = &[b"ZADD", b"zset", NUMBER, KEY];
 pub const XADD: Words = &[b"XADD", b"stream", b"*", b"field", KEY];
-const GET: Words = &[b"GET", KEY];
+pub const GET: Words = &[b"GET", KEY];
 const HGET: Words = &[b"HGET", b"hash", KEY];
 const LPOP: Words = &[b"LPOP", b"list"];
-const INCR: Words = &[b"INCR", KEY];
+pub const INCR: Words = &[b"INCR", KEY];
 const SET_4K: Words = &[b"SET", KEY, &[b'x'; 4096]];
 const MSET: Words = &[
     b"MSET", KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY, ITEM, KEY,
@@ -46,7 +46,7 @@ pub struct Commands {
 }
 
 impl Commands {
-    fn new(label: &'static str, fill: Option<Words>, requests: &[(Words, Expected)]) -> Self {
+    pub fn new(label: &'static str, fill: Option<Words>, requests: &[(Words, Expected)]) -> Self {
         Commands {
             label,
             requests: requests.to_vec(),
@@ -73,6 +73,10 @@ impl Commands {
                 .collect(),
         )
     }
+}
+
+pub fn get() -> Commands {
+    Commands::new("GET", Some(SET), &[(GET, Bulk(VALUE))])
 }
 
 pub fn set() -> Commands {
@@ -115,7 +119,7 @@ pub fn usual() -> Vec<(&'static str, Commands)> {
         (&[b"ZRANGE", b"zset", b"0", b"9"], Answer),
     ];
     vec![
-        ("get", new("GET", Some(SET), &[(GET, Bulk(VALUE))])),
+        ("get", get()),
         ("set", set()),
         ("mixed", mixed()),
         ("incr", new("INCR", Some(INCR), &[(INCR, Integer)])),

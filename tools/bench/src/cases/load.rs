@@ -13,7 +13,8 @@ use crate::{
     listeners::Listeners,
     proc::{Others, threads_cpu},
     report::{Metric, OTHER_CPU, Sample, compared, hint},
-    server::{Contender, Durability, Product, Server},
+    server::{Contender, Durability, Product, Server, free_port},
+    tls::Tls,
     workload::{Sequence, VALUE},
 };
 
@@ -44,6 +45,14 @@ pub fn entries() -> Vec<Entry> {
             ..Plan::new(commands::mixed(), pipeline)
         };
         entries.push(plan.entry(format!("echo-p{pipeline}")));
+    }
+    for pipeline in [1, 30, 64] {
+        let plan = Plan {
+            is_encrypted: true,
+            redis: &[Durability::None],
+            ..Plan::new(commands::get(), pipeline)
+        };
+        entries.push(plan.entry(format!("tls-get-p{pipeline}")));
     }
     for listeners in [1, 100, 1000] {
         let plan = Plan {
@@ -78,6 +87,8 @@ struct Plan {
     redis: &'static [Durability],
     /// Whether the bare echo is measured, too.
     has_echo: bool,
+    /// Whether the measured connections use TLS.
+    is_encrypted: bool,
 }
 
 impl Plan {
@@ -91,6 +102,7 @@ impl Plan {
             // Coterie always writes its log; Redis is measured with and without one.
             redis: &[Durability::None, Durability::Everysec],
             has_echo: false,
+            is_encrypted: false,
         }
     }
 
@@ -99,8 +111,9 @@ impl Plan {
             0 => format!("random keys, values of {VALUE} bytes unless stated"),
             count => format!("{VALUE}-byte messages to {count} listeners"),
         };
+        let over = if self.is_encrypted { " over TLS" } else { "" };
         let description = format!(
-            "{}; {what}, {} connections, pipeline {}",
+            "{}{over}; {what}, {} connections, pipeline {}",
             self.commands.label, self.connections, self.pipeline
         );
         Entry::new(name, description, move |settings| {
@@ -116,6 +129,7 @@ impl Plan {
                 keys: settings.many_keys.div_ceil(self.commands.thinning),
                 plan: self.clone(),
                 servers: Vec::new(),
+                tls: None,
             }
         })
     }
@@ -125,19 +139,33 @@ struct Load {
     contenders: Vec<Contender>,
     plan: Plan,
     keys: u64,
-    /// All servers run for the whole case, as their rounds interleave.
-    servers: Vec<Server>,
+    /// All servers run for the whole case, as their rounds interleave. Each has the port that is measured.
+    servers: Vec<(Server, u16)>,
+    tls: Option<Tls>,
 }
 
 impl Load {
-    fn start(&self, settings: &Settings, contender: Contender) -> Result<Server> {
-        let server = settings.launcher.start(contender)?;
+    fn start(&self, settings: &Settings, contender: Contender) -> Result<(Server, u16)> {
+        let mut launcher = settings.launcher.clone();
+        let mut tls_port = None;
+        if let Some(tls) = &self.tls {
+            launcher.shared_args = tls.flags(*tls_port.insert(free_port()?));
+        }
+        let server = launcher.start(contender)?;
         if let Some(words) = self.plan.commands.fill
             && contender.product != Product::Echo
         {
             send_all(&server, Sequence::of(words, self.keys))?;
         }
-        Ok(server)
+        let port = tls_port.unwrap_or(server.port());
+        Ok((server, port))
+    }
+
+    fn connect(&self, port: u16) -> Result<Generator> {
+        match &self.tls {
+            Some(tls) => Generator::connect_encrypted(port, self.plan.connections, tls),
+            None => Generator::connect(port, self.plan.connections),
+        }
     }
 }
 
@@ -151,6 +179,9 @@ impl Case for Load {
     }
 
     fn prepare(&mut self, settings: &Settings) -> Result<()> {
+        if self.plan.is_encrypted {
+            self.tls = Some(Tls::new(&settings.launcher.data)?);
+        }
         if !self.plan.commands.is_finite {
             self.servers = self
                 .contenders
@@ -162,7 +193,7 @@ impl Case for Load {
     }
 
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample> {
-        let server = match self.servers.get(contender) {
+        let (server, port) = match self.servers.get(contender) {
             Some(server) => server,
             None => &self.start(settings, self.contenders[contender])?,
         };
@@ -172,7 +203,7 @@ impl Case for Load {
                 pipeline: self.plan.pipeline,
             },
         );
-        let mut generator = Generator::connect(server.port(), self.plan.connections)?;
+        let mut generator = self.connect(*port)?;
         let mut workload = commands.workload(self.keys);
         let listeners = (self.plan.listeners > 0)
             .then(|| Listeners::start(server.port(), self.plan.listeners, CHANNEL, ITEM))

@@ -6,6 +6,7 @@ mod commands;
 mod load;
 mod memory;
 mod restart;
+mod scenarios;
 mod sizes;
 mod stalls;
 mod timeline;
@@ -37,6 +38,8 @@ pub struct Settings {
     pub timeline_rate: f64,
     /// Path of the chart of the case timeline. Its figures are written to a CSV file beside it.
     pub picture: Option<PathBuf>,
+    /// Directory with the configuration files of the scenarios.
+    pub scenarios: PathBuf,
 }
 
 impl Settings {
@@ -163,6 +166,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(stalls::entries());
     cases.extend(cluster::entries());
     cases.extend(timeline::entries());
+    cases.extend(scenarios::entries());
     cases
 }
 
