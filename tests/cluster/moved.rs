@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, Link, Reply, Setup};
+use crate::common::{Cluster, Link, Path, Reply, Setup};
 
 /// Writes keys through a node. Returns the keys, each of which is its own value.
 fn fill(cluster: &Cluster, node: usize) -> Vec<String> {
@@ -111,6 +111,17 @@ fn a_removed_node_refuses_and_says_how_to_use_it_again() {
         cluster.wait_until_settled(3);
         check(&cluster, 2, &keys);
     }
+}
+
+#[test]
+fn a_node_that_was_removed_while_it_was_cut_off_finds_that_out() {
+    let cluster = Cluster::start(Setup::new(3, Link::Network).flag("partitions", "16"));
+    let id = cluster.node_id(2);
+    cluster.network().set_between(&[0, 1], &[2], Path::CUT);
+    cluster.wait_until_seen_down(2);
+    cluster.operate(0, &["node", "remove", &id]);
+    cluster.network().heal();
+    refuses(&cluster, 2);
 }
 
 fn refuses(cluster: &Cluster, node: usize) {

@@ -1,5 +1,5 @@
-//! Updates the node's own entry in the topology after a start. The node may have new addresses, or may have been
-//! removed while it was down.
+//! Checks the node's own entry in the topology: after a start, when the node may have new addresses, and whenever it
+//! may have been removed without being told.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use coterie_protocol::NodeId;
 
 use super::removal;
 use super::upkeep::Upkeep;
-use crate::cluster::topology::{Change, Description, ProposeError, Refusal};
+use crate::cluster::topology::{Change, Description, MemberState, ProposeError, Refusal};
 
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -16,8 +16,26 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// this node gives up its old ones.
 const PATIENCE: u32 = 3;
 
+/// Interval at which a node asks again while it may have been removed.
+const ASK_AGAIN: Duration = Duration::from_secs(5);
+
+/// Introduces the node, and does so again while it is leaving or cut off. The leader stops sending its log to a node
+/// that it has removed, which may be before that node has heard of it.
+pub(super) async fn keep_introduced(upkeep: Upkeep) {
+    introduce(&upkeep).await;
+    while !upkeep.cluster.node.is_removed() {
+        tokio::time::sleep(ASK_AGAIN).await;
+        let current = upkeep.topology.current();
+        let own = current.members.get(&upkeep.cluster.own);
+        let is_leaving = own.is_some_and(|member| member.state != MemberState::Normal);
+        if is_leaving || !upkeep.topology.status().has_quorum {
+            introduce(&upkeep).await;
+        }
+    }
+}
+
 /// Tries until the cluster has agreed.
-pub(super) async fn introduce(upkeep: Upkeep) {
+async fn introduce(upkeep: &Upkeep) {
     let Upkeep {
         cluster, topology, ..
     } = upkeep;
@@ -50,7 +68,7 @@ pub(super) async fn introduce(upkeep: Upkeep) {
                 return;
             }
             Err(ProposeError::Refused(Refusal::UnknownMember(_))) => {
-                return removal::note(&cluster.node, &topology).await;
+                return removal::note(&cluster.node, topology).await;
             }
             // This machine was another member before and lost its disk. That member keeps its addresses until it is
             // removed.

@@ -41,7 +41,7 @@ impl Upkeep {
             background::retain_log(it.cluster.node.clone(), it.replication)
         });
         self.keep("actor", renew_actor);
-        self.keep("introduction", introduction::introduce);
+        self.keep("introduction", introduction::keep_introduced);
         self.keep("search", search::search);
         self.keep("life", keep_life);
         self.keep("detours", steer_messages);
