@@ -71,6 +71,7 @@ const KEYLESS: &[&str] = &[
     "COMMAND",
     "CONFIG",
     "COTERIE",
+    "COTERIE.BACKUP",
     "COTERIE.NODE",
     "COTERIE.POLICY",
     "COTERIE.TOPOLOGY",

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use coterie_protocol::{DatabaseId, PartitionId, RespVersion};
 
 use super::aside::Haste;
+use super::coterie::Reading;
 use crate::acl::Account;
 use crate::cluster::replication::Operation;
 use crate::commands::{Queue, Watched};
@@ -67,6 +68,8 @@ pub struct Session {
     pub payload: Vec<u8>,
     /// Whether its requests may take their time.
     pub haste: Haste,
+    /// The backup that it reads; `None` if it makes none.
+    pub(crate) backup: Option<Arc<Reading>>,
 }
 
 /// Progress of one request, over all attempts to execute it.
@@ -138,6 +141,7 @@ impl Session {
             close_after_reply: false,
             payload: Vec::new(),
             haste: Haste::None,
+            backup: None,
         }
     }
 
@@ -150,6 +154,7 @@ impl Session {
         self.monitoring = None;
         self.subscriptions = None;
         self.tracking = None;
+        self.backup = None;
         self.origin.no_touch = false;
         self.origin.consistency = Consistency::default();
         self.end_transaction();

@@ -1,6 +1,7 @@
 //! Executes transactions: locks partitions, applies effects, appends their record to the log. Also maintains state and
 //! log: recovery, checkpoints, expiry, eviction.
 
+pub mod backup;
 mod checkpoint;
 mod eviction;
 mod expiry;

@@ -4,6 +4,8 @@
 //! which its walk began. Everything up to that version is in the checkpoint, so the log is replayed only from there. An
 //! effect is skipped if the entry that it would change already has its version or a later one.
 
+pub(super) mod rebuilt;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -463,14 +465,19 @@ impl Loading<'_> {
             })?;
             entries += count;
         }
-        self.start = checkpoint.start(id).unwrap_or_default();
+        self.restored(checkpoint.start(id).unwrap_or_default());
+        Ok(entries)
+    }
+
+    /// Ends the blocks of a walk that began at this version.
+    fn restored(&mut self, start: Version) {
+        self.start = start;
         for half in self.partition.halves() {
             self.partition.show(half);
             self.partition.hold_tombstones(false);
             self.partition.clock().observe(self.start);
         }
         self.partition.show(Half::Ordered);
-        Ok(entries)
     }
 
     /// Replays what the log has of an ordered partition besides its changes.

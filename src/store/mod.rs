@@ -6,6 +6,7 @@ pub mod access;
 mod allocator;
 mod blocks;
 mod buckets;
+mod checksum;
 mod collection;
 pub mod containers;
 #[cfg(test)]
@@ -48,6 +49,7 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Slot};
 use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
 pub use blocks::Fields;
+pub use checksum::Checksum;
 pub use collection::{
     Attribute, Consumer, ConsumerState, Group, GroupState, HashView, ListChange, ListView, Pending,
     PendingState, Position, Score, SetView, Slice, SortedSetView, StreamId, StreamMark, StreamView,
@@ -65,6 +67,7 @@ pub use operations::Known;
 pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
 pub use past::PastChange;
 pub use prefetch::{PREFETCH_KEYS, Prefetch};
+pub use rdb::encode_exact;
 pub use table::{Hashed, POSITION_BITS, position};
 pub use text::Text;
 

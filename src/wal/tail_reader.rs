@@ -252,6 +252,10 @@ impl TailReader {
         } else {
             open.segment.capacity
         };
+        if range.start > range.end {
+            // A client that makes a backup can name any offset.
+            return Err(TailError::NoRecord(self.position));
+        }
         let walked = self.walk(written(&open.segment, range), visit);
         if self.position.segment() == number {
             let read = self.position.position();

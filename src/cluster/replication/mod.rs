@@ -29,6 +29,7 @@ pub mod peers;
 pub mod routes;
 mod silence;
 mod thrift;
+mod vouch;
 mod waiters;
 pub mod wire;
 
@@ -46,6 +47,7 @@ use tokio::sync::Notify;
 pub use barrier::{Barrier, Local, Quorum, Terms};
 pub use epochs::{EpochGuard, Epochs};
 pub use merging::{ReadKey, sync_rounds};
+pub use vouch::Vouched;
 // For the fuzz targets.
 #[doc(hidden)]
 pub use merging::{SyncAnswer, SyncRequest};

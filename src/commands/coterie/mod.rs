@@ -1,8 +1,10 @@
-//! `COTERIE.…`: commands that Redis does not have, for consistency and policies, the members, and the topology.
+//! `COTERIE.…`: commands that Redis does not have, for consistency and policies, the members, the topology, and backups.
 
+mod backup;
 mod consistency;
 mod node;
 mod policy;
+mod reading;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -13,9 +15,12 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 use super::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{Proposal, ProposalError};
 
+pub(super) use reading::Reading;
 pub use table::COMMANDS;
 
 const HELP: &[&str] = &[
+    "COTERIE.BACKUP HELP",
+    "    Explain how coterie-ctl reads a backup from this node.",
     "COTERIE.CONSISTENCY [READ <quorum>] [WRITE <quorum>]",
     "    Choose how many replicas the requests of this connection wait for: one, majority,",
     "    all, or a number. Without arguments, return the present choice.",

@@ -13,6 +13,13 @@ const TELLS: Flags = Flags::LOADING.union(Flags::STALE);
 /// Flags of commands that change the cluster.
 const CHANGES: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE);
 
+/// Flags of commands that hand out data of all keys.
+const BACKS_UP: Flags = Flags::ADMIN
+    .union(Flags::NOSCRIPT)
+    .union(Flags::NO_MULTI)
+    .union(Flags::SKIP_SLOWLOG);
+
+const PARTITION: Argument = Argument::new("partition", "integer");
 const DATABASE: Argument = Argument::new("database", "integer");
 const NODE_ID: Argument = Argument::new("node-id", "string");
 
@@ -71,6 +78,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             &[],
         )],
     ),
+    container("coterie.backup", "Hands out data for backups.", BACKUP),
     CommandSpec {
         categories: Categories::CONNECTION,
         ..command(
@@ -106,6 +114,69 @@ pub static COMMANDS: &[CommandSpec] = &[
             &[],
         )
     },
+];
+
+const BACKUP: &[CommandSpec] = &[
+    command(
+        "coterie.backup|help",
+        2,
+        Handler::Control(super::backup::help),
+        TELLS,
+        "Lists the subcommands.",
+        &[],
+    ),
+    command(
+        "coterie.backup|state",
+        2,
+        Handler::Deferred(super::backup::state),
+        BACKS_UP,
+        "Returns the extent of the log, and the partitions that this node leads.",
+        &[],
+    ),
+    command(
+        "coterie.backup|base",
+        3,
+        Handler::Deferred(super::backup::base),
+        BACKS_UP,
+        "Prepares a copy of a partition for reading.",
+        &[PARTITION],
+    ),
+    command(
+        "coterie.backup|log",
+        5,
+        Handler::Deferred(super::backup::log),
+        BACKS_UP,
+        "Prepares the next changes of some partitions for reading.",
+        &[
+            Argument::new("from", "integer"),
+            Argument::new("until", "integer"),
+            Argument::new("partitions", "string"),
+        ],
+    ),
+    command(
+        "coterie.backup|read",
+        2,
+        Handler::Control(super::backup::read),
+        BACKS_UP,
+        "Returns the next piece of what was prepared.",
+        &[],
+    ),
+    command(
+        "coterie.backup|cut",
+        2,
+        Handler::Deferred(super::backup::cut),
+        BACKS_UP,
+        "Returns an offset before which the log has all acknowledged writes.",
+        &[],
+    ),
+    command(
+        "coterie.backup|digest",
+        3,
+        Handler::Deferred(super::backup::digest),
+        BACKS_UP,
+        "Returns a checksum of a partition that this node leads.",
+        &[PARTITION],
+    ),
 ];
 
 const NODE: &[CommandSpec] = &[

@@ -29,6 +29,7 @@ const REST_FACTOR: u32 = 1;
 const WORK: Duration = Duration::from_micros(500);
 
 pub(super) use blocks::{begin_plain, encode_entry, restore_block, restore_plain};
+pub(super) use walk::{Sink, write_partition};
 
 /// Why a checkpoint could not be made. The previous one stays in force, and the log since then is kept.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -204,6 +205,7 @@ impl Engine {
                 tracing::warn!(%error, "can't remove recycled segments");
             }
             walk::write_partition(self, partition, &mut writer, rest)?;
+            writer.end_partition()?;
             self.checkpoints.expected.note_written(writer.position());
         }
         // The walk saw changes that a power loss could still remove from the log. The checkpoint would then have only
@@ -260,7 +262,7 @@ pub(super) fn decode_received(metadata: &[u8]) -> impl Iterator<Item = (Half, Ac
 }
 
 /// Lets a background walk rest between bursts of work.
-struct Pace {
+pub(super) struct Pace {
     since: Instant,
 }
 
@@ -273,7 +275,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    fn rest(&mut self) {
+    pub(super) fn rest(&mut self) {
         let worked = self.since.elapsed();
         if worked >= WORK {
             std::thread::sleep(worked * REST_FACTOR);

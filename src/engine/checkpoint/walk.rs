@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes, encode_ordered};
 use crate::engine::{Engine, Modes};
@@ -27,12 +27,33 @@ const COLLECTION_SLICE: Slice = Slice {
 /// A collection that is replaced more often than this while it is read is then written under one lock.
 const MOST_REPLACED: u32 = 3;
 
+/// Receiver of the blocks of a partition.
+pub(in crate::engine) trait Sink {
+    /// Begins the partition at a version. If it `is_begun`, its blocks so far are void.
+    fn begin(&mut self, id: PartitionId, start: Version, is_begun: bool) -> Result<(), FileError>;
+
+    fn put(&mut self, block: &[u8]) -> Result<(), FileError>;
+}
+
+impl Sink for CheckpointWriter {
+    fn begin(&mut self, id: PartitionId, start: Version, is_begun: bool) -> Result<(), FileError> {
+        match is_begun {
+            true => self.restart_partition(start),
+            false => self.begin_partition(id, start),
+        }
+    }
+
+    fn put(&mut self, block: &[u8]) -> Result<(), FileError> {
+        self.block(block)
+    }
+}
+
 struct Walk<'a, 'r> {
     engine: &'a Engine,
     partition: PartitionId,
     /// The half that is written.
     half: Half,
-    writer: &'a mut CheckpointWriter,
+    writer: &'a mut dyn Sink,
     rest: &'r mut dyn FnMut(),
     /// Number of database swaps when the walk began.
     swaps: u64,
@@ -56,10 +77,10 @@ impl From<FileError> for Interruption {
 }
 
 /// Writes all entries of a partition. Calls `rest` between slices, when nothing is locked.
-pub(super) fn write_partition(
+pub(in crate::engine) fn write_partition(
     engine: &Engine,
     id: PartitionId,
-    writer: &mut CheckpointWriter,
+    writer: &mut dyn Sink,
     rest: &mut dyn FnMut(),
 ) -> Result<(), FileError> {
     let mut walk = Walk {
@@ -91,8 +112,7 @@ pub(super) fn write_partition(
     if !garbage.is_empty() {
         engine.reclaimer.free(garbage);
     }
-    written?;
-    writer.end_partition()
+    written
 }
 
 impl<'a> Walk<'a, '_> {
@@ -135,11 +155,7 @@ impl<'a> Walk<'a, '_> {
         // It also says what is not taken in any more of databases that have merged before.
         let has_second = merges || !copy.is_empty() && partition.halves().count() > 1;
         drop(partition);
-        if is_begun {
-            self.writer.restart_partition(start)?;
-        } else {
-            self.writer.begin_partition(self.partition, start)?;
-        }
+        self.writer.begin(self.partition, start, is_begun)?;
         // Before all keys: it must not change what is known of them.
         for block in [copy, modes, requests] {
             self.block = block;
@@ -294,7 +310,7 @@ impl<'a> Walk<'a, '_> {
 
     fn write_block(&mut self) -> Result<(), Interruption> {
         if self.block.len() > HEADER_BYTES {
-            self.writer.block(&self.block)?;
+            self.writer.put(&self.block)?;
         }
         self.block.clear();
         Ok(())

@@ -22,7 +22,7 @@ use crate::store::effect::Kind;
 
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
 pub use reader::{BYTES_MAX, DecodeError, Reader};
-pub use write::{encode, put_number};
+pub use write::{encode, encode_exact, put_number};
 
 /// RDB version that is written.
 const VERSION: u16 = 10;

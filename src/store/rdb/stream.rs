@@ -273,8 +273,8 @@ impl<'a> Entries<'a> {
     }
 }
 
-/// Appends a stream in version 2 of the format.
-pub fn encode(stream: StreamView<'_>, out: &mut Vec<u8>) {
+/// Appends a stream in version 2 or 3 of the format.
+pub fn encode(stream: StreamView<'_>, version: u8, out: &mut Vec<u8>) {
     let nodes = nodes(stream);
     put_number(nodes.len() as u64, out);
     for (first, node) in nodes {
@@ -293,7 +293,7 @@ pub fn encode(stream: StreamView<'_>, out: &mut Vec<u8>) {
         let state = group.state();
         put_id(state.last_delivered, out);
         put_number(state.entries_read.unwrap_or(UNKNOWN), out);
-        encode_group(group, out);
+        encode_group(group, version, out);
     }
 }
 
@@ -302,12 +302,12 @@ fn put_id(id: StreamId, out: &mut Vec<u8>) {
     put_number(id.sequence, out);
 }
 
-fn encode_group(group: &Group, out: &mut Vec<u8>) {
+fn encode_group(group: &Group, version: u8, out: &mut Vec<u8>) {
     put_number(group.pending().len() as u64, out);
     // In a cluster, entries may be pending for a consumer that this replica has not heard of otherwise.
-    let mut consumers: BTreeMap<&[u8], (u64, Vec<StreamId>)> = BTreeMap::new();
+    let mut consumers: BTreeMap<&[u8], (ConsumerState, Vec<StreamId>)> = BTreeMap::new();
     for (name, consumer) in group.consumers() {
-        consumers.insert(name, (consumer.state().seen_ms, Vec::new()));
+        consumers.insert(name, (consumer.state(), Vec::new()));
     }
     for (id, pending) in group.pending() {
         out.extend_from_slice(&id.to_bytes());
@@ -316,9 +316,12 @@ fn encode_group(group: &Group, out: &mut Vec<u8>) {
         consumers.entry(pending.consumer()).or_default().1.push(*id);
     }
     put_number(consumers.len() as u64, out);
-    for (name, (seen_ms, ids)) in consumers {
+    for (name, (state, ids)) in consumers {
         put_string(name, out);
-        out.extend_from_slice(&seen_ms.to_le_bytes());
+        out.extend_from_slice(&state.seen_ms.to_le_bytes());
+        if version >= 3 {
+            out.extend_from_slice(&state.active_ms.to_le_bytes());
+        }
         put_number(ids.len() as u64, out);
         for id in ids {
             out.extend_from_slice(&id.to_bytes());

@@ -46,8 +46,32 @@ pub fn encode(entry: &Entry, is_compact: bool) -> Vec<u8> {
         }
         Kind::Stream => {
             out.push(kinds::STREAM_LISTPACKS_2);
-            (entry.stream().into_iter()).for_each(|stream| stream::encode(stream, &mut out));
+            (entry.stream().into_iter()).for_each(|stream| stream::encode(stream, 2, &mut out));
         }
+    }
+    sign(out)
+}
+
+/// Encodes a key's value for `RESTORE` on a Coterie node, with what Redis 7.0 has no room for: the expiry of fields, and
+/// when consumers were last active.
+pub fn encode_exact(entry: &Entry) -> Vec<u8> {
+    let mut out = Vec::new();
+    if let Some(stream) = entry.stream() {
+        out.push(kinds::STREAM_LISTPACKS_3);
+        stream::encode(stream, 3, &mut out);
+    } else if entry.kind() == Kind::Hash {
+        let (mut count, mut fields) = (0, Vec::new());
+        entry.for_each_element(|field, value, until| {
+            count += 1;
+            put_number(until.map_or(0, |at| at.max(1)), &mut fields);
+            put_string(field, &mut fields);
+            put_string(value, &mut fields);
+        });
+        out.push(kinds::HASH_UNTIL_EARLY);
+        put_number(count, &mut out);
+        out.append(&mut fields);
+    } else {
+        return encode(entry, false);
     }
     sign(out)
 }

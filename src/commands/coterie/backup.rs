@@ -1,0 +1,297 @@
+//! `COTERIE.BACKUP`: a node hands out the histories of its partitions, and checksums to compare a restored cluster by.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::text::parse_i64;
+use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
+
+use super::Reading;
+use crate::cluster::replication::ordered::Leader;
+use crate::cluster::replication::{Replication, Vouched};
+use crate::commands::{CommandError, CommandResult, Control, Deferred};
+use crate::engine::backup::UNFINISHED_RESTORE;
+use crate::node::Node;
+use crate::node::cluster_view::ClusterView;
+use crate::store::{Checksum, View};
+use crate::wal::LogOffset;
+
+/// Maximum number of entries hashed under one lock.
+const SLICE_ENTRIES: usize = 64;
+/// How far ahead the time of a checksum is at first, in milliseconds.
+const AHEAD_MS: u64 = 1000;
+
+const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
+const IN_USE: &str = "TRYAGAIN A checkpoint is under way";
+
+const HELP: &[&str] = &[
+    "These subcommands are for `coterie-ctl backup` and `coterie-ctl restore`.",
+    "BASE <partition>",
+    "    Prepare a copy of a partition, which the log from the returned offset on completes.",
+    "CUT",
+    "    Return an offset of the log, and the partitions whose acknowledged writes are all before it.",
+    "DIGEST <partition>",
+    "    Return a time in the near future, and a checksum of the keys that a partition has then.",
+    "LOG <from> <until> <partitions>",
+    "    Prepare the next changes between two offsets. <partitions> has a 0 or 1 for each partition.",
+    "    The log is kept from there on while the connection lasts, up to hint-log-size.",
+    "READ",
+    "    Return the next piece of what was prepared.",
+    "STATE",
+    "    Return the extent of the log, and the partitions that this node leads.",
+];
+
+/// Value of a field of a reply.
+enum Field {
+    Number(u64),
+    Text(String),
+    Partitions(Vec<PartitionId>),
+}
+
+type Answer = Result<Vec<(&'static str, Field)>, CommandError>;
+type Outcome = Result<Deferred, CommandError>;
+
+pub fn help(call: &mut Control<'_, '_>) -> CommandResult {
+    super::super::help::help(call.reply, "COTERIE.BACKUP", HELP);
+    Ok(())
+}
+
+pub fn state(call: &mut Control<'_, '_>) -> Outcome {
+    let node = call.node.clone();
+    Ok(reply(
+        call,
+        aside(move || {
+            let (store, log) = (node.engine.store(), node.engine.log());
+            let led = led(&node);
+            let key = UNFINISHED_RESTORE.as_bytes();
+            let home = store.partition_of(key);
+            let partition = store.lock_for(home, DatabaseId::DEFAULT);
+            let is_restoring =
+                led.contains(&home) && partition.find(DatabaseId::DEFAULT, key, 0).is_some();
+            drop(partition);
+            Ok(vec![
+                ("run", Field::Text(node.run_id.clone())),
+                ("partitions", Field::Number(store.layout().count().into())),
+                ("databases", Field::Number(store.databases().into())),
+                ("oldest", Field::Number(log.oldest().to_u64())),
+                ("end", Field::Number(log.appended().to_u64())),
+                ("restoring", Field::Number(is_restoring.into())),
+                ("led", Field::Partitions(led)),
+            ])
+        }),
+    ))
+}
+
+pub fn base(call: &mut Control<'_, '_>) -> Outcome {
+    let id = partition(call)?;
+    let (node, reading) = (call.node.clone(), reading(call));
+    Ok(reply(
+        call,
+        aside(move || {
+            let turn = node.engine.checkpoints().claim();
+            let turn = turn.map_err(|_| CommandError::line(IN_USE))?;
+            let base = node.engine.base_of(id, turn).map_err(CommandError::err)?;
+            Ok(vec![
+                ("from", Field::Number(base.from.to_u64())),
+                ("time", Field::Number(base.latest_ms.max(node.now_ms()))),
+                ("bytes", Field::Number(reading.offer(base.items))),
+            ])
+        }),
+    ))
+}
+
+pub fn log(call: &mut Control<'_, '_>) -> Outcome {
+    let offset = |index| number(call, index).map(LogOffset::from_u64);
+    let (from, until) = (offset(2)?, offset(3)?);
+    let wanted = call.request.arg(4);
+    if wanted.len() != usize::from(call.node.engine.store().layout().count()) {
+        return Err(CommandError::Syntax);
+    }
+    let wanted: Vec<bool> = wanted.iter().map(|digit| *digit == b'1').collect();
+    let (node, reading) = (call.node.clone(), reading(call));
+    reading.need(&node, from);
+    Ok(reply(
+        call,
+        aside(move || {
+            let stretch = node.engine.stretch((from, until), &wanted);
+            let stretch = stretch.map_err(CommandError::err)?;
+            reading.need(&node, stretch.next);
+            Ok(vec![
+                ("next", Field::Number(stretch.next.to_u64())),
+                ("more", Field::Number(stretch.has_more.into())),
+                ("bytes", Field::Number(reading.offer(stretch.changes))),
+            ])
+        }),
+    ))
+}
+
+pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
+    let piece = call.session.backup.as_ref().map(|it| it.next_piece());
+    call.reply.bulk(&piece.unwrap_or_default());
+    Ok(())
+}
+
+pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
+    let node = call.node.clone();
+    Ok(reply(call, async move {
+        let time_ms = node.now_ms();
+        // Writes of the present millisecond may be yet to come.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let all = node.engine.store().ids().collect();
+        let vouched = vouch(&node, all).await?;
+        Ok(vec![
+            ("time", Field::Number(time_ms)),
+            ("end", Field::Number(vouched.end.to_u64())),
+            ("sure", Field::Partitions(vouched.sure)),
+            ("unheard", Field::Partitions(vouched.unheard)),
+        ])
+    }))
+}
+
+pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
+    let (node, id) = (call.node.clone(), partition(call)?);
+    Ok(reply(call, async move {
+        if vouch(&node, vec![id]).await?.sure.is_empty() {
+            return Err(CommandError::line(NOT_LED));
+        }
+        aside(move || {
+            // Keys expire during the walk. Only a time after its end has the same keys however long it takes.
+            let mut ahead_ms = AHEAD_MS;
+            loop {
+                let time_ms = node.now_ms().saturating_add(ahead_ms);
+                let (keys, checksum) = sum_up(&node, id, time_ms);
+                if node.now_ms() < time_ms {
+                    return Ok(vec![
+                        ("time", Field::Number(time_ms)),
+                        ("keys", Field::Number(keys)),
+                        ("digest", Field::Text(checksum.text())),
+                    ]);
+                }
+                ahead_ms = ahead_ms.saturating_mul(2);
+            }
+        })
+        .await
+    }))
+}
+
+/// Returns the number and the checksum of the keys that a partition has at some time, without the mark of a restore.
+fn sum_up(node: &Node, id: PartitionId, time_ms: u64) -> (u64, Checksum) {
+    let store = node.engine.store();
+    let (mut databases, mut keys, mut total) = (BTreeSet::new(), 0, Checksum::default());
+    store.look_at_all(id, &mut |half| databases.extend(half.databases()));
+    for database in databases {
+        let mut position = Some(0);
+        while let Some(from) = position {
+            let partition = store.lock_for(id, database);
+            position = partition.keyspace(database).and_then(|keyspace| {
+                keyspace.scan(from, SLICE_ENTRIES, |entry| {
+                    let is_mark = database == DatabaseId::DEFAULT
+                        && entry.key() == UNFINISHED_RESTORE.as_bytes();
+                    if let Some(checksum) =
+                        Checksum::of_copy(database, entry, time_ms).filter(|_| !is_mark)
+                    {
+                        keys += 1;
+                        total.add(checksum);
+                    }
+                })
+            });
+        }
+    }
+    (keys, total)
+}
+
+fn clustered(node: &Node) -> Option<&Arc<Replication>> {
+    node.replication().filter(|it| it.is_clustered())
+}
+
+/// Returns the partitions that this node leads. A single server leads all.
+fn led(node: &Node) -> Vec<PartitionId> {
+    let store = node.engine.store();
+    match clustered(node) {
+        Some(it) => store
+            .ids()
+            .filter(|id| matches!(it.leader(*id), Leader::Own(_)))
+            .collect(),
+        None if is_alone(node) => store.ids().collect(),
+        None => Vec::new(),
+    }
+}
+
+/// Whether the node is a single server, and not a member that replicates nothing yet or any more.
+fn is_alone(node: &Node) -> bool {
+    !node.is_removed() && ClusterView::of(node).topology.members.len() <= 1
+}
+
+async fn vouch(node: &Node, partitions: Vec<PartitionId>) -> Result<Vouched, CommandError> {
+    if let Some(replication) = clustered(node) {
+        return Ok(replication.vouch(&partitions).await);
+    }
+    let end = node.engine.log().appended();
+    match is_alone(node) {
+        true => Ok(Vouched {
+            end,
+            sure: partitions,
+            unheard: Vec::new(),
+        }),
+        false => Err(CommandError::line(NOT_LED)),
+    }
+}
+
+fn reading(call: &mut Control<'_, '_>) -> Arc<Reading> {
+    let backup = &mut call.session.backup;
+    backup
+        .get_or_insert_with(|| Reading::begin(call.node))
+        .clone()
+}
+
+fn number(call: &Control<'_, '_>, index: usize) -> Result<u64, CommandError> {
+    let number = parse_i64(call.request.arg(index)).and_then(|it| u64::try_from(it).ok());
+    number.ok_or(CommandError::NotInteger)
+}
+
+fn partition(call: &Control<'_, '_>) -> Result<PartitionId, CommandError> {
+    let count = call.node.engine.store().layout().count();
+    let id = u16::try_from(number(call, 2)?)
+        .ok()
+        .filter(|id| *id < count);
+    id.map(PartitionId).ok_or(CommandError::NotInteger)
+}
+
+/// Does work that blocks on another thread.
+async fn aside(work: impl FnOnce() -> Answer + Send + 'static) -> Answer {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(CommandError::err)?
+}
+
+fn reply(
+    call: &Control<'_, '_>,
+    answer: impl Future<Output = Answer> + Send + 'static,
+) -> Deferred {
+    let resp = call.session.origin.resp;
+    Box::pin(async move {
+        let answer = answer.await;
+        let mut out = Vec::new();
+        let mut reply = ReplyWriter::new(&mut out, resp);
+        match answer {
+            Ok(fields) => write_fields(&fields, &mut reply),
+            Err(error) => reply.error(error.to_line()),
+        }
+        out
+    })
+}
+
+fn write_fields(fields: &[(&str, Field)], reply: &mut ReplyWriter<'_>) {
+    reply.map(fields.len());
+    for (name, field) in fields {
+        reply.bulk(name.as_bytes());
+        match field {
+            Field::Number(number) => reply.integer(*number as i64),
+            Field::Text(text) => reply.bulk(text.as_bytes()),
+            Field::Partitions(ids) => {
+                reply.array(ids.len());
+                ids.iter().for_each(|id| reply.integer(id.0.into()));
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Recovers one partition from its history in a backup, without a node.
+
+use coterie_protocol::{DatabaseId, PartitionId, Partitions, Version};
+
+use super::Loader;
+use crate::engine::backup::{BLOCK, HistoryError, Item, WALKED};
+use crate::engine::checkpoint::restore_block;
+use crate::engine::replicated::Marks;
+use crate::store::{AccessClock, Entry, Store};
+use crate::wal::{LogOffset, Record};
+
+/// All keys of a history are in the one partition of a store of its own.
+const ONLY: PartitionId = PartitionId(0);
+const LAYOUT: Partitions = Partitions::new(1).expect("a power of two");
+
+/// A partition as it was at some time.
+pub struct Rebuilt {
+    store: Store,
+    /// Version at which the walk of the base began.
+    start: Version,
+    /// The time by which keys expire, Unix milliseconds.
+    at_ms: u64,
+}
+
+impl Rebuilt {
+    /// Begins with nothing, for a node with this many databases, whose clock showed `at_ms`.
+    pub fn new(databases: u32, at_ms: u64) -> Self {
+        Rebuilt {
+            store: Store::new(LAYOUT, databases, 0),
+            start: Version::ZERO,
+            at_ms,
+        }
+    }
+
+    /// Applies the next items of the history, except for changes after `until_ms`.
+    pub fn take_in(&mut self, mut items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
+        let (marks, access) = (Marks::default(), AccessClock::new(self.at_ms, None));
+        let mut loader = Loader::new((&self.store, access), &marks, 0, 1);
+        let loading = loader.loading(ONLY).ok_or(HistoryError::Malformed)?;
+        loading.start = self.start;
+        loading.partition.set_time(self.at_ms);
+        while !items.is_empty() {
+            let item;
+            (item, items) = Item::split(items).ok_or(HistoryError::Malformed)?;
+            let loading = loader.loading(ONLY).ok_or(HistoryError::Malformed)?;
+            let is_sound = match item.kind {
+                BLOCK => restore_block(&mut loading.partition, item.payload, &access).is_ok(),
+                WALKED => {
+                    self.start = item.version;
+                    loading.restored(item.version);
+                    true
+                }
+                _ => item.time_ms > until_ms || loader.replay(&record_of(&item)).is_ok(),
+            };
+            if !is_sound {
+                return Err(HistoryError::Malformed);
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits the keys that have not expired, until `visit` fails.
+    pub fn visit<E>(
+        &self,
+        mut visit: impl FnMut(DatabaseId, &Entry) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut partition = self.store.lock(ONLY);
+        partition.drop_unmerged();
+        for half in partition.halves() {
+            partition.show(half);
+            for database in partition.databases() {
+                let entries = partition
+                    .keyspace(database)
+                    .into_iter()
+                    .flat_map(|it| it.iter());
+                for entry in entries {
+                    if !entry.is_expired(self.at_ms) && !entry.is_lapsed(self.at_ms) {
+                        visit(database, entry)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn record_of<'a>(item: &Item<'a>) -> Record<'a> {
+    Record {
+        offset: LogOffset::ZERO,
+        version: item.version,
+        partition: ONLY,
+        database: item.database,
+        kind: item.kind,
+        payload: item.payload,
+    }
+}
