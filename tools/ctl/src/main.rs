@@ -1,5 +1,6 @@
 //! Operates and inspects Coterie nodes.
 
+mod backup;
 mod client;
 mod clients;
 mod cluster;
@@ -52,6 +53,10 @@ enum Command {
     Keys(keys::Command),
     /// Lists the clients of all nodes, the busiest first
     Clients(clients::Arguments),
+    /// Backs up a running cluster into a directory; lists and verifies such a backup
+    Backup(backup::Backup),
+    /// Restores a backup into an empty cluster of any size
+    Restore(backup::Restore),
     /// Runs a cluster of several processes on this machine, until Ctrl-C
     Local(local::Arguments),
     /// Checks the log and checkpoints of a node, prints the log, and repairs it
@@ -71,6 +76,8 @@ enum Error {
     #[error(transparent)]
     Client(#[from] client::ClientError),
     #[error(transparent)]
+    Backup(#[from] backup::BackupError),
+    #[error(transparent)]
     Keys(#[from] keys::Uncounted),
     #[error(transparent)]
     Restart(#[from] cluster::restart::RestartError),
@@ -89,6 +96,8 @@ fn main() -> ExitCode {
         Command::Doctor(question) => doctor::run(&question, &mut output),
         Command::Keys(command) => keys::run(command, &mut output),
         Command::Clients(arguments) => clients::run(&arguments, &mut output),
+        Command::Backup(arguments) => backup::backup(&arguments, &mut output),
+        Command::Restore(arguments) => backup::restore(&arguments, &mut output),
         Command::Local(arguments) => local::run(&arguments, &mut output),
         Command::Wal(command) => wal::run(command, &mut output),
     };

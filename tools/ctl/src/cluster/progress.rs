@@ -49,6 +49,14 @@ impl Progress {
         };
     }
 
+    /// Like [`Progress::show`], for work in many quick steps: a log gets a line only for each tenth.
+    pub fn show_steps(&mut self, done: usize, total: usize) {
+        let tenth = |done: usize| (done * 10).checked_div(total);
+        if self.is_terminal || self.last.is_none_or(|(last, _)| tenth(last) != tenth(done)) {
+            self.show(done, total);
+        }
+    }
+
     /// Ends the line of the bar.
     pub fn end(&mut self) {
         if self.is_terminal && self.last.take().is_some() {

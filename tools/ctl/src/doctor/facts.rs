@@ -2,6 +2,7 @@
 
 use coterie_protocol::Frame;
 
+use crate::backup::nodes::State;
 use crate::client::{Client, ClientError};
 use crate::cluster::info::Info;
 use crate::cluster::topology::{field, text};
@@ -29,6 +30,8 @@ pub struct Facts {
     pub settings: Option<Info>,
     /// Whether the default user needs no password; `None` if `ACL` is refused.
     pub lets_anyone_in: Option<bool>,
+    /// Whether it has the mark of a restore that is not finished.
+    pub is_restoring: bool,
 }
 
 impl Facts {
@@ -40,6 +43,7 @@ impl Facts {
             cluster: Info::ask(client)?,
             settings: unless_refused(Info::ask_settings(client, &names))?,
             lets_anyone_in: user.as_ref().map(is_open),
+            is_restoring: unless_refused(State::ask(client))?.is_some_and(|it| it.is_restoring),
         })
     }
 

@@ -16,6 +16,7 @@ type Check = fn(&str, &Facts) -> Option<Finding>;
 const CHECKS: &[Check] = &[
     log,
     checkpoints,
+    restore,
     memory,
     machine_memory,
     connections,
@@ -105,6 +106,16 @@ fn checkpoints(name: &str, facts: &Facts) -> Option<Finding> {
             "checkpoint",
             format!("{name} failed to make its last checkpoint, so its log of {log} keeps growing."),
             "Send it SAVE, which tries again and tells the reason; most often the disk lacks space.",
+        )
+    })
+}
+
+fn restore(name: &str, facts: &Facts) -> Option<Finding> {
+    facts.is_restoring.then(|| {
+        Warning.of(
+            "unfinished-restore",
+            format!("{name} has the mark of a restore that is not finished, so keys may be missing."),
+            "If coterie-ctl restore has ended, run it again, or undo it with FLUSHALL and FUNCTION FLUSH.",
         )
     })
 }

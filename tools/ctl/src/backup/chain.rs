@@ -1,0 +1,123 @@
+//! A generation with the earlier ones that it needs: partitions are rebuilt from them, one at a time.
+
+use std::path::Path;
+
+use coterie::engine::backup::Rebuilt;
+use coterie::store::Checksum;
+
+use super::error::BackupError;
+use super::generation::{Generation, file_of};
+use crate::cluster::progress::Progress;
+
+pub struct Chain {
+    /// The oldest first.
+    earlier: Vec<Generation>,
+    pub last: Generation,
+}
+
+/// What a partition, or all of them, contain.
+#[derive(Default)]
+pub struct Contents {
+    pub keys: u64,
+    pub digest: Checksum,
+    pub highest_database: u16,
+}
+
+impl Chain {
+    /// Opens the generations that one needs, and checks that they are those which it went on from.
+    pub fn of(backup: &Path, last: Generation) -> Result<Chain, BackupError> {
+        let mut earlier: Vec<Generation> = Vec::new();
+        for number in (last.needs()..last.number()).rev() {
+            let generation = Generation::open(backup, number)?;
+            let next = earlier.last().unwrap_or(&last);
+            if next.manifest.previous.as_ref() != Some(&generation.checksum) {
+                return Err(BackupError::damaged(
+                    &generation.path,
+                    "belongs to another backup",
+                ));
+            }
+            earlier.push(generation);
+        }
+        earlier.reverse();
+        Ok(Chain { earlier, last })
+    }
+
+    pub fn partitions(&self) -> usize {
+        self.last.manifest.parts.len()
+    }
+
+    /// Rebuilds a partition as it was at some time, or at its end.
+    pub fn rebuild(&self, partition: usize, until_ms: Option<u64>) -> Result<Rebuilt, BackupError> {
+        let part = &self.last.manifest.parts[partition];
+        let mut rebuilt = Rebuilt::new(part.databases, until_ms.unwrap_or(part.until_ms));
+        let all = self.earlier.iter().chain([&self.last]);
+        for generation in all.filter(|it| it.number() >= part.base) {
+            let taken =
+                rebuilt.take_in(&generation.items(partition)?, until_ms.unwrap_or(u64::MAX));
+            taken.map_err(|_| {
+                let problem = "is malformed, or from a newer server than this coterie-ctl";
+                BackupError::damaged(&file_of(&generation.path, partition), problem)
+            })?;
+        }
+        Ok(rebuilt)
+    }
+
+    /// Returns what a partition has at some time, or at its end.
+    pub fn contents(
+        &self,
+        partition: usize,
+        until_ms: Option<u64>,
+    ) -> Result<Contents, BackupError> {
+        let at_ms = until_ms.unwrap_or(self.last.manifest.parts[partition].until_ms);
+        let mut contents = Contents::default();
+        self.rebuild(partition, until_ms)?
+            .visit(|database, entry| {
+                contents.keys += 1;
+                contents
+                    .digest
+                    .add(Checksum::of_copy(database, entry, at_ms).unwrap_or_default());
+                contents.highest_database = contents.highest_database.max(database.0);
+                Ok::<_, BackupError>(())
+            })?;
+        Ok(contents)
+    }
+
+    /// Reads and replays everything. Without a time, the result must also be what it was when the backup was made.
+    pub fn check(&self, until_ms: Option<u64>) -> Result<Contents, BackupError> {
+        self.last.functions()?;
+        let mut total = Contents::default();
+        each_partition("partitions checked", self.partitions(), |partition| {
+            let contents = self.contents(partition, until_ms)?;
+            if until_ms.is_none()
+                && contents.digest.text() != self.last.manifest.parts[partition].digest
+            {
+                let path = file_of(&self.last.path, partition);
+                return Err(BackupError::damaged(
+                    &path,
+                    "gives other keys than when it was made",
+                ));
+            }
+            total.keys += contents.keys;
+            total.digest.add(contents.digest);
+            total.highest_database = total.highest_database.max(contents.highest_database);
+            Ok(())
+        })?;
+        Ok(total)
+    }
+}
+
+/// Does something for each partition, and shows how far it is.
+pub fn each_partition(
+    unit: &'static str,
+    count: usize,
+    mut work: impl FnMut(usize) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    let mut progress = Progress::of(unit);
+    let outcome = (0..count).try_for_each(|partition| {
+        work(partition)?;
+        progress.show_steps(partition + 1, count);
+        Ok(())
+    });
+    progress.end();
+    outcome
+}

@@ -1,0 +1,89 @@
+//! Why a backup or a restore fails, and what to do then.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use coterie::engine::backup::UNFINISHED_RESTORE;
+
+use crate::client::ClientError;
+
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{}: {source}", path.display())]
+    File { path: PathBuf, source: io::Error },
+    #[error("{} is in use by another backup", .0.display())]
+    InUse(PathBuf),
+    #[error("{} has no finished backup", .0.display())]
+    Empty(PathBuf),
+    #[error("the backup has no generation {0}")]
+    NoGeneration(u32),
+    #[error("the backup is damaged: {} {problem}", path.display())]
+    Damaged {
+        path: PathBuf,
+        problem: &'static str,
+    },
+    #[error("{} has format {format}, which only a newer coterie-ctl reads", path.display())]
+    Newer { path: PathBuf, format: u64 },
+    #[error("the backup does not reach to {asked}; it has {ranges}")]
+    OutOfRange { asked: String, ranges: String },
+    #[error("partition {partition} has no leader that answers; the last reason: {reason}")]
+    Unavailable { partition: u16, reason: String },
+    #[error(
+        "the cluster has only part of its data: a restore is not finished. Run that again, or give it up by deleting the key {UNFINISHED_RESTORE}"
+    )]
+    Restoring,
+    #[error(
+        "the target has {0}, and a restore needs an empty one. FLUSHALL and FUNCTION FLUSH empty it"
+    )]
+    NotEmpty(&'static str),
+    #[error(
+        "the backup has keys in database {used}, and the target has only {configured} databases"
+    )]
+    Databases { used: u16, configured: u32 },
+    #[error("the key \"{key}\" of database {database} was refused: {error}")]
+    Key {
+        key: String,
+        database: u16,
+        error: String,
+    },
+    #[error(
+        "partition {partition} of the target differs from the backup, with {found} keys for {expected}: have clients written, or were keys evicted?"
+    )]
+    Differs {
+        partition: usize,
+        found: u64,
+        expected: u64,
+    },
+    #[error("{0}\nNothing was added to the backup.{advice}", advice = advice_on(.0))]
+    BackupGivenUp(Box<BackupError>),
+    #[error(
+        "{0}\nThe restore is not finished, as the key {UNFINISHED_RESTORE} tells. Run the same command again, or undo it with FLUSHALL and FUNCTION FLUSH."
+    )]
+    RestoreGivenUp(Box<BackupError>),
+}
+
+fn advice_on(error: &BackupError) -> &'static str {
+    match error {
+        BackupError::Damaged { .. } => " With --full, a backup needs no earlier one.",
+        _ => "",
+    }
+}
+
+impl BackupError {
+    /// Returns a function that names the file in an error of the file system.
+    pub fn at(path: &Path) -> impl Fn(io::Error) -> BackupError {
+        move |source| BackupError::File {
+            path: path.to_owned(),
+            source,
+        }
+    }
+
+    pub fn damaged(path: &Path, problem: &'static str) -> BackupError {
+        BackupError::Damaged {
+            path: path.to_owned(),
+            problem,
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! A generation: what one run has added to a backup, in a folder that is named by its number.
+//!
+//! The folder has a file for each partition with a base or with changes (see `coterie::engine::backup`), `functions`, and
+//! `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. It gets its name when all of it is on the disk.
+
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::error::BackupError;
+use super::files::{self, Stored};
+
+/// The format that this program writes, and the newest that it reads. Raise it whenever an older one would misread a backup.
+pub const FORMAT: u64 = 1;
+pub const FUNCTIONS: &str = "functions";
+const MANIFEST: &str = "MANIFEST";
+
+#[derive(Serialize, Deserialize)]
+pub struct Manifest {
+    pub format: u64,
+    pub generation: u32,
+    /// Checksum of the manifest of the generation before, if this one goes on from it.
+    pub previous: Option<String>,
+    /// `FUNCTION DUMP`.
+    pub functions: Option<Stored>,
+    /// By partition.
+    pub parts: Vec<Part>,
+}
+
+/// What a generation knows of a partition.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Part {
+    /// The generation with the base of its history.
+    pub base: u32,
+    /// What this generation adds to the history.
+    pub file: Option<Stored>,
+    /// The run of the node that the history is from. A log may be another one after a restart.
+    pub run: String,
+    /// Number of databases of that node.
+    pub databases: u32,
+    /// Offset in its log up to which the history goes.
+    pub end: u64,
+    /// Times between which the history has each state, by that node's clock.
+    pub from_ms: u64,
+    pub until_ms: u64,
+    /// Whether a replica of merged databases was away.
+    pub unheard: bool,
+    /// Number and checksum of the keys at the end.
+    pub keys: u64,
+    pub digest: String,
+}
+
+pub struct Generation {
+    pub path: PathBuf,
+    pub manifest: Manifest,
+    /// Checksum of the manifest; empty until that is written.
+    pub checksum: String,
+}
+
+impl Generation {
+    /// Returns the numbers of the finished generations of a backup, in order.
+    pub fn numbers(backup: &Path) -> Result<Vec<u32>, BackupError> {
+        let mut numbers = Vec::new();
+        for entry in fs::read_dir(backup).map_err(BackupError::at(backup))? {
+            let path = entry.map_err(BackupError::at(backup))?.path();
+            let number = path
+                .file_name()
+                .and_then(|name| name.to_str()?.parse().ok());
+            numbers.extend(number.filter(|number| Generation::path_of(backup, *number) == path));
+        }
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    pub fn path_of(backup: &Path, number: u32) -> PathBuf {
+        backup.join(format!("{number:06}"))
+    }
+
+    /// Reads and checks the manifest of a generation.
+    pub fn open(backup: &Path, number: u32) -> Result<Generation, BackupError> {
+        let path = Generation::path_of(backup, number);
+        let file = path.join(MANIFEST);
+        let text = String::from_utf8(files::read(&file)?).unwrap_or_default();
+        let (json, checksum) = text.trim_end().rsplit_once('\n').unwrap_or_default();
+        if files::checksum(json.as_bytes()) != checksum {
+            return Err(BackupError::damaged(&file, "has the wrong checksum"));
+        }
+        let value: Value = serde_json::from_str(json).unwrap_or_default();
+        if let Some(format) = value["format"].as_u64().filter(|it| *it > FORMAT) {
+            return Err(BackupError::Newer { path, format });
+        }
+        let is_sound = |it: &Manifest| {
+            let is_based = |part: &Part| part.base <= number;
+            it.generation == number
+                && it.parts.len().is_power_of_two()
+                && it.parts.iter().all(is_based)
+        };
+        match serde_json::from_value(value).ok().filter(is_sound) {
+            Some(manifest) => Ok(Generation {
+                path,
+                manifest,
+                checksum: checksum.to_owned(),
+            }),
+            None => Err(BackupError::damaged(
+                &file,
+                "is not that of this generation",
+            )),
+        }
+    }
+
+    /// Writes the manifest, and gives the folder its name.
+    pub fn finish(&mut self, backup: &Path) -> Result<(), BackupError> {
+        let file = self.path.join(MANIFEST);
+        let json = serde_json::to_string(&self.manifest);
+        let json = json.map_err(|error| BackupError::at(&file)(error.into()))?;
+        self.checksum = files::checksum(json.as_bytes());
+        files::write(file, format!("{json}\n{}\n", self.checksum).as_bytes())?;
+        files::sync(&self.path)?;
+        let path = Generation::path_of(backup, self.number());
+        fs::rename(&self.path, &path).map_err(BackupError::at(&path))?;
+        self.path = path;
+        files::sync(backup)
+    }
+
+    pub fn number(&self) -> u32 {
+        self.manifest.generation
+    }
+
+    /// Returns the oldest generation that this one needs.
+    pub fn needs(&self) -> u32 {
+        let bases = self.manifest.parts.iter().map(|part| part.base);
+        bases.min().unwrap_or(self.number())
+    }
+
+    /// Returns the times at which it has all partitions. Empty if one was copied only after the end of another.
+    pub fn times(&self) -> RangeInclusive<u64> {
+        let parts = || self.manifest.parts.iter();
+        let from_ms = parts().map(|part| part.from_ms).max().unwrap_or(u64::MAX);
+        from_ms..=parts().map(|part| part.until_ms).min().unwrap_or(0)
+    }
+
+    /// Reads what it adds to the history of a partition.
+    pub fn items(&self, partition: usize) -> Result<Vec<u8>, BackupError> {
+        let part = self.manifest.parts.get(partition);
+        let file = part.and_then(|part| part.file.as_ref());
+        file.map_or(Ok(Vec::new()), |it| {
+            it.read(&file_of(&self.path, partition))
+        })
+    }
+
+    pub fn functions(&self) -> Result<Vec<u8>, BackupError> {
+        let file = self.manifest.functions.as_ref();
+        file.map_or(Ok(Vec::new()), |it| it.read(&self.path.join(FUNCTIONS)))
+    }
+}
+
+/// Returns the file of a partition in the folder of a generation.
+pub fn file_of(folder: &Path, partition: usize) -> PathBuf {
+    folder.join(format!("partition-{partition:05}"))
+}

@@ -1,0 +1,132 @@
+//! `coterie-ctl backup` and `coterie-ctl restore`: copies of a running cluster, and clusters made from them.
+
+mod chain;
+mod error;
+mod files;
+mod generation;
+mod leaders;
+mod make;
+pub mod nodes;
+mod report;
+mod restore;
+mod source;
+mod times;
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use serde_json::json;
+
+use crate::Error;
+use crate::output::{Question, exit_code, write_json};
+use chain::Chain;
+pub use error::BackupError;
+use generation::Generation;
+use report::Summary;
+
+/// Options of `coterie-ctl backup`.
+#[derive(Args)]
+pub struct Backup {
+    /// Directory of the backup; each run adds a generation to it
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Copy everything, so that earlier generations can be deleted
+    #[arg(long, group = "mode")]
+    full: bool,
+    /// Only list the generations, with the times that restore --until can take
+    #[arg(long, group = "mode")]
+    list: bool,
+    /// Only check all files, and replay the last generation
+    #[arg(long, group = "mode")]
+    verify: bool,
+    #[command(flatten)]
+    question: Question,
+}
+
+/// Options of `coterie-ctl restore`.
+#[derive(Args)]
+pub struct Restore {
+    /// Directory of the backup
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Restore the data as it was at this time: 2026-03-01T14:30:00Z, or Unix milliseconds
+    #[arg(long, value_name = "TIME", value_parser = times::parse)]
+    until: Option<u64>,
+    /// Restore this generation instead of the last one
+    #[arg(long, value_name = "NUMBER", conflicts_with = "until")]
+    generation: Option<u32>,
+    #[command(flatten)]
+    question: Question,
+}
+
+pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Error> {
+    let (directory, Question { target, json }) = (&arguments.directory, &arguments.question);
+    if arguments.list || arguments.verify {
+        return report::list(directory, arguments.verify, *json, output);
+    }
+    let summary = Summary::of(&make::make(target, directory, arguments.full)?);
+    let unheard = summary.unheard;
+    match json {
+        true => write_json(output, &summary.as_json())?,
+        false => report::write_table(&[summary], output)?,
+    }
+    if unheard > 0 {
+        eprintln!(
+            "A replica of {unheard} partitions is away. Databases that stay available lack the writes that only it has."
+        );
+    }
+    Ok(exit_code(unheard == 0))
+}
+
+pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, Error> {
+    let chain = Chain::of(&arguments.directory, choose(arguments)?)?;
+    let keys = restore::restore(&arguments.question.target, &chain, arguments.until)?;
+    let generation = chain.last.number();
+    if arguments.question.json {
+        write_json(
+            output,
+            &json!({"generation": generation, "until_ms": arguments.until, "keys": keys}),
+        )?;
+    } else {
+        let until = arguments
+            .until
+            .map(|at| format!(" as of {}", times::show(at)));
+        let until = until.unwrap_or_default();
+        writeln!(
+            output,
+            "Restored {keys} keys of generation {generation}{until}. The digests are equal."
+        )?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn choose(arguments: &Restore) -> Result<Generation, BackupError> {
+    let backup = &arguments.directory;
+    let numbers = Generation::numbers(backup)?;
+    let last = *numbers
+        .last()
+        .ok_or_else(|| BackupError::Empty(backup.clone()))?;
+    match (arguments.until, arguments.generation.unwrap_or(last)) {
+        (Some(until_ms), _) => first_with(backup, &numbers, until_ms),
+        (None, number) if numbers.contains(&number) => Generation::open(backup, number),
+        (None, number) => Err(BackupError::NoGeneration(number)),
+    }
+}
+
+/// Returns the first generation that has a time: it needs the fewest files.
+fn first_with(backup: &Path, numbers: &[u32], time_ms: u64) -> Result<Generation, BackupError> {
+    let (mut ranges, mut damage) = (Vec::new(), None);
+    for number in numbers {
+        match Generation::open(backup, *number) {
+            Ok(generation) if generation.times().contains(&time_ms) => return Ok(generation),
+            Ok(generation) => ranges.push(generation.times()),
+            Err(error) => damage = Some(error),
+        }
+    }
+    Err(damage.unwrap_or_else(|| BackupError::OutOfRange {
+        asked: times::show(time_ms),
+        ranges: times::show_ranges(ranges.into_iter()),
+    }))
+}

@@ -1,0 +1,210 @@
+//! Finds the nodes of a cluster and the partitions that they lead, and speaks `COTERIE.BACKUP` with them.
+
+use std::time::{Duration, Instant};
+
+use coterie_protocol::{Frame, Partitions};
+
+use super::error::BackupError;
+use crate::client::{Client, ClientError, Target};
+use crate::cluster::survey::target_of;
+use crate::cluster::topology::{Topology, field, integer, list, text};
+
+/// Time limit for each answer. A node copies a whole partition for some of them.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
+/// Time for which a partition may be without a leader that answers.
+const AVAILABLE_WITHIN: Duration = Duration::from_secs(30);
+/// Pause before something is tried again.
+pub const PAUSE: Duration = Duration::from_millis(100);
+
+pub fn connect(target: &Target) -> Result<Client, ClientError> {
+    Client::connect_within(target, ANSWERED_WITHIN)
+}
+
+/// Sends a command of any bytes, and waits for its answer.
+pub fn call(client: &mut Client, words: &[&[u8]]) -> Result<Frame, ClientError> {
+    match client.call_all(&[words.to_vec()])?.pop() {
+        Some(Frame::SimpleError { data, .. }) => Err(ClientError::Refused(data)),
+        answer => answer.ok_or_else(|| client.unexpected()),
+    }
+}
+
+/// Sends a command whose answer is a string of any bytes.
+pub fn bytes_of(client: &mut Client, words: &[&str]) -> Result<Vec<u8>, ClientError> {
+    match client.call(words)? {
+        Frame::BlobString { data, .. } => Ok(data),
+        _ => Err(client.unexpected()),
+    }
+}
+
+/// Fields of an answer to `COTERIE.BACKUP`.
+pub struct Fields<'a>(&'a Frame);
+
+impl Fields<'_> {
+    pub fn number(&self, name: &str) -> Option<u64> {
+        integer(field(self.0, name)?)?.try_into().ok()
+    }
+
+    pub fn text(&self, name: &str) -> Option<String> {
+        text(field(self.0, name)?)
+    }
+
+    /// Returns partitions in ascending order.
+    pub fn partitions(&self, name: &str) -> Option<Vec<u16>> {
+        let ids = list(field(self.0, name)?)?.iter();
+        let mut ids: Vec<u16> = ids
+            .map(|id| integer(id)?.try_into().ok())
+            .collect::<Option<_>>()?;
+        ids.sort_unstable();
+        Some(ids)
+    }
+}
+
+/// Sends a subcommand of `COTERIE.BACKUP`, and reads its answer.
+pub fn ask<T>(
+    client: &mut Client,
+    words: &[&str],
+    read: impl FnOnce(Fields<'_>) -> Option<T>,
+) -> Result<T, ClientError> {
+    let answer = client.call(&[&["COTERIE.BACKUP"], words].concat())?;
+    read(Fields(&answer)).ok_or_else(|| client.unexpected())
+}
+
+/// Fetches the bytes that the last subcommand has prepared.
+pub fn fetch(client: &mut Client, length: u64) -> Result<Vec<u8>, ClientError> {
+    let mut bytes = Vec::new();
+    while (bytes.len() as u64) < length {
+        let mut piece = bytes_of(client, &["COTERIE.BACKUP", "READ"])?;
+        if piece.is_empty() {
+            return Err(client.unexpected());
+        }
+        bytes.append(&mut piece);
+    }
+    Ok(bytes)
+}
+
+/// The answer to `COTERIE.BACKUP STATE`.
+pub struct State {
+    pub run: String,
+    pub partitions: Partitions,
+    pub databases: u32,
+    pub oldest: u64,
+    pub end: u64,
+    /// Whether the node leads the partition with the mark of a restore, and has that.
+    pub is_restoring: bool,
+    pub led: Vec<u16>,
+}
+
+impl State {
+    pub fn ask(client: &mut Client) -> Result<State, ClientError> {
+        ask(client, &["STATE"], |fields| {
+            let partitions = Partitions::new(fields.number("partitions")?.try_into().ok()?)?;
+            let is_known = |led: &Vec<u16>| led.iter().all(|id| *id < partitions.count());
+            Some(State {
+                run: fields.text("run")?,
+                partitions,
+                databases: fields.number("databases")?.try_into().ok()?,
+                oldest: fields.number("oldest")?,
+                end: fields.number("end")?,
+                is_restoring: fields.number("restoring")? != 0,
+                led: fields.partitions("led").filter(is_known)?,
+            })
+        })
+    }
+}
+
+/// A member that answers.
+pub struct Node {
+    pub target: Target,
+    pub client: Client,
+    pub state: State,
+}
+
+/// A cluster, or a single server.
+pub struct Cluster {
+    pub target: Target,
+    pub partitions: Partitions,
+    pub databases: u32,
+    topology: Topology,
+    /// The last time that anything succeeded.
+    progressed: Instant,
+    /// The last thing that failed since.
+    setback: Option<String>,
+}
+
+impl Cluster {
+    /// Asks the given node. A wrong password, missing rights and a server that is too old show here.
+    pub fn find(target: &Target) -> Result<Cluster, ClientError> {
+        let mut client = Client::connect(target)?;
+        let state = State::ask(&mut client)?;
+        Ok(Cluster {
+            target: target.clone(),
+            partitions: state.partitions,
+            databases: state.databases,
+            topology: Topology::ask(&mut client)?,
+            progressed: Instant::now(),
+            setback: None,
+        })
+    }
+
+    /// Connects to the members that answer now.
+    pub fn nodes(&mut self) -> Vec<Node> {
+        let topology = Client::connect(&self.target).and_then(|mut it| Topology::ask(&mut it));
+        // The given node may be the one that has failed.
+        if let Some(topology) = topology
+            .ok()
+            .filter(|it| it.cluster == self.topology.cluster)
+        {
+            self.topology = topology;
+        }
+        let mut nodes = Vec::new();
+        for member in self
+            .topology
+            .members
+            .iter()
+            .filter(|it| it.liveness != "down")
+        {
+            let target = match self.topology.is_own(member) {
+                true => self.target.clone(),
+                false => target_of(&self.target, member),
+            };
+            match self.meet(target) {
+                Ok(node) => nodes.extend(node),
+                Err(error) => self.setback = Some(error.to_string()),
+            }
+        }
+        nodes
+    }
+
+    /// Returns `None` for a server that has taken the address of a member.
+    fn meet(&self, target: Target) -> Result<Option<Node>, ClientError> {
+        // The short time limit of this connection passes over a frozen node sooner.
+        let cluster = Topology::ask(&mut Client::connect(&target)?)?.cluster;
+        let mut client = connect(&target)?;
+        let state = State::ask(&mut client)?;
+        let is_member = cluster == self.topology.cluster && state.partitions == self.partitions;
+        Ok(is_member.then_some(Node {
+            target,
+            client,
+            state,
+        }))
+    }
+
+    pub fn note_progress(&mut self) {
+        self.progressed = Instant::now();
+    }
+
+    pub fn note_setback(&mut self, error: &ClientError) {
+        self.setback = Some(error.to_string());
+    }
+
+    /// Pauses before a partition is tried again, unless nothing has succeeded for too long.
+    pub fn wait_for(&mut self, partition: u16) -> Result<(), BackupError> {
+        if self.progressed.elapsed() > AVAILABLE_WITHIN {
+            let reason = self.setback.take();
+            let reason = reason.unwrap_or_else(|| "too few replicas confirm it".to_owned());
+            return Err(BackupError::Unavailable { partition, reason });
+        }
+        std::thread::sleep(PAUSE);
+        Ok(())
+    }
+}

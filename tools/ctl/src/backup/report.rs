@@ -1,0 +1,154 @@
+//! Lists and verifies the generations of a backup.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use serde_json::{Value, json};
+
+use super::chain::{Chain, each_partition};
+use super::error::BackupError;
+use super::generation::Generation;
+use super::times;
+use crate::Error;
+use crate::cluster::table::Table;
+use crate::output::{size, write_json};
+
+/// The figures of a generation.
+pub struct Summary {
+    generation: u32,
+    needs: u32,
+    bases: usize,
+    keys: u64,
+    bytes: u64,
+    /// Number of partitions whose merged databases may lack writes.
+    pub unheard: usize,
+    times: Option<(u64, u64)>,
+}
+
+impl Summary {
+    pub fn of(generation: &Generation) -> Summary {
+        let parts = || generation.manifest.parts.iter();
+        let files = parts()
+            .flat_map(|it| &it.file)
+            .chain(&generation.manifest.functions);
+        let times = generation.times();
+        Summary {
+            generation: generation.number(),
+            needs: generation.needs(),
+            bases: parts().filter(|it| it.base == generation.number()).count(),
+            keys: parts().map(|it| it.keys).fold(0, u64::saturating_add),
+            bytes: files.map(|it| it.bytes).fold(0, u64::saturating_add),
+            unheard: parts().filter(|it| it.unheard).count(),
+            times: (!times.is_empty()).then(|| times.into_inner()),
+        }
+    }
+
+    pub fn as_json(&self) -> Value {
+        json!({
+            "generation": self.generation,
+            "needs": self.needs,
+            "bases": self.bases,
+            "keys": self.keys,
+            "bytes": self.bytes,
+            "unheard": self.unheard,
+            "from_ms": self.times.map(|it| it.0),
+            "until_ms": self.times.map(|it| it.1),
+        })
+    }
+}
+
+pub fn write_table(summaries: &[Summary], output: &mut dyn Write) -> io::Result<()> {
+    let mut table = Table::default();
+    table.row(
+        [
+            "GENERATION",
+            "NEEDS",
+            "BASES",
+            "KEYS",
+            "SIZE",
+            "FROM",
+            "UNTIL",
+        ]
+        .map(String::from),
+    );
+    for it in summaries {
+        let time = |time_ms: Option<u64>| time_ms.map_or("-".to_owned(), times::show);
+        table.row([
+            it.generation.to_string(),
+            it.needs.to_string(),
+            it.bases.to_string(),
+            it.keys.to_string(),
+            size(it.bytes),
+            time(it.times.map(|it| it.0)),
+            time(it.times.map(|it| it.1)),
+        ]);
+    }
+    table.write(output)
+}
+
+/// Lists the generations that can be restored as far as their manifests tell, or as all their files tell if it `verifies`.
+pub fn list(
+    backup: &Path,
+    verifies: bool,
+    json: bool,
+    output: &mut dyn Write,
+) -> Result<ExitCode, Error> {
+    let numbers = Generation::numbers(backup)?;
+    let last = *numbers
+        .last()
+        .ok_or_else(|| BackupError::Empty(backup.to_owned()))?;
+    let (mut sound, mut problems) = (Vec::new(), Vec::new());
+    let mut damaged = None;
+    for number in numbers {
+        match examine(backup, number, verifies, number == last) {
+            Ok(summary) => match damaged.filter(|it| *it >= summary.needs) {
+                Some(it) => problems.push(format!("generation {number}: it needs generation {it}")),
+                None => sound.push(summary),
+            },
+            Err(error) => {
+                problems.push(format!("generation {number}: {error}"));
+                damaged = Some(number);
+            }
+        }
+    }
+    if json {
+        let generations: Value = sound.iter().map(Summary::as_json).collect();
+        write_json(
+            output,
+            &json!({"generations": generations, "problems": problems}),
+        )?;
+    } else {
+        write_table(&sound, output)?;
+        problems
+            .iter()
+            .try_for_each(|problem| writeln!(output, "{problem}"))?;
+        if verifies && problems.is_empty() {
+            writeln!(output, "The backup is sound.")?;
+        }
+    }
+    Ok(if problems.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn examine(
+    backup: &Path,
+    number: u32,
+    verifies: bool,
+    is_last: bool,
+) -> Result<Summary, BackupError> {
+    let chain = Chain::of(backup, Generation::open(backup, number)?)?;
+    if verifies && is_last {
+        chain.check(None)?;
+    } else if verifies {
+        // A replay of each generation would read the earlier ones again and again.
+        chain.last.functions()?;
+        each_partition("partitions read", chain.partitions(), |it| {
+            chain.last.items(it).map(drop)
+        })?;
+    }
+    Ok(Summary::of(&chain.last))
+}
