@@ -70,6 +70,11 @@ pub fn encode_exact(entry: &Entry) -> Vec<u8> {
         out.push(kinds::HASH_UNTIL_EARLY);
         put_number(count, &mut out);
         out.append(&mut fields);
+    } else if entry.kind() == Kind::String {
+        // Not compressed: a node expects long work only of a long request.
+        out.push(kinds::STRING);
+        put_number(entry.value().len() as u64, &mut out);
+        out.extend_from_slice(entry.value());
     } else {
         return encode(entry, false);
     }
