@@ -1,5 +1,5 @@
 //! What the pages show is what happens: their sessions, shell commands, settings, links and paths.
-//! `tools/ctl/tests/pages.rs` runs the commands of `docs/operations.md`.
+//! `tools/ctl/tests/pages.rs` runs the commands of `docs/operations.md` and `docs/backup.md`.
 
 mod common;
 

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/operations.md`, with other addresses and ports than there.
+//! Runs the commands of `docs/operations.md` and `docs/backup.md`, with other addresses and ports than there.
 
 mod common;
 
@@ -10,7 +10,10 @@ use std::time::{Duration, Instant};
 
 use common::{CTL, DEADLINE, free_port, server};
 
-const PAGE: &str = include_str!("../../../docs/operations.md");
+const PAGES: [&str; 2] = [
+    include_str!("../../../docs/operations.md"),
+    include_str!("../../../docs/backup.md"),
+];
 
 /// A server, which ends with the test.
 struct Node(Child);
@@ -79,9 +82,9 @@ impl Shell {
 
 /// The block of shell commands below a heading.
 fn block(heading: &str) -> &'static str {
-    let (_, section) = PAGE
-        .split_once(&format!("\n## {heading}\n"))
-        .expect("the section");
+    let heading = format!("\n## {heading}\n");
+    let section = PAGES.iter().find_map(|page| page.split_once(&heading));
+    let (_, section) = section.expect("the section");
     let (_, block) = section.split_once("```sh\n").expect("a block");
     block.split("```").next().expect("its end")
 }
@@ -122,10 +125,28 @@ fn a_cluster_is_started_watched_and_backed_up() {
         let log = fs::read_to_string(directory.path().join(log)).expect("a log");
         assert!(!log.contains("panicked"), "{log}");
     }
-    let backup = shell.run(block("Back up and restore"));
+    back_up_and_restore(&shell, lines[0]);
+    let backup = shell.run(block("Copy a data directory"));
     assert!(backup.status.success(), "{backup:?}");
     drop(first);
     let _restored = shell.start(lines[0], "backup");
     let get = "redis-cli -p 7001 GET key";
     shell.run_until(get, |output| output.stdout == b"value\n");
+}
+
+/// Restores a backup of the cluster into a single server, which is started with this line.
+fn back_up_and_restore(shell: &Shell, line: &str) {
+    shell.run_until(block("Back up"), |output| output.status.success());
+    let elsewhere = Shell {
+        directory: shell.directory.clone(),
+        port: free_port(),
+    };
+    let _single = elsewhere.start(line, "single");
+    elsewhere.run_until("redis-cli -p 7001 DBSIZE", |output| output.stdout == b"0\n");
+    let restore = elsewhere.run(block("Restore"));
+    assert!(restore.status.success(), "{restore:?}");
+    assert_eq!(
+        elsewhere.run("redis-cli -p 7001 GET key").stdout,
+        b"value\n"
+    );
 }
