@@ -97,6 +97,25 @@ impl Acl {
         self.accounts.lock()
     }
 
+    /// The present rules of all users, by name.
+    pub fn users(&self) -> BTreeMap<Vec<u8>, Arc<User>> {
+        let accounts = self.accounts.lock();
+        let all = accounts.iter();
+        all.map(|(name, it)| (name.clone(), it.user())).collect()
+    }
+
+    /// Adds a user, or replaces its rules. Returns its account.
+    pub fn set(&self, name: &[u8], user: User) -> Arc<Account> {
+        let mut accounts = self.accounts.lock();
+        if let Some(account) = accounts.get(name) {
+            account.set(user);
+            return account.clone();
+        }
+        let account = Arc::new(self.account(name, user));
+        accounts.insert(name.to_vec(), account.clone());
+        account
+    }
+
     /// Returns the account with a name if the user may log in with this password.
     pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<Account>> {
         let account = self.get(name)?;

@@ -5,7 +5,7 @@ use super::password::PasswordHash;
 use super::request::AccessRequest;
 use super::rule_error::RuleError;
 use super::selector::{Denied, Selector};
-use super::split::parenthesized;
+use super::split::{merge_selectors, parenthesized};
 
 /// A user's login data and permissions.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +44,16 @@ impl User {
             root: Selector::unrestricted(known),
             ..User::new(known, true)
         }
+    }
+
+    /// Reads what [`rules`](Self::rules) or [`permissions`](Self::permissions) has written; `None` if it is invalid.
+    pub fn of_rules(known: &'static KnownCommands, rules: &[u8]) -> Option<Self> {
+        let words: Vec<&[u8]> = rules.split(|&byte| byte == b' ').collect();
+        let mut user = User::new(known, false);
+        for rule in merge_selectors(&words).ok()? {
+            user.apply(&rule, false).ok()?;
+        }
+        Some(user)
     }
 
     /// The commands that rules can name.

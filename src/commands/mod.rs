@@ -2,6 +2,7 @@
 
 mod acl;
 mod admission;
+pub(crate) mod agreement;
 mod aside;
 mod bitmaps;
 mod blocking;

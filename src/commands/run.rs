@@ -78,6 +78,7 @@ pub(super) fn run(
     match spec.handler {
         Handler::Control(handler) => handler(&mut control).map(|()| None),
         Handler::Deferred(handler) => handler(&mut control).map(Some),
+        Handler::Agreed(handler) => handler(&mut control),
         Handler::Data(_) | Handler::Unit(_) | Handler::Script(_) | Handler::Container => {
             Err(CommandError::Arity(spec.name.into()))
         }

@@ -436,6 +436,7 @@ impl<'u> Unit<'u> {
         match spec.handler {
             Handler::Control(handler) => handler(&mut control).map(|()| None),
             Handler::Deferred(handler) => handler(&mut control).map(Some),
+            Handler::Agreed(handler) => handler(&mut control),
             // Units can't be nested.
             Handler::Data(_) | Handler::Unit(_) | Handler::Script(_) | Handler::Container => {
                 Err(CommandError::Arity(spec.name.into()))

@@ -70,6 +70,7 @@ pub(super) fn text() -> String {
             let change = match parameter.change {
                 Change::AtStart | Change::Settled => "Read at start.",
                 Change::Live => "CONFIG SET changes it at run time.",
+                Change::ClusterWide => "CONFIG SET changes it at run time, for the whole cluster.",
             };
             let mut accepted = match parameter.kind {
                 Kind::Bool => "true or false".to_owned(),

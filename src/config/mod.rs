@@ -188,6 +188,13 @@ impl Config {
             .collect()
     }
 
+    /// Returns the proper name of a parameter if `CONFIG SET` changes it for the whole cluster.
+    #[must_use]
+    pub fn cluster_wide(name: &[u8]) -> Option<&'static str> {
+        let parameter = lookup(str::from_utf8(name).ok()?)?.parameter;
+        (parameter.change == Change::ClusterWide).then_some(parameter.name)
+    }
+
     /// Returns the settings of Redis that have no effect here, but have other values than their defaults.
     pub fn without_effect(&self) -> Vec<&'static str> {
         self.inert.names().collect()

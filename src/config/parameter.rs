@@ -15,6 +15,8 @@ pub(super) enum Change {
     Settled,
     /// At any time, by `CONFIG SET`.
     Live,
+    /// As `Live`, and in a cluster for all nodes at once.
+    ClusterWide,
 }
 
 /// A second name of a parameter.

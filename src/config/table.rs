@@ -3,7 +3,7 @@
 use super::Sources;
 use super::inert::Inert;
 use super::kind::{Kind, integer, memory, natural};
-use super::parameter::Change::{AtStart, Live, Settled};
+use super::parameter::Change::{AtStart, ClusterWide, Live, Settled};
 use super::parameter::{Alias, Parameter};
 use super::values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, Field, LogFormat, LogLevel,
@@ -120,9 +120,9 @@ parameters! {
         /// Refuse clients from other machines as long as no password is set.
         protected_mode: bool = "yes", Kind::Bool, Live;
         /// Password of the default user; empty lets everyone in.
-        requirepass: Secret = "", Kind::Text, Live;
+        requirepass: Secret = "", Kind::Text, ClusterWide;
         /// Whether new users may use every channel, or none until they are given some.
-        acl_pubsub_default: ChannelDefault = "resetchannels", Kind::Keyword(ChannelDefault::WORDS), Live;
+        acl_pubsub_default: ChannelDefault = "resetchannels", Kind::Keyword(ChannelDefault::WORDS), ClusterWide;
         /// File of users, one a line, that is read at start and by ACL LOAD, and written by ACL SAVE; empty for none.
         /// Its users replace the default user and its password.
         aclfile: Option<std::path::PathBuf> = "", Kind::File, AtStart;
@@ -158,7 +158,7 @@ parameters! {
     }
     "Limits of clients" {
         /// Largest bulk string in a request, and largest string value, in bytes.
-        proto_max_bulk_len: u64 = "512mb", memory(MEGABYTE, LARGEST), Live;
+        proto_max_bulk_len: u64 = "512mb", memory(MEGABYTE, LARGEST), ClusterWide;
         /// Largest amount of unprocessed input of one client, in bytes; a client above it is disconnected.
         client_query_buffer_limit: u64 = "1gb", memory(MEGABYTE, LARGEST), Live;
         /// Unsent output at which a client is disconnected, for each class of clients: at once above the hard
@@ -205,7 +205,7 @@ parameters! {
         /// Keyspace events to publish, and their channels: that of the key (K) or of the event (E). Classes are generic
         /// (g), strings ($), lists (l), sets (s), hashes (h), sorted sets (z), streams (t), expired (x), evicted (e)
         /// and module (d) keys, all of these (A), new keys (n) and misses (m). Empty for none.
-        notify_keyspace_events: EventClasses = "", Kind::EventClasses, Live;
+        notify_keyspace_events: EventClasses = "", Kind::EventClasses, ClusterWide;
     }
     "Durability" {
         /// Directory of the log and the checkpoints; created if it does not exist.
@@ -262,10 +262,10 @@ parameters! {
         /// client, as Redis Cluster does (moved). Commands without keys (SCAN, KEYS, DBSIZE, RANDOMKEY, FLUSHALL,
         /// FLUSHDB) apply to all keys with proxy, for clients that know one node; with moved they apply to the slots
         /// that CLUSTER SLOTS names this node as the master of, for cluster clients, which ask every master.
-        redirect: Redirect = "proxy", Kind::Keyword(Redirect::WORDS), Live;
+        redirect: Redirect = "proxy", Kind::Keyword(Redirect::WORDS), ClusterWide;
         /// Names of the master that programs configured for Sentinel look for: SENTINEL MASTERS lists them, and changes
         /// of the master are published for them on the channel +switch-master. Other questions accept any name.
-        sentinel_master_name: Vec<String> = "mymaster", Kind::List, Live;
+        sentinel_master_name: Vec<String> = "mymaster", Kind::List, ClusterWide;
         /// Seconds that clients get to move to another node when this one is drained or stops, if they have sent CLIENT
         /// MAINT_NOTIFICATIONS; a stop waits for them that long at most. 0 refuses that command.
         maintenance_notice: u32 = "0", integer(0, 3600), Live;
@@ -286,7 +286,7 @@ parameters! {
         /// Milliseconds after which a request fails with the error NOQUORUM if too few replicas have answered, plus 100
         /// for each MiB in transit. Keep it below the timeout of clients, which is 500 for some: they would never see
         /// the error.
-        write_timeout_ms: u32 = "400", integer(1, 3_600_000), Live;
+        write_timeout_ms: u32 = "400", integer(1, 3_600_000), ClusterWide;
         /// Bytes of log kept for unavailable replicas; one that missed more catches up by comparing all data.
         hint_log_size: u64 = "1gb", memory(0, LARGEST), Live;
         /// Seconds from one comparison of a partition's replicas to the next; 0 never compares.
@@ -348,7 +348,7 @@ parameters! {
         slowlog_max_len: u64 = "128", integer(0, i64::MAX), Live;
         /// Milliseconds after which a script counts as running for too long: other clients get BUSY, and SCRIPT KILL
         /// stops it. After twice that time it is stopped.
-        lua_time_limit: u64 = "5000", integer(1, 86_400_000), Live,
+        lua_time_limit: u64 = "5000", integer(1, 86_400_000), ClusterWide,
             Alias { name: "busy-reply-threshold", spellings: &[] };
         /// Milliseconds above which an event enters the latency monitor; 0 turns it off.
         latency_monitor_threshold: u64 = "0", integer(0, i64::MAX), Live;

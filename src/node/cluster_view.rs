@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use crate::cluster::topology::{
-    Member, MemberState, Move, Placement, Policy, Step, Topology, Wait,
+    Amendment, Member, MemberState, Move, Placement, Policy, Step, Topology, Wait,
 };
 use crate::config::doors::Door;
 use crate::config::{Config, Redirect};
@@ -45,6 +45,17 @@ pub trait Cluster: Send + Sync {
 
     /// Proposes a change of the topology. Resolves once the cluster has agreed on it.
     fn propose(&self, change: Proposal) -> Answer<Result<Epoch, ProposalError>>;
+
+    /// Resolves once this node has all users, libraries and settings in force that were agreed before the call.
+    fn catch_up(&self) -> Answer<Result<(), ProposalError>> {
+        Box::pin(async { Err(ProposalError::no_member()) })
+    }
+
+    /// Proposes an amendment. Resolves to `true` once the nodes that can be reached have it in force, and to `false` if
+    /// another one came first.
+    fn amend(&self, _amendment: Amendment) -> Answer<Result<bool, ProposalError>> {
+        Box::pin(async { Err(ProposalError::no_member()) })
+    }
 
     /// Waits until `replicas` other nodes have this node's log up to `offset`, or until the deadline, if any. Resolves
     /// to the number of nodes that have it then.
@@ -100,6 +111,13 @@ pub enum ProposalError {
     /// The outcome is unknown: the cluster may still have agreed on the change.
     #[error("NOQUORUM {0}")]
     Unknown(String),
+}
+
+impl ProposalError {
+    /// Returns the error of a node that takes no part in a consensus.
+    pub fn no_member() -> Self {
+        Self::Unavailable("This node is not a member of a cluster. Nothing was done.".into())
+    }
 }
 
 /// State of the cluster as one node knows it.
@@ -189,6 +207,7 @@ impl ClusterView {
             policies: BTreeMap::new(),
             default_policy: configured_policy(&config),
             last_actor: Actor::default(),
+            common: Arc::default(),
         };
         ClusterView {
             own,

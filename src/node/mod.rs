@@ -1,5 +1,6 @@
 //! A running node: the state that all its connections share.
 
+pub mod agreed;
 pub mod blocked;
 pub mod checkpoints;
 pub mod clients;
@@ -113,6 +114,8 @@ pub struct Node {
     pub statistics: Statistics,
     /// Users and their permissions.
     pub acl: Acl,
+    /// The users, libraries and settings of the cluster, as far as they are in force here.
+    pub agreed: agreed::Agreed,
     /// Certificates for TLS; set at the start if the settings use it.
     pub certificates: OnceLock<Arc<Certificates>>,
     /// Connections.
@@ -209,6 +212,7 @@ impl Node {
                 &config.rename_command,
                 config.requirepass.expose().as_bytes(),
             ),
+            agreed: agreed::Agreed::default(),
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),
             certificates: OnceLock::new(),
@@ -425,7 +429,8 @@ impl Node {
         }
         self.engine.count_uses(uses_counted(&config));
         self.set_overhead(self.overhead(memory::allocated_bytes()));
-        if config.requirepass != self.config.load().requirepass {
+        // In a cluster, the new password comes with the agreed default user.
+        if config.requirepass != self.config.load().requirepass && !self.agreed.is_begun() {
             let password = config.requirepass.expose().as_bytes();
             self.acl.set_default_password(password);
         }

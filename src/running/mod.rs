@@ -104,6 +104,7 @@ impl Running {
         let loaded = &node.statistics.loaded_keys;
         loaded.store(summary.checkpoint_entries, Relaxed);
         commands::load_users(&node).map_err(NodeError::Users)?;
+        node.agreed.note_own(&node.acl, node.config.load_full());
         commands::open_functions(&node)?;
         if !node.engine.store().has_keys() {
             redis_files::warn_of_unread(&node.config.load());

@@ -55,7 +55,7 @@ fn nodes_that_fail_are_named_with_what_to_do() {
 
 #[test]
 fn settings_are_compared_and_judged() {
-    let cluster = Cluster::start(
+    let mut cluster = Cluster::start(
         Setup::new(2, Link::Loopback)
             .flag("partitions", "16")
             .flag("zone", "north"),
@@ -63,7 +63,11 @@ fn settings_are_compared_and_judged() {
     diagnosis(&cluster, 3, &["one-zone"]);
     set(&cluster, 1, "durability always protected-mode no");
     diagnosis(&cluster, 3, &["one-zone", "settings", "no-password"]);
-    set(&cluster, 1, "durability os requirepass hidden");
+    // `CONFIG SET` would give the password to both nodes.
+    let password = ("requirepass".to_owned(), "hidden".to_owned());
+    cluster.setup_mut().node_flags.insert(1, vec![password]);
+    cluster.kill(1);
+    cluster.spawn_prepared(1);
     diagnosis(&cluster, 3, &["one-zone", "node-silent"]);
 }
 

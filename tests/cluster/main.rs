@@ -30,5 +30,6 @@ mod status;
 mod streams;
 mod superseded;
 mod transactions;
+mod users;
 mod walks;
 mod workload;

@@ -127,34 +127,29 @@ fn libraries_reach_nodes_that_were_away() {
     assert_eq!(client.run("FUNCTION LIST").items().len(), 2);
 }
 
-/// If both sides of a cut load the same library or function, the later one wins at all nodes.
+/// Only the side of a cut that has the majority changes libraries, and the other gets them afterwards.
 #[test]
 fn both_sides_of_a_cut_come_to_the_same_libraries() {
     let cluster = Cluster::start(Setup::new(3, Link::Network));
-    let load = |node: usize, library: &str, function: &str| {
-        let code = format!(
-            "#!lua name={library}\nredis.register_function('{function}', function() return {node} end)"
-        );
-        let loaded = cluster
-            .client(node)
-            .call(&["FUNCTION", "LOAD", "REPLACE", &code]);
-        assert_eq!(loaded.text(), library);
+    cluster.wait_until_three_vote();
+    let load = |node: usize| {
+        let code =
+            format!("#!lua name=same\nredis.register_function('f', function() return {node} end)");
+        (cluster.client(node)).call(&["FUNCTION", "LOAD", "REPLACE", &code])
     };
     cluster.network().set_between(&[0], &[1, 2], Path::CUT);
     cluster.wait_until_seen_down(0);
-    load(0, "same", "f");
-    load(0, "one", "g");
-    load(1, "same", "f");
-    load(1, "other", "g");
+    cluster.eventually(|| match load(1) {
+        reply if reply.is_error("") => Err(reply.to_string()),
+        _ => Ok(()),
+    });
+    let refused = load(0);
+    assert!(refused.is_error("CLUSTERDOWN No majority"), "{refused}");
     cluster.network().heal();
     for node in 0..3 {
-        cluster.eventually(|| {
-            let mut client = cluster.client(node);
-            let replies = ["f", "g"].map(|name| client.run(&format!("FCALL {name} 0")));
-            match replies {
-                [Reply::Integer(1), Reply::Integer(1)] => Ok(()),
-                [f, g] => Err(format!("{f} {g}")),
-            }
+        cluster.eventually(|| match cluster.client(node).run("FCALL f 0") {
+            Reply::Integer(1) => Ok(()),
+            other => Err(other.to_string()),
         });
     }
 }

@@ -54,11 +54,13 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 3;
+pub const NEWEST_VERSION: u16 = 4;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
 pub const DETOUR_VERSION: u16 = 3;
+/// The version from which nodes read users, libraries and settings in the topology.
+pub const COMMON_VERSION: u16 = 4;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -96,11 +98,13 @@ pub enum Service {
     Order = 15,
     /// The log of a leader, and its acknowledgements.
     Changes = 16,
+    /// Calls that are answered once the node has a revision of the agreed users, libraries and settings in force.
+    Common = 17,
 }
 
 impl Service {
     /// Every service.
-    pub const ALL: [Service; 16] = [
+    pub const ALL: [Service; 17] = [
         Service::Raft,
         Service::Topology,
         Service::Membership,
@@ -117,6 +121,7 @@ impl Service {
         Service::Functions,
         Service::Order,
         Service::Changes,
+        Service::Common,
     ];
 
     /// The service with this number.

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use coterie_protocol::{
     Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Partitions, Quorum,
 };
 use serde::{Deserialize, Serialize};
 
+use super::common::{AMENDMENT_BYTES_MAX, Amendment, COMMON_BYTES_MAX};
 use super::state::{Member, MemberState, Move, Placement, Policy, Step, Topology};
 
 /// Maximum number of members of a cluster.
@@ -129,6 +131,8 @@ pub enum Change {
         /// Present steps of the moves.
         stages: Vec<Stage>,
     },
+    /// Changes users, libraries or settings. Proposed only once all members can decode it.
+    Amend(Amendment),
 }
 
 /// Reason why a change is refused.
@@ -216,6 +220,16 @@ pub enum Refusal {
          empty directory"
     )]
     Drained(NodeId),
+    /// Another amendment was made since this one was drafted.
+    #[error("another change came first")]
+    Outdated,
+    /// An amendment exceeds a limit.
+    #[error(
+        "users, libraries and settings of a cluster may take {} MiB in all, and {} MiB in one change",
+        COMMON_BYTES_MAX >> 20,
+        AMENDMENT_BYTES_MAX >> 20
+    )]
+    TooLarge,
 }
 
 impl Topology {
@@ -263,6 +277,7 @@ impl Topology {
             Change::RollBack { stages } => {
                 stages.iter().try_for_each(|stage| next.roll_back(*stage))?;
             }
+            Change::Amend(amendment) => Arc::make_mut(&mut next.common).amend(amendment)?,
         }
         next.check();
         Ok(next.unless_equal(self))

@@ -2,7 +2,9 @@
 
 pub mod assignment;
 mod change;
+mod common;
 mod consensus;
+mod encoding;
 mod flow;
 mod join;
 mod moves;
@@ -12,6 +14,7 @@ mod plane;
 mod state;
 
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};
+pub use common::{Amendment, Common, Entries, Topic};
 pub use consensus::{
     Channel, LIFE_NOTED_EVERY, Life, Liveness, MAX_VOTERS, Options, ProposeError, RaftTransport,
     Salvage, Soundness, StartError, Status, Timing, TopologyHandle, TransportError, choose_voters,

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Quorum};
 use serde::{Deserialize, Serialize};
 
+use super::common::Common;
 use crate::wal::Durability;
 
 /// The members of a cluster, the replicas of each partition and the replication policies, as of one epoch.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topology {
     /// Id of the cluster.
     pub cluster: ClusterId,
@@ -25,6 +27,8 @@ pub struct Topology {
     pub default_policy: Policy,
     /// Highest actor that was assigned so far.
     pub last_actor: Actor,
+    /// Users, libraries and settings of the whole cluster.
+    pub common: Arc<Common>,
 }
 
 /// A node of the cluster.
@@ -140,6 +144,7 @@ impl Topology {
             policies: BTreeMap::new(),
             default_policy: Policy::default(),
             last_actor: Actor::default(),
+            common: Arc::default(),
         }
     }
 

@@ -6,7 +6,7 @@ use coterie_protocol::Request;
 
 use super::rights::Checked;
 use crate::acl::log::{Context, LogEntry, Reason};
-use crate::acl::{Account, Denied, User, merge_selectors};
+use crate::acl::{Account, Denied, User};
 use crate::commands::client::list::describe;
 use crate::commands::session::Session;
 use crate::commands::table::{self, Command};
@@ -164,13 +164,8 @@ pub fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u8> {
 /// # Errors
 /// The permissions can't be parsed.
 pub fn account_of_rights(node: &Node, rights: &[u8]) -> Result<Arc<Account>, CommandError> {
-    let unreadable =
-        || CommandError::line("NOPERM the permissions of the script's user are malformed");
-    let words: Vec<&[u8]> = rights.split(|&byte| byte == b' ').collect();
-    let mut user = User::new(node.acl.known(), false);
-    for rule in merge_selectors(&words).map_err(|_| unreadable())? {
-        user.apply(&rule, false).map_err(|_| unreadable())?;
-    }
+    let unreadable = "NOPERM the permissions of the script's user are malformed";
+    let user = User::of_rules(node.acl.known(), rights).ok_or(CommandError::line(unreadable))?;
     Ok(Arc::new(node.acl.account(b"(of another node)", user)))
 }
 

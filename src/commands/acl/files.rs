@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 
+use super::agreed;
 use super::users::{all_channels, end_clients};
-use crate::acl::file::parse;
+use crate::acl::file::{Users, parse};
 use crate::acl::{DEFAULT_USER, User};
+use crate::commands::agreement::Proposer;
 use crate::commands::{CommandError, Control, Deferred};
 use crate::config::replace_file;
 use crate::node::Node;
@@ -60,6 +62,37 @@ pub fn load_at_start(node: &Node) -> Result<(), String> {
 
 /// Replaces all users by those of a file, or changes nothing if the file has errors. Blocks on the disk.
 fn load(node: &Node, path: &Path) -> Result<(), String> {
+    let gone = node.acl.replace(read(node, path)?);
+    end_clients(node, &gone);
+    Ok(())
+}
+
+/// Replaces the users of the whole cluster by those of this node's file.
+async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), CommandError> {
+    let node = proposer.node.clone();
+    let users = tokio::task::spawn_blocking(move || read(&node, &path)).await;
+    let mut users = users
+        .map_err(CommandError::err)?
+        .map_err(CommandError::err)?;
+    let default = || User::everyone(proposer.node.acl.known());
+    users.entry(DEFAULT_USER.to_vec()).or_insert_with(default);
+    let draft = |node: &Node| {
+        let present = node.acl.users().into_keys();
+        let gone = present.filter(|name| !users.contains_key(name));
+        let new = users
+            .iter()
+            .map(|(name, user)| agreed::entry(name, user, b""));
+        Ok((
+            new.chain(gone.map(|name| agreed::deletion(&name)))
+                .collect(),
+            (),
+        ))
+    };
+    proposer.agree(draft).await
+}
+
+/// Reads a file of users. Blocks on the disk.
+fn read(node: &Node, path: &Path) -> Result<Users, String> {
     let shown = path.display();
     let text = std::fs::read(path).map_err(|error| {
         format!(
@@ -69,12 +102,9 @@ fn load(node: &Node, path: &Path) -> Result<(), String> {
     })?;
     let text =
         plain(&text).map_err(|error| format!("Error loading ACLs, file '{shown}': {error}"))?;
-    let users = parse(node.acl.known(), &shown.to_string(), &text, all_channels(node)).map_err(|errors| {
+    parse(node.acl.known(), &shown.to_string(), &text, all_channels(node)).map_err(|errors| {
         format!("{errors}WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
-    })?;
-    let gone = node.acl.replace(users);
-    end_clients(node, &gone);
-    Ok(())
+    })
 }
 
 /// Shows an I/O error without its number.
@@ -97,7 +127,15 @@ fn save(node: &Node, path: &Path) -> Result<(), String> {
 }
 
 pub fn load_command(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    with_file(call, load)
+    if !call.node.agreed.is_begun() {
+        return with_file(call, load);
+    }
+    let path = call.node.config.load().aclfile.clone().ok_or(NO_FILE)?;
+    let proposer = Proposer::of(call);
+    Ok(Box::pin(async move {
+        let loaded = load_everywhere(&proposer, path).await;
+        proposer.reply(loaded, |reply, ()| reply.ok())
+    }))
 }
 
 pub fn save_command(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

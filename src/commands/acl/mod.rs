@@ -1,5 +1,6 @@
 //! `ACL`: users and their permissions.
 
+pub(super) mod agreed;
 mod check;
 mod files;
 mod rights;

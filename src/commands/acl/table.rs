@@ -40,7 +40,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "acl|deluser",
             arity: -3,
-            handler: Handler::Control(deluser),
+            handler: Handler::Agreed(deluser),
             flags: ADMIN,
             secrets: Secrets::None,
             docs: Docs {
@@ -171,7 +171,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "acl|setuser",
             arity: -3,
-            handler: Handler::Control(setuser),
+            handler: Handler::Agreed(setuser),
             flags: ADMIN,
             secrets: Secrets::From(2),
             docs: Docs {

@@ -1,11 +1,16 @@
 //! Users as clients see and change them: `ACL SETUSER`, `DELUSER`, `GETUSER`, `LIST`, `USERS`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::ReplyWriter;
 
+use super::agreed;
 use crate::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_selectors};
-use crate::commands::{CommandError, CommandResult, Control};
+use crate::cluster::topology::Entries;
+use crate::commands::agreement::Proposer;
+use crate::commands::{CommandError, CommandResult, Control, Deferred};
 use crate::config::ChannelDefault;
 use crate::node::Node;
 use crate::node::pubsub::Topic;
@@ -15,7 +20,7 @@ pub fn all_channels(node: &Node) -> bool {
     node.config.load().acl_pubsub_default == ChannelDefault::All
 }
 
-pub fn setuser(call: &mut Control<'_, '_>) -> CommandResult {
+pub fn setuser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     let request = call.request;
     let name = request.arg(2);
     if has_spaces(name) {
@@ -28,19 +33,13 @@ pub fn setuser(call: &mut Control<'_, '_>) -> CommandResult {
         let before = "ERR Unmatched parenthesis in acl selector starting at '";
         CommandError::quoting(before, words[index], "'.")
     })?;
-    let all_channels = all_channels(call.node);
+    if call.node.agreed.is_begun() {
+        let set = set_everywhere(Proposer::of(call), name.to_vec(), rules);
+        return Ok(Some(Box::pin(set)));
+    }
     let mut accounts = call.node.acl.accounts();
     let account = accounts.get(name).cloned();
-    let mut user = match &account {
-        Some(account) => User::clone(&account.user()),
-        None => User::new(call.node.acl.known(), all_channels),
-    };
-    for rule in &rules {
-        user.apply(rule, all_channels).map_err(|error| {
-            let before = "ERR Error in ACL SETUSER modifier '";
-            CommandError::quoting(before, rule, &format!("': {error}"))
-        })?;
-    }
+    let user = changed(call.node, account.as_deref(), &rules)?;
     match &account {
         Some(account) => account.set(user),
         None => {
@@ -53,11 +52,44 @@ pub fn setuser(call: &mut Control<'_, '_>) -> CommandResult {
         end_listeners(call.node, &account);
     }
     call.reply.ok();
-    Ok(())
+    Ok(None)
+}
+
+/// Returns the user of an account, or a new one, with these rules applied.
+fn changed(
+    node: &Node,
+    account: Option<&Account>,
+    rules: &[Vec<u8>],
+) -> Result<User, CommandError> {
+    let all_channels = all_channels(node);
+    let mut user = match account {
+        Some(account) => User::clone(&account.user()),
+        None => User::new(node.acl.known(), all_channels),
+    };
+    for rule in rules {
+        user.apply(rule, all_channels).map_err(|error| {
+            let before = "ERR Error in ACL SETUSER modifier '";
+            CommandError::quoting(before, rule, &format!("': {error}"))
+        })?;
+    }
+    Ok(user)
+}
+
+async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) -> Vec<u8> {
+    let digest = agreed::digest(&rules);
+    let draft = |node: &Node| {
+        // Programs send the command to each node, and not every rule can be applied twice.
+        if agreed::is_made_by(&node.agreed.in_force(), &name, &digest) {
+            return Ok((Entries::new(), ()));
+        }
+        let user = changed(node, node.acl.get(&name).as_deref(), &rules)?;
+        Ok((Entries::from([agreed::entry(&name, &user, &digest)]), ()))
+    };
+    proposer.reply(proposer.agree(draft).await, |reply, ()| reply.ok())
 }
 
 /// Disconnects subscribers who are logged in as this user and listen to a channel that it may no longer use.
-fn end_listeners(node: &Node, account: &Arc<Account>) {
+pub fn end_listeners(node: &Node, account: &Arc<Account>) {
     let user = account.user();
     let is_allowed = |topic: Topic, name: &[u8]| user.allows_channel(name, topic == Topic::Pattern);
     for client in node.pubsub.listeners_unless(is_allowed) {
@@ -67,10 +99,14 @@ fn end_listeners(node: &Node, account: &Arc<Account>) {
     }
 }
 
-pub fn deluser(call: &mut Control<'_, '_>) -> CommandResult {
+pub fn deluser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     let names = call.request.skip(2);
     if names.iter().any(|name| name == DEFAULT_USER) {
         return Err(CommandError::err("The 'default' user cannot be removed"));
+    }
+    if call.node.agreed.is_begun() {
+        let names = names.iter().map(<[u8]>::to_vec).collect();
+        return Ok(Some(Box::pin(delete_everywhere(Proposer::of(call), names))));
     }
     let gone: Vec<_> = names
         .iter()
@@ -78,7 +114,18 @@ pub fn deluser(call: &mut Control<'_, '_>) -> CommandResult {
         .collect();
     end_clients(call.node, &gone);
     call.reply.integer(gone.len() as i64);
-    Ok(())
+    Ok(None)
+}
+
+async fn delete_everywhere(proposer: Proposer, names: BTreeSet<Vec<u8>>) -> Vec<u8> {
+    let draft = |node: &Node| {
+        let existing = names.iter().filter(|name| node.acl.get(name).is_some());
+        // A name that is unknown here may be in the file of another node.
+        let entries = names.iter().map(|name| agreed::deletion(name));
+        Ok((entries.collect(), existing.count() as i64))
+    };
+    let deleted = proposer.agree(draft).await;
+    proposer.reply(deleted, |reply, count| reply.integer(count))
 }
 
 /// Disconnects all clients that are logged in as removed users. The client that removed them gets its reply first.
@@ -86,8 +133,9 @@ pub fn end_clients(node: &Node, gone: &[Arc<Account>]) {
     if gone.is_empty() {
         return;
     }
+    let amending = node.agreed.amending.load(Relaxed);
     for client in node.clients.all() {
-        if gone.iter().any(|account| client.is_user(account)) {
+        if client.id != amending && gone.iter().any(|account| client.is_user(account)) {
             node.clients.kill(&client);
         }
     }

@@ -1,12 +1,13 @@
 //! `CONFIG`: settings of the running server.
 
+pub(super) mod agreed;
 mod table;
 
 use super::call::{Control, Deferred};
 use super::error::{CommandError, CommandResult};
 use super::help;
 use crate::commands::report::totals::Totals;
-use crate::config::descriptors;
+use crate::config::{Config, descriptors};
 use crate::node::statistics::Baseline;
 use coterie_protocol::ReplyWriter;
 
@@ -33,7 +34,7 @@ fn get(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-fn set(call: &mut Control<'_, '_>) -> CommandResult {
+fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     if !call.request.len().is_multiple_of(2) {
         return Err(CommandError::Syntax);
     }
@@ -44,20 +45,21 @@ fn set(call: &mut Control<'_, '_>) -> CommandResult {
     let mut names = pairs.iter().map(|(name, _)| name.to_ascii_lowercase());
     let tls_setting = names.find(|name| name.starts_with(b"tls-"));
     let renewal = call.node.certificates.get().zip(tls_setting);
+    let is_cluster_wide = |(name, _): &(&[u8], _)| Config::cluster_wide(name).is_some();
+    if call.node.agreed.is_begun() && pairs.iter().any(is_cluster_wide) {
+        if renewal.is_some() {
+            // Certificates are checked as they take effect, which is too late to undo an agreement.
+            return Err(CommandError::line(
+                "ERR CONFIG SET failed - settings of TLS and of the whole cluster can't be changed in one command",
+            ));
+        }
+        return agreed::set(call, &pairs).map(Some);
+    }
     if renewal.is_some() && call.transaction.is_none() {
         call.session.haste.allow_files()?;
     }
     call.node.change_config(|current| {
-        let config = current.set(&pairs).map_err(CommandError::err)?;
-        if config.maxclients != current.maxclients {
-            descriptors::allow_clients(&config).map_err(|few| {
-                CommandError::err(format_args!(
-                    "CONFIG SET failed (possibly related to argument 'maxclients') - The operating system is \
-                     not able to handle the specified number of clients, try with {}",
-                    few.clients
-                ))
-            })?;
-        }
+        let config = changed(current, &pairs)?;
         // Last, because it takes effect.
         if let Some((certificates, name)) = &renewal {
             certificates.configure(&config).map_err(|error| {
@@ -71,7 +73,22 @@ fn set(call: &mut Control<'_, '_>) -> CommandResult {
         Ok::<_, CommandError>(config)
     })?;
     call.reply.ok();
-    Ok(())
+    Ok(None)
+}
+
+/// Returns the settings with new values, if the process can work with them.
+fn changed(current: &Config, pairs: &[(&[u8], &[u8])]) -> Result<Config, CommandError> {
+    let config = current.set(pairs).map_err(CommandError::err)?;
+    if config.maxclients != current.maxclients {
+        descriptors::allow_clients(&config).map_err(|few| {
+            CommandError::err(format_args!(
+                "CONFIG SET failed (possibly related to argument 'maxclients') - The operating system is \
+                 not able to handle the specified number of clients, try with {}",
+                few.clients
+            ))
+        })?;
+    }
+    Ok(config)
 }
 
 fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {

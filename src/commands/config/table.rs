@@ -47,7 +47,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "config|set",
             arity: -4,
-            handler: Handler::Control(set),
+            handler: Handler::Agreed(set),
             flags: Flags::ADMIN
                 .union(Flags::NOSCRIPT)
                 .union(Flags::LOADING)

@@ -8,11 +8,13 @@ use std::sync::Arc;
 use coterie_protocol::ReplyWriter;
 
 use super::library::{compile, libraries_of};
-use super::spread;
+use super::{agreed, spread};
+use crate::commands::agreement::Proposer;
 use crate::commands::call::{Control, Deferred};
 use crate::commands::error::CommandError;
 use crate::commands::help::wrong_subcommand;
 use crate::lua::functions::{Change, Conflict, Libraries, Library};
+use crate::node::Node;
 use crate::node::cluster_view::is_one_of_masters;
 
 /// `FUNCTION LOAD`
@@ -28,28 +30,32 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         replace = true;
     }
     let code = request.arg(last);
-    let library = compile(code)?;
+    let library = Arc::new(compile(code)?);
     let mut reply = Vec::new();
     ReplyWriter::new(&mut reply, call.session.origin.resp).bulk(&library.name);
-    let is_sent_to_all = is_one_of_masters(call.node);
-    let changes = change(call, |libraries| match libraries.get(&library.name) {
-        Some(there) if is_sent_to_all && there.code == library.code => Ok(()),
-        _ => libraries.add(library.into(), replace),
-    });
-    let changes = changes.map_err(CommandError::err)?;
-    Ok(kept_everywhere(call, changes, reply))
+    change(call, reply, move |node, libraries| {
+        match libraries.get(&library.name) {
+            Some(there) if is_one_of_masters(node) && there.code == library.code => Ok(()),
+            _ => libraries
+                .add(library.clone(), replace)
+                .map_err(CommandError::err),
+        }
+    })
 }
 
 /// `FUNCTION DELETE`
 pub fn delete(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let name = call.request.arg(2);
-    let is_done = is_one_of_masters(call.node) && call.node.functions.is_gone(name);
-    let changes = change(call, |libraries| match libraries.remove(name) {
-        Err(Conflict::NoLibrary) if is_done => Ok(()),
-        removed => removed,
-    });
-    let changes = changes.map_err(CommandError::err)?;
-    Ok(done(call, changes))
+    let name = call.request.arg(2).to_vec();
+    let is_done = is_one_of_masters(call.node) && call.node.functions.is_gone(&name);
+    let was_there = call.node.functions.libraries().get(&name).is_some();
+    let reply = ok(call);
+    change(call, reply, move |node, libraries| {
+        match libraries.remove(&name) {
+            // Another master may have deleted it since the command arrived.
+            Err(Conflict::NoLibrary) if is_done || was_there && is_one_of_masters(node) => Ok(()),
+            removed => removed.map_err(CommandError::err),
+        }
+    })
 }
 
 /// `FUNCTION FLUSH`
@@ -66,18 +72,35 @@ pub fn flush(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         }
         _ => return Err(wrong_subcommand("FUNCTION", call.request.arg(1))),
     }
-    let changes = change(call, |libraries| {
+    let reply = ok(call);
+    change(call, reply, |_, libraries| {
         libraries.clear();
-        Ok::<(), CommandError>(())
-    })?;
-    Ok(done(call, changes))
+        Ok(())
+    })
 }
 
-fn change<E>(
-    call: &Control<'_, '_>,
-    change: impl FnOnce(&mut Libraries) -> Result<(), E>,
-) -> Result<Vec<Change>, E> {
-    call.node.functions.change(call.node.now_ms(), change)
+/// Changes the libraries of all nodes, and then sends `reply`.
+fn change(
+    call: &mut Control<'_, '_>,
+    reply: Vec<u8>,
+    change: impl Fn(&Node, &mut Libraries) -> Result<(), CommandError> + Send + 'static,
+) -> Result<Deferred, CommandError> {
+    let node = call.node;
+    if !node.agreed.is_begun() {
+        let changes = (node.functions).change(node.now_ms(), |all| change(node, all))?;
+        return Ok(kept_everywhere(call, changes, reply));
+    }
+    let draft = move |node: &Node| {
+        let changes = (node.functions).draft(node.now_ms(), |all| change(node, all))?;
+        Ok((agreed::entries(changes), ()))
+    };
+    let proposer = Proposer::of(call);
+    Ok(Box::pin(async move {
+        match proposer.agree(draft).await {
+            Ok(()) => reply,
+            Err(error) => proposer.refusal(&error),
+        }
+    }))
 }
 
 /// What happens to existing libraries when others are restored.
@@ -104,17 +127,17 @@ pub fn restore(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         _ => return Err(wrong_subcommand("FUNCTION", request.arg(1))),
     };
     let restored = libraries_of(request.arg(2))?;
-    let restore = |libraries: &mut Libraries| {
+    let restored: Vec<Arc<Library>> = restored.into_iter().map(Arc::new).collect();
+    let reply = ok(call);
+    change(call, reply, move |_, libraries| {
         if policy == Policy::Flush {
             libraries.clear();
         }
-        let mut restored = restored.into_iter().map(Arc::<Library>::new);
-        restored.try_for_each(|library| libraries.add(library, policy == Policy::Replace))
-    };
-    let changes = change(call, restore);
-    let changes =
-        changes.map_err(|conflict| CommandError::Line(conflict_line(&conflict).into()))?;
-    Ok(done(call, changes))
+        let mut restored = restored.iter().cloned();
+        restored
+            .try_for_each(|library| libraries.add(library, policy == Policy::Replace))
+            .map_err(|conflict| CommandError::Line(conflict_line(&conflict).into()))
+    })
 }
 
 /// Returns the error for a conflict in `RESTORE`, which names libraries without quotes.
@@ -122,10 +145,10 @@ fn conflict_line(conflict: &Conflict) -> String {
     format!("ERR {}", conflict.to_string().replace('\'', ""))
 }
 
-fn done(call: &mut Control<'_, '_>, changes: Vec<Change>) -> Deferred {
+fn ok(call: &Control<'_, '_>) -> Vec<u8> {
     let mut reply = Vec::new();
     ReplyWriter::new(&mut reply, call.session.origin.resp).ok();
-    kept_everywhere(call, changes, reply)
+    reply
 }
 
 /// Replies once the libraries are saved and the other nodes were told.

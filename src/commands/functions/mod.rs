@@ -1,5 +1,6 @@
 //! Functions: `FCALL`, and the libraries that define them.
 
+pub(super) mod agreed;
 mod call;
 mod library;
 mod manage;

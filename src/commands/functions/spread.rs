@@ -1,4 +1,4 @@
-//! Sends changes of function libraries to other nodes, when they are made and when a node has reconnected.
+//! Sends changes of function libraries to other nodes directly, while some members are too old to agree on them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use coterie_protocol::NodeId;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use super::agreed::unagreed;
 use super::library::compile;
 use crate::cluster::replication::Peer;
 use crate::cluster::transport::Service;
@@ -35,11 +36,11 @@ pub(super) async fn tell_all(node: Arc<Node>, changes: Vec<Change>) {
     told.detach_all();
 }
 
-/// Sends all libraries to a node that has reconnected.
+/// Sends the libraries to a node that has reconnected, but for those that it gets with the topology.
 pub fn tell_again(node: &Node, peer: NodeId) {
     let replication = node.replication();
     if let Some(peer) = replication.and_then(|replication| replication.peers.find(peer)) {
-        tokio::spawn(tell(peer, node.functions.changes()));
+        tokio::spawn(tell(peer, unagreed(node, &node.agreed.in_force())));
     }
 }
 
@@ -57,26 +58,33 @@ async fn tell(peer: Arc<Peer>, changes: Vec<Change>) {
 
 /// Applies a change that another node has sent.
 pub async fn hear(node: Arc<Node>, body: &[u8]) {
-    let Ok(change) = postcard::from_bytes::<Change>(body) else {
+    if take_in(&node, body)
+        && let Err(error) = keep(node).await
+    {
+        tracing::error!(error, "could not save a library of another node");
+    }
+}
+
+/// Merges an encoded change of another node. Returns whether the libraries have changed.
+pub(super) fn take_in(node: &Node, encoded: &[u8]) -> bool {
+    let Ok(change) = postcard::from_bytes::<Change>(encoded) else {
         tracing::warn!("ignored a malformed change of a library");
-        return;
+        return false;
     };
     if !node.functions.is_news(&change) {
-        return;
+        return false;
     }
     let name = String::from_utf8_lossy(&change.name);
     let library = match change.code.as_deref().map(compile).transpose() {
         Ok(library) if library.as_ref().is_none_or(|it| it.name == change.name) => library,
-        Ok(_) => return,
+        Ok(_) => return false,
         Err(error) => {
             tracing::warn!(library = %name, %error, "could not load a library of another node");
-            return;
+            return false;
         }
     };
     node.functions.take_in(&change, library);
-    if let Err(error) = keep(node).await {
-        tracing::error!(library = %name, error, "could not save a library of another node");
-    }
+    true
 }
 
 /// Saves the libraries to the disk.

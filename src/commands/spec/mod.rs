@@ -31,6 +31,8 @@ pub enum Handler {
     Control(fn(&mut Control<'_, '_>) -> CommandResult),
     /// Takes long or has to wait: a future writes the reply, while other connections go on.
     Deferred(fn(&mut Control<'_, '_>) -> Result<Deferred, CommandError>),
+    /// As `Control`, but returns a future in place of a reply if the cluster has to agree on the change.
+    Agreed(fn(&mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError>),
     /// Opens a unit, in which it executes other commands.
     Unit(UnitHandler),
     /// Executes other commands in a unit: its own, or the one that it is called in.

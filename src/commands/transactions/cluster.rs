@@ -64,7 +64,7 @@ pub fn check(
     spec: &CommandSpec,
     request: Request<'_>,
 ) -> Result<Option<PartitionId>, CommandError> {
-    let is_control = matches!(spec.handler, Handler::Control(_));
+    let is_control = matches!(spec.handler, Handler::Control(_) | Handler::Agreed(_));
     if spec.locks.is_all() && !is_control {
         return Err(SPREAD);
     }

@@ -45,7 +45,7 @@ fn every_parameter_round_trips_through_every_text_form() {
             (parameter.set)(&mut config, &sample)
                 .unwrap_or_else(|error| panic!("{} {sample:?}: {error}", parameter.name));
             assert_eq!((parameter.get)(&config), sample, "{}", parameter.name);
-            if parameter.change == Change::Live {
+            if matches!(parameter.change, Change::Live | Change::ClusterWide) {
                 let again = set(&Config::default(), &[(parameter.name, &sample)]).unwrap();
                 assert_eq!(again, config);
             }

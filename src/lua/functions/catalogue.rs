@@ -31,14 +31,14 @@ pub struct Change {
     pub code: Option<Vec<u8>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct NotedChange {
     changed: Changed,
     library: Option<Arc<Library>>,
 }
 
 /// The latest change of each library, by name.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct Catalogue(BTreeMap<Vec<u8>, NotedChange>);
 
 impl Catalogue {

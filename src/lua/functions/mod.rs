@@ -93,6 +93,18 @@ impl Functions {
         Ok(changes)
     }
 
+    /// Returns the changes that [`Functions::change`] would make, without making them.
+    pub fn draft<E>(
+        &self,
+        now_ms: u64,
+        change: impl FnOnce(&mut Libraries) -> Result<(), E>,
+    ) -> Result<Vec<Change>, E> {
+        let mut catalogue = self.catalogue.lock().clone();
+        let mut libraries = catalogue.libraries();
+        change(&mut libraries)?;
+        Ok(catalogue.note(&libraries, now_ms))
+    }
+
     /// Whether a library of this name was deleted.
     pub fn is_gone(&self, name: &[u8]) -> bool {
         self.catalogue.lock().is_gone(name)

@@ -50,6 +50,7 @@ pub fn view(nodes: usize, partitions: usize) -> ClusterView {
             policies: BTreeMap::new(),
             default_policy: Policy::default(),
             last_actor: Actor(nodes as u16),
+            common: Arc::default(),
         }),
         peers: (2..=nodes).map(|number| (id(number), up)).collect(),
         leader: Some(id(2)),

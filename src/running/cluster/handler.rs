@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::BULK_VERSION;
+use coterie_protocol::internal::{BULK_VERSION, COMMON_VERSION};
 
 use super::start::topology_directory;
-use super::{ClusterNode, restore, search};
+use super::{ClusterNode, agreement, restore, search};
 use crate::cluster::replication::ordered::wire::LEASE;
 use crate::cluster::topology::answer_to_outdated;
 use crate::cluster::topology::{BoxFuture, Channel, RaftTransport, TransportError};
@@ -71,12 +71,12 @@ impl Handler for Dispatch {
             // The other node tries again.
             (_, _, None) => from.close(),
             (Service::Raft | Service::Topology | Service::Join, Some(call), Some(cluster)) => {
-                let (topology, from) = (cluster.topology.clone(), from.clone());
+                let (cluster, from) = (cluster.clone(), from.clone());
                 tokio::spawn(async move {
+                    let topology = &cluster.topology;
                     let answer = match service {
                         Service::Raft => topology.handle_raft(from.node(), &body).await,
-                        Service::Join if from.version() < BULK_VERSION => answer_to_outdated(),
-                        Service::Join => topology.handle_join(&body).await,
+                        Service::Join => admit(&cluster, from.version(), &body).await,
                         _ => topology.handle_topology(from.node(), &body).await,
                     };
                     from.reply(call, &answer);
@@ -92,6 +92,13 @@ impl Handler for Dispatch {
                 let (node, from) = (self.node.clone(), from.clone());
                 tokio::spawn(async move {
                     commands::hear_of_library(node, &body).await;
+                    from.reply(call, &[]);
+                });
+            }
+            (Service::Common, Some(call), _) => {
+                let (node, from) = (self.node.clone(), from.clone());
+                tokio::spawn(async move {
+                    agreement::answer(&node, &body).await;
                     from.reply(call, &[]);
                 });
             }
@@ -139,6 +146,19 @@ impl Handler for Dispatch {
     fn refused(&self, address: SocketAddr, refusal: &Refusal) {
         tracing::debug!(%address, %refusal, "refused by a node");
     }
+}
+
+/// Answers a node of this protocol version that asks to join.
+async fn admit(cluster: &ClusterNode, version: u16, request: &[u8]) -> Vec<u8> {
+    let topology = cluster.topology.current();
+    if version < BULK_VERSION || version < COMMON_VERSION && topology.common.is_begun() {
+        return answer_to_outdated();
+    }
+    if version >= COMMON_VERSION && topology.members.len() == 1 {
+        // The new node then has the users of this one before it serves. After a failure, they follow soon.
+        cluster.share().await;
+    }
+    cluster.topology.handle_join(request).await
 }
 
 /// Sends the messages of the consensus over the transport's links.

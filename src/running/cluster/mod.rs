@@ -3,6 +3,7 @@
 //! A server that no other node has joined is a cluster of one. It listens for other nodes and keeps a topology, but its
 //! requests never involve other nodes.
 
+mod agreement;
 mod handler;
 mod introduction;
 pub(crate) mod plane;
@@ -27,6 +28,7 @@ use crate::node::Node;
 pub use start::{ClusterError, known_seed, start};
 
 /// A node's place in its cluster, created once all components have started.
+#[derive(Clone)]
 pub struct ClusterNode {
     own: NodeId,
     node: Arc<Node>,

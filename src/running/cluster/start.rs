@@ -15,7 +15,7 @@ use super::removal::Former;
 use super::restore::restore;
 use super::seed::Seed;
 use super::upkeep::{Upkeep, set_topology};
-use super::{ClusterNode, is_connected};
+use super::{ClusterNode, agreement, is_connected};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::Replication;
 use crate::cluster::topology::{
@@ -23,6 +23,7 @@ use crate::cluster::topology::{
     TopologyHandle,
 };
 use crate::cluster::transport::{self, CallError, Secret, Service, Transport};
+use crate::commands;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
 use crate::node::Node;
@@ -135,6 +136,7 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
         node.set_removed();
         tracing::error!("{REMOVED}");
         let own = own_id(node.engine.log().id());
+        commands::agreement::put_in_force(node, topology.common.clone());
         let topology = Arc::new(topology);
         node.enter_cluster(Arc::new(Former { own, topology }), None);
         return Ok(None);
@@ -370,7 +372,9 @@ impl Begin {
         replication.begin_life(life.time_ms);
         node.remote.begin_life(life.time_ms);
         self.compare_policy(&topology.current());
-        replication.configure(&self.config);
+        agreement::put_in_force(node, topology.current().common.clone()).await;
+        commands::agreement::warn_of_overridden(node);
+        replication.configure(&node.config.load());
         let members = topology.current();
         let membership = Membership::resume(
             self.transport.clone(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ClusterNode, introduction, removal, search};
+use super::{ClusterNode, agreement, introduction, removal, search};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::{self, Replication, ordered};
 use crate::cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
@@ -29,6 +29,8 @@ impl Upkeep {
     pub(super) fn start(&self) {
         self.keep("topology", follow);
         self.keep("topology-consensus", watch_consensus);
+        self.keep("agreement", agreement::follow);
+        self.keep("first-agreement", agreement::begin);
         self.keep("log-progress", follow_log);
         self.keep("silence", |it| replication::watch_silence(it.replication));
         self.keep("elections", |it| ordered::run_elections(it.replication));

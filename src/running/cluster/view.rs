@@ -11,7 +11,7 @@ use super::ClusterNode;
 use crate::cluster::membership;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::{Barrier, Quorum};
-use crate::cluster::topology::{Change, ProposeError, Topology};
+use crate::cluster::topology::{Amendment, Change, ProposeError, Topology};
 use crate::node::cluster_view::{
     self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
 };
@@ -86,6 +86,16 @@ impl cluster_view::Cluster for ClusterNode {
         })
     }
 
+    fn catch_up(&self) -> Answer<Result<(), ProposalError>> {
+        let cluster = self.clone();
+        self.on_own_thread(async move { ClusterNode::catch_up(&cluster).await })
+    }
+
+    fn amend(&self, amendment: Amendment) -> Answer<Result<bool, ProposalError>> {
+        let cluster = self.clone();
+        self.on_own_thread(async move { ClusterNode::amend(&cluster, amendment).await })
+    }
+
     fn wait(
         &self,
         offset: LogOffset,
@@ -124,6 +134,17 @@ impl cluster_view::Cluster for ClusterNode {
 }
 
 impl ClusterNode {
+    /// Runs work on the cluster's thread, where it goes on even if the client that asked for it leaves.
+    fn on_own_thread<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, ProposalError>> + Send + 'static,
+    ) -> Answer<Result<T, ProposalError>> {
+        let done = self.transport.runtime().spawn(work);
+        let stopped =
+            || ProposalError::Unknown("the node stops. The change may yet be made.".into());
+        Box::pin(async move { done.await.unwrap_or_else(|_| Err(stopped())) })
+    }
+
     /// Corrects this node's own entry where the topology is outdated: the node may have new addresses, or was removed.
     fn correct_own(&self, topology: &mut Arc<Topology>) {
         let Some(known) = topology.members.get(&self.own) else {

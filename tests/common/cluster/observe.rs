@@ -255,6 +255,13 @@ impl Cluster {
         self.temporary.path().join(format!("node{index}.log"))
     }
 
+    /// Waits until three nodes vote on the topology, so that any two of them are a majority.
+    pub fn wait_until_three_vote(&self) {
+        for index in self.running() {
+            self.wait_for_log(index, &["3 nodes vote on the topology"]);
+        }
+    }
+
     /// Returns everything that a node has logged, including before restarts.
     pub fn log(&self, index: usize) -> String {
         let log = fs::read(self.log_path(index)).unwrap_or_default();

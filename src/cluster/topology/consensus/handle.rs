@@ -330,6 +330,11 @@ impl TopologyHandle {
         self.core.propose(change).await
     }
 
+    /// Returns a topology with all changes that were agreed before the call; `None` if no majority confirms one in time.
+    pub async fn latest(&self) -> Option<Arc<Topology>> {
+        self.core.latest().await
+    }
+
     /// Starts this node's part in moves. May be called only once for a handle and its clones.
     pub fn run_moves(&self, plane: Arc<dyn DataPlane>) {
         let mut running = self.running.lock();

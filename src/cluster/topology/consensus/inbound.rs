@@ -23,6 +23,7 @@ pub(super) async fn answer(core: &Core, from: NodeId, request: &[u8]) -> Vec<u8>
             Ok(()) => TopologyAnswer::Accepted,
             Err(error) => TopologyAnswer::Unavailable(error.to_string()),
         },
+        Ok(TopologyRequest::Confirm) => core.confirm_here().await,
         Err(error) => TopologyAnswer::Unavailable(error.to_string()),
     };
     encode(&answer)

@@ -101,6 +101,11 @@ impl Machine {
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
+                if let [voters] = &membership.get_joint_config()[..]
+                    && self.membership.membership().get_joint_config().len() > 1
+                {
+                    tracing::info!("{} nodes vote on the topology", voters.len());
+                }
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
             }
             EntryPayload::Normal(change) => match self.topology.apply(&change) {

@@ -4,6 +4,7 @@
 //! learners. The log, the votes and the snapshots are in the data directory. A node without a quorum goes on with the
 //! topology it knows.
 
+mod confirmation;
 mod files;
 mod handle;
 mod inbound;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use coterie_protocol::NodeId;
 use openraft::error::{
-    Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+    Fatal, NetworkError, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError,
+    Unreachable,
 };
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
@@ -23,6 +24,9 @@ use crate::cluster::topology::join::encode;
 
 /// Pause before a node that was not reached is called again.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// Size above which entries are sent in several calls, each of which has only the time of a heartbeat.
+const BATCH_BYTES: usize = 1 << 20;
 
 type CallError = RPCError<NodeId, EmptyNode, RaftError<NodeId>>;
 
@@ -88,6 +92,14 @@ impl RaftNetwork<TypeConfig> for RaftPeer {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
+        let sizes = rpc.entries.iter().scan(0, |sum, entry| {
+            *sum += encode(entry).len();
+            Some(*sum)
+        });
+        let fitting = sizes.take_while(|sum| *sum <= BATCH_BYTES).count().max(1);
+        if fitting < rpc.entries.len() {
+            return Err(PayloadTooLarge::new_entries_hint(fitting as u64).into());
+        }
         self.call(&RaftRequest::Append(rpc), option.hard_ttl())
             .await
     }

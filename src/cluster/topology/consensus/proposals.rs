@@ -19,9 +19,9 @@ use crate::cluster::topology::plane::BoxFuture;
 use crate::cluster::topology::{Change, Refusal};
 
 /// Time limit for one attempt to have a change agreed.
-const ATTEMPT: Duration = Duration::from_secs(3);
+pub(super) const ATTEMPT: Duration = Duration::from_secs(3);
 /// The pause between attempts.
-const PAUSE: Duration = Duration::from_millis(30);
+pub(super) const PAUSE: Duration = Duration::from_millis(30);
 
 /// Reason why a change was not made.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -150,7 +150,7 @@ impl Core {
 
     /// Returns the node to ask: this node if it leads; otherwise the known leader in every other turn, if it is alive,
     /// and else one live voter after the other.
-    fn whom_to_ask(&self, turn: usize) -> Option<NodeId> {
+    pub(super) fn whom_to_ask(&self, turn: usize) -> Option<NodeId> {
         let metrics = self.raft.server_metrics().borrow().clone();
         let known = metrics.current_leader;
         if known == Some(self.node)
@@ -194,7 +194,7 @@ impl Core {
     }
 
     /// Waits until this node knows of an epoch, or until the deadline.
-    async fn wait_for(&self, epoch: Epoch, deadline: tokio::time::Instant) {
+    pub(super) async fn wait_for(&self, epoch: Epoch, deadline: tokio::time::Instant) {
         let mut watch = self.published.watch();
         let known = watch.wait_for(|topology| topology.epoch >= epoch);
         // The change is agreed in any case; this node will learn of it soon.

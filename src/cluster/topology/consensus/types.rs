@@ -80,6 +80,8 @@ pub(super) enum TopologyRequest {
     Report(Report),
     /// From the leader: partitions that the receiver should fetch.
     Synchronize(Vec<Fetch>),
+    /// To the leader: asks for its epoch, once a majority has confirmed that it leads.
+    Confirm,
 }
 
 /// Report of a node to the leader. What it says stays true.

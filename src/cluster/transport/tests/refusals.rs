@@ -115,7 +115,7 @@ async fn no_common_version() {
     let refusal = refusal(|options| options.versions = 5..=6).await;
     assert_eq!(refusal.reason, Reason::Version);
     assert!(
-        refusal.detail.contains("5..=6") && refusal.detail.contains("1..=3"),
+        refusal.detail.contains("5..=6") && refusal.detail.contains("1..=4"),
         "{refusal}"
     );
 }

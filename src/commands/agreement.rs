@@ -1,0 +1,160 @@
+//! Changes users, libraries and settings through the topology's consensus, and puts agreed ones in force.
+//!
+//! Each family has a file `agreed.rs` with the encoding of its entries.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::{ReplyWriter, RespVersion};
+
+use super::{CommandError, Control, acl, config, functions};
+use crate::acl::Account;
+use crate::cluster::topology::{Amendment, Common, Entries};
+use crate::node::Node;
+use crate::node::agreed::Agreed;
+use crate::node::clients::Client;
+use crate::node::cluster_view::ProposalError;
+
+/// Number of drafts after which a change gives way to those of other nodes.
+const DRAFTS_MAX: usize = 200;
+
+/// The new values of entries, and the result of the command that makes them.
+pub(super) type Drafted<T> = Result<(Entries, T), CommandError>;
+
+/// A client that changes something for the whole cluster.
+pub(super) struct Proposer {
+    pub(super) node: Arc<Node>,
+    client: Arc<Client>,
+    account: Option<Arc<Account>>,
+    resp: RespVersion,
+}
+
+impl Proposer {
+    pub(super) fn of(call: &Control<'_, '_>) -> Proposer {
+        let origin = &call.session.origin;
+        Proposer {
+            node: call.node.clone(),
+            client: origin.client.clone(),
+            account: origin.user.clone(),
+            resp: origin.resp,
+        }
+    }
+
+    /// Has the cluster agree on a change. `draft` makes it from the state of the node, and is called again whenever
+    /// another change came first.
+    pub(super) async fn agree<T>(
+        &self,
+        draft: impl FnMut(&Node) -> Drafted<T>,
+    ) -> Result<T, CommandError> {
+        let node = &*self.node;
+        // Without a majority, clients would otherwise wait for each other's refusals.
+        catch_up(node).await?;
+        // The semaphore is never closed.
+        let _turn = node.agreed.turn.acquire().await;
+        node.agreed.amending.store(self.client.id, Relaxed);
+        let result = amend(node, draft).await;
+        node.agreed.amending.store(Agreed::NOBODY, Relaxed);
+        if let Some(own) = &self.account
+            && !(node.acl.get(own.name())).is_some_and(|it| Arc::ptr_eq(&it, own))
+        {
+            node.clients.kill(&self.client);
+        }
+        result
+    }
+
+    /// Encodes the reply to the client.
+    pub(super) fn reply<T>(
+        &self,
+        result: Result<T, CommandError>,
+        write: impl FnOnce(&mut ReplyWriter<'_>, T),
+    ) -> Vec<u8> {
+        let mut out = Vec::new();
+        match result {
+            Ok(value) => write(&mut ReplyWriter::new(&mut out, self.resp), value),
+            Err(error) => return self.refusal(&error),
+        }
+        out
+    }
+
+    /// Encodes an error for the client.
+    pub(super) fn refusal(&self, error: &CommandError) -> Vec<u8> {
+        let mut out = Vec::new();
+        ReplyWriter::new(&mut out, self.resp).error(error.to_line());
+        out
+    }
+}
+
+fn refusal(error: ProposalError) -> CommandError {
+    CommandError::Line(error.to_string().into())
+}
+
+async fn catch_up(node: &Node) -> Result<(), CommandError> {
+    let cluster = node.cluster().ok_or_else(ProposalError::no_member);
+    cluster.map_err(refusal)?.catch_up().await.map_err(refusal)
+}
+
+async fn amend<T>(
+    node: &Node,
+    mut draft: impl FnMut(&Node) -> Drafted<T>,
+) -> Result<T, CommandError> {
+    let cluster = node.cluster().ok_or_else(ProposalError::no_member);
+    let cluster = cluster.map_err(refusal)?;
+    for _ in 0..DRAFTS_MAX {
+        // Read before the draft: if the draft sees anything later, it is refused.
+        let common = node.agreed.in_force();
+        let (mut entries, result) = draft(node)?;
+        entries.retain(|(topic, name), value| common.get(*topic, name) != Some(value));
+        let (id, base) = (rand::random(), common.revision);
+        let amended = cluster.amend(Amendment { id, base, entries });
+        if amended.await.map_err(refusal)? {
+            return Ok(result);
+        }
+        catch_up(node).await?;
+    }
+    Err(CommandError::line(
+        "TRYAGAIN Changes through other nodes kept coming first. Nothing was done.",
+    ))
+}
+
+/// Puts the agreed entries in force. Blocks on the disk, and must not be called by two threads at once.
+pub fn put_in_force(node: &Node, common: Arc<Common>) {
+    let earlier = node.agreed.in_force();
+    if common.revision > earlier.revision {
+        acl::agreed::put_in_force(node, &common, &earlier);
+        config::agreed::put_in_force(node, &common, &earlier);
+        functions::agreed::put_in_force(node, &common, &earlier);
+        node.agreed.set_in_force(common);
+    }
+}
+
+/// Returns the changes that commands have made on this node alone, before its cluster agreed on such things.
+pub fn unshared(node: &Node, common: &Common) -> Entries {
+    let mut entries = Entries::new();
+    if let Some(own) = node.agreed.own() {
+        entries.extend(acl::agreed::changed_since(node, own));
+        entries.extend(config::agreed::changed_since(node, own));
+        entries.retain(|(topic, name), _| common.get(*topic, name).is_none());
+    }
+    let libraries = functions::agreed::unagreed(node, common);
+    entries.extend(functions::agreed::entries(libraries));
+    entries
+}
+
+/// Warns of users and settings that are not as the node's own files and flags say.
+pub fn warn_of_overridden(node: &Node) {
+    let Some(own) = node.agreed.own() else {
+        return;
+    };
+    let users = acl::agreed::changed_since(node, own).into_keys();
+    let users = users.filter(|(_, name)| own.users.contains_key(name));
+    let settings = config::agreed::changed_since(node, own).into_keys();
+    let names: Vec<String> = (users.chain(settings))
+        .map(|(topic, name)| format!("{topic:?} '{}'", name.escape_ascii()))
+        .collect();
+    if !names.is_empty() {
+        tracing::warn!(
+            "the cluster's agreement overrides this node's own files and flags (ACL and CONFIG SET change it): {}",
+            names.join(", ")
+        );
+    }
+}

@@ -1,0 +1,80 @@
+//! Cluster-wide settings as entries of the cluster's agreement. A value is the text that `CONFIG GET` shows.
+
+use super::changed;
+use crate::acl::{DEFAULT_USER, User};
+use crate::cluster::topology::{Common, Entries, Topic};
+use crate::commands::agreement::Proposer;
+use crate::commands::{CommandError, Control, Deferred, acl};
+use crate::config::Config;
+use crate::node::Node;
+use crate::node::agreed::Own;
+
+/// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
+const PASSWORD: &str = "requirepass";
+
+/// Returns the proper name of a setting if it has an entry of its own.
+fn entry_name(name: &[u8]) -> Option<&'static str> {
+    Config::cluster_wide(name).filter(|name| *name != PASSWORD)
+}
+
+/// Returns the entries for those of the named settings that have one.
+fn entries<'n>(config: &Config, names: impl Iterator<Item = &'n [u8]>) -> Entries {
+    let values = names
+        .filter_map(entry_name)
+        .flat_map(|name| config.get(name.as_bytes()));
+    values
+        .map(|(name, value)| ((Topic::Setting, name.as_bytes().to_vec()), value.into()))
+        .collect()
+}
+
+/// Executes a `CONFIG SET` that names cluster-wide settings. Its other settings change once those are agreed.
+pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred, CommandError> {
+    let wanted = changed(&call.node.config.load(), pairs)?;
+    let mut names = pairs.iter().map(|(name, _)| *name);
+    let settings = entries(&wanted, names.clone());
+    let has_password = names.any(|name| Config::cluster_wide(name) == Some(PASSWORD));
+    let own = pairs.iter().filter(|(name, _)| entry_name(name).is_none());
+    let own: Vec<_> = own
+        .map(|(name, value)| (name.to_vec(), value.to_vec()))
+        .collect();
+    let draft = move |node: &Node| {
+        let mut entries = settings.clone();
+        if has_password {
+            let mut user = User::clone(&node.acl.default_account().user());
+            user.set_password(wanted.requirepass.expose().as_bytes());
+            entries.extend([acl::agreed::entry(DEFAULT_USER, &user, b"")]);
+        }
+        Ok((entries, ()))
+    };
+    let proposer = Proposer::of(call);
+    Ok(Box::pin(async move {
+        let set = proposer.agree(draft).await.and_then(|()| {
+            let own: Vec<_> = own
+                .iter()
+                .map(|(name, value)| (&name[..], &value[..]))
+                .collect();
+            proposer
+                .node
+                .change_config(|current| changed(current, &own))
+        });
+        proposer.reply(set, |reply, ()| reply.ok())
+    }))
+}
+
+/// Applies the settings that have changed since `earlier`.
+pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
+    for (name, value) in common.since(earlier, Topic::Setting) {
+        if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
+            tracing::error!(%error, "this version can't apply a setting of the cluster");
+        }
+    }
+}
+
+/// Returns the entries of the cluster-wide settings that were changed since the node's start.
+pub fn changed_since(node: &Node, own: &Own) -> Entries {
+    let now = node.config.load();
+    entries(
+        &now,
+        now.changed(&own.config).into_iter().map(str::as_bytes),
+    )
+}

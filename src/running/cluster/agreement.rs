@@ -1,0 +1,159 @@
+//! A member's part in the agreement on users, libraries and settings: it begins, amends and follows it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::internal::COMMON_VERSION;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
+
+use super::ClusterNode;
+use super::upkeep::Upkeep;
+use crate::cluster::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
+use crate::cluster::transport::Service;
+use crate::commands::agreement;
+use crate::node::Node;
+use crate::node::cluster_view::ProposalError;
+
+/// Longest time that a node is given to put an agreed revision in force.
+const IN_FORCE_WITHIN: Duration = Duration::from_secs(10);
+/// Pause between attempts to share what was changed on this node alone.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Puts a revision in force, on a thread that may block.
+pub(super) async fn put_in_force(node: &Arc<Node>, common: Arc<Common>) {
+    if common.revision > node.agreed.in_force().revision {
+        let node = node.clone();
+        // Fails only when the runtime ends.
+        let _ = spawn_blocking(move || agreement::put_in_force(&node, common)).await;
+    }
+}
+
+/// Puts each new revision in force. This is a task of its own, so that no work on partitions delays a lost right.
+pub(super) async fn follow(upkeep: Upkeep) {
+    let mut watch = upkeep.topology.watch();
+    loop {
+        let common = watch.borrow_and_update().common.clone();
+        put_in_force(&upkeep.cluster.node, common).await;
+        if watch.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Begins the agreement once all members understand it, and adds what commands had changed on this node alone.
+pub(super) async fn begin(upkeep: Upkeep) {
+    let cluster = upkeep.cluster;
+    upkeep.replication.joined().await;
+    loop {
+        // Commands that found it not begun have ended after the pause.
+        let was_begun = cluster.node.agreed.is_begun();
+        sleep(PAUSE).await;
+        if cluster.share().await && was_begun {
+            return;
+        }
+    }
+}
+
+/// Answers a call of [`Service::Common`].
+pub(super) async fn answer(node: &Node, body: &[u8]) {
+    if let Ok(revision) = body.try_into().map(u64::from_le_bytes) {
+        let _late = timeout(IN_FORCE_WITHIN, node.agreed.reached(revision)).await;
+    }
+}
+
+impl ClusterNode {
+    /// Proposes what commands have changed on this node alone, if all members understand amendments. The first
+    /// amendment is made even if it is empty: it records that they do. Returns whether nothing is left to propose.
+    pub(super) async fn share(&self) -> bool {
+        let common = self.node.agreed.in_force();
+        if !common.is_begun() && !self.all_understand() {
+            return false;
+        }
+        let unshared = agreement::unshared(&self.node, &common);
+        let (amendment, is_all) = as_many_as_fit(&common, unshared);
+        if common.is_begun() && amendment.entries.is_empty() {
+            if !is_all {
+                let limit = Refusal::TooLarge;
+                tracing::warn!("some changes of this node are not agreed: {limit}");
+            }
+            return true;
+        }
+        self.catch_up().await.is_ok() && self.amend(amendment).await == Ok(true) && is_all
+    }
+
+    fn all_understand(&self) -> bool {
+        let version = |id| self.transport.link(id).map(|link| link.status().version);
+        let topology = self.topology.current();
+        let mut members = topology.members.keys();
+        members.all(|id| *id == self.own || version(*id) >= Some(COMMON_VERSION))
+    }
+
+    pub(super) async fn catch_up(&self) -> Result<(), ProposalError> {
+        let nothing_done = |why| ProposalError::Unavailable(format!("{why}. Nothing was done."));
+        let latest = self.topology.latest().await;
+        let latest =
+            latest.ok_or_else(|| nothing_done("No majority of the nodes can be reached"))?;
+        let reached = self.node.agreed.reached(latest.common.revision);
+        let reached = timeout(IN_FORCE_WITHIN, reached).await;
+        reached.map_err(|_| nothing_done("This node is behind the others"))
+    }
+
+    pub(super) async fn amend(&self, amendment: Amendment) -> Result<bool, ProposalError> {
+        let common = self.topology.current().common.clone();
+        if common.revision > amendment.base {
+            return Ok(false);
+        }
+        let refused = |refusal: Refusal| ProposalError::Refused(refusal.to_string());
+        common.check_room(&amendment).map_err(refused)?;
+        let mut revision = amendment.base;
+        if !amendment.entries.is_empty() || !common.is_begun() {
+            revision += 1;
+            match self.topology.propose(Change::Amend(amendment)).await {
+                Ok(_) => {}
+                Err(ProposeError::Refused(Refusal::Outdated)) => return Ok(false),
+                Err(ProposeError::Refused(refusal)) => return Err(refused(refusal)),
+                Err(ProposeError::Unavailable(reason)) => {
+                    let text = format!("{reason}. The change may yet be made.");
+                    return Err(ProposalError::Unknown(text));
+                }
+            }
+        }
+        // The change is agreed, so a node that is late gets it all the same.
+        let _late = timeout(IN_FORCE_WITHIN, self.reached_everywhere(revision)).await;
+        Ok(true)
+    }
+
+    /// Waits until this node and all that it is connected to have a revision in force.
+    async fn reached_everywhere(&self, revision: u64) {
+        let mut calls = JoinSet::new();
+        for link in self.transport.links() {
+            // The call fails at once without a connection, and when that to a silent node is given up.
+            calls.spawn(async move { link.call(Service::Common, &revision.to_le_bytes()).await });
+        }
+        self.node.agreed.reached(revision).await;
+        while calls.join_next().await.is_some() {}
+    }
+}
+
+/// Returns an amendment with those of the entries that the limits allow, and whether these are all.
+fn as_many_as_fit(common: &Common, entries: Entries) -> (Amendment, bool) {
+    let mut amendment = Amendment {
+        id: rand::random(),
+        base: common.revision,
+        entries,
+    };
+    let mut is_all = true;
+    while common.check_room(&amendment).is_err() {
+        let largest = amendment
+            .entries
+            .iter()
+            .max_by_key(|(_, value)| value.len());
+        let Some(key) = largest.map(|(key, _)| key.clone()) else {
+            break;
+        };
+        amendment.entries.remove(&key);
+        is_all = false;
+    }
+    (amendment, is_all)
+}

@@ -1,0 +1,237 @@
+//! Users, libraries and cluster-wide settings are agreed, and the same on every node.
+
+use std::fs;
+use std::thread;
+
+use crate::common::{Cluster, Connection, Link, Reply, Setup, wait_until};
+
+const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+
+fn setup(nodes: usize) -> Setup {
+    Setup::new(nodes, Link::Loopback).flag("partitions", "4")
+}
+
+/// Makes a change. A busy machine may bring about an election, during which the command is repeated.
+fn change_by(cluster: &Cluster, client: &mut Connection, words: &[&str]) -> Reply {
+    let mut reply = None;
+    cluster.eventually(|| match client.call(words) {
+        error if error.is_error("CLUSTERDOWN") || error.is_error("NOQUORUM") => {
+            Err(error.to_string())
+        }
+        other => {
+            reply = Some(other);
+            Ok(())
+        }
+    });
+    reply.expect("the condition has held")
+}
+
+fn change(cluster: &Cluster, node: usize, line: &str) {
+    let words: Vec<&str> = line.split(' ').collect();
+    let reply = change_by(cluster, &mut cluster.client(node), &words);
+    assert!(!reply.is_error(""), "{line}: {reply}");
+}
+
+fn admits(cluster: &Cluster, node: usize, login: &str) -> bool {
+    cluster.client(node).run(&format!("AUTH {login}")).is_ok()
+}
+
+fn setting(cluster: &Cluster, node: usize, name: &str) -> String {
+    let reply = cluster.client(node).run(&format!("CONFIG GET {name}"));
+    reply.items()[1].text()
+}
+
+#[test]
+fn a_change_is_on_every_node_when_it_is_answered() {
+    let cluster = Cluster::start(setup(3));
+    change(&cluster, 1, "ACL SETUSER alice on >wonder ~a:* +@all");
+    change(&cluster, 2, "CONFIG SET busy-reply-threshold 77 hz 33");
+    for node in 0..3 {
+        let mut client = cluster.client(node);
+        assert!(client.run("AUTH alice wonder").is_ok());
+        assert!(client.run("GET b").is_error("NOPERM"));
+        assert_eq!(setting(&cluster, node, "lua-time-limit"), "77");
+        assert_eq!(setting(&cluster, node, "hz") == "33", node == 2);
+    }
+    // Programs that send a change to each node go on working.
+    for line in [
+        "ACL SETUSER alice <wonder >land",
+        "CONFIG SET redirect moved",
+    ] {
+        (0..3).for_each(|node| change(&cluster, node, line));
+    }
+    let mut client = cluster.client(0);
+    for bad in [
+        "ACL SETUSER alice off <typo",
+        "CONFIG SET redirect proxy hz x",
+    ] {
+        let words: Vec<&str> = bad.split(' ').collect();
+        assert!(change_by(&cluster, &mut client, &words).is_error("ERR"));
+    }
+    assert_eq!(setting(&cluster, 1, "redirect"), "moved");
+
+    let mut elsewhere = cluster.client(2);
+    for client in [&mut client, &mut elsewhere] {
+        assert!(client.run("AUTH alice land").is_ok());
+    }
+    let deleted = change_by(&cluster, &mut client, &["ACL", "DELUSER", "alice"]);
+    assert_eq!(deleted, Reply::Integer(1));
+    assert!(client.is_closed() && elsewhere.is_closed());
+    assert!((0..3).all(|node| !admits(&cluster, node, "alice land")));
+}
+
+#[test]
+fn libraries_are_flushed_and_restored_on_every_node() {
+    let cluster = Cluster::start(setup(2));
+    let call = |words: &[&str]| change_by(&cluster, &mut cluster.client(0), words);
+    assert_eq!(call(&["FUNCTION", "LOAD", LIBRARY]).text(), "lib");
+    let mut client = cluster.client(1);
+    let dump = client.run("FUNCTION DUMP");
+    assert!(call(&["FUNCTION", "LOAD", LIBRARY]).is_error("ERR Library 'lib' already"));
+    let large = format!("{LIBRARY}\n--{}", "x".repeat(2 << 20));
+    let refused = call(&["FUNCTION", "LOAD", "REPLACE", &large]);
+    assert!(refused.is_error("ERR users, libraries and"), "{refused}");
+    assert!(call(&["FUNCTION", "FLUSH"]).is_ok());
+    assert!(client.run("FCALL one 0").is_error("ERR Function not found"));
+    let restore = [
+        b"FUNCTION",
+        &b"RESTORE"[..],
+        dump.bytes().unwrap(),
+        b"FLUSH",
+    ];
+    cluster.eventually(|| match client.call(&restore) {
+        reply if reply.is_ok() => Ok(()),
+        reply => Err(reply.to_string()),
+    });
+    assert_eq!(cluster.client(0).run("FCALL one 0"), Reply::Integer(1));
+}
+
+#[test]
+fn concurrent_changes_of_one_user_all_take_effect() {
+    let cluster = Cluster::start(setup(3));
+    let rule = |node, number| format!("~{node}:{number}:*");
+    thread::scope(|scope| {
+        for node in 0..3 {
+            let mut client = cluster.client(node);
+            scope.spawn(move || {
+                for number in 0..8 {
+                    let line = format!("ACL SETUSER shared {}", rule(node, number));
+                    wait_until(&line, || client.run(&line).is_ok());
+                }
+            });
+        }
+    });
+    for asked in 0..3 {
+        let user = cluster.client(asked).run("ACL GETUSER shared").to_string();
+        for (node, number) in (0..3).flat_map(|node| (0..8).map(move |number| (node, number))) {
+            assert!(user.contains(&rule(node, number)), "{user}");
+        }
+    }
+}
+
+#[test]
+fn nodes_that_were_away_catch_up_and_a_minority_changes_nothing() {
+    let mut cluster = Cluster::start(setup(3));
+    cluster.wait_until_three_vote();
+    change(&cluster, 0, "ACL SETUSER old on >word");
+    cluster.kill(2);
+    change(&cluster, 0, "ACL DELUSER old");
+    change(&cluster, 1, "ACL SETUSER new on >word");
+    change(&cluster, 1, "CONFIG SET notify-keyspace-events Kg");
+    cluster.restart(2);
+    cluster.eventually(|| match setting(&cluster, 2, "notify-keyspace-events") {
+        events if events == "gK" => Ok(()),
+        other => Err(other),
+    });
+    assert!(admits(&cluster, 2, "new word") && !admits(&cluster, 2, "old word"));
+
+    // Alone, a node has only its disk to ask.
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.restart(0);
+    assert!(admits(&cluster, 0, "new word") && !admits(&cluster, 0, "old word"));
+    assert_eq!(setting(&cluster, 0, "notify-keyspace-events"), "gK");
+    let refused = cluster.client(0).run("ACL DELUSER new");
+    assert!(refused.is_error("CLUSTERDOWN No majority"), "{refused}");
+    cluster.restart(1);
+    change(&cluster, 0, "ACL SETUSER later");
+    assert!(admits(&cluster, 0, "new word") && admits(&cluster, 1, "new word"));
+}
+
+#[test]
+fn a_leader_without_its_majority_leaves_nothing_for_later() {
+    // The first node founds the consensus, and leads it.
+    let mut cluster = Cluster::start(setup(3));
+    cluster.wait_until_three_vote();
+    (1..3).for_each(|node| cluster.kill(node));
+    let refused = cluster.client(0).run("ACL SETUSER ghost on >word");
+    assert!(refused.is_error("CLUSTERDOWN No majority"), "{refused}");
+    cluster.restart(1);
+    change(&cluster, 0, "ACL SETUSER later");
+    assert!((0..2).all(|node| !admits(&cluster, node, "ghost word")));
+}
+
+#[test]
+fn nodes_that_join_a_single_server_get_what_commands_made_there() {
+    let mut cluster = Cluster::start(setup(1));
+    change(&cluster, 0, "ACL SETUSER early on >word");
+    change(&cluster, 0, "CONFIG SET lua-time-limit 99");
+    let loaded = cluster.client(0).call(&["FUNCTION", "LOAD", LIBRARY]);
+    assert_eq!(loaded.text(), "lib");
+    let late = cluster.add();
+    assert!(admits(&cluster, late, "early word"));
+    assert_eq!(setting(&cluster, late, "lua-time-limit"), "99");
+    assert_eq!(cluster.client(late).run("FCALL one 0"), Reply::Integer(1));
+}
+
+#[test]
+fn the_file_of_one_node_applies_there_until_the_cluster_agrees_otherwise() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("users.acl");
+    fs::write(&file, "user kept on >word\nuser fired on >word\n").unwrap();
+    let mut cluster = Cluster::start(setup(2).node_flag(1, "aclfile", file.to_str().unwrap()));
+    change(&cluster, 0, "ACL SETUSER made on >word");
+    change(&cluster, 0, "ACL DELUSER fired");
+    cluster.kill(1);
+    cluster.restart(1);
+    cluster.wait_for_log(1, &["overrides", "user 'fired'"]);
+    let admitted = |node| {
+        ["kept", "fired", "made"].map(|name| admits(&cluster, node, &format!("{name} word")))
+    };
+    assert_eq!(admitted(0), [false, false, true]);
+    assert_eq!(admitted(1), [true, false, true]);
+
+    fs::write(&file, "user kept on >word\nuser fired nonsense\n").unwrap();
+    assert!(cluster.client(1).run("ACL LOAD").is_error("ERR"));
+    assert_eq!(admitted(0), [false, false, true]);
+    fs::write(&file, "user kept on >word\n").unwrap();
+    cluster.wait_until_settled(2);
+    change(&cluster, 1, "ACL LOAD");
+    assert_eq!([admitted(0), admitted(1)], [[true, false, false]; 2]);
+}
+
+#[test]
+fn passwords_reach_other_nodes_as_hashes_only() {
+    const PASSWORD: &str = "in-the-clear";
+    let cluster = Cluster::start(setup(2).flag("loglevel", "debug"));
+    change(
+        &cluster,
+        1,
+        &format!("ACL SETUSER bob on >{PASSWORD} +@all"),
+    );
+    let mut client = cluster.client(1);
+    let words = ["CONFIG", "SET", "requirepass", PASSWORD];
+    assert!(change_by(&cluster, &mut client, &words).is_ok());
+    let listed = client.run("ACL LIST").items()[0].text();
+    let hash = &listed.split('#').nth(1).expect("a password")[..64];
+    for node in 0..2 {
+        let mut client = cluster.client(node);
+        assert!(client.run("PING").is_error("NOAUTH"));
+        assert!(client.run(&format!("AUTH {PASSWORD}")).is_ok());
+        let stored = fs::read(cluster.dir(node).join("topology/log")).unwrap();
+        let stored = String::from_utf8_lossy(&stored);
+        assert!(stored.contains(hash) && !stored.contains(PASSWORD));
+        let told = ["COTERIE.TOPOLOGY", "CLUSTER INFO", "INFO everything"];
+        let told = told.map(|line| client.run(line).to_string()).concat() + &cluster.log(node);
+        assert!(!told.contains(hash) && !told.contains(PASSWORD));
+    }
+}
