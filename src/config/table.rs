@@ -251,8 +251,11 @@ parameters! {
         /// Shared secret by which the nodes of a cluster authenticate each other. Without one, nodes talk only to nodes
         /// on the same machine. CONFIG GET does not show it.
         cluster_secret: Secret = "", Kind::Hidden, AtStart;
-        /// File that contains the secret, instead of cluster-secret; white space around it is ignored.
+        /// File that contains the secret, instead of cluster-secret; white space around it is ignored. It is read
+        /// again when it changes, as is the next one.
         cluster_secret_file: Option<std::path::PathBuf> = "", Kind::File, AtStart;
+        /// File with a secret that is accepted as well, while the secret is being changed; it may be missing or empty.
+        cluster_second_secret_file: Option<std::path::PathBuf> = "", Kind::File, Live;
         /// Failure domain of the node, such as a rack or an availability zone: replicas of a partition are spread over
         /// zones.
         zone: String = "", Kind::Text, AtStart;

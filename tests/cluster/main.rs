@@ -25,6 +25,7 @@ mod registers;
 mod replies;
 mod reports;
 mod restarts;
+mod secrets;
 mod sketches;
 mod status;
 mod streams;

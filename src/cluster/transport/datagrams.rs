@@ -131,7 +131,7 @@ impl Datagrams {
             wires.send_datagram(address, payload);
             return Ok(());
         }
-        let bytes = datagram::seal(&header, payload, &shared.options.key());
+        let bytes = datagram::seal(&header, payload, &shared.secrets.load().first);
         let outlets = self.outlets.load_full().ok_or(DatagramError::Stopped)?;
         let best = |outlet: &&Outlet| doors::can_leave(outlet.ip, address.ip());
         let possible = |outlet: &&Outlet| outlet.ip.is_ipv4() == address.is_ipv4();
@@ -159,8 +159,9 @@ impl Datagrams {
             let why = "without a cluster secret a node listens to loopback only";
             return dropped(&counts.datagrams_forged, why);
         }
-        let header = match datagram::open(bytes, &shared.options.key()) {
-            Ok(header) => header,
+        let secrets = shared.secrets.load();
+        let header = match secrets.verify(|key| datagram::open(bytes, key)) {
+            Ok((header, _)) => header,
             Err(datagram::DatagramError::Malformed) => {
                 let why = "garbage: it is not of this protocol";
                 return dropped(&counts.datagrams_malformed, why);

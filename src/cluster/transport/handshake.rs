@@ -229,7 +229,7 @@ impl Line<'_> {
             hello: &hello,
             challenge: &challenge,
         };
-        let key = shared.options.key();
+        let key = shared.secrets.load().first.clone();
         let sent_ms = shared.options.clock.unchecked_ms();
         let me = shared.introduction(purpose);
         self.say(Kind::Proof, &transcript.introduce(Side::Dialler, &me, &key))
@@ -289,9 +289,10 @@ impl Line<'_> {
             hello: &hello,
             challenge: &challenge,
         };
-        let key = shared.options.key();
-        let mut who = transcript
-            .verify(Side::Dialler, &body, &key)
+        // The dialler may know only the secret that it has proven, so the answer is signed with the same.
+        let secrets = shared.secrets.load_full();
+        let (mut who, key) = secrets
+            .verify(|key| transcript.verify(Side::Dialler, &body, key))
             .map_err(unproven)?;
         let is_client = who.is_client();
         let clock_offset_ms = if is_client {
@@ -313,7 +314,7 @@ impl Line<'_> {
         let me = shared.introduction(Purpose::Link);
         self.say(
             Kind::Welcome,
-            &transcript.introduce(Side::Acceptor, &me, &key),
+            &transcript.introduce(Side::Acceptor, &me, key),
         )
         .await?;
         Ok(peer)

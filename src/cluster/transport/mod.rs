@@ -12,6 +12,7 @@ mod link;
 mod options;
 mod output;
 mod refusals;
+mod secrets;
 mod session;
 #[cfg(test)]
 pub(crate) mod simulated;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::lock::{RwLock, place};
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 pub use coterie_protocol::internal::{Reason, Refusal, Secret, Service};
@@ -44,6 +46,7 @@ use inbound::Registry;
 pub use link::{Link, LinkStatus};
 pub use options::Options;
 use refusals::{Refusals, Refused};
+pub use secrets::Secrets;
 pub use traffic::{Counters, sending_time};
 use traffic::{Counts, Traffic};
 
@@ -91,6 +94,7 @@ pub trait Handler: Send + Sync + 'static {
 /// State shared by all connections.
 pub(crate) struct Shared {
     options: Options,
+    secrets: ArcSwap<Secrets>,
     /// Address that other nodes should dial.
     advertised: SocketAddr,
     /// Random id of this process, which distinguishes it from others that use the same data directory.
@@ -114,6 +118,7 @@ impl Shared {
         datagrams: Datagrams,
     ) -> Arc<Shared> {
         Arc::new(Shared {
+            secrets: ArcSwap::from_pointee(options.secrets()),
             advertised,
             life: rand::random(),
             started: tokio::time::Instant::now(),
@@ -304,6 +309,16 @@ impl Transport {
                 link.retry_now();
             }
         }
+    }
+
+    /// Returns the secrets in force.
+    pub fn secrets(&self) -> Arc<Secrets> {
+        self.shared.secrets.load_full()
+    }
+
+    /// Replaces the secrets, for datagrams and for new connections.
+    pub fn set_secrets(&self, secrets: Secrets) {
+        self.shared.secrets.store(Arc::new(secrets));
     }
 
     /// Sets the nodes to keep links to: dials new ones and drops the links to all others. The list may contain this

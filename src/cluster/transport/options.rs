@@ -8,6 +8,7 @@ use std::time::Duration;
 use coterie_protocol::internal::{NEWEST_VERSION, OLDEST_VERSION, Secret, frame};
 use coterie_protocol::{ClusterId, NodeId, Partitions};
 
+use super::Secrets;
 use crate::clock::Clock;
 use crate::config::doors::Door;
 use crate::tls::Certificates;
@@ -24,6 +25,8 @@ pub struct Options {
     pub advertise: Option<SocketAddr>,
     /// The cluster secret. Without one, the node communicates over loopback addresses only.
     pub secret: Option<Secret>,
+    /// A secret that is accepted from others as well.
+    pub second_secret: Option<Secret>,
     /// Certificates for mutual TLS on all connections. `None`: they are not encrypted. Datagrams never are.
     pub certificates: Option<Arc<Certificates>>,
     /// Cluster that the node belongs to. 0 for none: the node can then only ask to join one.
@@ -95,6 +98,7 @@ impl Options {
             source: None,
             advertise: None,
             secret: None,
+            second_secret: None,
             certificates: None,
             cluster,
             node,
@@ -121,9 +125,12 @@ impl Options {
         }
     }
 
-    /// Returns the secret, or the empty one if none is set.
-    pub(super) fn key(&self) -> Secret {
-        self.secret.clone().unwrap_or_default()
+    /// Returns the secrets to begin with. The first is empty if none is set.
+    pub(super) fn secrets(&self) -> Secrets {
+        Secrets {
+            first: self.secret.clone().unwrap_or_default(),
+            second: self.second_secret.clone(),
+        }
     }
 
     /// Whether the node may communicate with this address: without a secret, only over loopback.

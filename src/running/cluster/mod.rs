@@ -10,6 +10,7 @@ pub(crate) mod plane;
 mod removal;
 mod restore;
 mod search;
+mod secrets;
 mod seed;
 mod start;
 mod upkeep;

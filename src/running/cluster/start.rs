@@ -15,20 +15,19 @@ use super::removal::Former;
 use super::restore::restore;
 use super::seed::Seed;
 use super::upkeep::{Upkeep, set_topology};
-use super::{ClusterNode, agreement, is_connected};
+use super::{ClusterNode, agreement, is_connected, secrets};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::Replication;
 use crate::cluster::topology::{
     self, Description, JOIN_VERSION, JoinError, JoinRequest, Joined, Options, Policy, Timing,
     TopologyHandle,
 };
-use crate::cluster::transport::{self, CallError, Secret, Service, Transport};
+use crate::cluster::transport::{self, CallError, Secrets, Service, Transport};
 use crate::commands;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
 use crate::node::Node;
 use crate::node::cluster_view::{self, REMOVED, own_id};
-use crate::text::word;
 use crate::wal;
 
 /// How long a node tries to join before it gives up.
@@ -99,6 +98,9 @@ pub enum ClusterError {
         /// Error of the operating system.
         source: std::io::Error,
     },
+    /// The file with the second secret can't be read.
+    #[error("can't read 'cluster-second-secret-file' {0}: {1}")]
+    SecondSecret(PathBuf, #[source] std::io::Error),
     /// An address to listen on can't be resolved.
     #[error("'{0}' in 'cluster-bind' or 'bind' is neither an IP address nor the name of a host")]
     Bind(String),
@@ -223,7 +225,8 @@ fn transport_options(
 ) -> Result<transport::Options, ClusterError> {
     let port =
         cluster_view::internal_port(config, config.client_port()).ok_or(ClusterError::Port)?;
-    let secret = secret(config)?;
+    let Secrets { first, second } = secrets::read(config)?;
+    let secret = (!first.is_empty()).then_some(first);
     let partitions = node.engine.store().layout();
     let internal = description.internal;
     let mut options = transport::Options::new(internal, ClusterId::default(), own, partitions);
@@ -235,7 +238,7 @@ fn transport_options(
     options.body_limit = options.body_limit.max(largest.saturating_add(1 << 20));
     // Room for the largest record and its framing.
     options.node_body_limit = wal::MAX_PAYLOAD + (1 << 20);
-    options.secret = secret;
+    (options.secret, options.second_secret) = (secret, second);
     if config.tls_cluster {
         options.certificates = node.certificates.get().cloned();
     }
@@ -244,20 +247,6 @@ fn transport_options(
     options.broken_after = BROKEN_AFTER;
     options.max_drift = Duration::from_millis(config.max_drift_ms.into());
     Ok(options)
-}
-
-fn secret(config: &Config) -> Result<Option<Secret>, ClusterError> {
-    let text = match &config.cluster_secret_file {
-        Some(path) => {
-            let text = std::fs::read(path).map_err(|source| ClusterError::Secret {
-                path: path.clone(),
-                source,
-            })?;
-            word(&text).into_owned()
-        }
-        None => config.cluster_secret.expose().as_bytes().to_vec(),
-    };
-    Ok((!text.is_empty()).then(|| Secret::new(text)))
 }
 
 /// Returns the setting with the addresses to listen on for other nodes.

@@ -1,0 +1,82 @@
+//! Reads the cluster secrets from their files, at the start and whenever they change.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use super::ClusterError;
+use super::upkeep::Upkeep;
+use crate::cluster::transport::{Secret, Secrets};
+use crate::config::Config;
+use crate::text::word;
+
+/// Interval at which the files are read.
+const READ_EVERY: Duration = Duration::from_millis(500);
+
+/// Returns the secrets that the settings name. Blocks on the disk.
+pub(super) fn read(config: &Config) -> Result<Secrets, ClusterError> {
+    let first = match &config.cluster_secret_file {
+        Some(path) => in_file(path).map_err(|source| {
+            let path = path.clone();
+            ClusterError::Secret { path, source }
+        })?,
+        None => Secret::new(config.cluster_secret.expose()),
+    };
+    let second = match &config.cluster_second_secret_file {
+        Some(path) => match in_file(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            read => Some(read.map_err(|error| ClusterError::SecondSecret(path.clone(), error))?),
+        },
+        None => None,
+    };
+    // An empty secret is one that everybody knows.
+    let second = second.filter(|second| !second.is_empty() && !first.is_empty());
+    Ok(Secrets { first, second })
+}
+
+fn in_file(path: &Path) -> std::io::Result<Secret> {
+    Ok(Secret::new(word(&std::fs::read(path)?)))
+}
+
+/// Refuses secrets that can't follow those in force.
+fn check(secrets: Secrets) -> Result<Secrets, String> {
+    if secrets.first.is_empty() {
+        Err("'cluster-secret-file' is empty".to_owned())
+    } else if secrets.second.as_ref() == Some(&secrets.first) {
+        // The files are being swapped, and other nodes still need the secret that is in neither.
+        Err("both files have the same secret".to_owned())
+    } else {
+        Ok(secrets)
+    }
+}
+
+/// Puts changed secrets in force. A node that started without one listens on loopback only, and stays so.
+pub(super) async fn renew(upkeep: Upkeep) {
+    let (node, transport) = (&upkeep.cluster.node, &upkeep.cluster.transport);
+    if transport.secrets().first.is_empty() {
+        return;
+    }
+    let mut handled = Ok(Secrets::clone(&transport.secrets()));
+    let mut previous = handled.clone();
+    loop {
+        tokio::time::sleep(READ_EVERY).await;
+        let config = node.config.load_full();
+        let Ok(found) = tokio::task::spawn_blocking(move || read(&config)).await else {
+            return;
+        };
+        let found = found.map_err(|error| error.to_string()).and_then(check);
+        // A file may be half written unless two readings agree.
+        if found == previous && found != handled {
+            match &found {
+                Ok(secrets) => {
+                    transport.set_secrets(secrets.clone());
+                    let accepted = 1 + usize::from(secrets.second.is_some());
+                    tracing::info!("the cluster secrets were read again: {accepted} in force");
+                }
+                Err(error) => tracing::warn!("the cluster secrets stay as they were: {error}"),
+            }
+            handled = found.clone();
+        }
+        previous = found;
+    }
+}
