@@ -1,5 +1,8 @@
 //! Short runs with each fault, and runs against servers that break a promise. They need root, as the tool does.
 
+#[path = "runs/rolling.rs"]
+mod rolling;
+
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -121,17 +124,24 @@ fn damage_in_a_running_node_is_not_replicated() {
     survive("rot", "--rounds 3");
 }
 
-#[test]
-fn a_cluster_of_the_last_release_is_upgraded() {
-    let Some(older) = env::var_os("COTERIE_TEST_OLDER")
-        .map(PathBuf::from)
-        .or_else(build_older)
-    else {
+/// Returns the server of the last release, or says that there is none.
+fn older() -> Option<PathBuf> {
+    let older = env::var_os("COTERIE_TEST_OLDER").map(PathBuf::from);
+    let older = older.or_else(build_older);
+    if older.is_none() {
         // Unlike `eprintln!`, this is shown although the test passes.
         let notice = format!(
             "UPGRADE NOT TESTED: git has no commit {OLDER}, and COTERIE_TEST_OLDER names no server"
         );
-        return writeln!(std::io::stderr(), "{notice}").unwrap();
+        writeln!(std::io::stderr(), "{notice}").unwrap();
+    }
+    older
+}
+
+#[test]
+fn a_cluster_of_the_last_release_is_upgraded() {
+    let Some(older) = older() else {
+        return;
     };
     let text = torture(
         &format!("{SHORT} --faults upgrade --rounds 3 --older"),
@@ -144,10 +154,10 @@ fn a_cluster_of_the_last_release_is_upgraded() {
 /// Returns the older server, which is built once; `None` without the history of the repository.
 fn build_older() -> Option<PathBuf> {
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("coterie-{OLDER}"));
+    let _turn = turn();
     if kept.exists() {
         return Some(kept);
     }
-    let _turn = turn();
     let source = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let mut archive = Command::new("git");
     archive.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
