@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::change::Refusal;
 
-/// Largest amendment, in bytes: it has to reach the other nodes within a heartbeat.
+/// Largest amendment, in bytes: changes of the topology wait behind it.
 pub(super) const AMENDMENT_BYTES_MAX: usize = 2 << 20;
 /// Largest size of all entries, in bytes: a snapshot is one message.
-pub(super) const COMMON_BYTES_MAX: usize = 32 << 20;
+pub(super) const COMMON_BYTES_MAX: usize = 16 << 20;
 /// Number of amendments that are recognized when they are proposed again.
 const REMEMBERED: usize = 256;
 
@@ -36,6 +36,7 @@ pub type Entries = BTreeMap<(Topic, Vec<u8>), Vec<u8>>;
 pub struct Common {
     /// Number of amendments so far.
     pub revision: u64,
+    #[serde(with = "whole_values")]
     entries: Entries,
     /// Ids of the latest amendments.
     latest: VecDeque<u64>,
@@ -49,6 +50,7 @@ pub struct Amendment {
     /// The revision that it was drafted from.
     pub base: u64,
     /// The new values.
+    #[serde(with = "whole_values")]
     pub entries: Entries,
 }
 
@@ -113,6 +115,33 @@ impl fmt::Debug for Common {
 impl fmt::Debug for Amendment {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Amendment(of revision {})", self.base)
+    }
+}
+
+/// Copies each value at once. Serde would go through it byte by byte, on the thread that answers other nodes.
+mod whole_values {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Entries, Topic};
+
+    struct Whole<'v>(&'v [u8]);
+
+    impl Serialize for Whole<'_> {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.serialize_bytes(self.0)
+        }
+    }
+
+    pub fn serialize<S: Serializer>(entries: &Entries, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(entries.iter().map(|(key, value)| (key, Whole(value))))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D::Error> {
+        let entries = Vec::<((Topic, Vec<u8>), &[u8])>::deserialize(deserializer)?;
+        Ok((entries
+            .into_iter()
+            .map(|(key, value)| (key, value.to_vec())))
+        .collect())
     }
 }
 

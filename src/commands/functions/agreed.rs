@@ -2,7 +2,7 @@
 
 use super::spread::take_in;
 use crate::cluster::topology::{Common, Entries, Topic};
-use crate::lua::functions::Change;
+use crate::lua::functions::{Change, Changed};
 use crate::node::Node;
 
 /// Returns the entries for changes.
@@ -31,8 +31,9 @@ pub fn unagreed(node: &Node, common: &Common) -> Vec<Change> {
     let mut changes = node.functions.changes();
     changes.retain(|change| {
         let agreed = common.get(Topic::Library, &change.name);
-        let agreed = agreed.and_then(|value| postcard::from_bytes::<Change>(value).ok());
-        agreed.is_none_or(|agreed| agreed.changed < change.changed)
+        // Only the first field is decoded: this runs on the thread that answers other nodes, and code may be long.
+        let agreed = agreed.and_then(|value| postcard::take_from_bytes::<Changed>(value).ok());
+        agreed.is_none_or(|(agreed, _)| agreed < change.changed)
     });
     changes
 }
