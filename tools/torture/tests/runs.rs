@@ -133,7 +133,8 @@ fn older() -> Option<PathBuf> {
         let notice = format!(
             "UPGRADE NOT TESTED: git has no commit {OLDER}, and COTERIE_TEST_OLDER names no server"
         );
-        writeln!(std::io::stderr(), "{notice}").unwrap();
+        let mut stderr = std::io::stderr();
+        writeln!(stderr, "{notice}").unwrap();
     }
     older
 }
