@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use coterie_protocol::{DatabaseId, PartitionId, RespVersion};
 
 use super::aside::Haste;
-use super::coterie::Reading;
+pub use super::coterie::Reading;
 use crate::acl::Account;
 use crate::cluster::replication::Operation;
 use crate::commands::{Queue, Watched};
@@ -69,7 +69,7 @@ pub struct Session {
     /// Whether its requests may take their time.
     pub haste: Haste,
     /// The backup that it reads; `None` if it makes none.
-    pub(crate) backup: Option<Arc<Reading>>,
+    pub backup: Option<Arc<Reading>>,
 }
 
 /// Progress of one request, over all attempts to execute it.

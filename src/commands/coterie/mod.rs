@@ -15,7 +15,7 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 use super::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{Proposal, ProposalError};
 
-pub(super) use reading::Reading;
+pub use reading::Reading;
 pub use table::COMMANDS;
 
 const HELP: &[&str] = &[
