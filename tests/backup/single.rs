@@ -1,5 +1,7 @@
 //! Backups of a single server: what they contain, how they grow, and what the server keeps for them.
 
+use coterie::engine::backup::Rebuilt;
+
 use crate::common::{Connection, Server, wait_until};
 use crate::data::{Accounts, LIBRARY, digest, moment, run, write_all_types, write_large_values};
 use crate::tool::{Backup, number, options, server};
@@ -156,4 +158,32 @@ fn the_log_is_kept_for_a_reader_but_not_without_limit() {
     run(client, &["CONFIG SET hint-log-size 0"]);
     wait_until("the log is removed", || outgrow_the_log(client) > end);
     assert!(reader.run(&read(end)).is_error("ERR the log before"));
+}
+
+#[test]
+fn a_key_that_expires_after_the_cut_is_written_anew() {
+    let (original, backup) = (
+        Server::start(options().flag("partitions", "1")),
+        Backup::new(),
+    );
+    let client = &mut original.connect();
+    let cut_ms = number(&backup.run("backup", original.port()), "until_ms");
+    run(client, &["SADD set old", "PEXPIRE set 50"]);
+    wait_until("it has expired", || {
+        client.run("EXISTS set").integer() == Some(0)
+    });
+    run(client, &["SADD set new"]);
+    backup.run("backup", original.port());
+
+    let mut rebuilt = Rebuilt::new(16, cut_ms);
+    for name in ["000001/partition-00000", "000002/partition-00000"] {
+        let items = std::fs::read(backup.path(name)).expect("a file");
+        rebuilt.take_in(&items, u64::MAX).expect("a history");
+    }
+    let mut expiries = Vec::new();
+    let visited = rebuilt.visit(|_, entry| {
+        expiries.push(entry.expire_at());
+        Ok::<_, ()>(())
+    });
+    assert_eq!((visited, expiries), (Ok(()), vec![None]));
 }

@@ -38,7 +38,8 @@ impl Rebuilt {
         let mut loader = Loader::new((&self.store, access), &marks, 0, 1);
         let loading = loader.loading(ONLY).ok_or(HistoryError::Malformed)?;
         loading.start = self.start;
-        loading.partition.set_time(self.at_ms);
+        // A history goes on after `at_ms`. Each change must find expired what had expired at its own time.
+        loading.partition.set_time(u64::MAX);
         while !items.is_empty() {
             let item;
             (item, items) = Item::split(items).ok_or(HistoryError::Malformed)?;
