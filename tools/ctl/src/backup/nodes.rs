@@ -125,9 +125,9 @@ pub struct Cluster {
     pub partitions: Partitions,
     pub databases: u32,
     topology: Topology,
-    /// The last time that anything succeeded.
-    progressed: Instant,
-    /// The last thing that failed since.
+    /// Time of the first failure since the last progress.
+    failing_since: Option<Instant>,
+    /// The last thing that failed.
     setback: Option<String>,
 }
 
@@ -141,7 +141,7 @@ impl Cluster {
             partitions: state.partitions,
             databases: state.databases,
             topology: Topology::ask(&mut client)?,
-            progressed: Instant::now(),
+            failing_since: None,
             setback: None,
         })
     }
@@ -190,16 +190,18 @@ impl Cluster {
     }
 
     pub fn note_progress(&mut self) {
-        self.progressed = Instant::now();
+        self.failing_since = None;
     }
 
     pub fn note_setback(&mut self, error: &ClientError) {
         self.setback = Some(error.to_string());
     }
 
-    /// Pauses before a partition is tried again, unless nothing has succeeded for too long.
+    /// Pauses before a partition is tried again, unless tries have failed for too long.
     pub fn wait_for(&mut self, partition: u16) -> Result<(), BackupError> {
-        if self.progressed.elapsed() > AVAILABLE_WITHIN {
+        // The try that failed first does not count: it may have copied for long, or waited for a frozen node.
+        let failing_since = self.failing_since.get_or_insert_with(Instant::now);
+        if failing_since.elapsed() > AVAILABLE_WITHIN {
             let reason = self.setback.take();
             let reason = reason.unwrap_or_else(|| "too few replicas confirm it".to_owned());
             return Err(BackupError::Unavailable { partition, reason });
