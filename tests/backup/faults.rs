@@ -105,7 +105,7 @@ fn an_interrupted_backup_is_no_generation() {
     interrupt(&backup, "backup", original.port(), || {
         backup.refuses("backup", original.port(), "in use")
     });
-    assert!(backup.path("unfinished/partition-00000").exists());
+    assert!(backup.path("coterie-unfinished/partition-00000").exists());
     backup.refuses("backup --list", 0, "has no finished backup");
     backup.refuses("restore", original.port(), "has no finished backup");
     assert_eq!(
@@ -113,6 +113,20 @@ fn an_interrupted_backup_is_no_generation() {
         1
     );
     assert_is_copied(&backup, &original);
+}
+
+#[test]
+fn other_files_in_the_directory_are_left_alone() {
+    let (original, backup) = (server(), Backup::new());
+    fs::create_dir(backup.path("unfinished")).expect("a folder");
+    let paths = ["unfinished/novel", "LOCK"].map(|name| backup.path(name));
+    for path in &paths {
+        fs::write(path, "mine").expect("a file");
+    }
+    backup.run("backup", original.port());
+    for path in &paths {
+        assert_eq!(fs::read(path).expect("a file"), b"mine");
+    }
 }
 
 #[test]
@@ -131,7 +145,7 @@ fn a_full_target_leaves_the_backup_as_it_was() {
         "Nothing was added",
     );
     assert!(
-        text.contains("File too large") && !backup.path("unfinished").exists(),
+        text.contains("File too large") && !backup.path("coterie-unfinished").exists(),
         "{text}"
     );
     assert_eq!(

@@ -18,7 +18,7 @@ use crate::client::{ClientError, Target};
 use crate::cluster::progress::Progress;
 
 /// Name of the folder of a generation that is not finished.
-const UNFINISHED: &str = "unfinished";
+const UNFINISHED: &str = "coterie-unfinished";
 /// Interval at which all logs are fetched while bases are taken.
 const CATCH_UP_EVERY: Duration = Duration::from_millis(200);
 
@@ -47,7 +47,8 @@ fn create_private(path: &Path) -> Result<(), BackupError> {
 
 fn lock(backup: &Path) -> Result<File, BackupError> {
     let path = backup.join("LOCK");
-    let file = File::create(&path).map_err(BackupError::at(&path))?;
+    let file = File::options().create(true).append(true).open(&path);
+    let file = file.map_err(BackupError::at(&path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(BackupError::InUse(backup.to_owned())),
