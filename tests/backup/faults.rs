@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use crate::common::{Cluster, Server, wait_until};
-use crate::data::{LIBRARY, digest, run};
+use crate::data::{LIBRARY, digest, moment, run};
 use crate::tool::{Backup, assert_fails, number, options, server};
 
 const MARK: &str = "coterie:unfinished-restore";
@@ -179,6 +179,19 @@ fn an_interrupted_restore_shows_and_goes_on() {
     assert_eq!(client.call(&["DEL", "stranger"]).integer(), Some(1));
     assert_eq!(number(&backup.run("restore", port), "keys"), 10_000);
     assert_eq!(digest(client), digest(&mut original.connect()));
+}
+
+#[test]
+fn a_time_during_a_restore_is_refused() {
+    let (original, target, backup) = (server(), server(), Backup::new());
+    let client = &mut original.connect();
+    backup.run("backup", original.port());
+    run(client, &[&format!("SET {MARK} other")]);
+    let line = format!("restore --until {}", moment());
+    run(client, &[&format!("DEL {MARK}")]);
+    backup.run("backup", original.port());
+    backup.refuses(&line, target.port(), "a restore was not finished");
+    backup.run("restore", target.port());
 }
 
 #[test]

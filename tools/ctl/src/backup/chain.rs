@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use coterie::engine::backup::Rebuilt;
+use coterie::engine::backup::{Rebuilt, UNFINISHED_RESTORE};
 use coterie::store::Checksum;
+use coterie_protocol::DatabaseId;
 
 use super::error::BackupError;
 use super::generation::{Generation, file_of};
@@ -62,7 +63,7 @@ impl Chain {
         Ok(rebuilt)
     }
 
-    /// Returns what a partition has at some time, or at its end.
+    /// Returns what a partition has at some time, or at its end. Fails if that is the mark of a restore.
     pub fn contents(
         &self,
         partition: usize,
@@ -72,12 +73,15 @@ impl Chain {
         let mut contents = Contents::default();
         self.rebuild(partition, until_ms)?
             .visit(|database, entry| {
+                if database == DatabaseId::DEFAULT && entry.key() == UNFINISHED_RESTORE.as_bytes() {
+                    return Err(BackupError::HalfRestored);
+                }
                 contents.keys += 1;
                 contents
                     .digest
                     .add(Checksum::of_copy(database, entry, at_ms).unwrap_or_default());
                 contents.highest_database = contents.highest_database.max(database.0);
-                Ok::<_, BackupError>(())
+                Ok(())
             })?;
         Ok(contents)
     }

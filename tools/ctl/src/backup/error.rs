@@ -35,6 +35,10 @@ pub enum BackupError {
     )]
     Restoring,
     #[error(
+        "the backup has only part of the data at that time: a restore was not finished, as the key {UNFINISHED_RESTORE} tells. Choose another time or generation"
+    )]
+    HalfRestored,
+    #[error(
         "the target has {0}, and a restore needs an empty one. FLUSHALL and FUNCTION FLUSH empty it"
     )]
     NotEmpty(&'static str),

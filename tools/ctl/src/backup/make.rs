@@ -88,7 +88,11 @@ fn add_generation(
     };
     let mut chain = Chain::of(backup, draft)?;
     each_partition("partitions checked", chain.partitions(), |partition| {
-        let contents = chain.contents(partition, None)?;
+        let contents = match chain.contents(partition, None) {
+            // The restore began during this run.
+            Err(BackupError::HalfRestored) => return Err(BackupError::Restoring),
+            contents => contents?,
+        };
         let part = &mut chain.last.manifest.parts[partition];
         (part.keys, part.digest) = (contents.keys, contents.digest.text());
         Ok(())
