@@ -186,3 +186,35 @@ fn a_cluster_that_redirects_is_restored_and_backed_up() {
     backup.run("backup", port(&cluster, 0));
     assert_eq!(digest(&mut backup.restored("restore").connect()), original);
 }
+
+#[test]
+fn libraries_are_restored_as_far_as_a_cluster_takes_each() {
+    let (original, backup) = (server(), Backup::new());
+    let load = |name: &str, bytes: usize| {
+        let code = format!(
+            "#!lua name={name}\nredis.register_function('{name}', function() return 1 end)\n--{}",
+            "x".repeat(bytes)
+        );
+        assert_eq!(
+            original.connect().call(&["FUNCTION", "LOAD", &code]).text(),
+            name
+        );
+    };
+    for name in ["a", "b", "c"] {
+        load(name, 750_000);
+    }
+    backup.run("backup", original.port());
+    let cluster = Cluster::start(setup(2, "4"));
+    let (port, client) = (port(&cluster, 0), &mut cluster.client(0));
+    backup.run("restore", port);
+    cluster.eventually(|| {
+        let count = cluster.client(0).run("FUNCTION LIST").items().len();
+        (count == 3).then_some(()).ok_or(format!("{count}"))
+    });
+
+    run(client, &["FUNCTION FLUSH"]);
+    run(&mut original.connect(), &["FUNCTION FLUSH"]);
+    load("huge", 2 << 20);
+    backup.run("backup", original.port());
+    backup.refuses("restore", port, "name=huge\" was refused");
+}

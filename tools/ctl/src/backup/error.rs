@@ -52,6 +52,8 @@ pub enum BackupError {
         database: u16,
         error: String,
     },
+    #[error("the library \"{heading}\" was refused: {error}")]
+    Library { heading: String, error: String },
     #[error(
         "partition {partition} of the target differs from the backup, with {found} keys for {expected}: have clients written, or were keys evicted?"
     )]

@@ -167,6 +167,10 @@ impl<'a> Run<'a> {
             if node.state.is_restoring {
                 return Err(BackupError::Restoring);
             }
+            // A node that leads nothing may have just joined or returned, and lack libraries.
+            if node.state.led.is_empty() {
+                continue;
+            }
             match bytes_of(&mut node.client, &["FUNCTION", "DUMP"]) {
                 Ok(functions) => self.functions = functions,
                 Err(error) if error.is_passing() => {

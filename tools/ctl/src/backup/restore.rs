@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use coterie::engine::backup::UNFINISHED_RESTORE;
+use coterie::lua::functions;
 use coterie::store::{Checksum, Entry, encode_exact};
 use coterie_protocol::{DatabaseId, Frame, PartitionId};
 
 use super::chain::{Chain, each_partition};
 use super::error::BackupError;
+use super::generation::FUNCTIONS;
 use super::leaders::{Leaders, is_passing};
 use super::nodes::{ask, call};
 use crate::client::{Client, ClientError, Target};
@@ -150,16 +152,36 @@ impl Restore<'_> {
 
     /// Writes everything, and removes the mark if the target is equal to the backup. Returns the number of keys.
     fn fill(&mut self) -> Result<u64, BackupError> {
-        let functions = self.chain.last.functions()?;
-        self.leaders.at(self.home_of_mark(), |client| {
-            call(client, &[b"FUNCTION", b"RESTORE", &functions, b"REPLACE"])
-        })?;
+        self.load_libraries()?;
         each_partition("partitions written", self.chain.partitions(), |it| {
             self.write(it)
         })?;
         let keys = self.compare()?;
         self.with_mark(&["DEL", UNFINISHED_RESTORE])?;
         Ok(keys)
+    }
+
+    /// Loads one library at a time, since a cluster limits the size of one change.
+    fn load_libraries(&mut self) -> Result<(), BackupError> {
+        let last = &self.chain.last;
+        let codes = functions::decode(&last.functions()?).map_err(|_| {
+            BackupError::damaged(
+                &last.path.join(FUNCTIONS),
+                "is malformed, or from a newer server than this coterie-ctl",
+            )
+        })?;
+        for code in codes {
+            let loaded = self.leaders.at(self.home_of_mark(), |client| {
+                call(client, &[b"FUNCTION", b"LOAD", b"REPLACE", &code])
+            });
+            if let Err(BackupError::Client(ClientError::Refused(error))) = loaded {
+                let heading = code.split(|byte| *byte == b'\n').next();
+                let heading = escaped(heading.unwrap_or_default());
+                return Err(BackupError::Library { heading, error });
+            }
+            loaded?;
+        }
+        Ok(())
     }
 
     fn write(&mut self, partition: usize) -> Result<(), BackupError> {
