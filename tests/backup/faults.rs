@@ -94,6 +94,7 @@ fn damage_is_named_before_anything_is_written() {
     fs::remove_dir_all(backup.path("000001")).expect("a generation");
     fs::rename(other.path("000001"), backup.path("000001")).expect("a generation");
     backup.refuses("restore", target.port(), "belongs to another backup");
+    backup.refuses("backup --list", 0, "generation 2: it needs generation 1");
     backup.refuses("backup", original.port(), "With --full");
     backup.run("backup --full", original.port());
     assert_is_copied(&backup, &original);

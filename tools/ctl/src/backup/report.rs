@@ -99,17 +99,32 @@ pub fn list(
         .last()
         .ok_or_else(|| BackupError::Empty(backup.to_owned()))?;
     let (mut sound, mut problems) = (Vec::new(), Vec::new());
-    let mut damaged = None;
+    let mut run = None;
     for number in numbers {
-        match examine(backup, number, verifies, number == last) {
-            Ok(summary) => match damaged.filter(|it| *it >= summary.needs) {
-                Some(it) => problems.push(format!("generation {number}: it needs generation {it}")),
-                None => sound.push(summary),
-            },
-            Err(error) => {
-                problems.push(format!("generation {number}: {error}"));
-                damaged = Some(number);
+        let examined = Generation::open(backup, number).and_then(|generation| {
+            let next = Unbroken::up_to(&generation, run.take());
+            let summary = Summary::of(&generation);
+            if verifies {
+                verify(
+                    backup,
+                    generation,
+                    number == last && next.first <= summary.needs,
+                )?;
             }
+            Ok((next, summary))
+        });
+        match examined {
+            Ok((next, summary)) => {
+                match next.first <= summary.needs {
+                    true => sound.push(summary),
+                    false => problems.push(format!(
+                        "generation {number}: it needs generation {}, which is missing, damaged or of another backup",
+                        next.first - 1
+                    )),
+                }
+                run = Some(next);
+            }
+            Err(error) => problems.push(format!("generation {number}: {error}")),
         }
     }
     if json {
@@ -134,21 +149,34 @@ pub fn list(
     })
 }
 
-fn examine(
-    backup: &Path,
-    number: u32,
-    verifies: bool,
-    is_last: bool,
-) -> Result<Summary, BackupError> {
-    let chain = Chain::of(backup, Generation::open(backup, number)?)?;
-    if verifies && is_last {
-        chain.check(None)?;
-    } else if verifies {
-        // A replay of each generation would read the earlier ones again and again.
-        chain.last.functions()?;
-        each_partition("partitions read", chain.partitions(), |it| {
-            chain.last.items(it).map(drop)
-        })?;
+/// Sound generations of which each goes on from the one before.
+struct Unbroken {
+    first: u32,
+    last: u32,
+    /// Checksum of the manifest of the last one.
+    checksum: String,
+}
+
+impl Unbroken {
+    /// Adds a generation to those before it, or begins anew if it does not go on from them.
+    fn up_to(generation: &Generation, before: Option<Unbroken>) -> Unbroken {
+        let (last, previous) = (generation.number(), generation.manifest.previous.as_ref());
+        let before = before.filter(|it| it.last + 1 == last && previous == Some(&it.checksum));
+        Unbroken {
+            first: before.map_or(last, |it| it.first),
+            last,
+            checksum: generation.checksum.clone(),
+        }
     }
-    Ok(Summary::of(&chain.last))
+}
+
+/// Reads the files of a generation. Only one of them `is_replayed`, since a replay reads the earlier ones again.
+fn verify(backup: &Path, generation: Generation, is_replayed: bool) -> Result<(), BackupError> {
+    if is_replayed {
+        return Chain::of(backup, generation)?.check(None).map(drop);
+    }
+    generation.functions()?;
+    each_partition("partitions read", generation.manifest.parts.len(), |it| {
+        generation.items(it).map(drop)
+    })
 }
