@@ -121,7 +121,9 @@ fn led_and_merged_databases_are_copied_at_any_moment() {
     cluster.wait_until_seen_down(2);
     let output = backup.output("backup", port);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
-    assert_eq!(digest(&mut backup.restored("restore").connect()), latest);
+    let copy = server();
+    assert!(number(&backup.run("restore", copy.port()), "unheard") > 0);
+    assert_eq!(digest(&mut copy.connect()), latest);
 }
 
 #[test]

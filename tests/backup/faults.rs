@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
+use sha2::{Digest, Sha256};
+
 use crate::common::{Cluster, Server, wait_until};
 use crate::data::{LIBRARY, digest, moment, run};
 use crate::tool::{Backup, assert_fails, number, options, server};
@@ -180,6 +182,34 @@ fn an_interrupted_restore_shows_and_goes_on() {
     assert_eq!(client.call(&["DEL", "stranger"]).integer(), Some(1));
     assert_eq!(number(&backup.run("restore", port), "keys"), 10_000);
     assert_eq!(digest(client), digest(&mut original.connect()));
+}
+
+/// Changes the manifest of a backup's only generation, as if a replica had been away.
+fn mark_as_unheard(backup: &Backup) {
+    let path = backup.path("000001/MANIFEST");
+    let text = fs::read_to_string(&path).expect("a file");
+    let json = text.lines().next().expect("a line");
+    let json = json.replace(r#""unheard":false"#, r#""unheard":true"#);
+    let checksum = Sha256::digest(&json);
+    let checksum: Vec<String> = checksum.iter().map(|it| format!("{it:02x}")).collect();
+    fs::write(path, format!("{json}\n{}\n", checksum.concat())).expect("a file");
+}
+
+#[test]
+fn a_time_is_taken_from_a_generation_that_has_heard_all_replicas() {
+    let (original, backup) = (server(), Backup::new());
+    let until_ms = number(&backup.run("backup", original.port()), "until_ms");
+    mark_as_unheard(&backup);
+    let restore = || {
+        let target = server();
+        let report = backup.run(&format!("restore --until {until_ms}"), target.port());
+        ["generation", "unheard"].map(|name| number(&report, name))
+    };
+    assert_eq!(restore(), [1, 16]);
+    for _ in 0..2 {
+        backup.run("backup", original.port());
+    }
+    assert_eq!(restore(), [2, 0]);
 }
 
 #[test]

@@ -83,11 +83,16 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
 pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let chain = Chain::of(&arguments.directory, choose(arguments)?)?;
     let keys = restore::restore(&arguments.question.target, &chain, arguments.until)?;
-    let generation = chain.last.number();
+    let (generation, unheard) = (chain.last.number(), Summary::of(&chain.last).unheard);
+    if unheard > 0 {
+        eprintln!(
+            "A replica of {unheard} partitions was away during the backup. Databases that stay available lack the writes that only it had."
+        );
+    }
     if arguments.question.json {
         write_json(
             output,
-            &json!({"generation": generation, "until_ms": arguments.until, "keys": keys}),
+            &json!({"generation": generation, "until_ms": arguments.until, "keys": keys, "unheard": unheard}),
         )?;
     } else {
         let until = arguments
@@ -109,24 +114,32 @@ fn choose(arguments: &Restore) -> Result<Generation, BackupError> {
         .last()
         .ok_or_else(|| BackupError::Empty(backup.clone()))?;
     match (arguments.until, arguments.generation.unwrap_or(last)) {
-        (Some(until_ms), _) => first_with(backup, &numbers, until_ms),
+        (Some(until_ms), _) => best_with(backup, &numbers, until_ms),
         (None, number) if numbers.contains(&number) => Generation::open(backup, number),
         (None, number) => Err(BackupError::NoGeneration(number)),
     }
 }
 
-/// Returns the first generation that has a time: it needs the fewest files.
-fn first_with(backup: &Path, numbers: &[u32], time_ms: u64) -> Result<Generation, BackupError> {
-    let (mut ranges, mut damage) = (Vec::new(), None);
+/// Returns the first generation that has a time and has heard all replicas: it needs the fewest files. Without such a one,
+/// the last that has the time has the most writes.
+fn best_with(backup: &Path, numbers: &[u32], time_ms: u64) -> Result<Generation, BackupError> {
+    let (mut ranges, mut damage, mut lacking) = (Vec::new(), None, None);
     for number in numbers {
         match Generation::open(backup, *number) {
-            Ok(generation) if generation.times().contains(&time_ms) => return Ok(generation),
-            Ok(generation) => ranges.push(generation.times()),
+            Ok(generation) if !generation.times().contains(&time_ms) => {
+                ranges.push(generation.times())
+            }
+            Ok(generation) if Summary::of(&generation).unheard == 0 => return Ok(generation),
+            Ok(generation) => lacking = Some(generation),
+            // Later ones with that time need this one.
+            Err(_) if lacking.is_some() => break,
             Err(error) => damage = Some(error),
         }
     }
-    Err(damage.unwrap_or_else(|| BackupError::OutOfRange {
-        asked: times::show(time_ms),
-        ranges: times::show_ranges(ranges.into_iter()),
-    }))
+    lacking.ok_or_else(|| {
+        damage.unwrap_or_else(|| BackupError::OutOfRange {
+            asked: times::show(time_ms),
+            ranges: times::show_ranges(ranges.into_iter()),
+        })
+    })
 }
