@@ -133,3 +133,19 @@ fn an_expired_certificate_of_a_node_is_explained() {
         "the node's certificate has expired",
     );
 }
+
+#[test]
+fn a_backup_is_made_and_restored_over_tls() {
+    let authority = Authority::new("ours");
+    let (node, operator) = (authority.issue("node"), authority.issue("operator"));
+    let [(original, from), (copy, to)] = [(); 2].map(|()| node.serve(&[("partitions", "4")]));
+    assert!(original.connect().run("SET key value").is_ok());
+    let folder = tempfile::tempdir().expect("a folder");
+    for (word, port) in [("backup", from), ("restore", to)] {
+        let mut command = ctl(port, &[word]);
+        command.arg(folder.path()).args(flags(&operator));
+        let output = command.output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert_eq!(copy.connect().run("GET key").text(), "value");
+}
