@@ -207,14 +207,17 @@ fn libraries_are_restored_as_far_as_a_cluster_takes_each() {
     }
     backup.run("backup", original.port());
     let cluster = Cluster::start(setup(2, "4"));
-    let (port, client) = (port(&cluster, 0), &mut cluster.client(0));
+    let port = port(&cluster, 0);
     backup.run("restore", port);
     cluster.eventually(|| {
         let count = cluster.client(0).run("FUNCTION LIST").items().len();
         (count == 3).then_some(()).ok_or(format!("{count}"))
     });
 
-    run(client, &["FUNCTION FLUSH"]);
+    cluster.eventually(|| {
+        let reply = cluster.client(0).run("FUNCTION FLUSH");
+        reply.is_ok().then_some(()).ok_or(reply.to_string())
+    });
     run(&mut original.connect(), &["FUNCTION FLUSH"]);
     load("huge", 2 << 20);
     backup.run("backup", original.port());

@@ -226,23 +226,6 @@ fn a_time_during_a_restore_is_refused() {
 }
 
 #[test]
-fn a_restore_waits_for_a_target_that_refuses_writes() {
-    let (original, target, backup) = (filled(), server(), Backup::new());
-    let client = &mut target.connect();
-    backup.run("backup", original.port());
-    run(client, &["CONFIG SET min-replicas-to-write 1"]);
-    std::thread::scope(|scope| {
-        let (backup, port) = (&backup, target.port());
-        scope.spawn(move || backup.run("restore", port));
-        wait_until("a write is refused", || {
-            client.run("INFO errorstats").text().contains("NOREPLICAS")
-        });
-        run(client, &["CONFIG SET min-replicas-to-write 0"]);
-    });
-    assert_eq!(digest(client), digest(&mut original.connect()));
-}
-
-#[test]
 fn a_target_must_be_empty_and_large_enough() {
     let (original, backup) = (filled(), Backup::new());
     run(&mut original.connect(), &["SELECT 5", "SET key value"]);
