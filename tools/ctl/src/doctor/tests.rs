@@ -25,6 +25,7 @@ fn findings(topology: &Topology, last: &str) -> Vec<String> {
         cluster: Info::default(),
         settings: Some(Info::default()),
         lets_anyone_in: Some(false),
+        is_restoring: false,
     };
     let answers = ["led_partitions:2", "", last].map(|fields| Some(Ok(facts(fields))));
     let answers = Vec::from(answers);
