@@ -21,7 +21,7 @@ use crate::output::{Question, escaped, exit_code, size, write_json};
 pub struct Arguments {
     #[command(flatten)]
     question: Question,
-    /// What counts as load
+    /// The measure of load
     #[arg(long, value_enum, default_value_t = Order::Commands)]
     by: Order,
     /// List at most this many clients

@@ -1,4 +1,4 @@
-//! What the commands that report have in common: their options, exit codes, JSON, and text that is safe to print.
+//! Common parts of the commands that report: their options, exit codes, JSON, and text that is safe to print.
 
 use std::fmt::Write as _;
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! What a node tells of itself, as named fields.
+//! A node's report of itself, as named fields.
 
 use std::collections::BTreeMap;
 

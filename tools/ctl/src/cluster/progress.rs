@@ -10,7 +10,7 @@ const CLEAR_REST: &str = "\x1b[K";
 
 /// Progress display on the standard error.
 pub struct Progress {
-    /// What is counted, in the plural.
+    /// The things that are counted, in the plural.
     unit: &'static str,
     is_terminal: bool,
     began: Instant,

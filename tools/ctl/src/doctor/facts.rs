@@ -1,4 +1,4 @@
-//! What the doctor asks each node.
+//! The doctor's questions to each node.
 
 use coterie_protocol::Frame;
 
@@ -20,7 +20,7 @@ pub const SHARED_SETTINGS: &[&str] = &[
     "write-timeout-ms",
 ];
 
-/// What a node tells of itself.
+/// A node's report of itself.
 pub struct Facts {
     /// `INFO`.
     pub server: Info,

@@ -1,4 +1,4 @@
-//! What the doctor has found, and how bad it is.
+//! The doctor's findings, and how bad they are.
 
 use serde_json::{Value, json};
 

@@ -50,7 +50,7 @@ pub struct Arguments {
 )]
 pub struct Uncounted(Vec<String>);
 
-/// What keys are ranked by.
+/// The measure by which keys are ranked.
 struct Measure {
     /// The command that tells it, without the key.
     command: [&'static str; 2],

@@ -9,7 +9,7 @@ use coterie::wal::{RepairStep, repair};
 use super::check::report;
 use crate::Error;
 
-/// What becomes of data that a repair gives up.
+/// The fate of data that a repair gives up.
 const AFTERWARDS: &str = "a node of a cluster gets its data from the other replicas when it starts. Data without \
                           other replicas is lost: restore a backup if there is one";
 
