@@ -43,6 +43,11 @@ pub trait Cluster: Send + Sync {
     /// Returns everything that this node knows about the cluster.
     fn view(&self) -> ClusterView;
 
+    /// Returns whether a member needs a new copy of a partition that this node leads.
+    fn needs_copies(&self, _member: NodeId) -> bool {
+        false
+    }
+
     /// Proposes a change of the topology. Resolves once the cluster has agreed on it.
     fn propose(&self, change: Proposal) -> Answer<Result<Epoch, ProposalError>>;
 
@@ -155,8 +160,6 @@ pub struct PeerView {
     /// Approximate number of bytes of this node's log that it has not acknowledged; `None` if it has acknowledged
     /// nothing yet.
     pub behind_bytes: Option<u64>,
-    /// Whether it needs a new copy of a partition that this node leads.
-    pub needs_copies: bool,
     /// Whether there is a connection to it.
     pub connected: bool,
     /// When the connection was opened, Unix milliseconds.

@@ -51,7 +51,8 @@ fn view(call: &Control<'_, '_>) -> (ClusterView, Endpoints) {
 }
 
 fn info(call: &mut Control<'_, '_>) -> CommandResult {
-    let text = summary::text(&ClusterView::of(call.node));
+    let needs_copies = |id| call.node.cluster().is_some_and(|it| it.needs_copies(id));
+    let text = summary::text(&ClusterView::of(call.node), needs_copies);
     call.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }

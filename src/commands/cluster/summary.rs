@@ -54,7 +54,7 @@ fn state(serving: Serving) -> Liveness {
 }
 
 /// Returns the text of `CLUSTER INFO`.
-pub fn text(view: &ClusterView) -> String {
+pub fn text(view: &ClusterView, needs_copies: impl Fn(NodeId) -> bool) -> String {
     let mut text = String::new();
     let mut field = |name: &str, value: &dyn std::fmt::Display| {
         // Writing to a string can't fail.
@@ -101,7 +101,7 @@ pub fn text(view: &ClusterView) -> String {
     for (id, peer) in &view.peers {
         let answers = u8::from(peer.answers);
         let behind = peer.behind_bytes.map_or(-1, |bytes| bytes as i64);
-        let needs_copies = u8::from(peer.needs_copies);
+        let needs_copies = u8::from(needs_copies(*id));
         field(
             &format!("coterie_peer_{id}"),
             &format_args!("answers={answers},behind_bytes={behind},needs_copies={needs_copies}"),

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
 use crate::cluster::membership;
-use crate::cluster::replication::peers::{OWN, Peer};
+use crate::cluster::replication::peers::OWN;
 use crate::cluster::replication::{Barrier, Quorum};
 use crate::cluster::topology::{Amendment, Change, ProposeError, Topology};
 use crate::node::cluster_view::{
@@ -47,6 +47,13 @@ impl cluster_view::Cluster for ClusterNode {
             messages_received: counters.datagrams_received,
             topology,
         }
+    }
+
+    fn needs_copies(&self, member: NodeId) -> bool {
+        self.replication.peers.find(member).is_some_and(|peer| {
+            let mut led = self.replication.ordered.leaders.led();
+            !peer.lacks.is_empty() && led.any(|partition| peer.lacks.has(partition))
+        })
     }
 
     fn propose(
@@ -160,11 +167,6 @@ impl ClusterNode {
         }
     }
 
-    fn needs_copies(&self, peer: &Peer) -> bool {
-        let mut led = self.replication.ordered.leaders.led();
-        !peer.lacks.is_empty() && led.any(|partition| peer.lacks.has(partition))
-    }
-
     fn peer(&self, id: NodeId) -> cluster_view::PeerView {
         let Some(link) = self.transport.link(id) else {
             return cluster_view::PeerView {
@@ -178,7 +180,6 @@ impl ClusterNode {
         let connected = link.is_up();
         let peer = self.replication.peers.find(id);
         let is_heard = peer.as_ref().is_none_or(|peer| peer.is_connected());
-        let needs_copies = peer.as_ref().is_some_and(|peer| self.needs_copies(peer));
         let followed = peer.map(|peer| peer.followed_all());
         let followed = followed.filter(|offset| *offset != LogOffset::ZERO);
         cluster_view::PeerView {
@@ -192,7 +193,6 @@ impl ClusterNode {
                 _ => Liveness::Suspect,
             },
             connected,
-            needs_copies,
             answers: is_heard,
             behind_bytes: followed.map(|offset| self.node.engine.log_bytes_since(offset)),
             connected_ms: status
