@@ -108,6 +108,17 @@ fn certificates_that_do_not_fit_are_explained() {
     expect_failure(port, &["--tls"], "--tls needs --cacert");
     expect_failure(port, &[], "this port needs TLS");
     expect_failure(server.port(), &flags(&own), "Is it the tls-port?");
+
+    let mut plain = ctl(server.port(), &["doctor", "--cacert", &own.authority]);
+    let output = plain
+        .env("COTERIE_CTL_TLS", "no")
+        .output()
+        .expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("--tls"),
+        "{output:?}"
+    );
 }
 
 /// Coterie does not start with such a certificate, so a Redis stands in for a node whose certificate has run out.

@@ -3,12 +3,13 @@
 use std::io;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use coterie::tls::{CertificateError, Failure, Flaw, tool_side};
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, ClientConnection, StreamOwned};
+use rustls::{AlertDescription, ClientConfig, ClientConnection, StreamOwned};
 
 const WHICH_PORT: &str =
     "Is it the tls-port? Nodes name that to clients only with tls-cluster yes or port 0";
@@ -36,6 +37,9 @@ pub struct Tls {
     /// Server name to send in the handshake
     #[arg(long, value_name = "HOST", env = "COTERIE_CTL_SNI", requires = "tls")]
     sni: Option<String>,
+    /// The contents of the files, once they were read. Clones share them.
+    #[arg(skip)]
+    side: Arc<OnceLock<Arc<ClientConfig>>>,
 }
 
 /// Why the options for TLS can't be used.
@@ -43,6 +47,8 @@ pub struct Tls {
 pub enum OptionError {
     #[error("--tls needs --cacert, the authority that signs the nodes' certificates")]
     NoAuthority,
+    #[error("--cacert, --cert and --sni need --tls, but COTERIE_CTL_TLS turns it off")]
+    TurnedOff,
     #[error("--sni needs a host name")]
     Name,
     #[error("the key in --key does not belong to the certificate in --cert")]
@@ -76,19 +82,32 @@ impl Tls {
     /// Returns this side of a new connection, before its handshake; `None` without TLS.
     pub fn begin(&self) -> Result<Option<ClientConnection>, OptionError> {
         if !self.tls {
-            return Ok(None);
+            let is_meant = self.cacert.is_some() || self.cert.is_some() || self.sni.is_some();
+            return if is_meant {
+                Err(OptionError::TurnedOff)
+            } else {
+                Ok(None)
+            };
         }
-        let authorities = self.cacert.as_deref().ok_or(OptionError::NoAuthority)?;
-        let identity = self.cert.as_deref().zip(self.key.as_deref());
-        let identity = identity.map(|(cert, key)| [("--cert", cert), ("--key", key)]);
-        let side = tool_side(("--cacert", authorities), identity)?;
+        let side = self.side()?;
         let name = match &self.sni {
             Some(name) => ServerName::try_from(name.clone()).map_err(|_| OptionError::Name)?,
             // The library sends no name for an address.
             None => Ipv4Addr::UNSPECIFIED.into(),
         };
-        let connection = ClientConnection::new(side.into(), name);
+        let connection = ClientConnection::new(side, name);
         Ok(Some(connection.map_err(CertificateError::from)?))
+    }
+
+    fn side(&self) -> Result<Arc<ClientConfig>, OptionError> {
+        if let Some(side) = self.side.get() {
+            return Ok(side.clone());
+        }
+        let authorities = self.cacert.as_deref().ok_or(OptionError::NoAuthority)?;
+        let identity = self.cert.as_deref().zip(self.key.as_deref());
+        let identity = identity.map(|(cert, key)| [("--cert", cert), ("--key", key)]);
+        let side = tool_side(("--cacert", authorities), identity)?;
+        Ok(self.side.get_or_init(|| side.into()).clone())
     }
 }
 
