@@ -202,9 +202,7 @@ impl Launcher {
             let mut process = self.spawn(contender, role, dir, port)?;
             match wait_until_ready(&mut process.0, port, contender, dir) {
                 Ok(()) => return Ok((process, port)),
-                Err(Error::Ended { output, .. })
-                    if attempt < START_ATTEMPTS && output.contains("ddress already in use") =>
-                {
+                Err(e) if is_worth_another_port(&e, attempt) => {
                     attempt += 1;
                 }
                 Err(e) => return Err(e),
@@ -374,6 +372,13 @@ fn wait_until_ready(child: &mut Child, port: u16, contender: Contender, dir: &Pa
         interrupt::check()?;
         std::thread::sleep(POLL);
     }
+}
+
+/// Whether this attempt to start a server, counted from 1, has failed because a port was taken, and
+/// is not the last.
+pub fn is_worth_another_port(error: &Error, attempt: u32) -> bool {
+    attempt < START_ATTEMPTS
+        && matches!(error, Error::Ended { output, .. } if output.contains("ddress already in use"))
 }
 
 /// Returns a free port for which the internal port, 10000 higher, is free too.

@@ -13,7 +13,7 @@ use crate::{
     listeners::Listeners,
     proc::{Others, threads_cpu},
     report::{Metric, OTHER_CPU, Sample, compared, hint},
-    server::{Contender, Durability, Product, Server, free_port},
+    server::{Contender, Durability, Product, Server, free_port, is_worth_another_port},
     tls::Tls,
     workload::{Sequence, VALUE},
 };
@@ -147,11 +147,17 @@ struct Load {
 impl Load {
     fn start(&self, settings: &Settings, contender: Contender) -> Result<(Server, u16)> {
         let mut launcher = settings.launcher.clone();
-        let mut tls_port = None;
-        if let Some(tls) = &self.tls {
-            launcher.shared_args = tls.flags(*tls_port.insert(free_port()?));
-        }
-        let server = launcher.start(contender)?;
+        let mut attempt = 1;
+        let (server, tls_port) = loop {
+            let mut tls_port = None;
+            if let Some(tls) = &self.tls {
+                launcher.shared_args = tls.flags(*tls_port.insert(free_port()?));
+            }
+            match launcher.start(contender) {
+                Err(e) if tls_port.is_some() && is_worth_another_port(&e, attempt) => attempt += 1,
+                started => break (started?, tls_port),
+            }
+        };
         if let Some(words) = self.plan.commands.fill
             && contender.product != Product::Echo
         {
