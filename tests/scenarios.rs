@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
 use common::{Cluster, Connection, Link, Reply, Setup, free_port, wait_until};
+use coterie::config::{Config, Loaded};
 
 /// Returns the options of nodes that are started from a file, with what a machine that is busy with tests needs.
 fn scenario(name: &str, nodes: usize) -> Setup {
@@ -184,8 +185,11 @@ fn for_the_lowest_latency_a_node_waits_for_no_other() {
 
 #[test]
 fn in_development_everything_can_be_looked_at() {
+    // The port is chosen after the wait for other tests' clusters.
+    let mut cluster = Cluster::empty(scenario("development", 1));
     let page = free_port();
-    let mut cluster = start_one(scenario("development", 1).flag("http-port", &page.to_string()));
+    *cluster.setup_mut() = scenario("development", 1).flag("http-port", &page.to_string());
+    cluster.add();
     let (mut client, mut listener) = (cluster.client(0), cluster.client(0));
     listener.run("SUBSCRIBE __keyspace@0__:draft");
     assert!(client.run("SET draft 1").is_ok());
@@ -204,4 +208,16 @@ fn in_development_everything_can_be_looked_at() {
     *cluster.setup_mut() = scenario("development", 1).flag("http-port", "0");
     cluster.restart(0);
     assert_eq!(cluster.client(0).run("GET draft").text(), "1");
+}
+
+/// The nodes of the other tests get `--bind`, which overrides the file.
+#[test]
+fn in_development_only_this_machine_can_connect() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios/development.toml");
+    let Ok(Loaded::Run(config)) = Config::load([file.into()], []) else {
+        panic!("{file} can't be loaded");
+    };
+    assert_eq!(config.bind, ["127.0.0.1", "-::1"]);
+    assert_eq!(config.http_bind, config.bind);
+    assert!(config.cluster_bind.is_empty());
 }
