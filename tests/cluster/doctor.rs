@@ -89,6 +89,15 @@ fn a_move_that_waits_for_a_dead_node_is_stuck() {
     diagnosis(&cluster, 0, &["drained", "no-zones"]);
 }
 
+#[test]
+fn a_removed_node_says_so() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+    let id = cluster.node_id(0);
+    cluster.operate(1, &["node", "drain", &id]);
+    cluster.operate(1, &["node", "remove", &id]);
+    diagnosis(&cluster, 2, &["removed"]);
+}
+
 /// Runs the doctor on a single server. Returns its exit code and its text.
 fn examine(server: &Server) -> (Option<i32>, String) {
     let address = format!("127.0.0.1:{}", server.port());
