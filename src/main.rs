@@ -3,11 +3,13 @@
 use std::error::Error;
 use std::io::Write as _;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use coterie::config::{Config, Loaded, logging};
 use coterie::running::Running;
 use coterie::service;
+use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
 
 fn main() -> ExitCode {
@@ -56,9 +58,15 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     let running = Running::start(config)?;
     let node = running.node().clone();
     node.set_log_control(log_control.clone());
-    node.allow_restart();
+    node.allow_restart(service::flaw_in_settings);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    // The task below does not run while the last steps of a stop block this thread, so the handlers note signals too.
+    let [was_signalled, has_stopped] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
+    for number in [SIGTERM, SIGINT] {
+        signal_hook::flag::register(number, was_signalled.clone())?;
+        signal_hook::flag::register_conditional_default(number, has_stopped.clone())?;
+    }
     let _pid_file = service::tell_ready(&node.config.load());
     let signalled = node.clone();
     tokio::spawn(async move {
@@ -76,11 +84,9 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
         }
     });
     running.until_stopped().await?;
-    if node.wants_restart() {
-        // The last steps have blocked this thread. A signal that came meanwhile must still cancel the restart.
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    if node.wants_restart() {
+    // From here until the new start handles them, signals end the process at once.
+    has_stopped.store(node.wants_restart(), SeqCst);
+    if node.wants_restart() && !was_signalled.load(SeqCst) {
         tracing::info!("starting again");
         let Err(error) = service::start_again(&node.config.load());
         return Err(format!("can't start again: {error}").into());

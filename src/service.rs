@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::env;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _, Write as _};
 use std::net::Shutdown;
@@ -10,7 +11,7 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -22,6 +23,8 @@ use crate::config::{Config, Supervisor};
 const DETACHED: &str = "COTERIE_DETACHED";
 /// Report to the parent when the server accepts connections.
 const READY: &str = "ready";
+/// The running program, even if its file was removed.
+const RUNNING_PROGRAM: &str = "/proc/self/exe";
 
 /// Whether this process was started by [`detach`].
 pub fn is_detached() -> bool {
@@ -40,8 +43,7 @@ pub fn is_supervised(config: &Config) -> bool {
 /// The process can't be started, or it failed to start serving: the error has its message.
 pub fn detach(config: &Config) -> io::Result<()> {
     let (mut own, theirs) = UnixStream::pair()?;
-    let mut process = Command::new(env::current_exe()?)
-        .args(env::args_os().skip(1))
+    let mut process = same_command(&program())
         .env(DETACHED, "1")
         .stdin(OwnedFd::from(theirs))
         .stdout(Stdio::null())
@@ -63,8 +65,32 @@ pub fn detach(config: &Config) -> io::Result<()> {
     }
 }
 
+/// Returns the path by which this program was executed, with its links unresolved; the running program if that path is
+/// gone. The first word of the command line can't be used: the starter may have put anything there.
+fn program() -> PathBuf {
+    let executed = OsStr::from_bytes(rustix::param::linux_execfn().to_bytes());
+    match std::path::absolute(executed) {
+        Ok(path) if path.is_file() => path,
+        _ => RUNNING_PROGRAM.into(),
+    }
+}
+
+/// Returns a command that runs a program with the command line of this process.
+fn same_command(program: &Path) -> Command {
+    let mut words = env::args_os();
+    let mut command = Command::new(program);
+    command.arg0(words.next().unwrap_or_default()).args(words);
+    command
+}
+
+/// Loads the settings as [`start_again`] would, and returns the error, if any. This blocks on the disk.
+pub fn flaw_in_settings(config: &Config) -> Option<String> {
+    let loaded = Config::load_with(env::args_os().skip(1), env::vars_os(), config.input());
+    Some(loaded.err()?.to_string().replace('\n', " "))
+}
+
 /// Replaces this process by a new start of its command line. The process id stays, so a supervisor sees no end. The
-/// program is looked up by its name again, which finds one that was upgraded.
+/// program is looked up by its path again, which finds one that was upgraded. If that fails, the running one is used.
 ///
 /// # Errors
 /// The program can't be executed.
@@ -73,9 +99,9 @@ pub fn start_again(config: &Config) -> io::Result<Infallible> {
     let mut input = File::from(memfd_create("settings", MemfdFlags::CLOEXEC)?);
     input.write_all(config.input())?;
     input.rewind()?;
-    let mut words = env::args_os();
-    let program = words.next().ok_or(io::ErrorKind::NotFound)?;
-    Err(Command::new(program).args(words).stdin(input).exec())
+    let error = same_command(&program()).stdin(input.try_clone()?).exec();
+    tracing::warn!(%error, "can't execute the program at its path: using the running one");
+    Err(same_command(RUNNING_PROGRAM.as_ref()).stdin(input).exec())
 }
 
 /// Starts a new session, without the terminal, in a process that [`detach`] has started.
@@ -126,7 +152,7 @@ fn tell_supervisor(supervisor: Supervisor) {
 fn notify(name: &[u8]) -> io::Result<()> {
     let address = match name {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
-        path => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
+        path => SocketAddr::from_pathname(OsStr::from_bytes(path))?,
     };
     let message = b"READY=1\nSTATUS=Ready to accept connections\n";
     UnixDatagram::unbound()?.send_to_addr(message, &address)?;

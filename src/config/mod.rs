@@ -89,6 +89,15 @@ impl Config {
         args: impl IntoIterator<Item = OsString>,
         environment: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> Result<Loaded, ConfigError> {
+        Config::load_with(args, environment, std::io::stdin())
+    }
+
+    /// As [`load`](Self::load), with `input` in place of the standard input.
+    pub(crate) fn load_with(
+        args: impl IntoIterator<Item = OsString>,
+        environment: impl IntoIterator<Item = (OsString, OsString)>,
+        input: impl std::io::Read,
+    ) -> Result<Loaded, ConfigError> {
         let flags = match flags::parse(args)? {
             flags::Parsed::Print(text) => return Ok(Loaded::Print(text)),
             flags::Parsed::Run(flags) => flags,
@@ -101,7 +110,7 @@ impl Config {
         }
         if flags.reads_input {
             let path = Path::new("standard input");
-            let bytes = file::read_bytes(std::io::stdin().lock());
+            let bytes = file::read_bytes(input);
             let bytes = bytes.map_err(|source| ConfigError::Read {
                 path: path.to_owned(),
                 source,

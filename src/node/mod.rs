@@ -102,6 +102,9 @@ struct ClusterPlace {
     replication: Option<Arc<Replication>>,
 }
 
+/// Returns why a node that runs with these settings could not start again.
+pub type RestartCheck = fn(&Config) -> Option<String>;
+
 /// A running node, shared by its connections and background tasks.
 pub struct Node {
     /// State and log.
@@ -173,8 +176,8 @@ pub struct Node {
     place: OnceLock<ClusterPlace>,
     log_control: OnceLock<LogControl>,
     phase: watch::Sender<Phase>,
-    /// Whether the program around this node can start it again.
-    can_restart: AtomicBool,
+    /// Set if the program around this node can start it again.
+    restart_check: OnceLock<RestartCheck>,
     /// Whether the last request to stop was one to start again.
     wants_restart: AtomicBool,
     failure: OnceLock<String>,
@@ -245,7 +248,7 @@ impl Node {
             place: OnceLock::new(),
             log_control: OnceLock::new(),
             phase: watch::Sender::new(Phase::Running),
-            can_restart: AtomicBool::new(false),
+            restart_check: OnceLock::new(),
             wants_restart: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_removed: AtomicBool::new(false),
@@ -498,14 +501,22 @@ impl Node {
     }
 
     /// Notes that the program around this node starts it again if it [wants that](Self::wants_restart).
-    pub fn allow_restart(&self) {
-        self.can_restart.store(true, Ordering::Relaxed);
+    pub fn allow_restart(&self, check: RestartCheck) {
+        self.restart_check.get_or_init(|| check);
+    }
+
+    /// Returns why a new start would fail, as far as that can be known. This blocks on the disk.
+    pub fn restart_obstacle(&self) -> Option<String> {
+        match self.restart_check.get() {
+            Some(check) => check(&self.config.load()),
+            None => Some("it is still starting, or is part of another program".to_owned()),
+        }
     }
 
     /// Asks the node to stop and start again. Returns false if nobody would start it, or if it stops already.
     pub fn restart(&self) -> bool {
         self.phase.send_if_modified(|phase| {
-            let begins = *phase == Phase::Running && self.can_restart.load(Ordering::Relaxed);
+            let begins = *phase == Phase::Running && self.restart_check.get().is_some();
             if begins {
                 self.wants_restart.store(true, Ordering::Relaxed);
                 *phase = Phase::Stopping { checkpoint: false };

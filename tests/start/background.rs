@@ -1,7 +1,10 @@
 //! Running in the background, and under a supervisor.
 
 use std::os::unix::net::UnixDatagram;
-use std::process::Stdio;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::{Connection, Protocol, wait_until};
 use crate::process::{Process, free_port, program};
@@ -103,7 +106,15 @@ fn a_restart_keeps_the_process_and_reads_the_settings_again() {
             .is_error("ERR syntax")
     );
 
-    std::fs::write(process.directory.path().join("settings"), "maxclients 78\n").expect("a file");
+    let settings = process.directory.path().join("settings");
+    std::fs::write(&settings, "maxclinets 78\n").expect("a file");
+    wait_until("its start is complete", || {
+        let refusal = client.run("COTERIE.NODE RESTART FORCE");
+        assert!(refusal.is_error("ERR"), "{refusal}");
+        refusal.to_string().contains("maxclinets")
+    });
+
+    std::fs::write(&settings, "maxclients 78\n").expect("a file");
     wait_until("it stops", || {
         // It refuses until its start is complete.
         !client
@@ -119,4 +130,65 @@ fn a_restart_keeps_the_process_and_reads_the_settings_again() {
     let mut client = process.connect().expect("it listens");
     assert_eq!(client.run("GET key").text(), "kept");
     assert_eq!(process_id(&mut client), before);
+}
+
+/// A server in the background, which is killed on drop.
+struct Daemon(Pid);
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let _ = kill_process(self.0, Signal::KILL);
+    }
+}
+
+#[test]
+fn a_restart_follows_the_link_to_the_program_whatever_the_process_is_called() {
+    const PROGRAM: &str = env!("CARGO_BIN_EXE_coterie");
+    // A hard link needs the file system of the program.
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let path = |name: &str| directory.path().join(name);
+    std::os::unix::fs::symlink(PROGRAM, path("current")).expect("a link");
+    let mut port = 0;
+    // Another process may take the port after it was chosen.
+    wait_until("it starts", || {
+        port = free_port();
+        let words = format!("--port {port} --daemonize yes --pidfile pid --log-segment-size 4mb");
+        let mut command = Command::new(path("current"));
+        command.arg0("another-name").args(words.split(' '));
+        let started = command.current_dir(directory.path()).output();
+        started.expect("the program").status.success()
+    });
+    let pid = std::fs::read_to_string(path("pid")).expect("the pid file");
+    let pid = pid.trim().parse().expect("a number");
+    let _daemon = Daemon(Pid::from_raw(pid).expect("a process id"));
+    let run = |line: &str| {
+        Connection::open(port, Protocol::Resp2)
+            .ok()?
+            .try_run(line)
+            .ok()
+    };
+    let run_id = || {
+        let info = run("INFO server")?.to_string();
+        Some(info.split_once("run_id:")?.1[..40].to_owned())
+    };
+    let restart = || {
+        let before = run_id().expect("it answers");
+        // It refuses until its start is complete.
+        wait_until("it stops", || {
+            run("COTERIE.NODE RESTART FORCE").is_none_or(|it| it.is_ok())
+        });
+        wait_until("it is back", || run_id().is_some_and(|it| it != before));
+    };
+
+    if std::fs::hard_link(PROGRAM, path("upgraded")).is_err() {
+        std::fs::copy(PROGRAM, path("upgraded")).expect("a copy");
+    }
+    std::fs::remove_file(path("current")).expect("the link");
+    std::os::unix::fs::symlink("upgraded", path("current")).expect("a link");
+    restart();
+    let running = std::fs::read_link(format!("/proc/{pid}/exe")).expect("it runs");
+    assert!(running.ends_with("upgraded"), "{running:?}");
+
+    std::fs::remove_file(path("current")).expect("the link");
+    restart();
 }

@@ -1,6 +1,6 @@
 //! `COTERIE.NODE`: the members of the cluster.
 
-use coterie_protocol::NodeId;
+use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::topology::write_members;
 use crate::commands::{CommandError, CommandResult, Control, Deferred};
@@ -41,7 +41,7 @@ pub fn drain(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     super::propose(call, Proposal::Drain(id))
 }
 
-pub fn restart(call: &mut Control<'_, '_>) -> CommandResult {
+pub fn restart(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let is_forced = match call.request.len() {
         2 => false,
         3 if call.request.arg(2).eq_ignore_ascii_case(b"force") => true,
@@ -53,13 +53,19 @@ pub fn restart(call: &mut Control<'_, '_>) -> CommandResult {
             "{needing} partitions have too few replicas without this node"
         )));
     }
-    if !call.node.restart() {
-        return Err(CommandError::err(
-            "This node stops already, or is part of another program",
-        ));
-    }
-    call.reply.ok();
-    Ok(())
+    let (node, resp) = (call.node.clone(), call.session.origin.resp);
+    Ok(Box::pin(async move {
+        let checked = node.clone();
+        let obstacle = tokio::task::spawn_blocking(move || checked.restart_obstacle()).await;
+        let mut out = Vec::new();
+        let mut reply = ReplyWriter::new(&mut out, resp);
+        match obstacle.unwrap_or_else(|error| Some(error.to_string())) {
+            Some(why) => reply.error_display(format_args!("ERR It would not start again: {why}")),
+            None if node.restart() => reply.ok(),
+            None => reply.error_display("ERR This node stops already"),
+        }
+        out
+    }))
 }
 
 pub fn resume(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

@@ -226,7 +226,7 @@ const NODE: &[CommandSpec] = &[
     command(
         "coterie.node|restart",
         -2,
-        Handler::Control(super::node::restart),
+        Handler::Deferred(super::node::restart),
         CHANGES.union(Flags::NO_MULTI),
         "Stops this node in order, and starts it again.",
         &[Argument::word("force", "FORCE").optional()],
