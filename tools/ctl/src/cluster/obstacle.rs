@@ -27,6 +27,8 @@ pub enum Obstacle {
     Copying(String),
     #[error("node {0} is {bytes} behind", bytes = size(*.1))]
     Behind(String, u64),
+    #[error("node {0} does not follow the log of node {1} yet")]
+    NotFollowing(String, String),
     #[error("{0} partitions are moving")]
     Moving(usize),
     #[error("no majority of the nodes is in touch")]
@@ -52,7 +54,7 @@ fn judge(topology: &Topology, answers: &Answers<Info>) -> Result<(), Obstacle> {
     }
     for (member, info) in heard {
         let mut others = topology.members.iter().filter(|it| it.id != member.id);
-        others.try_for_each(|other| judge_peer(member, info, other))?;
+        others.try_for_each(|other| judge_peer(topology, member, info, other))?;
         if info.failing(topology.partitions.len()) != [0, 0] {
             return Err(Obstacle::Failing(name(member)));
         }
@@ -65,7 +67,12 @@ fn judge(topology: &Topology, answers: &Answers<Info>) -> Result<(), Obstacle> {
 }
 
 /// Judges a node by what a member tells of it.
-fn judge_peer(member: &Member, info: &Info, other: &Member) -> Result<(), Obstacle> {
+fn judge_peer(
+    topology: &Topology,
+    member: &Member,
+    info: &Info,
+    other: &Member,
+) -> Result<(), Obstacle> {
     if info.of_peer(&other.id, "answers") != Some(1) {
         return Err(Obstacle::Unheard(name(member), name(other)));
     }
@@ -74,8 +81,21 @@ fn judge_peer(member: &Member, info: &Info, other: &Member) -> Result<(), Obstac
     }
     match info.behind(&other.id) {
         Some(bytes) if bytes > BEHIND_BYTES_MAX => Err(Obstacle::Behind(name(other), bytes)),
+        // The lag is unknown until the first acknowledgement, which an idle node gives too once it is connected.
+        None if share_a_partition(topology, [member, other]) => {
+            Err(Obstacle::NotFollowing(name(other), name(member)))
+        }
         _ => Ok(()),
     }
+}
+
+fn share_a_partition(topology: &Topology, members: [&Member; 2]) -> bool {
+    let indices = members.map(|it| topology.find(&it.id));
+    let holds = |holders: &[i64], index: Option<usize>| {
+        index.is_some_and(|it| holders.contains(&(it as i64)))
+    };
+    let mut partitions = topology.partitions.iter();
+    partitions.any(|holders| indices.iter().all(|index| holds(holders, *index)))
 }
 
 fn name(member: &Member) -> String {
@@ -101,20 +121,24 @@ mod tests {
     #[test]
     fn a_node_that_has_not_caught_up_is_waited_for() {
         let mut topology = topology();
-        let moving = obstacle(&topology, "answers=1");
+        let moving = obstacle(&topology, "answers=1,behind_bytes=0");
         assert_eq!(moving.as_deref(), Some("1 partitions are moving"));
         topology.moves.clear();
-        assert_eq!(obstacle(&topology, "answers=1,behind_bytes=-1"), None);
+        assert_eq!(obstacle(&topology, "answers=1,behind_bytes=0"), None);
         for (told, expected) in [
             ("answers=0", "node aaaaaaaa does not hear node cccccccc"),
             (
                 "answers=1,behind_bytes=5242880",
                 "cccccccc is 5.0 MiB behind",
             ),
+            ("answers=1,behind_bytes=-1", "cccccccc does not follow"),
             ("answers=1,needs_copies=1", "cccccccc is still being sent"),
         ] {
             let found = obstacle(&topology, told).unwrap_or_default();
             assert!(found.contains(expected), "{told}: {found}");
         }
+        topology.partitions[3] = vec![1, 2];
+        let apart = obstacle(&topology, "answers=1,behind_bytes=-1");
+        assert_eq!(apart, None, "they share no partition");
     }
 }
