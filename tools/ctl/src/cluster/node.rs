@@ -90,6 +90,7 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
                     )?;
                     return Ok(drained);
                 }
+                return remove_drained(&options, &node, output);
             }
             change(&options, "REMOVE", &node, None, Aim::Gone, output)
         }
@@ -98,7 +99,27 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
             if options.no_wait || replaced != ExitCode::SUCCESS {
                 return Ok(replaced);
             }
-            change(&options, "REMOVE", &old, None, Aim::Gone, output)
+            remove_drained(&options, &old, output)
+        }
+    }
+}
+
+/// Removes a node that was just seen without partitions. Moves to it that were planned before it began to leave may
+/// still be agreed on after that, and count until the next plan.
+fn remove_drained(
+    options: &Options,
+    node: &str,
+    output: &mut dyn Write,
+) -> Result<ExitCode, Error> {
+    let began = Instant::now();
+    loop {
+        match change(options, "REMOVE", node, None, Aim::Gone, output) {
+            Err(error)
+                if error.to_string().contains("still holds") && began.elapsed() < PATIENCE =>
+            {
+                sleep(INTERVAL)
+            }
+            outcome => return outcome,
         }
     }
 }
