@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::{ReplyWriter, RespVersion};
+use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 
 use super::{CommandError, Control, acl, config, functions};
 use crate::acl::Account;
@@ -26,6 +26,7 @@ pub(super) struct Proposer {
     pub(super) node: Arc<Node>,
     client: Arc<Client>,
     account: Option<Arc<Account>>,
+    request: OwnedRequest,
     resp: RespVersion,
 }
 
@@ -36,6 +37,7 @@ impl Proposer {
             node: call.node.clone(),
             client: origin.client.clone(),
             account: origin.user.clone(),
+            request: call.request.into(),
             resp: origin.resp,
         }
     }
@@ -47,12 +49,13 @@ impl Proposer {
         draft: impl FnMut(&Node) -> Drafted<T>,
     ) -> Result<T, CommandError> {
         let node = &*self.node;
+        let was_on = self.account.as_ref().is_some_and(|it| it.user().is_on);
         // Without a majority, clients would otherwise wait for each other's refusals.
         catch_up(node).await?;
         // The semaphore is never closed.
         let _turn = node.agreed.turn.acquire().await;
         node.agreed.amending.store(self.client.id, Relaxed);
-        let result = amend(node, draft).await;
+        let result = amend(node, draft, || self.admit_again(was_on)).await;
         node.agreed.amending.store(Agreed::NOBODY, Relaxed);
         if let Some(own) = &self.account
             && !(node.acl.get(own.name())).is_some_and(|it| Arc::ptr_eq(&it, own))
@@ -60,6 +63,17 @@ impl Proposer {
             node.clients.kill(&self.client);
         }
         result
+    }
+
+    /// Checks the client's rights again: its node may have learned of their loss since the command arrived.
+    fn admit_again(&self, was_on: bool) -> Result<(), CommandError> {
+        match &self.account {
+            Some(account) if was_on && !account.user().is_on => Err(CommandError::line(
+                "NOPERM this user was disabled while the command waited",
+            )),
+            Some(account) => acl::admit_again(account, self.request.request()),
+            None => Ok(()),
+        }
     }
 
     /// Encodes the reply to the client.
@@ -96,6 +110,7 @@ async fn catch_up(node: &Node) -> Result<(), CommandError> {
 async fn amend<T>(
     node: &Node,
     mut draft: impl FnMut(&Node) -> Drafted<T>,
+    admit: impl Fn() -> Result<(), CommandError>,
 ) -> Result<T, CommandError> {
     let cluster = node.cluster().ok_or_else(ProposalError::no_member);
     let cluster = cluster.map_err(refusal)?;
@@ -104,6 +119,10 @@ async fn amend<T>(
         let common = node.agreed.in_force();
         let (mut entries, result) = draft(node)?;
         entries.retain(|(topic, name), value| common.get(*topic, name) != Some(value));
+        // A command that was sent to each node may have taken its own rights away, and has nothing left to change.
+        if !entries.is_empty() {
+            admit()?;
+        }
         let (id, base) = (rand::random(), common.revision);
         let amended = cluster.amend(Amendment { id, base, entries });
         if amended.await.map_err(refusal)? {

@@ -75,6 +75,13 @@ pub fn admit(
     })
 }
 
+/// Admits a request that has waited, by the present rules of its user. A deleted user has no permissions.
+pub fn admit_again(account: &Account, request: Request<'_>) -> CommandResult {
+    let command = table::find(request)?;
+    let checked = account.check(&Checked { command, request });
+    checked.map_err(|denied| no_permission(command, denied))
+}
+
 fn no_permission(command: &Command, denied: Denied) -> CommandError {
     let what = match denied {
         Denied::Command => format!("run the '{}' command", command.spec.name),

@@ -18,8 +18,8 @@ use super::{CommandError, CommandResult, Control};
 use crate::acl::Denied;
 
 pub use check::{
-    UNKNOWN_IN_SCRIPT, account_of_rights, admit, admit_in_script, admit_queued, authenticate,
-    is_allowed, log_in, rights_of_script, wrong,
+    UNKNOWN_IN_SCRIPT, account_of_rights, admit, admit_again, admit_in_script, admit_queued,
+    authenticate, is_allowed, log_in, rights_of_script, wrong,
 };
 pub use files::load_at_start;
 use rights::Checked;
