@@ -70,6 +70,12 @@ impl User {
         }
     }
 
+    /// Replaces all passwords by those of another user.
+    pub fn copy_passwords(&mut self, other: &User) {
+        self.no_password = other.no_password;
+        self.passwords.clone_from(&other.passwords);
+    }
+
     /// Applies a rule; if it is invalid, the user stays unchanged. `all_channels` is whether new selectors
     /// allow every channel.
     pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {

@@ -118,6 +118,7 @@ async fn amend<T>(
         // Read before the draft: if the draft sees anything later, it is refused.
         let common = node.agreed.in_force();
         let (mut entries, result) = draft(node)?;
+        acl::agreed::renew_default(node, &common, &mut entries);
         entries.retain(|(topic, name), value| common.get(*topic, name) != Some(value));
         // A command that was sent to each node may have taken its own rights away, and has nothing left to change.
         if !entries.is_empty() {
@@ -159,15 +160,27 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     entries
 }
 
-/// Warns of users and settings that are not as the node's own files and flags say.
-pub fn warn_of_overridden(node: &Node) {
+/// Compares the agreed entries with the node's own files and flags, before it serves. Keeps their password, and warns
+/// of users and settings that are not as they say.
+pub fn compare_with_own(node: &Node) {
     let Some(own) = node.agreed.own() else {
         return;
     };
+    acl::agreed::keep_own_password(node, own);
     let users = acl::agreed::changed_since(node, own).into_keys();
-    let users = users.filter(|(_, name)| own.users.contains_key(name));
+    let (users, added): (Vec<_>, Vec<_>) =
+        users.partition(|(_, name)| own.users.contains_key(name));
+    if own.config.aclfile.is_some() && !added.is_empty() {
+        let names = added
+            .iter()
+            .map(|(_, name)| format!("'{}'", name.escape_ascii()));
+        tracing::warn!(
+            "the cluster has users that this node's aclfile lacks (ACL LOAD deletes them, ACL SAVE adds them): {}",
+            names.collect::<Vec<_>>().join(", ")
+        );
+    }
     let settings = config::agreed::changed_since(node, own).into_keys();
-    let names: Vec<String> = (users.chain(settings))
+    let names: Vec<String> = (users.into_iter().chain(settings))
         .map(|(topic, name)| format!("{topic:?} '{}'", name.escape_ascii()))
         .collect();
     if !names.is_empty() {

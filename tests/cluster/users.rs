@@ -194,6 +194,7 @@ fn the_file_of_one_node_applies_there_until_the_cluster_agrees_otherwise() {
     cluster.kill(1);
     cluster.restart(1);
     cluster.wait_for_log(1, &["overrides", "user 'fired'"]);
+    cluster.wait_for_log(1, &["aclfile lacks", "'made'"]);
     let admitted = |node| {
         ["kept", "fired", "made"].map(|name| admits(&cluster, node, &format!("{name} word")))
     };
@@ -234,4 +235,30 @@ fn passwords_reach_other_nodes_as_hashes_only() {
         let told = told.map(|line| client.run(line).to_string()).concat() + &cluster.log(node);
         assert!(!told.contains(hash) && !told.contains(PASSWORD));
     }
+}
+
+#[test]
+fn a_password_in_the_flags_of_a_node_is_not_lost_to_an_open_default_user() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("users.acl");
+    fs::write(&file, "user kept on >word\n").unwrap();
+    let mut cluster = Cluster::start(setup(2).node_flag(0, "aclfile", file.to_str().unwrap()));
+    change(&cluster, 0, "ACL SETUSER default -flushall");
+    cluster.terminate(1);
+    *cluster.setup_mut() = setup(2).node_flag(1, "requirepass", "word");
+    // The usual wait for a node needs one without a password.
+    cluster.spawn_prepared(1);
+    let ping = || cluster.try_client(1).and_then(|mut it| it.try_run("PING"));
+    wait_until("the node answers", || ping().is_ok());
+    assert!(ping().unwrap().is_error("NOAUTH"));
+    let mut client = cluster.client(1);
+    assert!(client.run("AUTH word").is_ok());
+    assert!(client.run("FLUSHALL").is_error("NOPERM"));
+
+    change(&cluster, 0, "ACL LOAD");
+    wait_until("the loaded user", || admits(&cluster, 1, "kept word"));
+    assert!(ping().unwrap().is_error("NOAUTH"));
+    let words = ["CONFIG", "SET", "requirepass", ""];
+    assert!(change_by(&cluster, &mut client, &words).is_ok());
+    assert_eq!(ping().unwrap().text(), "PONG");
 }

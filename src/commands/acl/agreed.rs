@@ -67,6 +67,37 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     end_clients(node, &gone);
 }
 
+/// Gives the default user the passwords of the node's own files, if the agreed one needs none.
+pub fn keep_own_password(node: &Node, own: &Own) {
+    let mut user = User::clone(&node.acl.default_account().user());
+    if let Some(own) = own.users.get(DEFAULT_USER)
+        && user.no_password
+        && !own.no_password
+    {
+        tracing::warn!("the cluster's default user has no password: this node keeps its own");
+        user.copy_passwords(own);
+        node.acl.set(DEFAULT_USER, user);
+    }
+}
+
+/// Whether this node asks for a password that the agreed default user does not need.
+pub fn keeps_own_password(node: &Node, common: &Common) -> bool {
+    let agreed = common.get(Topic::User, DEFAULT_USER).and_then(parts);
+    let agreed = agreed.and_then(|(rules, _)| User::of_rules(node.acl.known(), rules));
+    agreed.is_some_and(|it| it.no_password) && !node.acl.default_account().user().no_password
+}
+
+/// Alters the digest of a drafted default user that equals the agreed one, if this node keeps its own password. Nodes
+/// would otherwise see no change, and the command could not remove that password.
+pub fn renew_default(node: &Node, common: &Common, entries: &mut Entries) {
+    if let Some(value) = entries.get_mut(&(Topic::User, DEFAULT_USER.to_vec()))
+        && common.get(Topic::User, DEFAULT_USER) == Some(value)
+        && keeps_own_password(node, common)
+    {
+        value.push(b'+');
+    }
+}
+
 /// Returns the entries of the users that were added, changed or deleted since the node's start.
 pub fn changed_since(node: &Node, own: &Own) -> Entries {
     let now = node.acl.users();

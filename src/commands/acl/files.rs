@@ -67,18 +67,17 @@ fn load(node: &Node, path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Replaces the users of the whole cluster by those of this node's file.
+/// Replaces the users of the whole cluster by those of this node's file. The default user stays as it is on each node
+/// unless the file names it.
 async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), CommandError> {
     let node = proposer.node.clone();
     let users = tokio::task::spawn_blocking(move || read(&node, &path)).await;
-    let mut users = users
+    let users = users
         .map_err(CommandError::err)?
         .map_err(CommandError::err)?;
-    let default = || User::everyone(proposer.node.acl.known());
-    users.entry(DEFAULT_USER.to_vec()).or_insert_with(default);
     let draft = |node: &Node| {
         let present = node.acl.users().into_keys();
-        let gone = present.filter(|name| !users.contains_key(name));
+        let gone = present.filter(|name| name != DEFAULT_USER && !users.contains_key(name));
         let new = users
             .iter()
             .map(|(name, user)| agreed::entry(name, user, b""));

@@ -79,7 +79,9 @@ async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) 
     let digest = agreed::digest(&rules);
     let draft = |node: &Node| {
         // Programs send the command to each node, and not every rule can be applied twice.
-        if agreed::is_made_by(&node.agreed.in_force(), &name, &digest) {
+        let common = node.agreed.in_force();
+        let differs_here = name == DEFAULT_USER && agreed::keeps_own_password(node, &common);
+        if agreed::is_made_by(&common, &name, &digest) && !differs_here {
             return Ok((Entries::new(), ()));
         }
         let user = changed(node, node.acl.get(&name).as_deref(), &rules)?;

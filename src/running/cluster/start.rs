@@ -139,6 +139,7 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
         tracing::error!("{REMOVED}");
         let own = own_id(node.engine.log().id());
         commands::agreement::put_in_force(node, topology.common.clone());
+        commands::agreement::compare_with_own(node);
         let topology = Arc::new(topology);
         node.enter_cluster(Arc::new(Former { own, topology }), None);
         return Ok(None);
@@ -362,7 +363,7 @@ impl Begin {
         node.remote.begin_life(life.time_ms);
         self.compare_policy(&topology.current());
         agreement::put_in_force(node, topology.current().common.clone()).await;
-        commands::agreement::warn_of_overridden(node);
+        commands::agreement::compare_with_own(node);
         replication.configure(&node.config.load());
         let members = topology.current();
         let membership = Membership::resume(
