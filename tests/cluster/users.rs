@@ -262,3 +262,16 @@ fn a_password_in_the_flags_of_a_node_is_not_lost_to_an_open_default_user() {
     assert!(change_by(&cluster, &mut client, &words).is_ok());
     assert_eq!(ping().unwrap().text(), "PONG");
 }
+
+#[test]
+fn a_refused_join_leaves_a_single_server_as_it_was() {
+    let mut cluster = Cluster::start(setup(1));
+    change(&cluster, 0, "ACL SETUSER passing on >word");
+    *cluster.setup_mut() = setup(1).flag("partitions", "8");
+    let log = cluster.try_add().unwrap_err();
+    assert!(log.contains("partitions"), "{log}");
+    *cluster.setup_mut() = setup(1);
+    cluster.terminate(0);
+    cluster.restart(0);
+    assert!(!admits(&cluster, 0, "passing word"));
+}

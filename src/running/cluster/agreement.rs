@@ -79,10 +79,14 @@ impl ClusterNode {
             }
             return true;
         }
-        self.catch_up().await.is_ok() && self.amend(amendment).await == Ok(true) && is_all
+        // Catching up may bring a member that this node did not know of.
+        if self.catch_up().await.is_err() || !common.is_begun() && !self.all_understand() {
+            return false;
+        }
+        self.amend(amendment).await == Ok(true) && is_all
     }
 
-    fn all_understand(&self) -> bool {
+    pub(super) fn all_understand(&self) -> bool {
         let version = |id| self.transport.link(id).map(|link| link.status().version);
         let topology = self.topology.current();
         let mut members = topology.members.keys();

@@ -150,11 +150,18 @@ impl Handler for Dispatch {
 
 /// Answers a node of this protocol version that asks to join.
 async fn admit(cluster: &ClusterNode, version: u16, request: &[u8]) -> Vec<u8> {
+    if version < COMMON_VERSION && cluster.all_understand() {
+        // Another node may have begun the agreement. Without a majority, the join fails too.
+        let _ = cluster.catch_up().await;
+    }
     let topology = cluster.topology.current();
     if version < BULK_VERSION || version < COMMON_VERSION && topology.common.is_begun() {
         return answer_to_outdated();
     }
-    if version >= COMMON_VERSION && topology.members.len() == 1 {
+    if version >= COMMON_VERSION
+        && topology.members.len() == 1
+        && cluster.topology.would_admit(request)
+    {
         // The new node then has the users of this one before it serves. After a failure, they follow soon.
         cluster.share().await;
     }

@@ -373,6 +373,11 @@ impl TopologyHandle {
         inbound::join(&self.core, request).await
     }
 
+    /// Whether [`handle_join`](Self::handle_join) would propose to admit a node. Changes nothing.
+    pub fn would_admit(&self, request: &[u8]) -> bool {
+        inbound::would_admit(&self.core, request)
+    }
+
     /// Completes when the consensus has stopped without being asked to, and returns the reason. The known topology then
     /// stays in force, and this node learns of no newer one.
     pub async fn failure(&self) -> String {

@@ -54,6 +54,12 @@ pub(super) async fn join(core: &Core, request: &[u8]) -> Vec<u8> {
     encode_answer(&answer)
 }
 
+/// Whether a request to join passes the checks that come before its proposal.
+pub(super) fn would_admit(core: &Core, request: &[u8]) -> bool {
+    let topology = core.published.current();
+    JoinRequest::decode(request).is_ok_and(|request| admission(core, &topology, &request).is_ok())
+}
+
 async fn admit(core: &Core, request: JoinRequest) -> Result<Joined, JoinError> {
     let before = core.published.current();
     let change = admission(core, &before, &request)?;
