@@ -17,8 +17,6 @@ use super::watch::MayGoOn;
 
 /// Name of the chunks of libraries.
 const LIBRARY_SOURCE: &str = "@user_function";
-/// Time limit for loading a library.
-const LOADED_WITHIN: Duration = Duration::from_millis(500);
 /// Error for a command that a library calls while it is loaded.
 const NOT_WHILE_LOADING: &str = "ERR commands can't be called on FUNCTION LOAD command";
 /// Maximum number of libraries in the cache of an interpreter.
@@ -80,7 +78,7 @@ impl Server for Loading<'_> {
 
 impl Interpreter {
     /// Loads a library, which [`Interpreter::call`] finds by `id` from then on. Returns the functions that it
-    /// registers. `is_flag` checks whether a flag exists.
+    /// registers. `is_flag` checks whether a flag exists, and `within` limits the time.
     ///
     /// # Errors
     /// The library cannot be loaded.
@@ -89,6 +87,7 @@ impl Interpreter {
         id: u64,
         code: &[u8],
         is_flag: fn(&[u8]) -> bool,
+        within: Duration,
         host: &mut dyn Host,
     ) -> Result<Vec<Registered>, LoadError> {
         let chunk = self.sandbox.lua.load(body_of(code));
@@ -106,7 +105,7 @@ impl Interpreter {
             is_flag,
         };
         let began = Instant::now();
-        let may_go_on: MayGoOn = Rc::new(move || match began.elapsed() > LOADED_WITHIN {
+        let may_go_on: MayGoOn = Rc::new(move || match began.elapsed() > within {
             true => Err("ERR FUNCTION LOAD timeout"),
             false => Ok(()),
         });

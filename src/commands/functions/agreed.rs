@@ -1,5 +1,6 @@
 //! Libraries as entries of the cluster's agreement. A value is the latest change of a library, as in the node's file.
 
+use super::library::ACCEPTED_WITHIN;
 use super::spread::take_in;
 use crate::cluster::topology::{Common, Entries, Topic};
 use crate::lua::functions::{Change, Changed};
@@ -18,7 +19,7 @@ pub fn entries(changes: impl IntoIterator<Item = Change>) -> Entries {
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let mut has_news = false;
     for (_, value) in common.since(earlier, Topic::Library) {
-        has_news |= take_in(node, value);
+        has_news |= take_in(node, value, ACCEPTED_WITHIN);
     }
     if has_news && let Err(error) = node.functions.keep() {
         // Nothing is lost: the next start takes them from the topology.

@@ -2,7 +2,7 @@
 
 use coterie_protocol::Request;
 
-use super::library::load;
+use super::library::{LOADED_WITHIN, load};
 use crate::commands::error::CommandError;
 use crate::commands::scripts::{checked_count, run_in};
 use crate::commands::unit::Unit;
@@ -48,7 +48,7 @@ fn call(
         |interpreter, may_go_on, host, reply| {
             if !interpreter.has_library(library.id) {
                 // Only another thread's interpreter has loaded the library so far.
-                load(interpreter, library).map_err(|error| {
+                load(interpreter, library, LOADED_WITHIN).map_err(|error| {
                     let text = error.to_line().into_owned();
                     host.failed(&text, true);
                     Ended {

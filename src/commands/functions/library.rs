@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coterie_protocol::{Request, RespVersion};
 
@@ -10,6 +11,11 @@ use crate::commands::scripts::{log, with_interpreter};
 use crate::lua::functions::{FLAGS, Function, FunctionFlags, Library, decode};
 use crate::lua::{BAD_NAME, Host, Interpreter, LogLevel, Registered, is_name};
 use crate::node::Node;
+
+/// Time limit for loading a library.
+pub const LOADED_WITHIN: Duration = Duration::from_millis(500);
+/// Time limit for a library that is agreed or saved. It has met the other limit once, and a stall must not lose it.
+pub const ACCEPTED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Interface to the server while a library is loaded. Only logging is available.
 struct Silent;
@@ -32,10 +38,10 @@ impl Host for Silent {
 ///
 /// # Errors
 /// The library can't be loaded.
-pub fn compile(code: &[u8]) -> Result<Library, CommandError> {
+pub fn compile(code: &[u8], within: Duration) -> Result<Library, CommandError> {
     let name = name_of(code)?;
     let mut library = Library::new(name, code, Vec::new());
-    library.functions = with_interpreter(|interpreter| load(interpreter, &library))??;
+    library.functions = with_interpreter(|interpreter| load(interpreter, &library, within))??;
     if library.functions.is_empty() {
         return Err(CommandError::line("ERR No functions registered"));
     }
@@ -49,10 +55,11 @@ pub fn compile(code: &[u8]) -> Result<Library, CommandError> {
 pub fn load(
     interpreter: &mut Interpreter,
     library: &Library,
+    within: Duration,
 ) -> Result<Vec<Function>, CommandError> {
     let is_flag = |word: &[u8]| FLAGS.iter().any(|(name, _)| name.as_bytes() == word);
     let registered = interpreter
-        .load(library.id, &library.code, is_flag, &mut Silent)
+        .load(library.id, &library.code, is_flag, within, &mut Silent)
         .map_err(CommandError::err)?;
     Ok(registered.into_iter().map(function).collect())
 }
@@ -109,7 +116,10 @@ fn name_of(code: &[u8]) -> Result<&[u8], CommandError> {
 /// The payload is damaged, or one of its libraries can't be loaded.
 pub fn libraries_of(payload: &[u8]) -> Result<Vec<Library>, CommandError> {
     let codes = decode(payload).map_err(CommandError::err)?;
-    codes.iter().map(|code| compile(code)).collect()
+    codes
+        .iter()
+        .map(|code| compile(code, LOADED_WITHIN))
+        .collect()
 }
 
 /// Loads the libraries that are saved in the data directory.
@@ -124,7 +134,11 @@ pub fn open(node: &Arc<Node>) -> io::Result<()> {
         io::Error::new(io::ErrorKind::InvalidData, text)
     };
     for change in node.functions.open(&directory)? {
-        let library = change.code.as_deref().map(compile).transpose();
+        let library = change
+            .code
+            .as_deref()
+            .map(|code| compile(code, ACCEPTED_WITHIN))
+            .transpose();
         node.functions
             .take_in(&change, library.map_err(unreadable)?);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use coterie_protocol::ReplyWriter;
 
-use super::library::{compile, libraries_of};
+use super::library::{LOADED_WITHIN, compile, libraries_of};
 use super::{agreed, spread};
 use crate::commands::agreement::Proposer;
 use crate::commands::call::{Control, Deferred};
@@ -30,7 +30,7 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         replace = true;
     }
     let code = request.arg(last);
-    let library = Arc::new(compile(code)?);
+    let library = Arc::new(compile(code, LOADED_WITHIN)?);
     let mut reply = Vec::new();
     ReplyWriter::new(&mut reply, call.session.origin.resp).bulk(&library.name);
     change(call, reply, move |node, libraries| {

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::agreed::unagreed;
-use super::library::compile;
+use super::library::{LOADED_WITHIN, compile};
 use crate::cluster::replication::Peer;
 use crate::cluster::transport::Service;
 use crate::lua::functions::Change;
@@ -58,7 +58,7 @@ async fn tell(peer: Arc<Peer>, changes: Vec<Change>) {
 
 /// Applies a change that another node has sent.
 pub async fn hear(node: Arc<Node>, body: &[u8]) {
-    if take_in(&node, body)
+    if take_in(&node, body, LOADED_WITHIN)
         && let Err(error) = keep(node).await
     {
         tracing::error!(error, "could not save a library of another node");
@@ -66,7 +66,7 @@ pub async fn hear(node: Arc<Node>, body: &[u8]) {
 }
 
 /// Merges an encoded change of another node. Returns whether the libraries have changed.
-pub(super) fn take_in(node: &Node, encoded: &[u8]) -> bool {
+pub(super) fn take_in(node: &Node, encoded: &[u8], within: Duration) -> bool {
     let Ok(change) = postcard::from_bytes::<Change>(encoded) else {
         tracing::warn!("ignored a malformed change of a library");
         return false;
@@ -75,7 +75,8 @@ pub(super) fn take_in(node: &Node, encoded: &[u8]) -> bool {
         return false;
     }
     let name = String::from_utf8_lossy(&change.name);
-    let library = match change.code.as_deref().map(compile).transpose() {
+    let compiled = change.code.as_deref().map(|code| compile(code, within));
+    let library = match compiled.transpose() {
         Ok(library) if library.as_ref().is_none_or(|it| it.name == change.name) => library,
         Ok(_) => return false,
         Err(error) => {
