@@ -2,7 +2,7 @@
 //! one of its own.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ use super::{ClusterNode, agreement, is_connected, secrets};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::Replication;
 use crate::cluster::topology::{
-    self, Description, JOIN_VERSION, JoinError, JoinRequest, Joined, Options, Policy, Timing,
-    TopologyHandle,
+    self, Description, JOIN_VERSION, JoinError, JoinRequest, Joined, Options, Policy, Salvage,
+    Timing, TopologyHandle,
 };
 use crate::cluster::transport::{self, CallError, Secrets, Service, Transport};
 use crate::commands;
@@ -148,11 +148,13 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
     let must = is_member || !config.join.is_empty() || config.cluster_port != 0;
     let client_port = config.client_port();
     if client_port == 0 && config.cluster_port == 0 {
-        return if config.join.is_empty() {
-            Ok(None)
-        } else {
-            Err(ClusterError::Port)
-        };
+        if !config.join.is_empty() {
+            return Err(ClusterError::Port);
+        }
+        if is_member {
+            put_stored_in_force(node, &directory).map_err(topology::StartError::from)?;
+        }
+        return Ok(None);
     }
     let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
     if config.port == 0 && !config.tls_cluster && !has_secret && !must {
@@ -168,6 +170,19 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
         }
         Err(error) => Err(error),
     }
+}
+
+/// Puts the agreed users, libraries and settings from the disk in force, for a member that starts without its cluster.
+fn put_stored_in_force(node: &Node, directory: &Path) -> std::io::Result<()> {
+    let logged = Salvage::read(directory)?.topology().common;
+    // A node that has just joined knows more than its log.
+    let common = match Salvage::known(directory)? {
+        Some(known) if known.common.revision > logged.revision => known.common,
+        _ => logged,
+    };
+    commands::agreement::put_in_force(node, common);
+    commands::agreement::compare_with_own(node);
+    Ok(())
 }
 
 fn start_on(
