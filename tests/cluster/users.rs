@@ -275,3 +275,35 @@ fn a_refused_join_leaves_a_single_server_as_it_was() {
     cluster.restart(0);
     assert!(!admits(&cluster, 0, "passing word"));
 }
+
+#[test]
+fn a_transaction_sees_its_own_changes() {
+    let cluster = Cluster::start(setup(2));
+    change(&cluster, 0, "ACL SETUSER begun");
+    let mut client = cluster.client(1);
+    let mut number = 0;
+    cluster.eventually(|| {
+        number += 1;
+        let code = LIBRARY.replace("return 1", &format!("return {number}"));
+        let limit = (5000 + number).to_string();
+        let replies = client.pipeline(&[
+            vec!["MULTI"],
+            vec!["FUNCTION", "LOAD", "REPLACE", &code],
+            vec!["FCALL", "one", "0"],
+            vec!["FCALL", "one", "1", "key"],
+            vec!["CONFIG", "SET", "lua-time-limit", &limit],
+            vec!["CONFIG", "GET", "lua-time-limit"],
+            vec!["EXEC"],
+        ]);
+        let reply = &replies[6];
+        let is_refused = |it: &Reply| it.is_error("CLUSTERDOWN") || it.is_error("NOQUORUM");
+        if reply.is_error("") || reply.items().iter().any(is_refused) {
+            return Err(reply.to_string());
+        }
+        let items = reply.items();
+        assert_eq!(items[1], Reply::Integer(number), "{reply}");
+        assert_eq!(items[2], Reply::Integer(number), "{reply}");
+        assert_eq!(items[4].items()[1].text(), limit);
+        Ok(())
+    });
+}

@@ -2,7 +2,7 @@
 //! unit.
 //!
 //! Commands without keys (`PING`, `SELECT`, `CLIENT …`) concern the connection. Its node executes them, in their order,
-//! before the others.
+//! before the others. That includes changes of users, libraries and settings, which the cluster has to agree on first.
 
 use std::sync::{Arc, OnceLock};
 
@@ -51,6 +51,12 @@ fn is_about_keys(spec: &CommandSpec, request: Request<'_>) -> bool {
         Handler::Script(_) => spec.keys.of(request).len() > 0,
         _ => false,
     }
+}
+
+/// Returns whether a command reads or changes users, libraries or settings.
+fn is_about_agreed(spec: &CommandSpec) -> bool {
+    let family = spec.name.split('|').next();
+    matches!(family, Some("acl" | "config" | "function"))
 }
 
 /// Checks that a command can be queued. Returns the partition of the transaction's keys.
@@ -182,6 +188,10 @@ pub fn seen(call: &mut Call<'_, '_>) -> CommandResult {
 enum Part {
     Here(Vec<u8>),
     Later(Pending),
+    /// A change of users, libraries or settings, which is completed before the commands with keys.
+    Change(Pending),
+    /// A command without keys that must see such a change, and is executed after it.
+    Behind(Box<Session>, OwnedRequest),
     /// The next reply of the node that executes the commands with keys.
     There,
 }
@@ -212,6 +222,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
         })
         .collect();
     let mut parts = Vec::new();
+    let mut has_change = false;
     session.request.messages = Some(Vec::new());
     let began = batch.ticks;
     let result = checked.and_then(|()| {
@@ -233,6 +244,11 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
                 let words = spelled_out.as_ref().map_or(request, OwnedRequest::request);
                 sent.requests.push(words.iter().collect());
                 parts.push(Part::There);
+            } else if has_change
+                && (is_about_agreed(spec) || matches!(spec.handler, Handler::Script(_)))
+            {
+                let apart = Session::of(session.origin.clone());
+                parts.push(Part::Behind(Box::new(apart), request.into()));
             } else {
                 parts.push(execute_here(
                     Opening {
@@ -244,6 +260,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
                     },
                     queued,
                 ));
+                has_change |= matches!(parts.last(), Some(Part::Change(_)));
             }
         }
         Ok(())
@@ -262,6 +279,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
     words.extend(&target.keys);
     let request = (!target.keys.is_empty()).then(|| OwnedRequest::new(&words));
     Ok(Box::pin(async move {
+        let parts = complete_changes(&node, parts).await;
         let mut reply = Vec::new();
         if let Some(request) = request {
             reply = perform(&node, &mut other, &request).await;
@@ -314,7 +332,10 @@ fn execute_here(mut opening: Opening<'_>, queued: &Queued) -> Part {
             let began = batch.ticks;
             batch.ticks = node.ticks.raw();
             let pending = Pending::new(node, reply, command, request, session, began, false);
-            return Part::Later(pending);
+            return match is_about_agreed(command.spec) {
+                true => Part::Change(pending),
+                false => Part::Later(pending),
+            };
         }
         Ok(None) => {}
         Err(error) => {
@@ -324,6 +345,21 @@ fn execute_here(mut opening: Opening<'_>, queued: &Queued) -> Part {
     }
     finish(node, session, command, request, batch);
     Part::Here(out)
+}
+
+/// Completes the changes of users, libraries and settings, and the commands behind them, in their order.
+async fn complete_changes(node: &Arc<Node>, parts: Vec<Part>) -> Vec<Part> {
+    let mut completed = Vec::with_capacity(parts.len());
+    for part in parts {
+        completed.push(match part {
+            Part::Change(pending) => Part::Here(pending.wait(node).await),
+            Part::Behind(mut session, request) => {
+                Part::Here(perform(node, &mut session, &request).await)
+            }
+            other => other,
+        });
+    }
+    completed
 }
 
 /// Combines the replies to all commands.
@@ -336,6 +372,7 @@ async fn merge(node: &Node, resp: RespVersion, reply: &[u8], parts: Vec<Part>) -
         match part {
             Part::Here(reply) => out.extend_from_slice(&reply),
             Part::Later(pending) => out.extend_from_slice(&pending.wait(node).await),
+            Part::Change(_) | Part::Behind(..) => unreachable!("changes are completed first"),
             Part::There => {
                 let length = frame::length(rest).unwrap_or(rest.len());
                 out.extend_from_slice(&rest[..length]);
