@@ -255,7 +255,7 @@ parameters! {
         /// again when it changes, as is the next one.
         cluster_secret_file: Option<std::path::PathBuf> = "", Kind::File, AtStart;
         /// File with a secret that is accepted as well, while the secret is being changed; it may be missing or empty.
-        cluster_second_secret_file: Option<std::path::PathBuf> = "", Kind::File, Live;
+        cluster_second_secret_file: Option<std::path::PathBuf> = "", Kind::File, AtStart;
         /// Failure domain of the node, such as a rack or an availability zone: replicas of a partition are spread over
         /// zones.
         zone: String = "", Kind::Text, AtStart;

@@ -92,6 +92,12 @@ fn the_secret_is_changed_under_a_writing_client() {
     });
     fs::write(file("first", 0), "").unwrap();
     cluster.wait_for_log(0, &["stay as they were", "is empty"]);
+    fs::write(file("first", 0), "x".repeat(1 << 20)).unwrap();
+    cluster.wait_for_log(0, &["stay as they were", "not a regular file of at most"]);
+    let refused = cluster
+        .client(0)
+        .run("CONFIG SET cluster-second-secret-file other");
+    assert!(refused.is_error("ERR CONFIG SET failed"), "{refused}");
     for node in 0..3 {
         assert!(accepts(&cluster, node, NEW));
         assert!(!accepts(&cluster, node, OLD) && !accepts(&cluster, node, ""));

@@ -1,6 +1,7 @@
 //! Reads the cluster secrets from their files, at the start and whenever they change.
 
-use std::io::ErrorKind;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,18 +13,27 @@ use crate::text::word;
 
 /// Interval at which the files are read.
 const READ_EVERY: Duration = Duration::from_millis(500);
+/// Largest file that is read again, in bytes.
+const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// Returns the secrets that the settings name. Blocks on the disk.
+/// Returns the secrets that the settings name, at the start: the first may come from a pipe then. Blocks on the disk.
 pub(super) fn read(config: &Config) -> Result<Secrets, ClusterError> {
+    read_by(config, |path| Ok(Secret::new(word(&fs::read(path)?))))
+}
+
+fn read_by(
+    config: &Config,
+    read_first: fn(&Path) -> io::Result<Secret>,
+) -> Result<Secrets, ClusterError> {
     let first = match &config.cluster_secret_file {
-        Some(path) => in_file(path).map_err(|source| {
+        Some(path) => read_first(path).map_err(|source| {
             let path = path.clone();
             ClusterError::Secret { path, source }
         })?,
         None => Secret::new(config.cluster_secret.expose()),
     };
     let second = match &config.cluster_second_secret_file {
-        Some(path) => match in_file(path) {
+        Some(path) => match in_small_file(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             read => Some(read.map_err(|error| ClusterError::SecondSecret(path.clone(), error))?),
         },
@@ -34,8 +44,18 @@ pub(super) fn read(config: &Config) -> Result<Secrets, ClusterError> {
     Ok(Secrets { first, second })
 }
 
-fn in_file(path: &Path) -> std::io::Result<Secret> {
-    Ok(Secret::new(word(&std::fs::read(path)?)))
+/// Reads a secret from a small regular file. A pipe or a device might never end.
+fn in_small_file(path: &Path) -> io::Result<Secret> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        let text = format!("not a regular file of at most {} KiB", FILE_BYTES_MAX >> 10);
+        return Err(io::Error::other(text));
+    }
+    let mut content = Vec::new();
+    File::open(path)?
+        .take(FILE_BYTES_MAX)
+        .read_to_end(&mut content)?;
+    Ok(Secret::new(word(&content)))
 }
 
 /// Refuses secrets that can't follow those in force.
@@ -61,7 +81,8 @@ pub(super) async fn renew(upkeep: Upkeep) {
     loop {
         tokio::time::sleep(READ_EVERY).await;
         let config = node.config.load_full();
-        let Ok(found) = tokio::task::spawn_blocking(move || read(&config)).await else {
+        let Ok(found) = tokio::task::spawn_blocking(move || read_by(&config, in_small_file)).await
+        else {
             return;
         };
         let found = found.map_err(|error| error.to_string()).and_then(check);
