@@ -96,8 +96,8 @@ impl ClusterNode {
     pub(super) async fn catch_up(&self) -> Result<(), ProposalError> {
         let nothing_done = |why| ProposalError::Unavailable(format!("{why}. Nothing was done."));
         let latest = self.topology.latest().await;
-        let latest =
-            latest.ok_or_else(|| nothing_done("No majority of the nodes can be reached"))?;
+        let latest = latest
+            .ok_or_else(|| nothing_done("No majority of the nodes that vote can be reached"))?;
         let reached = self.node.agreed.reached(latest.common.revision);
         let reached = timeout(IN_FORCE_WITHIN, reached).await;
         reached.map_err(|_| nothing_done("This node is behind the others"))
