@@ -11,7 +11,8 @@ fn setup(nodes: usize) -> Setup {
     Setup::new(nodes, Link::Loopback).flag("partitions", "4")
 }
 
-/// Makes a change. A busy machine may bring about an election, during which the command is repeated.
+/// Makes a change. A busy machine may bring about an election, during which the command is repeated:
+/// its reply must not depend on whether an earlier attempt took effect.
 fn change_by(cluster: &Cluster, client: &mut Connection, words: &[&str]) -> Reply {
     let mut reply = None;
     cluster.eventually(|| match client.call(words) {
@@ -74,8 +75,17 @@ fn a_change_is_on_every_node_when_it_is_answered() {
     for client in [&mut client, &mut elsewhere] {
         assert!(client.run("AUTH alice land").is_ok());
     }
-    let deleted = change_by(&cluster, &mut client, &["ACL", "DELUSER", "alice"]);
-    assert_eq!(deleted, Reply::Integer(1));
+    let mut deleted = Reply::Integer(0);
+    wait_until("a majority", || {
+        deleted = client.run("ACL DELUSER alice");
+        !deleted.is_error("CLUSTERDOWN")
+    });
+    if deleted.is_error("NOQUORUM") {
+        // The user may be gone, and its connection too.
+        change(&cluster, 0, "ACL DELUSER alice");
+    } else {
+        assert_eq!(deleted, Reply::Integer(1));
+    }
     assert!(client.is_closed() && elsewhere.is_closed());
     assert!((0..3).all(|node| !admits(&cluster, node, "alice land")));
 }
@@ -84,7 +94,10 @@ fn a_change_is_on_every_node_when_it_is_answered() {
 fn libraries_are_flushed_and_restored_on_every_node() {
     let cluster = Cluster::start(setup(2));
     let call = |words: &[&str]| change_by(&cluster, &mut cluster.client(0), words);
-    assert_eq!(call(&["FUNCTION", "LOAD", LIBRARY]).text(), "lib");
+    assert_eq!(
+        call(&["FUNCTION", "LOAD", "REPLACE", LIBRARY]).text(),
+        "lib"
+    );
     let mut client = cluster.client(1);
     let dump = client.run("FUNCTION DUMP");
     assert!(call(&["FUNCTION", "LOAD", LIBRARY]).is_error("ERR Library 'lib' already"));

@@ -177,6 +177,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
         };
         let saved = self.snapshots.save(image).await;
         self.restore(&*saved.map_err(unwritten)?);
+        if let [voters] = &self.membership.membership().get_joint_config()[..] {
+            tracing::info!("{} nodes vote on the topology", voters.len());
+        }
         Ok(())
     }
 
