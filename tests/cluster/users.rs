@@ -257,6 +257,8 @@ fn a_password_in_the_flags_of_a_node_is_not_lost_to_an_open_default_user() {
     fs::write(&file, "user kept on >word\n").unwrap();
     let mut cluster = Cluster::start(setup(2).node_flag(0, "aclfile", file.to_str().unwrap()));
     change(&cluster, 0, "ACL SETUSER default -flushall");
+    let shown = |cluster: &Cluster| cluster.client(1).run("ACL GETUSER default").to_string();
+    wait_until("the rule", || shown(&cluster).contains("-flushall"));
     cluster.terminate(1);
     *cluster.setup_mut() = setup(2).node_flag(1, "requirepass", "word");
     // The usual wait for a node needs one without a password.
