@@ -12,6 +12,7 @@ use crate::commands::error::CommandError;
 use crate::commands::execute::write_error;
 use crate::commands::record::Pending;
 use crate::commands::session::{ReplyMode, Session};
+use crate::commands::spec::Flags;
 use crate::commands::table::Command;
 use crate::commands::unit::{Opening, Reach, Unit, later_bytes};
 use crate::node::Node;
@@ -33,6 +34,12 @@ pub fn exec(
     if opening.batch.routes.is_some() {
         return cluster::exec(opening, &queue).map(Some);
     }
+    if opening.node.agreed.is_begun() && calls_after_change(&queue) {
+        opening.session.end_transaction();
+        return Err(CommandError::line(
+            "EXECABORT The last node of a cluster can't change libraries and then call a function in one transaction",
+        ));
+    }
     let start = out.len();
     let mut payload = std::mem::take(&mut opening.session.payload);
     let done = run(opening.reborrow(), &queue, &mut payload, out);
@@ -53,6 +60,13 @@ pub fn exec(
     Ok(Some(Box::pin(async move {
         complete(&node, &written, start, later).await
     })))
+}
+
+/// Returns whether a function is called after a change of libraries. A unit can't wait for the agreement on that change.
+fn calls_after_change(queue: &Queue) -> bool {
+    let mut specs = queue.commands.iter().map(|queued| queued.spec());
+    specs.any(|spec| spec.name.starts_with("function|") && spec.flags.contains(Flags::WRITE))
+        && specs.any(|spec| spec.name.starts_with("fcall"))
 }
 
 /// Returns a function that restores the client's settings.
