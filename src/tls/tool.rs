@@ -1,4 +1,4 @@
-//! What a tool shows and demands when it connects to a node as a client.
+//! Configures the handshake of a tool that connects to a node as a client.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a node keeps for a connection that reads a backup: the log from where it reads, and bytes that it has yet to fetch.
+//! State of a connection that reads a backup: its hold on the log, and the bytes that it has yet to fetch.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};

@@ -16,7 +16,7 @@ pub struct Chain {
     pub last: Generation,
 }
 
-/// What a partition, or all of them, contain.
+/// The contents of a partition, or of all.
 #[derive(Default)]
 pub struct Contents {
     pub keys: u64,

@@ -30,12 +30,12 @@ pub struct Manifest {
     pub parts: Vec<Part>,
 }
 
-/// What a generation knows of a partition.
+/// A generation's entry for a partition.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Part {
     /// The generation with the base of its history.
     pub base: u32,
-    /// What this generation adds to the history.
+    /// The piece of the history that this generation adds.
     pub file: Option<Stored>,
     /// The run of the node that the history is from. A log may be another one after a restart.
     pub run: String,
