@@ -18,6 +18,7 @@
 
 pub mod barrier;
 mod epochs;
+mod following;
 mod grace;
 mod hearing;
 mod intake;

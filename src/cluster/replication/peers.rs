@@ -11,6 +11,7 @@ use coterie_protocol::{Actor, Epoch, NodeId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub use super::following::Following;
 use super::grace::Grace;
 use super::hearing::Hearing;
 use super::ordered::{Fitness, Health, Lacking, Lease};
@@ -18,7 +19,7 @@ use crate::clock::now_ns;
 use crate::cluster::transport::Link;
 use crate::wal::LogOffset;
 
-/// Who has been silent for longer does not count as a replica that could acknowledge, though its connection stands.
+/// A node that has been silent for longer does not count as a replica that could acknowledge, though its connection stands.
 const GONE_AFTER: Duration = Duration::from_secs(1);
 
 /// A node that has been silent for longer leads no more.
@@ -80,60 +81,6 @@ pub struct Peer {
     /// Told when it has fallen out of reach.
     lost: Notify,
     changed: Notify,
-}
-
-/// How far a peer has followed changes that have one order, in this node's log.
-#[derive(Default)]
-pub struct Following {
-    end: AtomicU64,
-    /// Number of batches that it has acknowledged.
-    answers: AtomicU64,
-    /// Bytes that it was sent and has not acknowledged.
-    under_way: AtomicUsize,
-    changed: Notify,
-}
-
-impl Following {
-    /// Resolves when anything about the peer changes after this call. For one task at a time.
-    pub fn changed(&self) -> impl Future<Output = ()> + '_ {
-        self.changed.notified()
-    }
-
-    /// It has everything up to here.
-    pub fn acknowledged(&self) -> LogOffset {
-        LogOffset::from_u64(self.end.load(Ordering::Acquire))
-    }
-
-    /// Records that it has everything up to here. Returns whether that is news.
-    pub fn acknowledge(&self, offset: LogOffset) -> bool {
-        let offset = offset.to_u64();
-        self.end.fetch_max(offset, Ordering::AcqRel) < offset
-    }
-
-    /// Returns the number of batches that it has acknowledged.
-    pub fn answers(&self) -> u64 {
-        self.answers.load(Ordering::Acquire)
-    }
-
-    /// Wakes the task that sends to it.
-    pub fn notify(&self) {
-        self.changed.notify_one();
-    }
-
-    /// It has acknowledged a batch.
-    pub fn answered(&self) {
-        self.answers.fetch_add(1, Ordering::AcqRel);
-    }
-
-    /// Returns how many bytes it was sent and has not acknowledged.
-    pub fn under_way(&self) -> usize {
-        self.under_way.load(Ordering::Relaxed)
-    }
-
-    /// Sets how many bytes it was sent and has not acknowledged.
-    pub fn set_under_way(&self, bytes: usize) {
-        self.under_way.store(bytes, Ordering::Relaxed);
-    }
 }
 
 impl Peer {
@@ -534,7 +481,7 @@ impl Peers {
     pub fn under_way(&self) -> usize {
         let all = self.all.load();
         let under_way = all.iter().skip(1).filter_map(|peer| {
-            let ordered = peer.ordered.under_way.load(Ordering::Relaxed);
+            let ordered = peer.ordered.under_way();
             let bytes = peer.under_way.load(Ordering::Relaxed) + ordered;
             (bytes > 0 && peer.is_connected()).then_some(bytes)
         });

@@ -1,0 +1,61 @@
+//! Tracks how far one peer has followed the changes that have one order.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+
+use crate::wal::LogOffset;
+
+/// How far a peer has followed changes that have one order, in this node's log.
+#[derive(Default)]
+pub struct Following {
+    end: AtomicU64,
+    /// Number of batches that it has acknowledged.
+    answers: AtomicU64,
+    /// Bytes that it was sent and has not acknowledged.
+    under_way: AtomicUsize,
+    changed: Notify,
+}
+
+impl Following {
+    /// Resolves when anything about the peer changes after this call. For one task at a time.
+    pub fn changed(&self) -> impl Future<Output = ()> + '_ {
+        self.changed.notified()
+    }
+
+    /// It has everything up to here.
+    pub fn acknowledged(&self) -> LogOffset {
+        LogOffset::from_u64(self.end.load(Ordering::Acquire))
+    }
+
+    /// Records that it has everything up to here. Returns whether that is news.
+    pub fn acknowledge(&self, offset: LogOffset) -> bool {
+        let offset = offset.to_u64();
+        self.end.fetch_max(offset, Ordering::AcqRel) < offset
+    }
+
+    /// Returns the number of batches that it has acknowledged.
+    pub fn answers(&self) -> u64 {
+        self.answers.load(Ordering::Acquire)
+    }
+
+    /// Wakes the task that sends to it.
+    pub fn notify(&self) {
+        self.changed.notify_one();
+    }
+
+    /// It has acknowledged a batch.
+    pub fn answered(&self) {
+        self.answers.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns how many bytes it was sent and has not acknowledged.
+    pub fn under_way(&self) -> usize {
+        self.under_way.load(Ordering::Relaxed)
+    }
+
+    /// Sets how many bytes it was sent and has not acknowledged.
+    pub fn set_under_way(&self, bytes: usize) {
+        self.under_way.store(bytes, Ordering::Relaxed);
+    }
+}
