@@ -27,6 +27,7 @@ const CALL: CommandSpec = CommandSpec {
 
 /// Common flags of `FCALL` and `FCALL_RO`.
 const CALLS: Flags = Flags::NOSCRIPT
+    .union(Flags::CALLS_FUNCTION)
     .union(Flags::STALE)
     .union(Flags::SKIP_MONITOR)
     .union(Flags::NO_MANDATORY_KEYS)

@@ -143,6 +143,8 @@ bitflags! {
         const ABOUT_CONNECTION = 1 << 26;
         /// May go through the whole values of its keys, and takes long if they are large.
         const WHOLE_VALUES = 1 << 27;
+        /// Calls a function of a library.
+        const CALLS_FUNCTION = 1 << 28;
     }
 }
 

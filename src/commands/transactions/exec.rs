@@ -12,7 +12,7 @@ use crate::commands::error::CommandError;
 use crate::commands::execute::write_error;
 use crate::commands::record::Pending;
 use crate::commands::session::{ReplyMode, Session};
-use crate::commands::spec::Flags;
+use crate::commands::spec::{Categories, Flags};
 use crate::commands::table::Command;
 use crate::commands::unit::{Opening, Reach, Unit, later_bytes};
 use crate::node::Node;
@@ -65,8 +65,9 @@ pub fn exec(
 /// Returns whether a function is called after a change of libraries. A unit can't wait for the agreement on that change.
 fn calls_after_change(queue: &Queue) -> bool {
     let mut specs = queue.commands.iter().map(|queued| queued.spec());
-    specs.any(|spec| spec.name.starts_with("function|") && spec.flags.contains(Flags::WRITE))
-        && specs.any(|spec| spec.name.starts_with("fcall"))
+    specs.any(|spec| {
+        spec.categories.contains(Categories::SCRIPTING) && spec.flags.contains(Flags::WRITE)
+    }) && specs.any(|spec| spec.flags.contains(Flags::CALLS_FUNCTION))
 }
 
 /// Returns a function that restores the client's settings.
