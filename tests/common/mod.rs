@@ -9,6 +9,7 @@ mod authority;
 mod cluster;
 mod connection;
 mod internal;
+mod newer;
 mod quoting;
 mod reply;
 mod resp3;

@@ -11,6 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::connection::{Connection, Protocol};
+use super::newer::installed;
 use super::reply::Reply;
 use super::wait::DEADLINE;
 
@@ -21,16 +22,23 @@ pub enum Program {
     Subject,
     /// The reference: `redis-server`, or what `COTERIE_TEST_ORACLE` names.
     Oracle,
+    /// Redis 8.8, the reference for what came after 7.0, or what `COTERIE_TEST_REDIS_8` names.
+    Redis8,
+    /// Valkey 9, or what `COTERIE_TEST_VALKEY` names.
+    Valkey,
 }
 
 impl Program {
-    pub(super) fn path(self) -> String {
+    /// Returns the path of the program.
+    pub fn path(self) -> String {
         match self {
             Self::Subject => std::env::var("COTERIE_TEST_SUBJECT")
                 .unwrap_or_else(|_| env!("CARGO_BIN_EXE_coterie").to_owned()),
             Self::Oracle => {
                 std::env::var("COTERIE_TEST_ORACLE").unwrap_or_else(|_| "redis-server".to_owned())
             }
+            Self::Redis8 => installed("COTERIE_TEST_REDIS_8", "redis-server", "8.8.0"),
+            Self::Valkey => installed("COTERIE_TEST_VALKEY", "valkey-server", "9.0.3"),
         }
     }
 
