@@ -8,14 +8,15 @@ use coterie::clock::Clock;
 use coterie::commands::session::Session;
 use coterie::commands::{self, Flags, table};
 use coterie::config::Config;
-use coterie::engine::{Engine, EngineOptions, RecoveryError};
+use coterie::engine::{EFFECTS, Engine, EngineOptions, RecoveryError, Scope};
 use coterie::node::{Node, clients::Client};
 use coterie::store::Carry;
+use coterie::store::effect::{Effect, Effects};
 use coterie::wal::{self, LogOffset, Record};
 use coterie_protocol::{Actor, DatabaseId, OwnedRequest, PartitionId, Partitions, frame};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::resp::{Words, requests_in};
+use crate::resp::requests_in;
 use crate::{COMMANDS, scratch};
 
 /// In 2096: recovery reads the system's clock, by which nothing of the seeds may have expired.
@@ -85,26 +86,40 @@ impl Fixture {
     pub fn samples() -> impl Iterator<Item = Fixture> {
         let scripts = (COMMANDS.seeds)().into_iter();
         scripts.flat_map(|script| {
-            [false, true].map(|merges| {
-                let mut fixture = Fixture::new();
-                if merges {
-                    let store = fixture.node.engine.store();
-                    store.set_actor(Actor(1));
-                    store
-                        .lock(PARTITION)
-                        .change_over((0..16).map(DatabaseId).collect(), Carry::AsWritten);
-                }
-                // A cluster refuses these before they get to the store.
-                let is_refused = |words: &Words| words.is_empty() || merges && words[0] == b"MULTI";
-                for words in requests_in(&script)
-                    .iter()
-                    .take_while(|words| !is_refused(words))
-                {
-                    fixture.call(words);
-                }
-                fixture
-            })
+            let mut alone = Fixture::new();
+            for words in requests_in(&script).iter().take_while(|it| !it.is_empty()) {
+                alone.call(words);
+            }
+            let merging = alone.merging_copy();
+            [alone, merging]
         })
+    }
+
+    /// Returns a replica that merges, with the changes that this node has made to keys. Without a cluster to route them, it
+    /// would refuse commands.
+    fn merging_copy(&self) -> Fixture {
+        let copy = Fixture::new();
+        let (engine, all) = (&copy.node.engine, (0..16).map(DatabaseId).collect());
+        engine.store().set_actor(Actor(1));
+        (engine.store().lock(PARTITION)).change_over(all, Carry::AsWritten);
+        let (mut moment, mut payload) = (copy.node.moment(&Config::default()), Vec::new());
+        let mut changes = 0;
+        self.records(self.node.engine.log().started_at(), |record| {
+            let effects = Effects::new(record.database, record.payload);
+            for (database, effect) in effects.filter(|_| record.kind == EFFECTS).flatten() {
+                let needs_order =
+                    matches!(effect, Effect::BlockSet { .. } | Effect::RangeDelete { .. });
+                let Some(key) = effect.key().filter(|_| !needs_order) else {
+                    continue;
+                };
+                moment.database = database;
+                let mut transaction = engine.begin(Scope::Key(key), moment, &mut payload);
+                transaction.apply(database, &effect);
+                changes += usize::from(transaction.commit().is_some());
+            }
+        });
+        assert!(changes > 0, "a seed changes nothing");
+        copy
     }
 
     /// Drops all keys, the session and old segments.
