@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::common::{Cluster, Link, Path, Setup, seed};
+use crate::spared::expect_spared;
 use crate::workload::{Workload, check};
 
 /// Number of clients of each node.
@@ -83,7 +84,14 @@ impl Case {
         self
     }
 
-    fn run(self) {
+    /// Has partitions move for long enough that the next step comes in the middle.
+    fn moves_long(mut self) -> Self {
+        self.setup = self.setup.flag("partitions", "128");
+        self
+    }
+
+    /// Returns the errors of clients of unharmed nodes.
+    fn run(self) -> Vec<String> {
         let Self {
             setup,
             steps,
@@ -108,7 +116,7 @@ impl Case {
         }
         run.step(Settle);
         run.step(Progress(run.cluster.running()));
-        run.workload.expect_no_failure(&unharmed);
+        let failures = run.workload.failures(&unharmed);
         let mut model = run.workload.finish();
         let cluster = run.cluster;
         cluster.wait_until_replicas_agree(run.members);
@@ -122,6 +130,7 @@ impl Case {
         }
         // Read repair must not have made replicas differ.
         cluster.wait_until_replicas_agree(run.members);
+        failures
     }
 }
 
@@ -203,7 +212,7 @@ macro_rules! cases {
             $(#[$attribute])*
             #[test]
             fn $name() {
-                $case.run();
+                expect_spared(stringify!($name), || $case.run());
             }
         )*
     };
@@ -363,6 +372,7 @@ cases! {
         Settle,
         Progress(vec![0, 1, 2, 3]),
     ])
+    .moves_long()
     .unharmed(&[0, 1, 2]);
 
     a_clock_is_ahead_and_its_node_cut_off: case(3, Link::Network, vec![

@@ -27,6 +27,7 @@ mod reports;
 mod restarts;
 mod secrets;
 mod sketches;
+mod spared;
 mod status;
 mod streams;
 mod superseded;

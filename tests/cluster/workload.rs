@@ -107,18 +107,15 @@ impl Workload {
         }
     }
 
-    /// Asserts that no request on a key or field has failed for clients of these nodes.
-    pub fn expect_no_failure(&self, homes: &[usize]) {
-        for worker in self.workers.iter().filter(|w| homes.contains(&w.home)) {
-            let failures = worker.progress.failures.load(Ordering::SeqCst);
-            let first = worker
-                .progress
-                .first_failure
-                .lock()
-                .expect("no panic")
-                .clone();
-            assert_eq!(failures, 0, "a client of node {}: {first:?}", worker.home);
-        }
+    /// Returns the first error of each client of these nodes for which a request on a key or field has failed.
+    pub fn failures(&self, homes: &[usize]) -> Vec<String> {
+        let workers = self.workers.iter().filter(|w| homes.contains(&w.home));
+        let failed = workers.filter(|w| w.progress.failures.load(Ordering::SeqCst) > 0);
+        let describe = |worker: &Worker| {
+            let first = worker.progress.first_failure.lock().expect("no panic");
+            format!("a client of node {}: {first:?}", worker.home)
+        };
+        failed.map(describe).collect()
     }
 
     /// Stops all workers, prints their statistics, and returns what all of them know.
@@ -472,7 +469,7 @@ fn the_checks_notice_what_is_wrong() {
         workload.add(home, door.clone());
     }
     workload.wait_for_progress(&[0, 1], 500);
-    workload.expect_no_failure(&[0, 1]);
+    assert_eq!(workload.failures(&[0, 1]), Vec::<String>::new());
     let model = workload.finish();
     let doors = [(0, door)];
     check(&doors, &mut model.clone()).expect("a single server does all right");

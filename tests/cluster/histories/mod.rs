@@ -12,6 +12,7 @@ use coterie_torture::check::linearize;
 use rustix::process::Resource;
 
 use crate::common::{Cluster, Link, Path, Setup, seed};
+use crate::spared::expect_spared;
 use clients::{Client, Histories, LIBRARY, Name};
 
 const NODES: usize = 3;
@@ -51,8 +52,18 @@ impl Trial {
         }
     }
 
-    /// Has clients work from before a fault until all nodes lead again. Only those of the `sick` node may get errors.
-    fn suffer(&mut self, name: &str, sick: Option<usize>, fault: impl FnOnce(&mut Cluster)) {
+    /// Has clients work during a fault. Only those of the `sick` node may get errors.
+    fn suffer(&mut self, name: &str, sick: Option<usize>, fault: impl Fn(&mut Cluster)) {
+        expect_spared(name, || self.errors_of(name, sick, &fault));
+    }
+
+    /// Has clients work from before a fault until all nodes lead again. Returns the errors at other nodes than the `sick` one.
+    fn errors_of(
+        &mut self,
+        name: &str,
+        sick: Option<usize>,
+        fault: impl Fn(&mut Cluster),
+    ) -> Vec<String> {
         let Trial { cluster, histories } = self;
         let is_over = &AtomicBool::new(false);
         let mut clients: Vec<Client<'_>> = (0..CLIENTS)
@@ -86,16 +97,16 @@ impl Trial {
             "{name}: {answers} answers at healthy nodes, the slowest after {:.0?}",
             wait.unwrap_or_default()
         );
-        for Client {
-            node,
-            errors,
-            answers,
-            ..
-        } in clients
-        {
-            assert!(errors.is_empty(), "{name}: at node {node}: {errors:#?}");
-            assert!(answers > 0, "{name}: node {node} has answered nothing");
+        let mut errors = Vec::new();
+        for client in clients {
+            let node = client.node;
+            assert!(
+                client.answers > 0,
+                "{name}: node {node} has answered nothing"
+            );
+            errors.extend(client.errors.iter().map(|it| format!("node {node}: {it}")));
         }
+        errors
     }
 
     /// Cuts paths for a while.
