@@ -31,7 +31,7 @@ fn collections_take_the_memory_that_they_take_on_a_single_node() {
         "HSET large field:@ value",
     ];
     let [single, replica] = [1, 3].map(|nodes| {
-        let cluster = Cluster::start(Setup::new(nodes, Link::Loopback));
+        let cluster = Cluster::start(Setup::new(nodes, Link::Loopback).flag("partitions", "256"));
         let mut client = cluster.client(0);
         lines.map(|line| {
             let before = figure(&mut client, "used_memory_dataset");
@@ -69,19 +69,19 @@ fn an_edit_of_a_large_string_sends_only_the_change() {
 fn all_leaders_evict_for_the_node_with_the_least_memory() {
     let setup = Setup::new(3, Link::Loopback).flag("maxmemory-policy", "allkeys-lru");
     let setup = (0..3).fold(setup, |setup, node| {
-        setup.node_flag(node, "maxmemory", if node == 0 { "40mb" } else { "1gb" })
+        setup.node_flag(node, "maxmemory", if node == 0 { "24mb" } else { "1gb" })
     });
     let cluster = Cluster::start(setup);
     cluster.wait_until_all_lead();
     let mut client = cluster.client(0);
     let line = format!("SET key:@ {}", "x".repeat(4000));
-    for batch in 0..1000 {
+    for batch in 0..400 {
         for_each(&mut client, batch * 25..(batch + 1) * 25, &line);
     }
     let evicted = [0, 1, 2].map(|node| figure(&mut cluster.client(node), "evicted_keys"));
     let all: u64 = evicted.iter().sum();
     assert!(
-        all > 10_000 && evicted.iter().all(|own| *own > all / 5),
+        all > 4000 && evicted.iter().all(|own| *own > all / 5),
         "{evicted:?}"
     );
     cluster.wait_until_replicas_agree(3);

@@ -295,7 +295,7 @@ fn a_power_loss_is_remembered_after_a_start_that_ended_while_loading() {
     write_on_two(&mut cluster);
     lose_power(&cluster.dir(DAMAGED));
     // A wrong setting ends the start at a certain point: the log is open, and the data is not loaded.
-    let wrong = vec![("partitions".to_owned(), "16".to_owned())];
+    let wrong = vec![("partitions".to_owned(), "8".to_owned())];
     cluster.setup_mut().node_flags.insert(DAMAGED, wrong);
     cluster
         .try_restart(DAMAGED)

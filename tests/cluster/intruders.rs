@@ -220,7 +220,9 @@ struct Guarded {
 
 impl Guarded {
     fn start() -> Guarded {
-        let setup = Setup::new(2, Link::Loopback).flag("cluster-secret", "ours");
+        let setup = Setup::new(2, Link::Loopback)
+            .flag("cluster-secret", "ours")
+            .flag("partitions", "16");
         let cluster = Cluster::start(setup);
         let mut client = cluster.client(0);
         for n in 0..100 {
@@ -277,7 +279,7 @@ fn newcomer() -> Introduction {
         cluster: ClusterId(0),
         node: NodeId([0xee; 20]),
         life: 7,
-        partitions: 256,
+        partitions: 16,
         clock_ms: since.expect("after 1970").as_millis() as u64,
         address: SocketAddr::from(([127, 0, 0, 1], 1)),
     }

@@ -30,6 +30,7 @@ fn wait_until_forgotten(cluster: &Cluster, nodes: &[usize]) {
 #[test]
 fn what_is_deleted_while_a_joining_node_stands_still_stays_deleted() {
     let setup = Setup::new(3, Link::Loopback)
+        .flag("partitions", "256")
         .flag("anti-entropy-interval", "1")
         // So slow that the node is frozen in the middle of the copy.
         .flag("sync-rate", "200kb");

@@ -49,6 +49,7 @@ fn a_large_value_disturbs_nobody() {
 #[test]
 fn a_node_may_be_slow_with_a_large_value() {
     let setup = Setup::new(NODES.len(), Link::Loopback).flag("write-timeout-ms", "20000");
+    let partitions = setup.partitions();
     let cluster = Cluster::start(setup);
     cluster.wait_until_all_lead();
     let led_by_others = || {
@@ -69,7 +70,7 @@ fn a_node_may_be_slow_with_a_large_value() {
     let is_late = sent.elapsed().as_secs() >= 6 || frozen.elapsed().as_secs() >= 1;
     assert!(is_kept || is_late, "{}", cluster.logs());
     cluster.eventually(|| match led_by_others() {
-        Some(256) => Ok(()),
+        Some(led) if led == partitions => Ok(()),
         led => Err(format!("the others lead {led:?}")),
     });
 }

@@ -4,7 +4,7 @@ use crate::common::{Cluster, Link, Setup};
 
 /// Starts three nodes. Each one holds all partitions, and reads and writes need two of them.
 fn three() -> Cluster {
-    Cluster::start(Setup::new(3, Link::Loopback))
+    Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"))
 }
 
 /// Waits until `coterie-ctl cluster status` exits with this code. Returns its output.
@@ -39,7 +39,7 @@ fn the_status_tells_what_can_be_read_and_written() {
     assert_eq!(info(&cluster, 0, "cluster_state"), "ok");
     let field = "coterie_partitions_under_replicated";
     cluster.eventually(|| match info(&cluster, 0, field).as_str() {
-        "256" => Ok(()),
+        "16" => Ok(()),
         few => Err(format!("{field}:{few}")),
     });
 
@@ -48,7 +48,7 @@ fn the_status_tells_what_can_be_read_and_written() {
     cluster.kill(1);
     cluster.restart(1);
     let failing = status(&cluster, 1, 2);
-    assert!(failing.contains("256 of 256 partitions fail"), "{failing}");
+    assert!(failing.contains("16 of 16 partitions fail"), "{failing}");
     assert!(failing.contains("no quorum"), "{failing}");
     assert!(cluster.client(1).run("GET k").is_error("CLUSTERDOWN"));
     assert_eq!(info(&cluster, 1, "cluster_state"), "fail");
@@ -94,7 +94,7 @@ fn a_drain_can_be_taken_back_until_it_is_finished() {
         let line = nodes.lines().find(|line| line.starts_with(&id[..8]));
         let words: Vec<&str> = line.unwrap_or_default().split_whitespace().collect();
         match words[..] {
-            [.., "normal", "up", _, "256"] | [.., "normal", "up", _, "256", "leader"] => Ok(()),
+            [.., "normal", "up", _, "16"] | [.., "normal", "up", _, "16", "leader"] => Ok(()),
             _ => Err(format!("it should hold all partitions again:\n{nodes}")),
         }
     };

@@ -13,10 +13,8 @@ use crate::common::quoting::encode_command;
 use crate::common::reply::Reply;
 use crate::common::wait::DEADLINE;
 
-/// Default number of partitions.
-const PARTITIONS: usize = 256;
-/// Number of slots in a partition.
-const SLOTS: usize = 16384 / PARTITIONS;
+/// Number of slots of a cluster.
+const SLOTS: usize = 16384;
 
 impl Cluster {
     /// Returns the id that a node has in the cluster.
@@ -58,13 +56,13 @@ impl Cluster {
 
     /// Waits until the replicas of all partitions merge some database, or none.
     pub fn wait_until_merging(&self, merges: bool) {
-        let wanted = if merges { PARTITIONS } else { 0 };
+        let wanted = if merges { self.setup.partitions() } else { 0 };
         self.wait_for_statistic("merging_partitions", wanted..=wanted);
     }
 
     /// Waits until each running node leads its share of the partitions.
     pub fn wait_until_all_lead(&self) {
-        let share = PARTITIONS / self.running().len();
+        let share = self.setup.partitions() / self.running().len();
         self.wait_for_statistic("led_partitions", share..=share + 1);
     }
 
@@ -140,7 +138,7 @@ impl Cluster {
     pub fn try_digests(&self, index: usize) -> io::Result<Vec<String>> {
         let mut client = self.try_client(index)?;
         let mut requests = Vec::new();
-        for partition in 0..PARTITIONS {
+        for partition in 0..self.setup.partitions() {
             let number = partition.to_string();
             requests.extend(encode_command(&["DEBUG", "CLUSTER-DIGEST", &number]));
         }
@@ -149,7 +147,7 @@ impl Cluster {
             Reply::Bulk(digest) => Ok(String::from_utf8_lossy(&digest).into_owned()),
             other => Err(io::Error::other(format!("DEBUG CLUSTER-DIGEST: {other}"))),
         };
-        (0..PARTITIONS)
+        (0..self.setup.partitions())
             .map(|_| client.read_raw().and_then(|(reply, _)| digest(reply)))
             .collect()
     }
@@ -161,7 +159,8 @@ impl Cluster {
     pub fn try_holders(&self, through: usize) -> io::Result<Vec<BTreeSet<usize>>> {
         let slots = self.try_client(through)?.try_call(&["CLUSTER", "SLOTS"])?;
         let unexpected = || io::Error::other(format!("CLUSTER SLOTS: {slots}"));
-        let mut holders = vec![BTreeSet::new(); PARTITIONS];
+        let mut holders = vec![BTreeSet::new(); self.setup.partitions()];
+        let width = SLOTS / holders.len();
         for range in slots.items() {
             let range = range.items();
             let number = |at: usize| range.get(at).and_then(Reply::integer);
@@ -174,7 +173,7 @@ impl Cluster {
                     Some(address.ip().to_string()) == ip && Some(address.port().into()) == port
                 });
                 let found = found.ok_or_else(unexpected)?;
-                let partitions = first as usize / SLOTS..=last as usize / SLOTS;
+                let partitions = first as usize / width..=last as usize / width;
                 for held in holders.get_mut(partitions).ok_or_else(unexpected)? {
                     held.insert(found);
                 }

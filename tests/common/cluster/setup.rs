@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+/// Number of partitions unless a test or `COTERIE_TEST_PARTITIONS` asks for another. Nodes move 16 at a time, so a cluster
+/// with the server's default of 256 takes many times as long to form.
+const PARTITIONS: &str = "16";
+
 /// How the nodes reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
@@ -28,7 +32,9 @@ pub struct Setup {
 
 impl Setup {
     pub fn new(nodes: usize, link: Link) -> Self {
-        let mut flags = Vec::new();
+        let partitions = std::env::var("COTERIE_TEST_PARTITIONS");
+        let partitions = partitions.unwrap_or_else(|_| PARTITIONS.to_owned());
+        let mut flags = vec![("partitions".to_owned(), partitions)];
         if link == Link::Network {
             flags.push(("cluster-secret".to_owned(), "one for all".to_owned()));
             flags.push(("protected-mode".to_owned(), "no".to_owned()));
@@ -41,6 +47,13 @@ impl Setup {
             node_flags: BTreeMap::new(),
             seed: 0,
         }
+    }
+
+    /// Returns the number of partitions.
+    pub fn partitions(&self) -> usize {
+        let flag = self.flags.iter().find(|(name, _)| name == "partitions");
+        let number = flag.and_then(|(_, value)| value.parse().ok());
+        number.expect("a number of partitions")
     }
 
     #[must_use]
