@@ -16,6 +16,7 @@ mod intended;
 mod long_collections;
 mod mutated;
 mod newer_dumps;
+mod newer_scripts;
 mod raw;
 mod runner;
 mod script;

@@ -19,19 +19,52 @@ pub fn source_path(relative: &str) -> PathBuf {
         .join(relative)
 }
 
-/// Runs `scripts/<name>.txt` on fresh servers and panics with every line on which they differ.
+/// The folders of scripts for what came after Redis 7.0, and the server that each is compared with.
+pub const NEWER: [(&str, Program); 2] = [("redis8", Program::Redis8), ("valkey", Program::Valkey)];
+
+/// Returns the file of a script and its reference. A name without a folder is in `scripts/`, and is for the oracle.
+fn locate(name: &str) -> (String, Program) {
+    let Some((folder, _)) = name.split_once('/') else {
+        return (format!("scripts/{name}.txt"), Program::Oracle);
+    };
+    let reference = NEWER.iter().find(|(known, _)| *known == folder);
+    (
+        format!("{name}.txt"),
+        reference.expect("a folder of scripts").1,
+    )
+}
+
+/// Runs a script on fresh servers and panics with every line on which they differ.
 pub fn run_script(name: &str, protocol: Protocol) {
     report(&differences(name, protocol, Options::new(Program::Subject)));
 }
 
-/// Returns every line of `scripts/<name>.txt` on which a server with these options differs from the oracle.
+/// Returns every line of a script on which a server with these options differs from the reference.
 pub fn differences(name: &str, protocol: Protocol, subject: Options) -> Vec<String> {
-    let source =
-        fs::read_to_string(source_path(&format!("scripts/{name}.txt"))).expect("the script");
-    let steps = parse(&source).unwrap_or_else(|e| panic!("{name}.txt: {e}"));
     let is_coterie = subject.program.is_coterie();
-    let mut subject = Side::start(subject, protocol);
-    let mut oracle = Side::start(Options::new(Program::Oracle), protocol);
+    let server = Server::start(subject);
+    let subject = Side::new(server.port(), protocol);
+    compare(name, subject, is_coterie, |_| true)
+}
+
+/// Returns every line of a script on which the node of a cluster at this port differs from the reference.
+pub fn differences_in_cluster(name: &str, protocol: Protocol, port: u16) -> Vec<String> {
+    compare(name, Side::new(port, protocol), true, |step| !step.alone)
+}
+
+fn compare(
+    name: &str,
+    mut subject: Side,
+    is_coterie: bool,
+    applies: fn(&Step) -> bool,
+) -> Vec<String> {
+    let (file, reference) = locate(name);
+    let source = fs::read_to_string(source_path(&file)).expect("the script");
+    let mut steps = parse(&source).unwrap_or_else(|e| panic!("{file}: {e}"));
+    steps.retain(applies);
+    let protocol = subject.protocol;
+    let reference = Server::start(Options::new(reference));
+    let mut oracle = Side::new(reference.port(), protocol);
     let mut differences = Vec::new();
     let mut differing_lines = BTreeSet::new();
     for step in &steps {
@@ -55,7 +88,7 @@ pub fn differences(name: &str, protocol: Protocol, subject: Options) -> Vec<Stri
         differing_lines.insert(step.text.clone());
         if intended::reason(name, &step.text).is_none() {
             differences.push(format!(
-                "tests/oracle/scripts/{name}.txt:{} ({protocol:?})\n  {}\n  oracle:  {theirs}\n  subject: {ours}",
+                "tests/oracle/{file}:{} ({protocol:?})\n  {}\n  oracle:  {theirs}\n  subject: {ours}",
                 step.line, step.text
             ));
         }
@@ -183,16 +216,16 @@ fn in_order(mut items: Vec<Reply>) -> Reply {
 
 /// One of the two servers, with its named connections and captured words.
 struct Side {
-    server: Server,
+    port: u16,
     protocol: Protocol,
     connections: HashMap<String, Connection>,
     captured: HashMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Side {
-    fn start(options: Options, protocol: Protocol) -> Self {
+    fn new(port: u16, protocol: Protocol) -> Self {
         Self {
-            server: Server::start(options),
+            port,
             protocol,
             connections: HashMap::new(),
             captured: HashMap::new(),
@@ -201,12 +234,11 @@ impl Side {
 
     fn perform(&mut self, step: &Step) -> Outcome {
         let command: Vec<Vec<u8>> = step.command.iter().map(|word| self.expand(word)).collect();
-        let protocol = self.protocol;
-        let server = &self.server;
+        let (port, protocol) = (self.port, self.protocol);
         let connection = self
             .connections
             .entry(step.connection.clone())
-            .or_insert_with(|| server.connect_as(protocol));
+            .or_insert_with(|| Connection::open(port, protocol).expect("a connection"));
         let outcome = match &step.rule {
             Rule::NoReply => match connection.send(&encode_command(&command)) {
                 Ok(()) => Outcome::Silent,
@@ -244,7 +276,7 @@ impl Side {
     /// Replaces `$addr:NAME` by a connection's own address, `$port` by the server's port, and captured words.
     fn expand(&self, word: &[u8]) -> Vec<u8> {
         if word == b"$port" {
-            return self.server.port().to_string().into_bytes();
+            return self.port.to_string().into_bytes();
         }
         if let Some(name) = word.strip_prefix(b"$addr:") {
             let name = String::from_utf8_lossy(name);

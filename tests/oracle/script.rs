@@ -18,6 +18,7 @@
 //! | `~read` | no command: the next reply or push on this connection is compared |
 //! | `~sleep MS` | wait first (with or without a command) |
 //! | `~resp2`, `~resp3` | only in this protocol version |
+//! | `~alone` | only on a single node, not through a cluster |
 
 use crate::common::{Protocol, split_line};
 
@@ -51,6 +52,7 @@ pub struct Step {
     pub reads_only: bool,
     pub sleep_ms: u64,
     pub only: Option<Protocol>,
+    pub alone: bool,
     /// Empty when the line is only a `~sleep` or a `~read`.
     pub command: Vec<Vec<u8>>,
 }
@@ -81,6 +83,7 @@ fn parse_line(line: usize, text: &str) -> Result<Step, String> {
         reads_only: false,
         sleep_ms: 0,
         only: None,
+        alone: false,
         command: Vec::new(),
     };
     let mut words = words.into_iter().peekable();
@@ -106,6 +109,7 @@ fn parse_line(line: usize, text: &str) -> Result<Step, String> {
             "~closes" => step.closes = true,
             "~read" => step.reads_only = true,
             "~sleep" => step.sleep_ms = number(argument()?)?.into(),
+            "~alone" => step.alone = true,
             "~resp2" => step.only = Some(Protocol::Resp2),
             "~resp3" => step.only = Some(Protocol::Resp3),
             name if name.starts_with('@') => step.connection = name[1..].to_owned(),

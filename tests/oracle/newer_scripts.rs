@@ -1,0 +1,56 @@
+//! Runs the scripts for what came after Redis 7.0: every file in `redis8/` and `valkey/`, against that server.
+//!
+//! `COTERIE_TEST_SCRIPT` chooses those whose name contains its text, such as `redis8/strings`.
+
+use std::fs;
+
+use crate::common::{Cluster, Link, Options, Program, Protocol, Setup};
+use crate::runner::{NEWER, differences, differences_in_cluster, report, source_path};
+
+/// Returns the names of the scripts, each with its folder.
+fn names() -> Vec<String> {
+    let wanted = std::env::var("COTERIE_TEST_SCRIPT").unwrap_or_default();
+    let mut names = Vec::new();
+    for (folder, _) in NEWER {
+        for entry in fs::read_dir(source_path(folder)).expect("the scripts") {
+            let path = entry.expect("a directory entry").path();
+            let stem = path.file_stem().expect("a file name");
+            names.push(format!("{folder}/{}", stem.display()));
+        }
+    }
+    names.retain(|name| name.contains(&wanted));
+    assert!(!names.is_empty(), "no script has {wanted:?} in its name");
+    names.sort();
+    names
+}
+
+fn on_one_node(protocol: Protocol) {
+    let run = |name: String| differences(&name, protocol, Options::new(Program::Subject));
+    report(&names().into_iter().flat_map(run).collect::<Vec<_>>());
+}
+
+#[test]
+fn resp2() {
+    on_one_node(Protocol::Resp2);
+}
+
+#[test]
+fn resp3() {
+    on_one_node(Protocol::Resp3);
+}
+
+/// The scripts share a cluster, so a line that changes more than keys is marked `~alone`.
+#[test]
+fn through_a_cluster() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    let mut found = Vec::new();
+    for name in names() {
+        // Two nodes, so that at least one of them forwards the commands on any key.
+        for (node, protocol) in [Protocol::Resp2, Protocol::Resp3].into_iter().enumerate() {
+            assert_eq!(cluster.client(node).run("FLUSHALL").text(), "OK");
+            let port = cluster.address(node).port();
+            found.extend(differences_in_cluster(&name, protocol, port));
+        }
+    }
+    report(&found);
+}
