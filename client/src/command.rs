@@ -111,6 +111,7 @@ const KEYLESS: &[&str] = &[
 const KEY_SECOND: &[&str] = &["BITOP", "MEMORY", "OBJECT", "PFDEBUG", "XGROUP", "XINFO"];
 const COUNTED_FIRST: &[&str] = &[
     "LMPOP",
+    "MSETEX",
     "SINTERCARD",
     "ZDIFF",
     "ZINTER",
@@ -151,7 +152,7 @@ fn first_stream(request: Request<'_>) -> Option<&[u8]> {
         let word = request.get(index)?;
         index += match () {
             () if is_one_of(word, &["GROUP"]) => 3,
-            () if is_one_of(word, &["COUNT", "BLOCK"]) => 2,
+            () if is_one_of(word, &["COUNT", "BLOCK", "CLAIM"]) => 2,
             () if is_one_of(word, &["NOACK"]) => 1,
             () if is_one_of(word, &["STREAMS"]) => return request.get(index + 1),
             () => return None,
@@ -171,6 +172,7 @@ const READS: &[&str] = &[
     "BITPOS",
     "COMMAND",
     "DBSIZE",
+    "DIGEST",
     "DUMP",
     "ECHO",
     "EVALSHA_RO",

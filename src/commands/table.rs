@@ -56,6 +56,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     streams::COMMANDS,
     streams::GROUP_COMMANDS,
     strings::COMMANDS,
+    strings::CONDITIONAL_COMMANDS,
     transactions::COMMANDS,
     wait::COMMANDS,
 ];

@@ -9,6 +9,16 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ),
     (
         "server",
+        "~unordered COMMAND LIST FILTERBY ACLCAT string",
+        "commands of later versions are listed too",
+    ),
+    (
+        "server",
+        "~unordered COMMAND LIST FILTERBY aclcat STRING",
+        "commands of later versions are listed too",
+    ),
+    (
+        "server",
         "CONFIG SET port abc",
         "the port can't be changed while running, whatever the value",
     ),

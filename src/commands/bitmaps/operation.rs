@@ -12,21 +12,38 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// Bits of the first string that no other has.
+    Diff,
+    /// Bits of the others that the first string lacks.
+    Diff1,
+    /// Bits of the first string that another has too.
+    AndOr,
+    /// Bits that exactly one string has.
+    One,
 }
 
 impl Operation {
     fn parse(word: &[u8]) -> Result<Operation, CommandError> {
-        let operations: [(&[u8], Operation); 4] = [
+        let operations: [(&[u8], Operation); 8] = [
             (b"AND", Operation::And),
             (b"OR", Operation::Or),
             (b"XOR", Operation::Xor),
             (b"NOT", Operation::Not),
+            (b"DIFF", Operation::Diff),
+            (b"DIFF1", Operation::Diff1),
+            (b"ANDOR", Operation::AndOr),
+            (b"ONE", Operation::One),
         ];
         operations
             .into_iter()
             .find(|(name, _)| word.eq_ignore_ascii_case(name))
             .map(|(_, operation)| operation)
             .ok_or(CommandError::Syntax)
+    }
+
+    /// Whether the first string is set against the union of the others.
+    fn singles_first_out(self) -> bool {
+        matches!(self, Operation::Diff | Operation::Diff1 | Operation::AndOr)
     }
 
     /// Combines the result so far with another string. The shorter of the two is padded with zeros.
@@ -37,15 +54,49 @@ impl Operation {
         let (overlap, rest) = result.split_at_mut(value.len());
         let pairs = overlap.iter_mut().zip(value);
         match self {
-            Operation::And => {
+            Operation::And | Operation::AndOr => {
                 pairs.for_each(|(byte, other)| *byte &= other);
                 rest.fill(0);
             }
             Operation::Or => pairs.for_each(|(byte, other)| *byte |= other),
-            Operation::Xor => pairs.for_each(|(byte, other)| *byte ^= other),
+            Operation::Xor | Operation::One => pairs.for_each(|(byte, other)| *byte ^= other),
             Operation::Not => pairs.for_each(|(byte, other)| *byte = !other),
+            Operation::Diff => pairs.for_each(|(byte, other)| *byte &= !other),
+            Operation::Diff1 => {
+                pairs.for_each(|(byte, other)| *byte = other & !*byte);
+                rest.fill(0);
+            }
         }
     }
+}
+
+/// Returns the result of an operation on the source keys.
+fn combine_all(call: &mut Call<'_, '_>, operation: Operation) -> Result<Vec<u8>, CommandError> {
+    let mut result = Vec::new();
+    // The union of all strings but the first; for `ONE`, the bits that several strings have.
+    let mut others = Vec::new();
+    for (index, source) in call.request.iter().skip(3).enumerate() {
+        let entry = string_of(call.transaction.get(call.database, source))?;
+        let value = entry.map_or(&[][..], Entry::value);
+        if index == 0 && operation != Operation::Not {
+            result.extend_from_slice(value);
+        } else if operation.singles_first_out() {
+            Operation::Or.combine(&mut others, value);
+        } else {
+            if operation == Operation::One {
+                others.resize(result.len(), 0);
+                let bytes = others.iter_mut().zip(result.iter().zip(value));
+                bytes.for_each(|(several, (odd, new))| *several |= odd & new);
+            }
+            operation.combine(&mut result, value);
+        }
+    }
+    if operation == Operation::One {
+        Operation::Diff.combine(&mut result, &others);
+    } else if operation.singles_first_out() {
+        operation.combine(&mut result, &others);
+    }
+    Ok(result)
 }
 
 /// `BITOP`: combines strings bit by bit and stores the result.
@@ -56,17 +107,16 @@ pub fn bitop(call: &mut Call<'_, '_>) -> CommandResult {
             "ERR BITOP NOT must be called with a single source key.",
         ));
     }
-    call.transaction.count_lookups();
-    let mut result = Vec::new();
-    for (index, source) in call.request.iter().skip(3).enumerate() {
-        let entry = string_of(call.transaction.get(call.database, source))?;
-        let value = entry.map_or(&[][..], Entry::value);
-        if index == 0 && operation != Operation::Not {
-            result.extend_from_slice(value);
-        } else {
-            operation.combine(&mut result, value);
-        }
+    if operation.singles_first_out() && call.request.len() < 5 {
+        let name = call.request.arg(1).to_ascii_uppercase();
+        return Err(CommandError::quoting(
+            "ERR BITOP ",
+            &name,
+            " must be called with at least two source keys.",
+        ));
     }
+    call.transaction.count_lookups();
+    let result = combine_all(call, operation)?;
     let key = call.request.arg(2);
     let bytes = Effect::encoded_bytes_max(key.len(), result.len());
     call.transaction

@@ -116,6 +116,8 @@ fn what_is_plain_depends_on_options() {
         "SET k v NX",
         "SET k v EX 9 GET",
         "SET k v KEEPTTL",
+        "SET k v IFEQ w",
+        "DELEX k IFEQ w",
         "SETNX k v",
         "HSETNX k f v",
         "ZADD k INCR 1 m",

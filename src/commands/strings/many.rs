@@ -1,7 +1,13 @@
 //! Commands on several strings.
 
+use coterie_protocol::Request;
+use coterie_protocol::text::parse_i64;
+
+use super::set::{Condition, Expiry, SetOptions};
+use crate::commands::spec::Positions;
 use crate::commands::value::string_of;
 use crate::commands::{Call, CommandError, CommandResult};
+use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;
 
@@ -65,4 +71,67 @@ fn store_pairs(call: &mut Call<'_, '_>) {
         call.transaction.apply(call.database, &effect);
         call.notify(EventClasses::STRING, "set", call.request.arg(index));
     }
+}
+
+/// Returns the positions of the keys of `MSETEX`; none if their number is invalid.
+pub fn counted_pairs(request: Request<'_>) -> Positions {
+    Positions {
+        first: None,
+        range: 2..end_of_pairs(request).unwrap_or(2),
+        step: 2,
+    }
+}
+
+/// Returns the position after the last value of `MSETEX`.
+fn end_of_pairs(request: Request<'_>) -> Result<usize, CommandError> {
+    let count = request.get(1).and_then(parse_i64);
+    let count = count.filter(|count| (1..=i32::MAX.into()).contains(count));
+    let end = 2 + 2 * count.ok_or(CommandError::line("ERR invalid numkeys value"))? as usize;
+    if end > request.len() {
+        return Err(CommandError::line("ERR wrong number of key-value pairs"));
+    }
+    Ok(end)
+}
+
+/// `MSETEX`: sets several keys to strings with one expiry, on request only if all or none of them exist.
+pub fn msetex(call: &mut Call<'_, '_>) -> CommandResult {
+    let request = call.request;
+    let options = SetOptions::parse(request, end_of_pairs(request)?)?;
+    let must_exist = match options.condition {
+        _ if options.get => return Err(CommandError::Syntax),
+        Condition::Compared(..) => return Err(CommandError::Syntax),
+        Condition::Always => None,
+        Condition::IfMissing => Some(false),
+        Condition::IfPresent => Some(true),
+    };
+    let time = options.time(call.transaction.now_ms(), "msetex")?;
+    let sets = must_exist.is_none_or(|must_exist| {
+        let mut keys = counted_pairs(request).map(|index| request.arg(index));
+        keys.all(|key| call.transaction.get(call.database, key).is_some() == must_exist)
+    });
+    for index in counted_pairs(request).filter(|_| sets) {
+        let (key, value) = (request.arg(index), request.arg(index + 1));
+        let expire_at = match options.expiry {
+            Expiry::Keep => call
+                .transaction
+                .get(call.database, key)
+                .and_then(Entry::expire_at),
+            _ => time,
+        };
+        let encoding = StringEncoding::of(value);
+        let effect = Effect::Put {
+            key,
+            value,
+            encoding,
+            expire_at,
+        };
+        call.transaction.apply(call.database, &effect);
+        // Redis sends the events in this order, unlike those of `SET`.
+        if time.is_some() {
+            call.notify(EventClasses::GENERIC, "expire", key);
+        }
+        call.notify(EventClasses::STRING, "set", key);
+    }
+    call.reply.integer(sets.into());
+    Ok(())
 }

@@ -1,5 +1,8 @@
 //! Strings: values that are read and set as a whole, edited by byte ranges, and used as counters.
 
+mod bounded;
+mod compare;
+mod conditional_table;
 mod lcs;
 mod many;
 mod number;
@@ -7,6 +10,7 @@ mod range;
 mod set;
 mod table;
 
+pub use conditional_table::COMMANDS as CONDITIONAL_COMMANDS;
 pub use table::COMMANDS;
 
 use super::CommandError;

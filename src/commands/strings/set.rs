@@ -3,6 +3,7 @@
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
+use super::compare::Comparison;
 use crate::commands::value::string_of;
 use crate::commands::{Call, CommandError, CommandResult, KeyFlags};
 use crate::store::Entry;
@@ -11,15 +12,17 @@ use crate::store::events::EventClasses;
 
 /// Condition under which `SET` takes effect.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
+pub enum Condition<'a> {
     Always,
     IfMissing,
     IfPresent,
+    /// The old string compares with this value or digest as asked.
+    Compared(Comparison, &'a [u8]),
 }
 
 /// Format of an expiry: relative or absolute, in seconds or milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct TimeForm {
+pub struct TimeForm {
     absolute: bool,
     seconds: bool,
 }
@@ -35,7 +38,7 @@ impl TimeForm {
     }
 
     /// Returns the format that an option name stands for.
-    fn of(word: &[u8]) -> Option<TimeForm> {
+    pub fn of(word: &[u8]) -> Option<TimeForm> {
         let forms: [(&[u8], TimeForm); 4] = [
             (b"EX", TimeForm::EX),
             (b"PX", TimeForm::PX),
@@ -49,7 +52,7 @@ impl TimeForm {
     }
 
     /// Parses an expiry. Returns it in Unix milliseconds. `command` is named in the error.
-    fn resolve(self, text: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
+    pub fn resolve(self, text: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
         let number = parse_i64(text).ok_or(CommandError::NotInteger)?;
         let unit = if self.seconds { 1000 } else { 1 };
         let base = if self.absolute { 0 } else { now_ms as i64 };
@@ -65,7 +68,7 @@ impl TimeForm {
 
 /// Expiry option of `SET` and `GETEX`.
 #[derive(Clone, Copy)]
-enum Expiry<'a> {
+pub enum Expiry<'a> {
     /// No option: `SET` removes the expiry, `GETEX` keeps it.
     Unsaid,
     /// `KEEPTTL`: keeps the expiry.
@@ -96,39 +99,54 @@ fn read_time<'a>(request: Request<'a>, index: usize, expiry: &mut Expiry<'a>) ->
     allowed.then_some(2)
 }
 
-/// The options of `SET`.
-struct SetOptions<'a> {
-    condition: Condition,
-    get: bool,
-    expiry: Expiry<'a>,
+/// The options of `SET`, of which `MSETEX` has some.
+pub struct SetOptions<'a> {
+    pub condition: Condition<'a>,
+    pub get: bool,
+    pub expiry: Expiry<'a>,
 }
 
 impl<'a> SetOptions<'a> {
-    fn parse(request: Request<'a>) -> Result<Self, CommandError> {
+    /// Parses the arguments from `index` on.
+    pub fn parse(request: Request<'a>, mut index: usize) -> Result<Self, CommandError> {
         let mut options = SetOptions {
             condition: Condition::Always,
             get: false,
             expiry: Expiry::Unsaid,
         };
-        let mut index = 3;
         while index < request.len() {
             index += options.read(request, index).ok_or(CommandError::Syntax)?;
         }
         Ok(options)
     }
 
+    /// Returns the expiry in Unix milliseconds, if one is given. `command` is named in the error.
+    pub fn time(&self, now_ms: u64, command: &str) -> Result<Option<u64>, CommandError> {
+        match self.expiry {
+            Expiry::At(form, text) => form.resolve(text, now_ms, command).map(Some),
+            _ => Ok(None),
+        }
+    }
+
     /// Parses one option. Returns the number of its arguments; `None` if the option is invalid at this place.
     fn read(&mut self, request: Request<'a>, index: usize) -> Option<usize> {
         let word = request.arg(index);
         let is = |name: &[u8]| word.eq_ignore_ascii_case(name);
-        if is(b"NX") && self.condition != Condition::IfPresent {
+        if is(b"NX") && matches!(self.condition, Condition::Always | Condition::IfMissing) {
             self.condition = Condition::IfMissing;
-        } else if is(b"XX") && self.condition != Condition::IfMissing {
+        } else if is(b"XX") && matches!(self.condition, Condition::Always | Condition::IfPresent) {
             self.condition = Condition::IfPresent;
         } else if is(b"GET") {
             self.get = true;
         } else if is(b"KEEPTTL") && matches!(self.expiry, Expiry::Unsaid | Expiry::Keep) {
             self.expiry = Expiry::Keep;
+        } else if let Some(comparison) = Comparison::of(word) {
+            let allowed = match self.condition {
+                Condition::Compared(earlier, _) => earlier == comparison,
+                other => other == Condition::Always,
+            };
+            self.condition = Condition::Compared(comparison, request.get(index + 1)?);
+            return allowed.then_some(2);
         } else {
             return read_time(request, index, &mut self.expiry);
         }
@@ -158,11 +176,13 @@ pub fn is_unconditional(request: Request<'_>) -> bool {
     }
 }
 
-/// Returns how a `SET` accesses its key: only the option `GET` reads the old value.
+/// Returns how a `SET` accesses its key: only the option `GET` returns the old value, and a comparison looks at it.
 pub fn key_flags(request: Request<'_>) -> KeyFlags {
-    let mut options = request.iter().skip(3);
-    if options.any(|word| word.eq_ignore_ascii_case(b"get")) {
+    let options = || request.iter().skip(3);
+    if options().any(|word| word.eq_ignore_ascii_case(b"get")) {
         KeyFlags::RW | KeyFlags::ACCESS | KeyFlags::UPDATE
+    } else if options().any(|word| Comparison::of(word).is_some()) {
+        KeyFlags::RW | KeyFlags::UPDATE
     } else {
         KeyFlags::OW | KeyFlags::UPDATE
     }
@@ -179,11 +199,8 @@ pub fn set(call: &mut Call<'_, '_>) -> CommandResult {
 }
 
 fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
-    let options = SetOptions::parse(call.request)?;
-    let time = match options.expiry {
-        Expiry::At(form, text) => Some(form.resolve(text, call.transaction.now_ms(), "set")?),
-        _ => None,
-    };
+    let options = SetOptions::parse(call.request, 3)?;
+    let time = options.time(call.transaction.now_ms(), "set")?;
     if options.get {
         call.transaction.count_lookups();
     }
@@ -206,6 +223,9 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
         Condition::Always => true,
         Condition::IfMissing => !exists,
         Condition::IfPresent => exists,
+        Condition::Compared(comparison, given) => {
+            comparison.holds(string_of(old)?.map(Entry::value), given, call.haste)?
+        }
     };
     if sets {
         store(call, call.request.arg(2), expire_at);

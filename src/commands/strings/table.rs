@@ -1,24 +1,26 @@
 //! Command table of the string commands.
 
+use super::conditional_table::{IFDEQ, IFDNE, IFEQ, IFNE};
 use super::{lcs, many, number, range, set};
 use crate::commands::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Parts, Plain,
 };
 
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
-const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
-const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
-const GROW_FAST: Flags = GROW.union(Flags::FAST);
+pub(super) const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
+pub(super) const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
+pub(super) const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
+pub(super) const GROW_FAST: Flags = GROW.union(Flags::FAST);
 
-const READS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const REPLACES: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
+pub(super) const READS: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
+pub(super) const REPLACES: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE);
 const CREATES: KeyFlags = KeyFlags::OW.union(KeyFlags::INSERT);
-const CHANGES: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
+pub(super) const CHANGES: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 
-const KEY: Argument = Argument::key("key");
-const VALUE: Argument = Argument::new("value", "string");
-const PAIRS: Argument = Argument::block("key_value", &[KEY, VALUE]).flagged(&["multiple"]);
+pub(super) const KEY: Argument = Argument::key("key");
+pub(super) const VALUE: Argument = Argument::new("value", "string");
+pub(super) const PAIRS: Argument =
+    Argument::block("key_value", &[KEY, VALUE]).flagged(&["multiple"]);
 const RANGE: &[Argument] = &[
     KEY,
     Argument::new("start", "integer"),
@@ -31,14 +33,14 @@ const EVERY_SECOND: Keys = Keys::Range {
 };
 
 /// Common properties of the string commands.
-const STRING: CommandSpec = CommandSpec {
+pub(super) const STRING: CommandSpec = CommandSpec {
     categories: Categories::STRING,
     keys: Keys::FIRST,
     ..CommandSpec::NEW
 };
 
 /// Common documentation of the string commands.
-const DOCS: Docs = Docs {
+pub(super) const DOCS: Docs = Docs {
     group: "string",
     ..Docs::NEW
 };
@@ -329,13 +331,21 @@ pub static COMMANDS: &[CommandSpec] = &[
                 ("6.0.0", "New option `KEEPTTL`."),
                 ("6.2.0", "New options `GET`, `EXAT` and `PXAT`."),
                 ("7.0.0", "`GET` can be combined with `NX`."),
+                ("8.4.0", "New options `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
             ],
             arguments: &[
                 KEY,
                 VALUE,
                 Argument::one_of(
                     "condition",
-                    &[Argument::word("nx", "NX"), Argument::word("xx", "XX")],
+                    &[
+                        Argument::word("nx", "NX"),
+                        Argument::word("xx", "XX"),
+                        IFEQ.since("8.4.0"),
+                        IFNE.since("8.4.0"),
+                        IFDEQ.since("8.4.0"),
+                        IFDNE.since("8.4.0"),
+                    ],
                 )
                 .since("2.6.12")
                 .optional(),
