@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::{Connection, Protocol, Reply, Server};
+use crate::common::{Connection, Options, Program, Protocol, Reply, Server};
 use crate::runner::report;
 
 /// Every command that both servers have; subcommands are written `container|name`.
@@ -203,7 +203,6 @@ const COMMANDS: &[&str] = &[
     "zrangebylex",
     "zrangebyscore",
     "zrangestore",
-    "zrank",
     "zrem",
     "zremrangebylex",
     "zremrangebyrank",
@@ -211,7 +210,6 @@ const COMMANDS: &[&str] = &[
     "zrevrange",
     "zrevrangebylex",
     "zrevrangebyscore",
-    "zrevrank",
     "zscan",
     "zscore",
     "zunion",
@@ -395,10 +393,15 @@ fn command_info_resp3() {
 }
 
 fn compare_info(protocol: Protocol) {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    compare_rows(COMMANDS, Program::Oracle, protocol);
+}
+
+/// Compares what `COMMAND INFO` says of these commands with a reference.
+pub fn compare_rows(names: &[&str], reference: Program, protocol: Protocol) {
+    let (subject, oracle) = (Server::subject(), Server::start(Options::new(reference)));
     let (mut ours, mut theirs) = (subject.connect_as(protocol), oracle.connect_as(protocol));
     let mut differences = Vec::new();
-    for name in COMMANDS {
+    for name in names {
         let our = info(&mut ours, name);
         let their = info(&mut theirs, name);
         assert!(!their.is_empty(), "the oracle doesn't know {name}");

@@ -22,7 +22,7 @@ const ORDER: [(i32, i32); 9] = [
 ];
 
 /// Returns the cells that can contain places within a shape, in the order of the search.
-pub fn cells(shape: &Shape) -> Vec<Cell> {
+pub fn cells(shape: &Shape<'_>) -> Vec<Cell> {
     let bounds = shape.bounds();
     let mut steps = steps_for(shape.reach(), shape.center);
     let mut center = Cell::at(shape.center, steps);

@@ -4,6 +4,7 @@ mod add;
 mod area;
 mod grid;
 mod lookup;
+mod polygon;
 mod search;
 mod selection;
 mod shape;

@@ -1,4 +1,4 @@
-//! Search for places in a circle or box: `GEOSEARCH`, `GEORADIUS` and their variants.
+//! Search for places in a circle, box or polygon: `GEOSEARCH`, `GEORADIUS` and their variants.
 
 use std::ops::Bound;
 
@@ -115,7 +115,7 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
 /// Returns the places within a shape, at most `limit`, in the order of the cells.
 fn find<'a>(
     set: SortedSetView<'a>,
-    shape: &Shape,
+    shape: &Shape<'_>,
     limit: Option<usize>,
     haste: &Haste,
 ) -> Result<Vec<Found<'a>>, CommandError> {
@@ -126,7 +126,8 @@ fn find<'a>(
             set.ranks_by_score(Bound::Included(start), Bound::Excluded(end))
         })
         .collect();
-    haste.allow_elements(ranks.iter().map(|ranks| ranks.len()).sum())?;
+    let candidates: usize = ranks.iter().map(|ranks| ranks.len()).sum();
+    haste.allow_elements(candidates.saturating_mul(shape.effort()))?;
     let members = ranks.into_iter().flat_map(|ranks| set.members_at(ranks));
     let within = members.filter_map(|(member, score)| {
         let place = Place::from_score(score);

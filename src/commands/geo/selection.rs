@@ -4,6 +4,7 @@ use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
 
 use super::grid::Place;
+use super::polygon::Polygon;
 use super::shape::{Extent, Shape};
 use super::{place, unit};
 use crate::commands::CommandError;
@@ -38,7 +39,9 @@ pub enum Order {
 /// Parsed arguments of a search.
 pub struct Selection<'a> {
     center: Option<Place>,
-    extent: Option<Extent>,
+    extent: Option<Extent<'static>>,
+    /// `BYPOLYGON`, which stands for centre and extent.
+    polygon: Option<Polygon>,
     /// Option that gave the centre, if there was one.
     origin: Option<Center>,
     /// Unit of the distances in replies, in metres.
@@ -68,6 +71,7 @@ impl<'a> Selection<'a> {
         let mut selection = Selection {
             center: None,
             extent: None,
+            polygon: None,
             origin: None,
             unit: 1.0,
             with_distance: false,
@@ -115,7 +119,13 @@ impl<'a> Selection<'a> {
     }
 
     /// Returns the area to search; `None` if its centre is a member of a missing set.
-    pub fn shape(&self) -> Option<Shape> {
+    pub fn shape(&self) -> Option<Shape<'_>> {
+        if let Some(polygon) = &self.polygon {
+            return Some(Shape {
+                center: polygon.center(),
+                extent: Extent::Polygon(polygon),
+            });
+        }
         let (center, extent) = self.center.zip(self.extent)?;
         Some(Shape { center, extent })
     }
@@ -181,6 +191,11 @@ impl<'a> Selection<'a> {
         let is_box = matches!(self.extent, Some(Extent::Box { .. }));
         let is_circle = matches!(self.extent, Some(Extent::Circle { .. }));
         match rest.len() {
+            3.. if is(b"bypolygon") && self.origin.is_none() && self.extent.is_none() => {
+                let polygon = self.polygon.insert(Polygon::parse(rest.skip(1))?);
+                Ok(2 + 2 * polygon.corners())
+            }
+            _ if self.polygon.is_some() => Ok(0),
             2.. if is(b"frommember") && self.origin != Some(Center::Place) => {
                 self.origin = Some(Center::Member);
                 self.read_member(set, rest.arg(1))?;
@@ -254,7 +269,7 @@ impl<'a> Selection<'a> {
                 }
             }));
         }
-        if matches!(form, Form::Search { .. }) {
+        if matches!(form, Form::Search { .. }) && self.polygon.is_none() {
             if self.origin.is_none() {
                 let text = "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for ";
                 return Err(CommandError::quoting(text, name, ""));

@@ -1,10 +1,11 @@
 //! Area of a search.
 
 use super::grid::{EARTH_RADIUS, Place, Rectangle, to_degrees, to_radians};
+use super::polygon::Polygon;
 
 /// Size of the area, in metres.
 #[derive(Clone, Copy, Debug)]
-pub enum Extent {
+pub enum Extent<'a> {
     Circle {
         radius: f64,
     },
@@ -13,16 +14,17 @@ pub enum Extent {
         width: f64,
         height: f64,
     },
+    Polygon(&'a Polygon),
 }
 
-/// A circle or box around a place.
+/// A circle, box or polygon around a place.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape {
+pub struct Shape<'a> {
     pub center: Place,
-    pub extent: Extent,
+    pub extent: Extent<'a>,
 }
 
-impl Shape {
+impl Shape<'_> {
     /// Returns the distance of a place from the centre, in metres; `None` if the place is outside.
     pub fn distance_within(&self, place: Place) -> Option<f64> {
         match self.extent {
@@ -39,6 +41,17 @@ impl Shape {
                     && place.distance(beside) <= width / 2.0;
                 is_within.then(|| self.center.distance(place))
             }
+            Extent::Polygon(polygon) => {
+                polygon.contains(place).then(|| self.center.distance(place))
+            }
+        }
+    }
+
+    /// Returns the work of [`Shape::distance_within`], in multiples of that for a circle.
+    pub fn effort(&self) -> usize {
+        match self.extent {
+            Extent::Polygon(polygon) => 1 + polygon.corners() / 32,
+            Extent::Circle { .. } | Extent::Box { .. } => 1,
         }
     }
 
@@ -50,6 +63,7 @@ impl Shape {
                 let (x, y) = (width / 2.0, height / 2.0);
                 (x * x + y * y).sqrt()
             }
+            Extent::Polygon(polygon) => polygon.reach(self.center),
         }
     }
 
@@ -58,6 +72,7 @@ impl Shape {
         let (width, height) = match self.extent {
             Extent::Circle { radius } => (radius, radius),
             Extent::Box { width, height } => (width / 2.0, height / 2.0),
+            Extent::Polygon(polygon) => return polygon.bounds(),
         };
         let Place {
             longitude,

@@ -29,6 +29,14 @@ const UNIT: Argument = Argument::one_of(
     ],
 );
 
+const CORNER: Argument = Argument::block(
+    "vertices",
+    &[
+        Argument::new("longitude", "double"),
+        Argument::new("latitude", "double"),
+    ],
+);
+
 const BY: Argument = Argument::one_of(
     "by",
     &[
@@ -44,6 +52,14 @@ const BY: Argument = Argument::one_of(
                 UNIT,
             ],
         ),
+        Argument::block(
+            "polygon",
+            &[
+                Argument::new("num-vertices", "integer").after("BYPOLYGON"),
+                CORNER.flagged(&["multiple"]),
+            ],
+        )
+        .since("9.0.0"),
     ],
 );
 
@@ -361,7 +377,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             history: &[("7.0.0", "Takes units in upper case.")],
             arguments: &[
                 Argument::key("key"),
-                FROM,
+                FROM.optional(),
                 BY,
                 ORDER,
                 COUNT,
@@ -398,7 +414,7 @@ pub static COMMANDS: &[CommandSpec] = &[
                     key_spec_index: Some(1),
                     ..Argument::new("source", "key")
                 },
-                FROM,
+                FROM.optional(),
                 BY,
                 ORDER,
                 COUNT,

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::{hash, hash_of};
@@ -56,12 +57,11 @@ impl Condition {
 }
 
 /// Parses the word `FIELDS` at `index`, the number of fields, and the fields themselves.
-fn fields<'c>(
-    call: &Call<'c, '_>,
+pub(super) fn fields<'c>(
+    request: Request<'c>,
     index: usize,
     not_positive: &'static str,
 ) -> Result<Vec<&'c [u8]>, CommandError> {
-    let request = call.request;
     let word = request.get(index).unwrap_or_default();
     if !word.eq_ignore_ascii_case(b"fields") {
         return Err(CommandError::line(
@@ -100,32 +100,51 @@ pub fn hpexpireat(call: &mut Call<'_, '_>) -> CommandResult {
     set_times(call, UNIX_MILLISECONDS, "hpexpireat")
 }
 
-/// Change to a field: its value with a new expiry, or its deletion.
-enum Change {
+/// Change to a field: its value with a new expiry or without one, or its deletion.
+pub(super) enum Change {
+    Lasting(Vec<u8>),
     Until(Vec<u8>, u64),
     Gone,
 }
 
-fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResult {
-    hash(call)?;
-    let request = call.request;
-    let now_ms = call.transaction.now_ms();
-    let time = parse_i64(request.arg(2)).ok_or(CommandError::NotInteger)?;
+/// Parses an expiry. Returns it in Unix milliseconds. `command` is named in the error.
+pub(super) fn resolve(
+    form: Form,
+    text: &[u8],
+    now_ms: u64,
+    command: &str,
+) -> Result<u64, CommandError> {
+    let time = parse_i64(text).ok_or(CommandError::NotInteger)?;
     if time < 0 {
         return Err(CommandError::line("ERR invalid expire time, must be >= 0"));
     }
     let at = form.resolve(time, now_ms).filter(|at| *at <= LATEST_MS);
-    let at = at.ok_or_else(|| {
+    at.map(|at| at as u64).ok_or_else(|| {
         CommandError::err(format_args!("invalid expire time in '{command}' command"))
-    })? as u64;
-    let condition = Condition::parse(request.arg(3));
-    let index = if condition.is_some() { 4 } else { 3 };
-    let fields = fields(
-        call,
-        index,
-        "ERR Parameter `numFields` should be greater than 0",
-    )?;
-    let condition = condition.unwrap_or(Condition::Always);
+    })
+}
+
+/// Parses what follows the time: the fields, with the condition before them or, as Redis 8 allows, behind them.
+fn conditional_fields(request: Request<'_>) -> Result<(Condition, Vec<&[u8]>), CommandError> {
+    const NOT_POSITIVE: &str = "ERR Parameter `numFields` should be greater than 0";
+    if let Some(condition) = Condition::parse(request.arg(3)) {
+        return Ok((condition, fields(request, 4, NOT_POSITIVE)?));
+    }
+    let last = request.len() - 1;
+    let is_last_left = parse_i64(request.arg(4)) == Some(last as i64 - 5) && last > 5;
+    match Condition::parse(request.arg(last)) {
+        Some(condition) if is_last_left && request.arg(3).eq_ignore_ascii_case(b"fields") => {
+            Ok((condition, (5..last).map(|at| request.arg(at)).collect()))
+        }
+        _ => Ok((Condition::Always, fields(request, 3, NOT_POSITIVE)?)),
+    }
+}
+
+fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResult {
+    hash(call)?;
+    let now_ms = call.transaction.now_ms();
+    let at = resolve(form, call.request.arg(2), now_ms, command)?;
+    let (condition, fields) = conditional_fields(call.request)?;
     let hash = hash(call)?;
     let mut changes: HashMap<&[u8], Change> = HashMap::new();
     let mut replies = Vec::with_capacity(fields.len());
@@ -134,6 +153,7 @@ fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResul
         let present = match changes.get(field) {
             Some(Change::Gone) => None,
             Some(Change::Until(_, at)) => Some(Some(*at)),
+            Some(Change::Lasting(_)) => Some(None),
             None => value.and_then(|_| Some(hash?.expire_at(field))),
         };
         replies.push(match (present, value) {
@@ -156,7 +176,7 @@ fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResul
 }
 
 /// Applies the changes of a call and sends their events. `length` is the number of fields before.
-fn change_fields(
+pub(super) fn change_fields(
     call: &mut Call<'_, '_>,
     changes: &HashMap<&[u8], Change>,
     length: usize,
@@ -168,6 +188,7 @@ fn change_fields(
     let kind = Kind::Hash;
     let effects = changes.iter().map(|(&field, change)| match change {
         Change::Until(value, at) => element_effect(kind, key, (field, value, Some(*at))),
+        Change::Lasting(value) => element_effect(kind, key, (field, value, None)),
         Change::Gone => Effect::ElementDelete {
             kind,
             key,
@@ -181,7 +202,12 @@ fn change_fields(
         .values()
         .filter(|change| matches!(change, Change::Gone));
     let gone = gone.count();
-    if gone < changes.len() {
+    if changes
+        .values()
+        .any(|change| matches!(change, Change::Lasting(_)))
+    {
+        call.notify(EventClasses::HASH, "hpersist", key);
+    } else if gone < changes.len() {
         call.notify(EventClasses::HASH, "hexpire", key);
     }
     if gone > 0 {
@@ -200,15 +226,14 @@ fn reply(call: &mut Call<'_, '_>, numbers: &[i64]) {
         .for_each(|number| call.reply.integer(*number));
 }
 
-const NOT_POSITIVE: &str = "ERR Number of fields must be a positive integer";
+pub(super) const NOT_POSITIVE: &str = "ERR Number of fields must be a positive integer";
 
 /// `HPERSIST`: removes the expiry of fields.
 pub fn hpersist(call: &mut Call<'_, '_>) -> CommandResult {
     hash(call)?;
-    let key = call.request.arg(1);
-    let fields = fields(call, 2, NOT_POSITIVE)?;
+    let fields = fields(call.request, 2, NOT_POSITIVE)?;
     let hash = hash(call)?;
-    let mut persisted: HashMap<&[u8], Vec<u8>> = HashMap::new();
+    let mut persisted = HashMap::new();
     let mut replies = Vec::with_capacity(fields.len());
     for field in fields {
         let value = hash.and_then(|hash| hash.value(field));
@@ -216,20 +241,14 @@ pub fn hpersist(call: &mut Call<'_, '_>) -> CommandResult {
         replies.push(match (value, at) {
             (None, _) => NO_FIELD,
             (Some(value), Some(_)) if !persisted.contains_key(field) => {
-                persisted.insert(field, value.to_vec());
+                persisted.insert(field, Change::Lasting(value.to_vec()));
                 DONE
             }
             (Some(_), _) => NO_EXPIRY,
         });
     }
-    let sets = persisted.iter();
-    let sets = sets.map(|(&field, value)| element_effect(Kind::Hash, key, (field, value, None)));
-    let effects: Vec<_> = sets.collect();
-    if !effects.is_empty() {
-        call.reserve(&effects, 0)?;
-        call.transaction.apply_all(call.database, &effects);
-        call.notify(EventClasses::HASH, "hpersist", key);
-    }
+    let length = hash.map_or(0, |hash| hash.len());
+    change_fields(call, &persisted, length)?;
     reply(call, &replies);
     Ok(())
 }
@@ -258,7 +277,7 @@ fn tell_times(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     let now_ms = call.transaction.now_ms();
     let key = call.request.arg(1);
     hash_of(call.transaction.peek_quietly(call.database, key))?;
-    let fields = fields(call, 2, NOT_POSITIVE)?;
+    let fields = fields(call.request, 2, NOT_POSITIVE)?;
     let hash = hash_of(call.transaction.peek(call.database, key))?;
     let time = |field: &&[u8]| match hash.filter(|hash| hash.value(field).is_some()) {
         None => NO_FIELD,

@@ -3,6 +3,7 @@
 use super::expiry::{
     hexpire, hexpireat, hexpiretime, hpersist, hpexpire, hpexpireat, hpexpiretime, hpttl, httl,
 };
+use super::timed::{hgetdel, hgetex, hsetex};
 use crate::commands::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
@@ -82,6 +83,29 @@ const MILLISECONDS: Argument = Argument::new("milliseconds", "integer");
 const UNIX_SECONDS: Argument = Argument::new("unix-time-seconds", "unix-time");
 const UNIX_MILLISECONDS: Argument = Argument::new("unix-time-milliseconds", "unix-time");
 
+const EX: Argument = SECONDS.after("EX");
+const PX: Argument = MILLISECONDS.after("PX");
+const EXAT: Argument = UNIX_SECONDS.after("EXAT");
+const PXAT: Argument = UNIX_MILLISECONDS.after("PXAT");
+const PAIR: Argument = Argument::block(
+    "data",
+    &[
+        Argument::new("field", "string"),
+        Argument::new("value", "string"),
+    ],
+);
+
+/// Returns the entry of a command that came with Redis 8.0.
+const fn of_version_8(spec: CommandSpec) -> CommandSpec {
+    CommandSpec {
+        docs: Docs {
+            since: "8.0.0",
+            ..spec.docs
+        },
+        ..spec
+    }
+}
+
 /// Commands on the expiry of hash fields.
 pub static COMMANDS: &[CommandSpec] = &[
     setter(
@@ -96,6 +120,65 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Lets fields expire at a Unix time in seconds.",
         &[KEY, UNIX_SECONDS, CONDITION, FIELDS],
     ),
+    CommandSpec {
+        flags: Flags::WRITE.union(Flags::FAST),
+        key_specs: &[KeySpec::first(
+            KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE),
+        )],
+        ..of_version_8(teller(
+            "hgetdel",
+            hgetdel,
+            "Returns the values of fields and removes the fields.",
+            &[KEY, FIELDS],
+        ))
+    },
+    CommandSpec {
+        flags: Flags::WRITE.union(Flags::FAST),
+        key_specs: &[
+            KeySpec::first(KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE))
+                .noted("Changes the expiry, hence RW and UPDATE"),
+        ],
+        ..of_version_8(teller(
+            "hgetex",
+            hgetex,
+            "Returns the values of fields; can set or remove their expiry.",
+            &[
+                KEY,
+                Argument::one_of(
+                    "expiration",
+                    &[EX, PX, EXAT, PXAT, Argument::word("persist", "PERSIST")],
+                )
+                .optional(),
+                FIELDS,
+            ],
+        ))
+    },
+    of_version_8(setter(
+        "hsetex",
+        hsetex,
+        "Sets fields, on request with a condition and an expiry.",
+        &[
+            KEY,
+            Argument::one_of(
+                "condition",
+                &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
+            )
+            .optional(),
+            Argument::one_of(
+                "expiration",
+                &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
+            )
+            .optional(),
+            Argument::block(
+                "fields",
+                &[
+                    Argument::new("numfields", "integer"),
+                    PAIR.flagged(&["multiple"]),
+                ],
+            )
+            .after("FIELDS"),
+        ],
+    )),
     teller(
         "hexpiretime",
         hexpiretime,

@@ -8,6 +8,7 @@ mod random;
 mod scan;
 mod single;
 mod table;
+mod timed;
 
 pub use expiry_table::COMMANDS as EXPIRY_COMMANDS;
 pub use table::COMMANDS;

@@ -4,6 +4,7 @@ use super::hash_of;
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::is_compact;
 use crate::commands::{Call, CommandResult};
+use crate::store::Kind;
 
 /// `HSCAN`: returns fields with their values.
 pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {
@@ -21,5 +22,5 @@ pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {
             hash.scan(cursor, count, |field, value| visit(&[field, value]))
         }
     });
-    elements(call.request, call.haste, call.reply, walk)
+    elements(call.request, Kind::Hash, call.haste, call.reply, walk)
 }

@@ -231,6 +231,9 @@ pub static COMMANDS: &[CommandSpec] = &[
                     .after("MATCH")
                     .optional(),
                 Argument::new("count", "integer").after("COUNT").optional(),
+                Argument::word("novalues", "NOVALUES")
+                    .since("7.4.0")
+                    .optional(),
             ],
             ..DOCS
         },

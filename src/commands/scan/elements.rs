@@ -5,7 +5,7 @@ use coterie_protocol::{ReplyWriter, Request};
 use super::ScanOptions;
 use crate::commands::aside::Haste;
 use crate::commands::{CommandError, CommandResult};
-use crate::store::POSITION_BITS;
+use crate::store::{Kind, POSITION_BITS};
 use coterie_protocol::text::glob::{self, Case};
 
 /// Bits of a cursor that are used. Even a cursor that no call has returned is a valid position.
@@ -20,6 +20,7 @@ pub fn element_cursor(request: Request<'_>) -> Result<u64, CommandError> {
 /// to call with each element and its value, and returns the next cursor. `None` stands for a missing collection.
 pub fn elements<W>(
     request: Request<'_>,
+    kind: Kind,
     haste: &Haste,
     reply: &mut ReplyWriter<'_>,
     walk: Option<W>,
@@ -34,7 +35,7 @@ where
         reply.array(0);
         return Ok(());
     };
-    let options = ScanOptions::parse(request, 3, false)?;
+    let options = ScanOptions::parse(request, 3, Some(kind))?;
     haste.allow_elements(options.count)?;
     let mut found = Vec::new();
     let mut writer = ReplyWriter::new(&mut found, reply.version());
@@ -45,6 +46,11 @@ where
             .pattern
             .is_none_or(|pattern| glob::matches(pattern, name, Case::Sensitive))
         {
+            let parts = if options.names_only {
+                &parts[..1]
+            } else {
+                parts
+            };
             parts.iter().for_each(|part| writer.bulk(part));
             length += parts.len();
         }

@@ -9,6 +9,7 @@ use crate::commands::aside::Haste;
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::{is_compact_set, set_of};
 use crate::commands::{Call, CommandResult};
+use crate::store::Kind;
 use crate::store::SetView;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
@@ -164,5 +165,5 @@ pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
             set.scan(cursor, count, |member| visit(&[member]))
         }
     });
-    elements(call.request, call.haste, call.reply, walk)
+    elements(call.request, Kind::Set, call.haste, call.reply, walk)
 }

@@ -7,7 +7,8 @@ use coterie_protocol::text::format_double;
 use super::{change, removed, sorted_set};
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
-use crate::commands::{Call, CommandResult};
+use crate::commands::{Call, CommandError, CommandResult};
+use crate::store::Kind;
 use crate::store::SortedSetView;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
@@ -68,22 +69,35 @@ pub fn zmscore(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// `ZRANK`: returns the rank of a member, counted from the lowest score.
 pub fn zrank(call: &mut Call<'_, '_>) -> CommandResult {
-    rank(call, false)
+    rank(call, false, "zrank")
 }
 
 /// `ZREVRANK`: returns the rank of a member, counted from the highest score.
 pub fn zrevrank(call: &mut Call<'_, '_>) -> CommandResult {
-    rank(call, true)
+    rank(call, true, "zrevrank")
 }
 
-fn rank(call: &mut Call<'_, '_>, reverse: bool) -> CommandResult {
+fn rank(call: &mut Call<'_, '_>, reverse: bool, command: &'static str) -> CommandResult {
+    let with_score = match call.request.len() {
+        3 => false,
+        4 if call.request.arg(3).eq_ignore_ascii_case(b"withscore") => true,
+        4 => return Err(CommandError::Syntax),
+        _ => return Err(CommandError::Arity(command.into())),
+    };
     let member = call.request.arg(2);
     let rank = sorted_set(call)?.and_then(|set| {
         let rank = set.rank(member)?;
-        Some(if reverse { set.len() - 1 - rank } else { rank })
+        let score = with_score.then(|| set.score(member)).flatten();
+        Some((if reverse { set.len() - 1 - rank } else { rank }, score))
     });
     match rank {
-        Some(rank) => call.reply.integer(rank as i64),
+        Some((rank, None)) => call.reply.integer(rank as i64),
+        Some((rank, Some(score))) => {
+            call.reply.array(2);
+            call.reply.integer(rank as i64);
+            call.reply.double(score);
+        }
+        None if with_score => call.reply.null_array(),
         None => call.reply.null(),
     }
     Ok(())
@@ -125,5 +139,5 @@ pub fn zscan(call: &mut Call<'_, '_>) -> CommandResult {
             set.scan(cursor, count, visit)
         }
     });
-    elements(call.request, call.haste, call.reply, walk)
+    elements(call.request, Kind::SortedSet, call.haste, call.reply, walk)
 }

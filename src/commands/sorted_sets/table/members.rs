@@ -222,7 +222,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
     },
     CommandSpec {
         name: "zrank",
-        arity: 3,
+        arity: -3,
         handler: Handler::Data(members::zrank),
         flags: Flags::READONLY.union(Flags::FAST),
         keys: Keys::FIRST,
@@ -231,7 +231,14 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
             summary: "Returns the rank of a member, counted from the lowest score.",
             since: "2.0.0",
             complexity: "O(log(N))",
-            arguments: &[Argument::key("key"), Argument::new("member", "string")],
+            history: &[("7.2.0", "New option `WITHSCORE`.")],
+            arguments: &[
+                Argument::key("key"),
+                Argument::new("member", "string"),
+                Argument::word("withscore", "WITHSCORE")
+                    .since("7.2.0")
+                    .optional(),
+            ],
             ..DOCS
         },
         ..SORTED_SET
@@ -264,7 +271,7 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
     },
     CommandSpec {
         name: "zrevrank",
-        arity: 3,
+        arity: -3,
         handler: Handler::Data(members::zrevrank),
         flags: Flags::READONLY.union(Flags::FAST),
         keys: Keys::FIRST,
@@ -273,7 +280,14 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
             summary: "Returns the rank of a member, counted from the highest score.",
             since: "2.0.0",
             complexity: "O(log(N))",
-            arguments: &[Argument::key("key"), Argument::new("member", "string")],
+            history: &[("7.2.0", "New option `WITHSCORE`.")],
+            arguments: &[
+                Argument::key("key"),
+                Argument::new("member", "string"),
+                Argument::word("withscore", "WITHSCORE")
+                    .since("7.2.0")
+                    .optional(),
+            ],
             ..DOCS
         },
         ..SORTED_SET
@@ -297,6 +311,9 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
                     .after("MATCH")
                     .optional(),
                 Argument::new("count", "integer").after("COUNT").optional(),
+                Argument::word("noscores", "NOSCORES")
+                    .since("8.0.0")
+                    .optional(),
             ],
             ..DOCS
         },
