@@ -226,7 +226,8 @@ pub(super) fn run_data(
             // Registered while the keys are locked, so that no change is missed.
             Patience::Allowed => {
                 let interest = wait.interest(request, origin);
-                Ran::Parked(node.blocked.add(interest), wait.timeout())
+                let waiting = node.blocked.add(interest).until(wait.anew_at());
+                Ran::Parked(waiting, wait.timeout())
             }
         });
     }

@@ -55,6 +55,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     sorted_sets::RANGE_COMMANDS,
     streams::COMMANDS,
     streams::GROUP_COMMANDS,
+    streams::UPKEEP_COMMANDS,
     strings::COMMANDS,
     strings::CONDITIONAL_COMMANDS,
     transactions::COMMANDS,

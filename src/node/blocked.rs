@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use coterie_protocol::OwnedRequest;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::origin::Origin;
 use super::outstanding::Outstanding;
@@ -174,6 +175,7 @@ impl BlockedClients {
         Waiting {
             blocked: self.clone(),
             waiter,
+            anew_at: None,
         }
     }
 
@@ -227,9 +229,21 @@ impl BlockedClients {
 pub struct Waiting {
     blocked: Arc<BlockedClients>,
     waiter: Arc<Waiter>,
+    anew_at: Option<Instant>,
 }
 
 impl Waiting {
+    /// Has the request executed like a new one at this time, even if no key has changed.
+    pub(crate) fn until(mut self, anew_at: Option<Instant>) -> Self {
+        self.anew_at = anew_at;
+        self
+    }
+
+    /// Returns when the request is to be executed like a new one.
+    pub(crate) fn anew_at(&self) -> Option<Instant> {
+        self.anew_at
+    }
+
     /// The client.
     pub fn waiter(&self) -> &Arc<Waiter> {
         &self.waiter

@@ -51,9 +51,9 @@ pub use access::AccessClock;
 pub use blocks::Fields;
 pub use checksum::Checksum;
 pub use collection::{
-    Attribute, Consumer, ConsumerState, Group, GroupState, HashView, ListChange, ListView, Pending,
-    PendingState, Position, Score, SetView, Slice, SortedSetView, StreamId, StreamMark, StreamView,
-    decode_fields, encode_fields, insert_changes,
+    Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
+    ListView, Pending, PendingState, Position, Producers, Receipts, Score, SetView, Slice,
+    SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
 };
 pub use databases::Databases;
 pub use departed::{Departed, Departure};

@@ -19,6 +19,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
+use tokio::time::Instant;
 
 use super::call::Call;
 use super::error::{CommandError, CommandResult};
@@ -40,6 +41,7 @@ pub struct Wait {
     timeout: Option<Duration>,
     keys: Range<usize>,
     repeated: Option<OwnedRequest>,
+    anew_after: Option<Duration>,
     denied_with_null: bool,
 }
 
@@ -51,6 +53,7 @@ impl Wait {
             timeout,
             keys,
             repeated: None,
+            anew_after: None,
             denied_with_null: false,
         }
     }
@@ -62,6 +65,11 @@ impl Wait {
             repeated: Some(request),
             ..self
         }
+    }
+
+    /// Has the request executed like a new one after this time, for results that come with time alone.
+    pub fn anew_after(self, anew_after: Option<Duration>) -> Self {
+        Wait { anew_after, ..self }
     }
 
     /// Makes the reply a null, and not a null array, where nobody can wait.
@@ -84,6 +92,12 @@ impl Wait {
     /// Returns the timeout; `None` for no limit.
     pub fn timeout(&self) -> Option<Duration> {
         self.timeout
+    }
+
+    /// Returns when the request is to be executed like a new one, if waiting begins now.
+    pub fn anew_at(&self) -> Option<Instant> {
+        self.anew_after
+            .and_then(|after| Instant::now().checked_add(after))
     }
 
     /// Returns what the client of this request waits for.

@@ -145,7 +145,7 @@ impl Parked {
         }
     }
 
-    /// Waits in the queues of this node. `None` if another node has its keys by now.
+    /// Waits in the queues of this node. `None` if another node has its keys by now, or the request is to be executed anew.
     async fn wait_here(&self, waiting: &Waiting, deadline: Option<Instant>) -> Option<End> {
         let _counted = deadline.map(|_| self.node.statistics.limited_waits.enter());
         loop {
@@ -167,6 +167,12 @@ impl Parked {
                     // Otherwise, another thread is serving it at this moment.
                     if waiting.time_out() {
                         return Some(End::TimedOut);
+                    }
+                    tokio::task::yield_now().await;
+                }
+                () = until(waiting.anew_at()) => {
+                    if waiting.take_turn() {
+                        return None;
                     }
                     tokio::task::yield_now().await;
                 }

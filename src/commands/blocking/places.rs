@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Patience;
 use super::attempt::{Attempt, attempt};
+use super::park::until;
 use crate::commands::perform::retry;
 use crate::commands::session::Session;
 use crate::node::Node;
@@ -216,7 +217,12 @@ impl Places {
         let Some(place) = self.get(id) else {
             return Answer::Gone;
         };
-        let woken = timeout(AWAIT_MAX, place.waiting.woken()).await;
+        let woken = tokio::select! {
+            biased;
+            woken = timeout(AWAIT_MAX, place.waiting.woken()) => woken,
+            // The client's node leaves the place, and sends the request again.
+            () = until(place.waiting.anew_at()) => return Answer::Gone,
+        };
         *place.touched.lock() = Instant::now();
         match woken {
             Ok(Wake::Turn(key)) => {

@@ -1,7 +1,11 @@
 //! `XADD`: adding entries.
 
+use coterie_protocol::Request;
+
 use super::change::Change;
 use super::id::GivenId;
+use super::idempotence::count_duplicate;
+use super::removal::Removal;
 use super::reply::write_id;
 use super::stream;
 use super::trim::Options;
@@ -21,47 +25,44 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let options = Options::parse(request, true)?;
     let fields = request.skip(options.id_at + 1);
-    if fields.len() < 2 || !fields.len().is_multiple_of(2) {
-        return Err(CommandError::Arity("xadd".into()));
-    }
-    if options.id == Some(GivenId::Whole(StreamId::MIN)) {
-        return Err(CommandError::line(
-            "ERR The ID specified in XADD must be greater than 0-0",
-        ));
-    }
+    check(&options, fields)?;
     let now_ms = call.transaction.now_ms();
-    let actor = call.transaction.is_replicated();
-    let actor = actor.then(|| call.transaction.actor().0);
+    let merges = call.transaction.is_replicated();
+    let actor = merges.then(|| call.transaction.actor().0);
     let key = request.arg(1);
     let stream = stream(call.transaction, call.database, key)?;
     if stream.is_none() && options.must_exist {
         call.reply.null();
         return Ok(());
     }
+    let receipt = options.sender.map(|sender| sender.receipt(fields));
+    if let (Some(receipt), Some(stream), None) = (&receipt, stream, options.id)
+        && let Some(id) = receipt.find(stream, now_ms)
+    {
+        write_id(call.reply, id);
+        return count_duplicate(stream).make(call, key);
+    }
     let last_id = stream.map_or(StreamId::MIN, StreamView::last_id);
     let id = id_of(options.id, last_id, now_ms, actor)?;
-    let bytes: usize = fields.iter().map(<[u8]>::len).sum();
-    if bytes > ENTRY_BYTES_MAX {
-        return Err(CommandError::line(
-            "ERR Elements are too large to be stored",
-        ));
-    }
-    let mut value = Vec::with_capacity(bytes + fields.len() * size_of::<u32>());
-    encode_fields(fields.iter(), &mut value);
-    let trimming = options.trim.and_then(|trim| {
-        let whole = Whole {
-            stream,
-            added: Some((id, &value)),
-        };
-        let count = whole.count(&trim, &call.node.config.load());
-        (count > 0).then_some((whole, count))
-    });
-    let is_trimmed = trimming.is_some();
-    if let Some((whole, count)) = trimming {
+    let value = encode(fields)?;
+    let added = Some((id, &value[..]));
+    let whole = Whole { stream, added };
+    let choose =
+        |trim| Removal::choose(&whole, &trim, &call.node.config.load(), merges, call.haste);
+    let removal = options.trim.map(choose).transpose()?;
+    let removal = removal.filter(|removal| removal.count() > 0);
+    if removal.is_some() || receipt.is_some() {
         let mut change = Change::default();
-        change.mark(&whole.mark());
+        if removal.is_some() {
+            change.mark(&whole.mark());
+        }
         change.add(id, value.clone());
-        whole.trim(count, &mut change);
+        removal
+            .iter()
+            .for_each(|removal| removal.make(&whole, &mut change));
+        receipt
+            .iter()
+            .for_each(|receipt| receipt.store(stream, id, now_ms, &mut change));
         change.make(call, key)?;
     } else {
         // The room reserved for the arguments is enough for this effect.
@@ -75,10 +76,40 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     }
     write_id(call.reply, id);
     call.notify(EventClasses::STREAM, "xadd", key);
-    if is_trimmed {
+    if removal.is_some() {
         call.notify(EventClasses::STREAM, "xtrim", key);
     }
     Ok(())
+}
+
+/// Checks what does not depend on the stream.
+fn check(options: &Options<'_>, fields: Request<'_>) -> CommandResult {
+    match options.id {
+        // A whole id passes, because Redis sends that to its replicas. Such an entry is added in any case.
+        Some(GivenId::Milliseconds(_)) if options.sender.is_some() => Err(CommandError::line(
+            "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+        )),
+        _ if fields.len() < 2 || !fields.len().is_multiple_of(2) => {
+            Err(CommandError::Arity("xadd".into()))
+        }
+        Some(GivenId::Whole(StreamId::MIN)) => Err(CommandError::line(
+            "ERR The ID specified in XADD must be greater than 0-0",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Encodes the fields and values of an entry.
+fn encode(fields: Request<'_>) -> Result<Vec<u8>, CommandError> {
+    let bytes: usize = fields.iter().map(<[u8]>::len).sum();
+    if bytes > ENTRY_BYTES_MAX {
+        return Err(CommandError::line(
+            "ERR Elements are too large to be stored",
+        ));
+    }
+    let mut value = Vec::with_capacity(bytes + fields.len() * size_of::<u32>());
+    encode_fields(fields.iter(), &mut value);
+    Ok(value)
 }
 
 /// Returns the id of a new entry, which must be higher than every earlier one.

@@ -3,7 +3,7 @@
 use crate::commands::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::{
-    Attribute, ConsumerState, GroupState, Kind, PendingState, StreamId, StreamMark,
+    Attribute, ConsumerState, GroupState, Idempotence, Kind, PendingState, StreamId, StreamMark,
 };
 
 enum Part {
@@ -47,6 +47,17 @@ impl Change {
     /// Removes an entry from the pending entries of a group.
     pub fn settle(&mut self, group: &[u8], id: StreamId) {
         self.unset(Attribute::Pending(group, id).encode());
+    }
+
+    /// Sets how long the stream remembers what producers have added.
+    pub fn idempotence(&mut self, state: &Idempotence) {
+        self.0
+            .push(Part::Set(Idempotence::NAME.to_vec(), state.encode()));
+    }
+
+    /// Sets the receipt with this encoded name to an entry.
+    pub fn receipt(&mut self, name: Vec<u8>, id: StreamId) {
+        self.0.push(Part::Set(name, id.to_bytes().to_vec()));
     }
 
     /// Removes the attribute with this encoded name.

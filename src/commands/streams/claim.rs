@@ -7,6 +7,7 @@ use coterie_protocol::{ReplyWriter, Request};
 
 use super::change::Change;
 use super::id::{first_of_range, id};
+use super::release::delivered_again;
 use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
 use crate::commands::{Call, CommandError, CommandResult};
@@ -46,6 +47,15 @@ impl Terms {
     fn is_idle(&self, delivered_ms: u64) -> bool {
         let idle_ms = self.now_ms as i64 - delivered_ms as i64;
         self.min_idle_ms == 0 || idle_ms >= self.min_idle_ms
+    }
+
+    /// Returns a number of deliveries after the claim.
+    fn count(&self, before: u64) -> u64 {
+        if self.ids_only {
+            before
+        } else {
+            delivered_again(before)
+        }
     }
 
     fn write(&self, reply: &mut ReplyWriter<'_>, entry: (StreamId, Fields<'_>)) {
@@ -220,7 +230,7 @@ impl Claim {
                 None if terms.force => 1,
                 None => continue,
             };
-            let counted = before.wrapping_add(u64::from(!terms.ids_only));
+            let counted = terms.count(before);
             let deliveries = terms.deliveries.unwrap_or(counted);
             let state = Some((terms.delivered_ms, deliveries));
             claimed.changed.insert(id, state);
@@ -324,11 +334,10 @@ impl Walk<'_> {
             if !self.terms.is_idle(state.delivered_ms) {
                 continue;
             }
-            let counted = u64::from(!self.terms.ids_only);
             let next = PendingState {
                 consumer: self.consumer,
                 delivered_ms: self.terms.delivered_ms,
-                deliveries: state.deliveries.wrapping_add(counted),
+                deliveries: self.terms.count(state.deliveries),
             };
             self.change.pending(self.name, id, &next);
             claimed.push((id, fields));

@@ -1,6 +1,7 @@
 //! `XREADGROUP`: delivers each entry to one consumer of a group.
 
 use std::ops::Bound;
+use std::time::Duration;
 
 use coterie_protocol::ReplyWriter;
 
@@ -8,13 +9,17 @@ use super::change::Change;
 use super::id::id;
 use super::progress::Progress;
 use super::read::Reading;
-use super::reply::{write_entry, write_id};
+use super::release::delivered_again;
+use super::reply::{write_claimed, write_entry, write_id};
 use super::{no_group, stream};
 use crate::commands::blocking::Patience;
 use crate::commands::value::stream_of;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
-use crate::store::{Group, Kind, PendingState, StreamId, StreamView};
+use crate::store::{Group, Kind, Pending, PendingState, StreamId, StreamView};
+
+/// Least time until a client that waits with `CLAIM` looks again, so that short idle times don't keep it busy.
+const LOOKS_APART: Duration = Duration::from_millis(100);
 
 /// Entries of a stream that a consumer asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,6 +57,7 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
         group,
         consumer,
         no_ack: reading.no_ack,
+        min_idle_ms: reading.min_idle_ms,
         limit: reading.limit(call.patience),
     };
     // Entries are written to a buffer first: `deliver` needs the whole call, to which the reply belongs.
@@ -62,7 +68,9 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
         delivery.deliver(call, reply, key, wanted[index])
     })?;
     if !served {
-        return reading.nothing(call, None);
+        let keys = reading.keys.clone().map(|at| request.arg(at));
+        let due = keys.filter_map(|key| delivery.next_claim(call, key)).min();
+        return reading.nothing(call, |wait| wait.anew_after(due));
     }
     call.reply.raw(&written);
     Ok(())
@@ -101,6 +109,9 @@ fn wanted_of(
         b"$" => Err(CommandError::line(
             "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.",
         )),
+        b"+" => Err(CommandError::line(
+            "ERR The + ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The + ID would just return an empty result set.",
+        )),
         b">" => Ok(Wanted::New),
         _ => Ok(match id(given)? {
             StreamId::MAX => Wanted::New,
@@ -113,6 +124,7 @@ struct Delivery<'a> {
     group: &'a [u8],
     consumer: &'a [u8],
     no_ack: bool,
+    min_idle_ms: Option<u64>,
     limit: usize,
 }
 
@@ -139,7 +151,14 @@ impl Delivery<'_> {
         let is_behind = stream
             .last_entry()
             .is_some_and(|(last, _)| last > last_delivered);
-        if wanted == Wanted::New && !is_behind {
+        let mut idle = Vec::new();
+        if wanted == Wanted::New
+            && let Some(min_idle_ms) = self.min_idle_ms
+        {
+            call.haste.allow_elements(group.pending().len())?;
+            idle = self.longest_idle(group, stream, now_ms.checked_sub(min_idle_ms));
+        }
+        if wanted == Wanted::New && !is_behind && idle.is_empty() {
             return Ok(false);
         }
         if call.haste.allow_elements(self.limit).is_err() {
@@ -158,21 +177,81 @@ impl Delivery<'_> {
         state.seen_ms = now_ms;
         let is_new = known.is_none();
         let mut change = Change::default();
-        let count = match wanted {
-            Wanted::History(after) => {
-                self.give_history(group, stream, after, now_ms, reply, &mut change)
-            }
-            _ => self.give_new(group, stream, now_ms, reply, &mut change),
-        };
-        if count > 0 {
+        let mark = reply.begin_array();
+        let count = if let Wanted::History(after) = wanted {
+            self.give_history(group, stream, after, now_ms, reply, &mut change)
+        } else {
             state.active_ms = now_ms;
-        }
+            self.give_idle(&idle, stream, now_ms, reply, &mut change);
+            let rest = Delivery {
+                limit: self.limit - idle.len(),
+                ..*self
+            };
+            idle.len() + rest.give_new(group, stream, now_ms, reply, &mut change)
+        };
+        reply.end_array(mark, count);
         change.consumer(self.group, self.consumer, &state);
         change.make(call, key)?;
         if is_new {
             call.notify(EventClasses::STREAM, "xgroup-createconsumer", key);
         }
         Ok(true)
+    }
+
+    /// Returns the pending entries that were last delivered no later than `until_ms` and still exist, the oldest
+    /// deliveries first.
+    fn longest_idle<'g>(
+        &self,
+        group: &'g Group,
+        stream: StreamView<'_>,
+        until_ms: Option<u64>,
+    ) -> Vec<(StreamId, &'g Pending)> {
+        let all = group.pending().iter().map(|(id, pending)| (*id, pending));
+        let mut idle: Vec<_> = all
+            .filter(|(_, pending)| Some(pending.delivered_ms) <= until_ms)
+            .collect();
+        idle.sort_by_key(|(_, pending)| pending.delivered_ms);
+        let existing = idle
+            .into_iter()
+            .filter(|(id, _)| stream.fields(*id).is_some());
+        existing.take(self.limit).collect()
+    }
+
+    /// Returns the time until an entry may be idle for long enough; `None` without `CLAIM`. No change of the key tells
+    /// of that moment.
+    fn next_claim(&self, call: &Call<'_, '_>, key: &[u8]) -> Option<Duration> {
+        let min_idle_ms = self.min_idle_ms?;
+        let now_ms = call.transaction.now_ms();
+        let stream = call.transaction.find(call.database, key)?.stream()?;
+        let pending = stream.group(self.group)?.pending().values();
+        let idle = pending.map(|pending| now_ms.saturating_sub(pending.delivered_ms));
+        // Those that are idle for longer were deleted, or they would have been delivered.
+        let longest = idle.filter(|idle| *idle < min_idle_ms).max().unwrap_or(0);
+        Some(Duration::from_millis(min_idle_ms - longest).max(LOOKS_APART))
+    }
+
+    /// Delivers entries that are pending for any consumer to this one.
+    fn give_idle(
+        &self,
+        idle: &[(StreamId, &Pending)],
+        stream: StreamView<'_>,
+        now_ms: u64,
+        reply: &mut ReplyWriter<'_>,
+        change: &mut Change,
+    ) {
+        let entries = idle
+            .iter()
+            .filter_map(|(id, before)| Some((*id, stream.fields(*id)?, before)));
+        for (id, fields, before) in entries {
+            let idle_ms = now_ms.saturating_sub(before.delivered_ms);
+            write_claimed(reply, (id, fields), idle_ms, before.deliveries);
+            let pending = PendingState {
+                consumer: self.consumer,
+                delivered_ms: now_ms,
+                deliveries: delivered_again(before.deliveries),
+            };
+            change.pending(self.group, id, &pending);
+        }
     }
 
     /// Delivers the entries after the last one that the group received. Returns their number.
@@ -192,18 +271,21 @@ impl Delivery<'_> {
             delivered_ms: now_ms,
             deliveries: 1,
         };
-        let mark = reply.begin_array();
         let mut count = 0;
         for (id, fields) in stream.entries(new).take(self.limit) {
             progress.advance(&mut state, id);
-            write_entry(reply, (id, fields));
+            match self.min_idle_ms {
+                Some(_) => write_claimed(reply, (id, fields), 0, 0),
+                None => write_entry(reply, (id, fields)),
+            }
             if !self.no_ack {
                 change.pending(self.group, id, &pending);
             }
             count += 1;
         }
-        reply.end_array(mark, count);
-        change.group(self.group, &state);
+        if count > 0 {
+            change.group(self.group, &state);
+        }
         count
     }
 
@@ -217,7 +299,6 @@ impl Delivery<'_> {
         reply: &mut ReplyWriter<'_>,
         change: &mut Change,
     ) -> usize {
-        let mark = reply.begin_array();
         let mut count = 0;
         let ids = group.consumer(self.consumer).into_iter();
         let ids = ids.flat_map(|consumer| {
@@ -238,13 +319,10 @@ impl Delivery<'_> {
             let pending = PendingState {
                 consumer: self.consumer,
                 delivered_ms: now_ms,
-                deliveries: before
-                    .map_or(0, |pending| pending.deliveries)
-                    .wrapping_add(1),
+                deliveries: delivered_again(before.map_or(0, |pending| pending.deliveries)),
             };
             change.pending(self.group, id, &pending);
         }
-        reply.end_array(mark, count);
         count
     }
 }

@@ -4,7 +4,7 @@ use coterie_protocol::{DatabaseId, ReplyWriter};
 
 use super::progress::Progress;
 use super::reply::{write_entries, write_entry, write_id};
-use super::{integer, no_group_of_key, stream};
+use super::{idempotence, integer, no_group_of_key, release, stream};
 use crate::commands::help::{help, wrong_subcommand};
 use crate::commands::{Call, CommandError, CommandResult, Control};
 use crate::engine::Transaction;
@@ -40,9 +40,9 @@ pub fn consumers(call: &mut Call<'_, '_>) -> CommandResult {
         .group(name)
         .ok_or_else(|| no_group_of_key(key, name))?;
     let reply = &mut *call.reply;
-    reply.array(group.consumers().count());
-    for (name, consumer) in group.consumers() {
-        reply.map(3);
+    reply.array(release::consumers(group).count());
+    for (name, consumer) in release::consumers(group) {
+        reply.map(4);
         reply.bulk(b"name");
         reply.bulk(name);
         reply.bulk(b"pending");
@@ -50,8 +50,15 @@ pub fn consumers(call: &mut Call<'_, '_>) -> CommandResult {
         reply.bulk(b"idle");
         let idle_ms = now_ms.saturating_sub(consumer.state().seen_ms);
         reply.integer(idle_ms as i64);
+        reply.bulk(b"inactive");
+        reply.integer(active_ms(consumer).map_or(-1, |at| now_ms.saturating_sub(at) as i64));
     }
     Ok(())
+}
+
+/// Returns when a consumer last received new or claimed entries; `None` if it never did.
+fn active_ms(consumer: &Consumer) -> Option<u64> {
+    Some(consumer.state().active_ms).filter(|at| *at > 0)
 }
 
 /// `XINFO GROUPS`: lists the groups of a stream.
@@ -65,7 +72,7 @@ pub fn groups(call: &mut Call<'_, '_>) -> CommandResult {
         reply.bulk(b"name");
         reply.bulk(name);
         reply.bulk(b"consumers");
-        reply.integer(group.consumers().count() as i64);
+        reply.integer(release::consumers(group).count() as i64);
         reply.bulk(b"pending");
         reply.integer(group.pending().len() as i64);
         write_position(reply, group, &progress);
@@ -109,13 +116,19 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
         }
         _ => return wrong(),
     };
+    let now_ms = call.transaction.now_ms();
     let node = call.node.config.load().stream_node_max_entries;
     let stream = existing(call.transaction, call.database, key)?;
     call.haste
         .allow_elements(full.map_or(0, |count| if count == 0 { stream.len() } else { count }))?;
     let reply = &mut *call.reply;
-    reply.map(if full.is_some() { 9 } else { 10 });
+    // Clients such as go-redis refuse fields that they don't know, so only a stream with idempotent adds has these.
+    let state = stream.idempotence();
+    reply.map(if full.is_some() { 9 } else { 10 } + state.map_or(0, |_| idempotence::DESCRIBED));
     write_numbers(reply, stream, node);
+    if let Some(state) = state {
+        idempotence::describe(reply, stream.producers(), &state, now_ms);
+    }
     match full {
         None => write_ends(reply, stream),
         // `COUNT 0` shows all entries.
@@ -178,13 +191,18 @@ fn write_full(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>, count: usize)
     reply.bulk(b"groups");
     reply.array(stream.groups().count());
     for (name, group) in stream.groups() {
-        reply.map(7);
+        let released = release::released(group);
+        reply.map(7 + usize::from(released > 0));
         reply.bulk(b"name");
         reply.bulk(name);
         write_position(reply, group, &progress);
         let pending = group.pending();
         reply.bulk(b"pel-count");
         reply.integer(pending.len() as i64);
+        if released > 0 {
+            reply.bulk(b"nacked-count");
+            reply.integer(released as i64);
+        }
         reply.bulk(b"pending");
         reply.array(pending.len().min(count));
         for (id, pending) in pending.iter().take(count) {
@@ -195,8 +213,8 @@ fn write_full(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>, count: usize)
             reply.integer(pending.deliveries as i64);
         }
         reply.bulk(b"consumers");
-        reply.array(group.consumers().count());
-        for (name, consumer) in group.consumers() {
+        reply.array(release::consumers(group).count());
+        for (name, consumer) in release::consumers(group) {
             write_consumer(reply, group, name, consumer, count);
         }
     }
@@ -209,11 +227,13 @@ fn write_consumer(
     consumer: &Consumer,
     count: usize,
 ) {
-    reply.map(4);
+    reply.map(5);
     reply.bulk(b"name");
     reply.bulk(name);
     reply.bulk(b"seen-time");
     reply.integer(consumer.state().seen_ms as i64);
+    reply.bulk(b"active-time");
+    reply.integer(active_ms(consumer).map_or(-1, |at| at as i64));
     let ids = consumer.pending();
     reply.bulk(b"pel-count");
     reply.integer(ids.len() as i64);

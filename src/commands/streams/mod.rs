@@ -8,19 +8,25 @@ mod entries;
 mod group;
 mod group_table;
 mod id;
+mod idempotence;
 mod info;
 mod nodes;
 mod pending;
 mod progress;
 mod read;
+mod references;
+mod release;
+mod removal;
 mod reply;
 mod table;
 mod trim;
+mod upkeep_table;
 mod whole;
 
 pub use group_table::COMMANDS as GROUP_COMMANDS;
 pub use read::waits;
 pub use table::COMMANDS;
+pub use upkeep_table::COMMANDS as UPKEEP_COMMANDS;
 
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;

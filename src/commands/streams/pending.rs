@@ -6,6 +6,7 @@ use coterie_protocol::ReplyWriter;
 
 use super::change::Change;
 use super::id::{between, first_of_range, id, last_of_range};
+use super::release::{consumers, is_released};
 use super::reply::write_id;
 use super::{group, integer, stream};
 use crate::commands::{Call, CommandError, CommandResult};
@@ -104,7 +105,7 @@ fn summarize(group: &Group, reply: &mut ReplyWriter<'_>) {
     write_id(reply, *last);
     let mark = reply.begin_array();
     let mut count = 0;
-    for (name, consumer) in group.consumers() {
+    for (name, consumer) in consumers(group) {
         if consumer.pending().is_empty() {
             continue;
         }
@@ -138,12 +139,16 @@ fn list(group: &Group, filter: &Filter<'_>, now_ms: u64, reply: &mut ReplyWriter
         (id, pending, idle_ms)
     });
     let is_idle = |idle_ms: i64| filter.min_idle_ms == 0 || idle_ms >= filter.min_idle_ms;
-    let pending = pending.filter(|(.., idle_ms)| is_idle(*idle_ms));
+    let pending = pending.filter(|(_, pending, idle_ms)| is_idle(*idle_ms) || is_released(pending));
     for (id, pending, idle_ms) in pending.take(filter.count) {
         reply.array(4);
         write_id(reply, id);
         reply.bulk(pending.consumer());
-        reply.integer(idle_ms.max(0));
+        reply.integer(if is_released(pending) {
+            -1
+        } else {
+            idle_ms.max(0)
+        });
         reply.integer(pending.deliveries as i64);
         count += 1;
     }

@@ -26,6 +26,8 @@ pub struct Reading<'a> {
     pub count: usize,
     /// `NOACK`: delivered entries do not become pending.
     pub no_ack: bool,
+    /// `CLAIM`: pending entries that have been idle for this many milliseconds are delivered before new ones.
+    pub min_idle_ms: Option<u64>,
     /// Names of the group and the consumer.
     pub group: Option<(&'a [u8], &'a [u8])>,
     /// Positions of the keys among the arguments; the same number of ids follows.
@@ -42,6 +44,7 @@ impl<'a> Reading<'a> {
             block: None,
             count: 0,
             no_ack: false,
+            min_idle_ms: None,
             group: None,
             keys: 0..0,
         };
@@ -63,6 +66,10 @@ impl<'a> Reading<'a> {
                 only_in_group(is_group, "GROUP")?;
                 reading.group = Some((request.arg(at + 1), request.arg(at + 2)));
                 at += 3;
+            } else if is("claim") && more > 0 {
+                only_in_group(is_group, "CLAIM")?;
+                reading.min_idle_ms = Some(min_idle(request.arg(at + 1))?);
+                at += 2;
             } else if is("noack") {
                 only_in_group(is_group, "NOACK")?;
                 reading.no_ack = true;
@@ -96,18 +103,17 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Replies that there are no entries, or waits for some if `BLOCK` was given. After the wait, `repeated` is
-    /// executed instead of the original request, if given.
-    pub fn nothing(self, call: &mut Call<'_, '_>, repeated: Option<OwnedRequest>) -> CommandResult {
+    /// Replies that there are no entries, or waits for some if `BLOCK` was given. `refine` completes the wait.
+    pub fn nothing(
+        self,
+        call: &mut Call<'_, '_>,
+        refine: impl FnOnce(Wait) -> Wait,
+    ) -> CommandResult {
         let Some(timeout) = self.block else {
             call.reply.null_array();
             return Ok(());
         };
-        let wait = Wait::new(Kind::Stream, timeout, self.keys);
-        call.wait(match repeated {
-            Some(request) => wait.repeating(request),
-            None => wait,
-        })
+        call.wait(refine(Wait::new(Kind::Stream, timeout, self.keys)))
     }
 }
 
@@ -119,6 +125,14 @@ fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
     let timeout =
         u64::try_from(timeout).map_err(|_| CommandError::line("ERR timeout is negative"))?;
     Ok((timeout > 0).then(|| Duration::from_millis(timeout)))
+}
+
+fn min_idle(text: &[u8]) -> Result<u64, CommandError> {
+    let idle = parse_i64(text).ok_or(CommandError::line(
+        "ERR min-idle-time is not an integer or out of range",
+    ))?;
+    u64::try_from(idle)
+        .map_err(|_| CommandError::line("ERR min-idle-time must be a positive integer"))
 }
 
 /// Returns the positions of the keys that follow `STREAMS`.
@@ -147,7 +161,7 @@ pub fn keys(request: Request<'_>) -> Positions {
     while let Some(word) = request.get(at) {
         let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         at += match () {
-            () if is("block") || is("count") => 2,
+            () if is("block") || is("count") || is("claim") => 2,
             () if is("group") => 3,
             () if is("noack") => 1,
             () if is("streams") => {
@@ -173,7 +187,7 @@ pub fn waits(request: Request<'_>) -> bool {
         let is = |name: &str| request.arg(at).eq_ignore_ascii_case(name.as_bytes());
         at += match () {
             () if is("block") => return true,
-            () if is("count") => 2,
+            () if is("count") || is("claim") => 2,
             () if is("group") => 3,
             () => 1,
         };
@@ -200,6 +214,8 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         let stream = stream_of(entry)?;
         after.push(match super::c_text(reading.id(request, index)) {
             b"$" => stream.map_or(StreamId::MIN, StreamView::last_id),
+            // In an empty stream, the entry that is last after a wait.
+            b"+" => stream.and_then(|stream| stream.last_entry()?.0.previous()).unwrap_or_default(),
             b">" => {
                 return Err(CommandError::line(
                     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
@@ -231,7 +247,10 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     }
     let repeated = spelled_out(request, &reading, &after);
-    reading.nothing(call, repeated)
+    reading.nothing(call, |wait| match repeated {
+        Some(request) => wait.repeating(request),
+        None => wait,
+    })
 }
 
 /// Returns the request with explicit ids in place of `$`, which means the last id at this moment; `None` if there is no
@@ -247,8 +266,11 @@ fn spelled_out(
         return None;
     }
     let mut words: Vec<Vec<u8>> = request.iter().take(ids_at).map(<[u8]>::to_vec).collect();
-    for id in after {
-        words.push(format!("{}-{}", id.ms, id.sequence).into_bytes());
+    for (given, id) in request.iter().skip(ids_at).zip(after) {
+        words.push(match super::c_text(given) {
+            b"$" => format!("{}-{}", id.ms, id.sequence).into_bytes(),
+            _ => given.to_vec(),
+        });
     }
     Some(OwnedRequest::new(&words))
 }

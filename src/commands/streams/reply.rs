@@ -16,8 +16,25 @@ pub fn write_id(reply: &mut ReplyWriter<'_>, id: StreamId) {
 }
 
 /// Writes an entry as an array of its id and an array of its fields and values.
-pub fn write_entry(reply: &mut ReplyWriter<'_>, (id, fields): (StreamId, Fields<'_>)) {
+pub fn write_entry(reply: &mut ReplyWriter<'_>, entry: (StreamId, Fields<'_>)) {
     reply.array(2);
+    write_parts(reply, entry);
+}
+
+/// Writes an entry as `XREADGROUP` with `CLAIM` does: also for how long it was idle, and how often it was delivered before.
+pub fn write_claimed(
+    reply: &mut ReplyWriter<'_>,
+    entry: (StreamId, Fields<'_>),
+    idle_ms: u64,
+    deliveries: u64,
+) {
+    reply.array(4);
+    write_parts(reply, entry);
+    reply.integer(idle_ms as i64);
+    reply.integer(deliveries as i64);
+}
+
+fn write_parts(reply: &mut ReplyWriter<'_>, (id, fields): (StreamId, Fields<'_>)) {
     write_id(reply, id);
     reply.array(fields.clone().count());
     fields.for_each(|text| reply.bulk(text));

@@ -19,14 +19,14 @@ pub(super) const DOCS: Docs = Docs {
 };
 
 const READ: &[KeySpec] = &[KeySpec::first(KeyFlags::RO.union(KeyFlags::ACCESS))];
-const UPDATED: &[KeySpec] = &[KeySpec::first(KeyFlags::RW.union(KeyFlags::UPDATE))];
-const SHRUNK: &[KeySpec] = &[KeySpec::first(KeyFlags::RW.union(KeyFlags::DELETE))];
+pub(super) const UPDATED: &[KeySpec] = &[KeySpec::first(KeyFlags::RW.union(KeyFlags::UPDATE))];
+pub(super) const SHRUNK: &[KeySpec] = &[KeySpec::first(KeyFlags::RW.union(KeyFlags::DELETE))];
 
-const KEY: Argument = Argument::key("key");
-const GROUP: Argument = Argument::new("group", "string");
+pub(super) const KEY: Argument = Argument::key("key");
+pub(super) const GROUP: Argument = Argument::new("group", "string");
 const CONSUMER: Argument = Argument::new("consumer", "string");
 const ID: Argument = Argument::new("id", "string");
-const IDS: Argument = ID.flagged(&["multiple"]);
+pub(super) const IDS: Argument = ID.flagged(&["multiple"]);
 const START: Argument = Argument::new("start", "string");
 const END: Argument = Argument::new("end", "string");
 const COUNT: Argument = Argument::new("count", "integer").after("COUNT").optional();
@@ -37,6 +37,23 @@ const BLOCK: Argument = Argument::new("milliseconds", "integer")
     .optional();
 const STREAMS: Argument =
     Argument::block("streams", &[KEY.flagged(&["multiple"]), IDS]).after("STREAMS");
+pub(super) const REFERENCES: Argument = Argument::one_of(
+    "condition",
+    &[
+        Argument::word("keepref", "KEEPREF"),
+        Argument::word("delref", "DELREF"),
+        Argument::word("acked", "ACKED"),
+    ],
+)
+.optional();
+const PRODUCER: Argument = Argument::new("pid", "string");
+const SENDER: Argument = Argument::one_of(
+    "idmp",
+    &[
+        PRODUCER.after("IDMPAUTO"),
+        Argument::block("idmp", &[PRODUCER, Argument::new("iid", "string")]).after("IDMP"),
+    ],
+);
 const TRIM: Argument = Argument::block(
     "trim",
     &[
@@ -118,6 +135,8 @@ pub static COMMANDS: &[CommandSpec] = &[
                 Argument::word("nomkstream", "NOMKSTREAM")
                     .since("6.2.0")
                     .optional(),
+                REFERENCES.since("8.2.0"),
+                SENDER.since("8.6.0").optional(),
                 TRIM.optional(),
                 Argument::one_of("id_or_auto", &[Argument::word("auto_id", "*"), ID]),
                 Argument::block(
@@ -298,6 +317,10 @@ pub static COMMANDS: &[CommandSpec] = &[
                 Argument::block("group_consumer", &[GROUP, CONSUMER]).after("GROUP"),
                 COUNT,
                 BLOCK,
+                Argument::new("min-idle-time", "integer")
+                    .after("CLAIM")
+                    .since("8.4.0")
+                    .optional(),
                 Argument::word("noack", "NOACK").optional(),
                 STREAMS,
             ],
@@ -362,7 +385,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             summary: "Deletes the oldest entries, down to a length or up to an id; returns how many.",
             complexity: "O(N), with N being the number of evicted entries. Constant times are very small however, since entries are organized in macro nodes containing multiple entries that can be released with a single deallocation.",
             history: &[("6.2.0", "Knows `MINID` and `LIMIT`.")],
-            arguments: &[KEY, TRIM],
+            arguments: &[KEY, TRIM, REFERENCES.since("8.2.0")],
             ..DOCS
         },
         ..STREAM

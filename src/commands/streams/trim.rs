@@ -7,7 +7,10 @@ use coterie_protocol::text::parse_i64;
 
 use super::change::Change;
 use super::id::{GivenId, id, new_id};
+use super::idempotence::Sender;
 use super::nodes::{Limits, Node, Seen};
+use super::references::References;
+use super::removal::Removal;
 use super::stream;
 use super::whole::Whole;
 use crate::commands::{Call, CommandError, CommandResult};
@@ -35,33 +38,38 @@ pub enum Keep {
 /// Trimming options.
 #[derive(Clone, Copy)]
 pub struct Trim {
-    keep: Keep,
+    pub keep: Keep,
+    pub references: References,
     /// `~`: only whole nodes are removed, and at most `limit` entries.
     is_approximate: bool,
+    /// Whether `~` or `=` is given. Redis turns the first into the second for its replicas, and leaves `LIMIT` in.
+    takes_limit: bool,
     limit: Option<u64>,
 }
 
 /// The options of `XADD` and `XTRIM`.
 #[derive(Default)]
-pub struct Options {
+pub struct Options<'a> {
     /// How to trim the stream; `None` to leave it as it is.
     pub trim: Option<Trim>,
     /// `NOMKSTREAM`: a missing stream is not created.
     pub must_exist: bool,
+    /// `IDMP` or `IDMPAUTO`.
+    pub sender: Option<Sender<'a>>,
     /// Id of the new entry; `None` for `*`.
     pub id: Option<GivenId>,
     /// Position of the id among the arguments; past the last one if it is missing.
     pub id_at: usize,
 }
 
-impl Options {
+impl<'a> Options<'a> {
     /// Parses the arguments after the key: all of them for `XTRIM`, those up to the id for `XADD`.
     ///
     /// # Errors
     /// The arguments are invalid. The texts are those of Redis.
-    pub fn parse(request: Request<'_>, is_add: bool) -> Result<Self, CommandError> {
+    pub fn parse(request: Request<'a>, is_add: bool) -> Result<Self, CommandError> {
         let mut options = Options::default();
-        let mut limit = None;
+        let (mut limit, mut references) = (None, None);
         let mut at = 2;
         while at < request.len() {
             let word = request.arg(at);
@@ -84,6 +92,16 @@ impl Options {
             } else if is_add && is("nomkstream") {
                 options.must_exist = true;
                 at += 1;
+            } else if let (None, Some(given)) = (references, References::of(word)) {
+                references = Some(given);
+                at += 1;
+            } else if is_add && let Some((sender, next)) = Sender::parse(request, at)? {
+                if options.sender.replace(sender).is_some() {
+                    return Err(CommandError::line(
+                        "ERR syntax error, IDMP/IDMPAUTO specified multiple times",
+                    ));
+                }
+                at = next;
             } else if is_add {
                 options.id = Some(new_id(word)?);
                 break;
@@ -92,6 +110,9 @@ impl Options {
             }
         }
         options.id_at = at;
+        if let Some(trim) = &mut options.trim {
+            trim.references = references.unwrap_or_default();
+        }
         options.set_limit(limit, is_add)?;
         Ok(options)
     }
@@ -113,7 +134,7 @@ impl Options {
                 None => Ok(()),
             };
         };
-        if limit.is_some() && !trim.is_approximate {
+        if limit.is_some() && !trim.takes_limit {
             return Err(LIMIT_WITHOUT_TILDE);
         }
         trim.limit = limit;
@@ -150,7 +171,9 @@ fn parse_trim(request: Request<'_>, at: usize) -> Result<(Trim, usize), CommandE
     };
     let trim = Trim {
         keep,
+        references: References::Keep,
         is_approximate,
+        takes_limit: value_at > at + 1,
         limit: None,
     };
     Ok((trim, value_at + 1))
@@ -169,22 +192,26 @@ impl Whole<'_> {
                 there.len() + usize::from(self.added.is_some_and(|(added, _)| added < id))
             }
         };
-        match trim.is_approximate && count > 0 {
-            true => self.count_in_nodes(count, trim.limit, config),
-            false => count,
-        }
-    }
-
-    /// Returns how many of the first `count` entries are in whole nodes, up to the limit for one command.
-    fn count_in_nodes(&self, count: usize, limit: Option<u64>, config: &Config) -> usize {
-        let limit = limit.unwrap_or_else(|| match config.stream_node_max_entries {
-            0 => LIMIT_WITHOUT_NODES,
-            entries => entries.saturating_mul(NODES_FREED_MAX).min(LIMIT_MAX),
-        });
+        let limit = trim
+            .limit
+            .unwrap_or_else(|| match config.stream_node_max_entries {
+                _ if !trim.is_approximate => 0,
+                0 => LIMIT_WITHOUT_NODES,
+                entries => entries.saturating_mul(NODES_FREED_MAX).min(LIMIT_MAX),
+            });
         let most = match usize::try_from(limit) {
             Ok(limit) if limit > 0 => count.min(limit),
             _ => count,
         };
+        // With regard to groups, Redis looks at each entry, and so does not keep nodes whole.
+        match trim.is_approximate && trim.references == References::Keep && most > 0 {
+            true => self.count_in_nodes(most, config),
+            false => most,
+        }
+    }
+
+    /// Returns how many of the first `most` entries are in whole nodes.
+    fn count_in_nodes(&self, most: usize, config: &Config) -> usize {
         if most == self.len() {
             return most;
         }
@@ -238,6 +265,7 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
     let options = Options::parse(call.request, false)?;
     let key = call.request.arg(1);
     let config = call.node.config.load();
+    let merges = call.transaction.is_replicated();
     let found = stream(call.transaction, call.database, key)?;
     let (Some(stream), Some(trim)) = (found, options.trim) else {
         call.reply.integer(0);
@@ -247,11 +275,12 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
         stream: Some(stream),
         added: None,
     };
-    let count = whole.count(&trim, &config);
+    let removal = Removal::choose(&whole, &trim, &config, merges, call.haste)?;
+    let count = removal.count();
     if count > 0 {
         let mut change = Change::default();
         change.mark(&whole.mark());
-        whole.trim(count, &mut change);
+        removal.make(&whole, &mut change);
         change.make(call, key)?;
         call.notify(EventClasses::STREAM, "xtrim", key);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::producers::Producers;
 use super::stream::{Attribute, ConsumerState, GroupState, PendingState, StreamId};
 use crate::store::size_class::size_class;
 
@@ -12,6 +13,7 @@ const NODE_SHARE: usize = 16;
 #[derive(Default)]
 pub struct Groups {
     groups: BTreeMap<Box<[u8]>, Group>,
+    pub(super) producers: Producers,
     bytes: usize,
 }
 
@@ -153,7 +155,8 @@ impl Groups {
                 self.bytes += bytes_of_pending(consumer.len());
                 self.group(group).pending.insert(id, pending);
             }
-            Some(Attribute::Mark) | None => {}
+            Some(Attribute::Mark) => {}
+            None => self.producers.set(name, value),
         }
         self.forget_unknown(name);
     }
@@ -175,7 +178,8 @@ impl Groups {
                     }
                 }
             }
-            Some(Attribute::Mark) | None => {}
+            Some(Attribute::Mark) => {}
+            None => self.producers.remove(name),
         }
         self.forget_unknown(name);
     }
@@ -222,6 +226,6 @@ impl Groups {
 
     /// Approximate memory of the index, in bytes.
     pub fn allocated_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.producers.allocated_bytes()
     }
 }

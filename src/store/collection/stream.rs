@@ -4,6 +4,7 @@ use std::ops::{Bound, Range};
 
 use super::Collection;
 use super::groups::{Group, Groups};
+use super::producers::{Idempotence, Producers};
 use crate::store::blocks::{Fields, Item, Items};
 use crate::store::containers::Sequence;
 use crate::store::entry::Entry;
@@ -67,10 +68,10 @@ impl StreamId {
 }
 
 /// Reads big-endian numbers.
-struct Numbers<'a>(&'a [u8]);
+pub(super) struct Numbers<'a>(pub &'a [u8]);
 
 impl Numbers<'_> {
-    fn take(&mut self) -> Option<u64> {
+    pub fn take(&mut self) -> Option<u64> {
         let (number, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
         Some(u64::from_be_bytes(*number))
@@ -408,6 +409,17 @@ impl<'a> StreamView<'a> {
     /// The consumer group with a name.
     pub fn group(self, name: &[u8]) -> Option<&'a Group> {
         self.index()?.get(name)
+    }
+
+    /// How the stream recognises repeated adds; `None` if that was never asked of it.
+    pub fn idempotence(self) -> Option<Idempotence> {
+        Idempotence::decode(self.0.attributes.as_ref()?.get(Idempotence::NAME)?)
+    }
+
+    /// The receipts for what producers have added lately.
+    pub fn producers(self) -> &'a Producers {
+        self.index()
+            .map_or(Producers::NONE, |index| &index.producers)
     }
 }
 
