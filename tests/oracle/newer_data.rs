@@ -116,7 +116,7 @@ const WHERE_REPLICAS_MERGE: &[&str] = &[
 fn a_cluster_keeps_it_through_a_failover_and_where_replicas_merge() {
     // Enough hash tags that each node leads some.
     const TAGS: usize = 12;
-    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
     let mut client = cluster.client(0);
     let crossing = client.run("MSETEX 2 a 1 b 2 NX");
     assert!(crossing.is_error("CROSSSLOT"), "{crossing}");

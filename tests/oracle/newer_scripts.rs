@@ -42,7 +42,7 @@ fn resp3() {
 /// The scripts share a cluster, so a line that changes more than keys is marked `~alone`.
 #[test]
 fn through_a_cluster() {
-    let cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
     let mut found = Vec::new();
     for name in names() {
         // Two nodes, so that at least one of them forwards the commands on any key.
