@@ -1,9 +1,8 @@
 //! The commands on data that came after Redis 7.0, beyond their scripts: their rows, restarts, failover, merging.
 
 use crate::command_table::compare_rows;
-use crate::common::{
-    Cluster, Connection, Link, Program, Protocol, Reply, Server, Setup, wait_until,
-};
+use crate::common::{Connection, Program, Protocol, Reply, Server, wait_until};
+use crate::newer_scripts::{PARTITIONS, small_cluster, wait_until_all_lead};
 use crate::runner::{differences_in_cluster, report};
 
 #[test]
@@ -116,7 +115,7 @@ const WHERE_REPLICAS_MERGE: &[&str] = &[
 fn a_cluster_keeps_it_through_a_failover_and_where_replicas_merge() {
     // Enough hash tags that each node leads some.
     const TAGS: usize = 12;
-    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+    let mut cluster = small_cluster();
     let mut client = cluster.client(0);
     let crossing = client.run("MSETEX 2 a 1 b 2 NX");
     assert!(crossing.is_error("CROSSSLOT"), "{crossing}");
@@ -130,13 +129,15 @@ fn a_cluster_keeps_it_through_a_failover_and_where_replicas_merge() {
     }
     cluster.restart(2);
     cluster.wait_until_settled(3);
+    wait_until_all_lead(&cluster);
     let set = client.run("COTERIE.POLICY SET 0 consistency available");
     assert!(set.integer().is_some(), "{set}");
-    cluster.wait_until_merging(true);
+    let merges = |node| cluster.statistic(node, "merging_partitions") == Some(PARTITIONS);
+    wait_until("all partitions merge", || (0..3).all(merges));
     check(&mut client, 0);
     let mut found = Vec::new();
     for name in WHERE_REPLICAS_MERGE {
-        assert!(client.run("FLUSHALL").is_ok());
+        wait_until("all keys are gone", || client.run("FLUSHALL").is_ok());
         found.extend(differences_in_cluster(
             name,
             Protocol::Resp3,

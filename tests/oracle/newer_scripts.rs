@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use crate::common::{Cluster, Link, Options, Program, Protocol, Setup};
+use crate::common::{Cluster, Link, Options, Program, Protocol, Setup, wait_until};
 use crate::runner::{NEWER, differences, differences_in_cluster, report, source_path};
 
 /// Returns the names of the scripts, each with its folder.
@@ -39,15 +39,33 @@ fn resp3() {
     on_one_node(Protocol::Resp3);
 }
 
+/// Number of partitions of [`small_cluster`]: few, so that it starts soon.
+pub const PARTITIONS: usize = 16;
+
+/// Starts three nodes, and waits until leaders no longer change.
+pub fn small_cluster() -> Cluster {
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", &PARTITIONS.to_string());
+    let cluster = Cluster::start(setup);
+    wait_until_all_lead(&cluster);
+    cluster
+}
+
+/// Waits until each node of a [`small_cluster`] leads its share.
+pub fn wait_until_all_lead(cluster: &Cluster) {
+    let leads = |node| cluster.statistic(node, "led_partitions") >= Some(PARTITIONS / 3);
+    wait_until("all nodes lead", || (0..3).all(leads));
+}
+
 /// The scripts share a cluster, so a line that changes more than keys is marked `~alone`.
 #[test]
 fn through_a_cluster() {
-    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+    let cluster = small_cluster();
     let mut found = Vec::new();
     for name in names() {
         // Two nodes, so that at least one of them forwards the commands on any key.
         for (node, protocol) in [Protocol::Resp2, Protocol::Resp3].into_iter().enumerate() {
-            assert_eq!(cluster.client(node).run("FLUSHALL").text(), "OK");
+            let mut client = cluster.client(node);
+            wait_until("all keys are gone", || client.run("FLUSHALL").is_ok());
             let port = cluster.address(node).port();
             found.extend(differences_in_cluster(&name, protocol, port));
         }
