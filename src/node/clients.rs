@@ -41,6 +41,8 @@ pub struct Client {
     pub tracking: Mutex<Option<Mode>, { place::ENTRY }>,
     /// State that its commands change.
     pub details: Mutex<ClientDetails>,
+    /// Whether it is disconnected because of `client-output-buffer-limit`.
+    pub is_too_slow: AtomicBool,
     killed: AtomicBool,
     wake: Notify,
 }
@@ -68,6 +70,8 @@ pub struct ClientDetails {
     pub no_evict: bool,
     /// `CLIENT NO-TOUCH on`.
     pub no_touch: bool,
+    /// `CLIENT CAPA redirect`.
+    pub follows_redirects: bool,
     /// `CLIENT MAINT_NOTIFICATIONS on`, until the notice is sent.
     pub awaits_notice: Option<Destination>,
     /// Number of commands queued since `MULTI`; `None` outside a transaction.
@@ -230,6 +234,7 @@ impl Client {
                 monitor: false,
                 no_evict: false,
                 no_touch: false,
+                follows_redirects: false,
                 awaits_notice: None,
                 queued: None,
                 watched: 0,
@@ -237,6 +242,7 @@ impl Client {
                 is_busy: false,
                 listens_to: [0; 3],
             }),
+            is_too_slow: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             wake: Notify::new(),
         }
@@ -272,6 +278,7 @@ impl Client {
     }
 
     fn give_up(&self) {
+        self.is_too_slow.store(true, Ordering::Relaxed);
         tracing::warn!(
             client = self.id,
             address = self.address,

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
 
-use super::ClientType;
+use super::filter::Filter;
 use crate::commands::session::Session;
 use crate::commands::{CommandError, CommandResult, Control, Deferred};
 use crate::node::clients::{Client, ClientDetails};
@@ -51,24 +51,17 @@ pub fn list(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 
 /// Returns the clients that the options select.
 fn selected(call: &Control<'_, '_>) -> Result<Vec<Arc<Client>>, CommandError> {
-    let registry = &call.node.clients;
     let request = call.request;
-    let option = request.get(2).unwrap_or_default();
-    if request.len() == 2 {
-        Ok(registry.all())
-    } else if request.len() == 4 && option.eq_ignore_ascii_case(b"type") {
-        let kind = ClientType::parse(request.arg(3))?;
-        let mut clients = registry.all();
-        clients.retain(|client| ClientType::of(client) == kind);
-        Ok(clients)
-    } else if request.len() > 3 && option.eq_ignore_ascii_case(b"id") {
+    if request.len() > 3 && request.arg(2).eq_ignore_ascii_case(b"id") {
+        parse_i64(request.arg(3)).ok_or_else(|| CommandError::err("Invalid client ID"))?;
+        // Ids alone are Redis' form: it takes any number, and keeps their order.
         let ids: Option<Vec<i64>> = request.iter().skip(3).map(parse_i64).collect();
-        let ids = ids.ok_or_else(|| CommandError::err("Invalid client ID"))?;
-        let ids = ids.into_iter().filter_map(|id| u64::try_from(id).ok());
-        Ok(ids.filter_map(|id| registry.get(id)).collect())
-    } else {
-        Err(CommandError::Syntax)
+        if let Some(ids) = ids {
+            let ids = ids.into_iter().filter_map(|id| u64::try_from(id).ok());
+            return Ok(ids.filter_map(|id| call.node.clients.get(id)).collect());
+        }
     }
+    Ok(Filter::parse(call.node, request.iter().skip(2), false)?.select(call))
 }
 
 fn own_line(call: &Control<'_, '_>) -> String {
@@ -115,7 +108,7 @@ fn write_line(text: &mut String, client: &Client, now_ms: u64, own_arguments: Op
          qbuf-free={qbuf_free} argv-mem={argument_bytes} multi-mem={multi_bytes} rbs={rbs} rbp={rbp} obl={obl} oll=0 \
          omem={omem} tot-mem={total} events={events} cmd={command} user={user} redir={redirect} resp={resp} \
          lib-name={library} lib-ver={library_version} watch={watched} tot-net-in={input} tot-net-out={output} \
-         tot-cmds={commands}",
+         tot-cmds={commands}{capabilities}",
         id = client.id,
         address = client.address,
         local = client.local_address,
@@ -160,11 +153,17 @@ fn write_line(text: &mut String, client: &Client, now_ms: u64, own_arguments: Op
         input = client.traffic.input_bytes.get(),
         output = client.traffic.output_bytes.get(),
         commands = client.traffic.commands.get(),
+        // Some clients of Redis refuse fields that they don't know.
+        capabilities = if details.follows_redirects {
+            " capa=r"
+        } else {
+            ""
+        },
     );
 }
 
 /// Returns a letter for each special property of a client, or `N` if it has none.
-fn flags(client: &Client, details: &ClientDetails, mode: Option<&Mode>) -> String {
+pub(super) fn flags(client: &Client, details: &ClientDetails, mode: Option<&Mode>) -> String {
     let letters = [
         ('O', details.monitor),
         ('P', details.listens_to != [0; 3]),

@@ -1,5 +1,6 @@
 //! `CLIENT`: the connections of the server, and settings of the caller's own.
 
+mod filter;
 mod kill;
 pub mod list;
 pub mod maintenance;
@@ -30,7 +31,7 @@ impl ClientType {
     fn parse(word: &[u8]) -> Result<Self, CommandError> {
         match word.to_ascii_lowercase().as_slice() {
             b"normal" => Ok(ClientType::Normal),
-            b"master" => Ok(ClientType::Master),
+            b"master" | b"primary" => Ok(ClientType::Master),
             b"slave" | b"replica" => Ok(ClientType::Replica),
             b"pubsub" => Ok(ClientType::PubSub),
             _ => Err(CommandError::quoting(
@@ -113,6 +114,16 @@ fn setinfo(call: &mut Control<'_, '_>) -> CommandResult {
     // The attribute is one of the two words above.
     let what = String::from_utf8_lossy(attribute);
     *field = printable(&what, value)?.to_vec();
+    call.reply.ok();
+    Ok(())
+}
+
+/// Unknown capabilities are ignored, so that clients can name those of any server.
+fn capa(call: &mut Control<'_, '_>) -> CommandResult {
+    let mut words = call.request.iter().skip(2);
+    if words.any(|word| word.eq_ignore_ascii_case(b"redirect")) {
+        call.session.origin.client.details.lock().follows_redirects = true;
+    }
     call.reply.ok();
     Ok(())
 }
@@ -209,6 +220,8 @@ fn help(call: &mut Control<'_, '_>) -> CommandResult {
         &[
             "CACHING (YES|NO)",
             "    Have the keys of the next command tracked, or not, with OPTIN or OPTOUT.",
+            "CAPA <capability> [<capability> ...]",
+            "    Tell the server what this client can handle: REDIRECT.",
             "GETNAME",
             "    Tell the name of this connection.",
             "GETREDIR",
@@ -222,9 +235,12 @@ fn help(call: &mut Control<'_, '_>) -> CommandResult {
             "KILL <filter> <value> [<filter> <value> ...]",
             "    Close the connections that meet every condition, and tell how many they were:",
             "    ID <id>, TYPE (NORMAL|MASTER|REPLICA|PUBSUB), USER <name>, ADDR <ip:port>,",
-            "    LADDR <ip:port> for the server's end, SKIPME (YES|NO) for this connection.",
-            "LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB) | ID <id> [<id> ...]]",
-            "    Describe all connections, a line for each.",
+            "    LADDR <ip:port> for the server's end, SKIPME (YES|NO) for this connection,",
+            "    NAME <name>, LIB-NAME <name>, LIB-VER <version>, DB <number>, IP <ip>, FLAGS <letters>,",
+            "    CAPA <letters>; MAXAGE <seconds> and IDLE <seconds> for at least that long.",
+            "    NOT- before a filter reverses it, except for SKIPME, MAXAGE and IDLE.",
+            "LIST [<filter> <value> ...]",
+            "    Describe the connections that meet every condition, a line for each. Filters are those of KILL.",
             "MAINT_NOTIFICATIONS (ON [MOVING-ENDPOINT-TYPE <type>] | OFF)",
             "    Have this connection told where to go when its node is drained or stops.",
             "NO-EVICT (ON|OFF)",

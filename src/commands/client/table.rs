@@ -1,5 +1,6 @@
 //! Table of the `CLIENT` subcommands.
 
+use super::filter::LATER_FILTERS;
 use crate::commands::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
 
 /// Flags of most subcommands, which concern the caller's own connection.
@@ -52,6 +53,18 @@ static SUBCOMMANDS: &[CommandSpec] = &[
                 "mode",
                 &[token("yes", "YES"), token("no", "NO")],
             )],
+            ..DOCS
+        },
+        ..SUBCOMMAND
+    },
+    CommandSpec {
+        name: "client|capa",
+        arity: -3,
+        handler: Handler::Control(super::capa),
+        docs: Docs {
+            summary: "Tells the server what this client can handle.",
+            since: "8.0.0",
+            arguments: &[Argument::new("capability", "string").flagged(&["multiple"])],
             ..DOCS
         },
         ..SUBCOMMAND
@@ -422,6 +435,7 @@ const KILL_FILTERS: &[Argument] = &[
         flags: &["optional"],
         ..Argument::NEW
     },
+    LATER_FILTERS,
 ];
 
 const LIST_ARGUMENTS: &[Argument] = &[
@@ -453,6 +467,7 @@ const LIST_ARGUMENTS: &[Argument] = &[
         }],
         ..Argument::NEW
     },
+    LATER_FILTERS,
 ];
 
 const PAUSE_ARGUMENTS: &[Argument] = &[
