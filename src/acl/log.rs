@@ -61,6 +61,8 @@ pub type Entry = LogEntry;
 /// One or more denied requests of the same kind.
 #[derive(Clone, Debug)]
 pub struct LogEntry {
+    /// Number of the entry, counting from the start of the server. The log sets it.
+    pub id: u64,
     /// Number of requests.
     pub count: u64,
     /// What was denied.
@@ -71,6 +73,8 @@ pub struct LogEntry {
     pub object: Vec<u8>,
     /// Name of the user, or the name used for a failed login.
     pub username: Vec<u8>,
+    /// Time of the first request, Unix milliseconds.
+    pub created_ms: u64,
     /// Time of the last request, Unix milliseconds.
     pub time_ms: u64,
     /// Description of the client that made the last request, as in `CLIENT LIST`.
@@ -91,6 +95,7 @@ impl LogEntry {
 #[derive(Default)]
 pub struct Log {
     entries: VecDeque<LogEntry>,
+    next_id: u64,
 }
 
 impl Log {
@@ -101,6 +106,10 @@ impl Log {
             && let Some(old) = self.entries.remove(index)
         {
             entry.count += old.count;
+            (entry.id, entry.created_ms) = (old.id, old.created_ms);
+        } else {
+            entry.id = self.next_id;
+            self.next_id += 1;
         }
         self.entries.push_front(entry);
         self.entries.truncate(max);
@@ -123,6 +132,8 @@ mod tests {
 
     fn entry(object: &str, time_ms: u64) -> LogEntry {
         LogEntry {
+            id: 0,
+            created_ms: time_ms,
             count: 1,
             reason: Reason::Key,
             context: Context::TopLevel,

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::leading;
 use super::perform::perform;
 use super::time_limit::{request_bytes, time_limit};
+use super::weighing::note_relayed;
 use crate::cluster::replication::routes::is_available;
 use crate::cluster::replication::{Barrier, ReadKey, Replication};
 use crate::cluster::topology;
@@ -82,8 +83,10 @@ pub async fn conclude(
         let withheld = forward.withheld;
         let reply = match forward.half {
             Half::Ordered => leading::complete(node, origin, &mut forward, &mut deadline).await,
-            Half::Merging => Box::pin(complete(node, origin, forward, deadline)).await,
+            Half::Merging => Box::pin(complete(node, origin, &mut forward, deadline)).await,
         };
+        let request = forward.request.request();
+        note_relayed((node, &node.config.load()), origin, request, reply.len());
         if !withheld {
             edits.push((at..at, reply));
         }
@@ -249,7 +252,7 @@ fn sent_on(origin: &Origin, deadline: Instant) -> Session {
 async fn complete(
     node: &Arc<Node>,
     origin: &Origin,
-    mut forward: Forward,
+    forward: &mut Forward,
     deadline: Instant,
 ) -> Vec<u8> {
     let answer = loop {
@@ -270,7 +273,7 @@ async fn complete(
     match answer {
         // Nothing was done. Either the other node uses newer routes, which this one learns soon; or it was
         // disconnected, and has not found the other replicas again.
-        Ok(reply) if origin.tries < TRIES_MAX && is_passing(node, origin, &forward, &reply) => {
+        Ok(reply) if origin.tries < TRIES_MAX && is_passing(node, origin, forward, &reply) => {
             tokio::time::sleep(RETRY_AFTER).await;
             let mut session = sent_on(origin, deadline);
             Box::pin(perform(node, &mut session, &forward.request)).await
@@ -279,7 +282,7 @@ async fn complete(
         Err(CallError::Send(SendError::TooLarge)) => error(origin.resp, TOO_LARGE),
         Err(CallError::Send(reason)) => {
             if origin.tries >= TRIES_MAX || Instant::now() >= deadline {
-                return error(origin.resp, not_sent(&forward));
+                return error(origin.resp, not_sent(forward));
             }
             // The other node has done nothing, so it is safe to retry.
             let pause = async {

@@ -15,7 +15,7 @@ use super::delay::Delay;
 use super::dispatch::{Routed, route, subject_of};
 use super::error::CommandError;
 use super::prefetching::Prepared;
-use super::record::{Pending, finish, show_script};
+use super::record::{Pending, finish, finish_forwarded, show_script};
 use super::routing::{Way, is_write};
 use super::run::run;
 use super::scripts;
@@ -184,7 +184,8 @@ pub fn execute_prepared(
         Ok(None) => {}
         Ok(Some(reply)) => {
             out.truncate(start);
-            return defer(node, session, command, request, batch, reply);
+            let pending = defer(node, session, command, request, batch, reply);
+            return Outcome::Deferred(pending.executed_here(node, request, batch));
         }
         Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
             out.truncate(start);
@@ -222,7 +223,7 @@ pub fn execute_prepared(
     if spec.flags.contains(Flags::ADMIN) {
         batch.refresh_settings(node);
     }
-    finish(node, session, command, request, batch);
+    finish(node, session, command, request, batch, out.len() - start);
     if session.end_command() {
         out.truncate(start);
         session.outstanding.withhold_from(start);
@@ -280,7 +281,7 @@ fn execute_elsewhere(
     match way {
         Way::Forward(_, peer) if command.spec.flags.contains(Flags::BLOCKING) => {
             let reply = blocking::elsewhere(node, session, request, peer, batch.epoch());
-            defer(node, session, command, request, batch, reply)
+            Outcome::Deferred(defer(node, session, command, request, batch, reply))
         }
         Way::Forward(partition, peer) => {
             let spec = command.spec;
@@ -332,14 +333,14 @@ fn execute_elsewhere(
             if let Handler::Script(_) = spec.handler {
                 show_script(node, session, spec, request);
             }
-            finish(node, session, command, request, batch);
+            finish_forwarded(node, session, command, request, batch);
             if session.end_command() {
                 session.outstanding.withhold_from(at);
             }
             Outcome::Replied
         }
         Way::Parts | Way::Here(..) => match spanning::parts(node, session, command.spec, request) {
-            Ok(reply) => defer(node, session, command, request, batch, reply),
+            Ok(reply) => Outcome::Deferred(defer(node, session, command, request, batch, reply)),
             Err(error) => reject(node, session, Some(command), &error, out),
         },
     }
@@ -352,13 +353,11 @@ fn defer(
     request: Request<'_>,
     batch: &mut Batch,
     reply: Deferred,
-) -> Outcome {
+) -> Pending {
     let withheld = session.end_command();
     let began = batch.ticks;
     batch.ticks = node.ticks.raw();
-    Outcome::Deferred(Pending::new(
-        node, reply, command, request, session, began, withheld,
-    ))
+    Pending::new(node, reply, command, request, session, began, withheld)
 }
 
 /// Notes the conditions that the reply just written waits for.

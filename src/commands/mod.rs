@@ -26,6 +26,7 @@ mod functions;
 mod geo;
 mod hashes;
 mod help;
+mod hot_keys;
 mod hyperloglog;
 mod info;
 mod keys;
@@ -68,6 +69,7 @@ mod transactions;
 mod unit;
 mod value;
 mod wait;
+mod weighing;
 mod whole_partitions;
 
 pub(crate) use acl::{admit as check_rights, log_in};

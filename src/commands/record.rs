@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::Request;
+use coterie_protocol::{OwnedRequest, Request};
 
 use super::call::Deferred;
 use super::execute::Batch;
 use super::redaction::redacted;
 use super::spec::{CommandSpec, Flags};
 use super::table::Command;
+use super::weighing;
 use crate::commands::session::Session;
 use crate::config::Config;
 use crate::node::Node;
@@ -20,7 +21,7 @@ use crate::node::slowlog::shorten;
 /// Address that `MONITOR` shows for commands called by scripts.
 const SCRIPT: &str = "lua";
 
-/// Records a command that was just executed.
+/// Records a command that this node has just executed.
 #[inline]
 pub(super) fn finish(
     node: &Node,
@@ -28,13 +29,34 @@ pub(super) fn finish(
     command: &Command,
     request: Request<'_>,
     batch: &mut Batch,
+    reply_bytes: usize,
 ) {
-    keep(node, session, command, request, batch);
+    let nanoseconds = keep(node, session, command, request, batch);
+    let (server, call) = ((node, &*batch.config), (command.spec, request));
+    weighing::note_sizes(server, &session.origin, call, Some(reply_bytes));
+    if weighing::is_load_counted(node, &batch.config) {
+        weighing::count_load(server, call, nanoseconds, reply_bytes);
+    }
     let address = &session.origin.client.address;
     show_to_monitors(node, session, address, command.spec, request);
 }
 
-/// Records a command that a script has called.
+/// Records a command that was just sent to another node, which counts its load.
+pub(super) fn finish_forwarded(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+) {
+    keep(node, session, command, request, batch);
+    let call = (command.spec, request);
+    weighing::note_sizes((node, &batch.config), &session.origin, call, None);
+    let address = &session.origin.client.address;
+    show_to_monitors(node, session, address, command.spec, request);
+}
+
+/// Records a command that a script has called. Its load counts as that of the script.
 pub(super) fn finish_in_script(
     node: &Node,
     session: &Session,
@@ -46,6 +68,7 @@ pub(super) fn finish_in_script(
     show_to_monitors(node, session, SCRIPT, command.spec, request);
 }
 
+/// Returns the duration of the command in nanoseconds.
 #[inline]
 fn keep(
     node: &Node,
@@ -53,7 +76,7 @@ fn keep(
     command: &Command,
     request: Request<'_>,
     batch: &mut Batch,
-) {
+) -> u64 {
     let now = node.ticks.raw();
     let nanoseconds = node.ticks.delta_as_nanos(batch.ticks, now);
     batch.ticks = now;
@@ -75,6 +98,7 @@ fn keep(
             arguments,
         );
     }
+    nanoseconds
 }
 
 /// Returns whether a command belongs in the slow log or the latency monitor.
@@ -105,6 +129,7 @@ fn note_slow(
 ) {
     let config = node.config.load();
     if is_for_slow_log(&config, spec, microseconds) {
+        node.statistics.slow_commands.add(microseconds);
         let max = config.slowlog_max_len as usize;
         node.slow_log
             .push(arguments(), microseconds, now_ms, client, max);
@@ -166,6 +191,10 @@ pub struct Pending {
     /// commands that never wait for data.
     worked: Option<u64>,
     withheld: bool,
+    /// Whether a large reply enters `COMMANDLOG`.
+    is_logged: bool,
+    /// The request, if the load of its keys is to be counted.
+    counted: Option<Box<OwnedRequest>>,
 }
 
 impl Pending {
@@ -181,6 +210,8 @@ impl Pending {
     ) -> Self {
         let address = &session.origin.client.address;
         show_to_monitors(node, session, address, command.spec, request);
+        let call = (command.spec, request);
+        weighing::note_sizes((node, &node.config.load()), &session.origin, call, None);
         let waits = command.spec.flags.contains(Flags::BLOCKING);
         let worked = waits.then(|| node.ticks.delta_as_nanos(began, node.ticks.raw()));
         Pending {
@@ -191,7 +222,22 @@ impl Pending {
             began,
             worked,
             withheld,
+            is_logged: weighing::is_logged(&session.origin, command.spec),
+            counted: None,
         }
+    }
+
+    /// Notes that this node executes the command, and so counts its load.
+    pub(super) fn executed_here(
+        mut self,
+        node: &Node,
+        request: Request<'_>,
+        batch: &Batch,
+    ) -> Self {
+        if weighing::is_load_counted(node, &batch.config) {
+            self.counted = Some(Box::new(request.into()));
+        }
+        self
     }
 
     /// Returns whether the command waits for data. It must not be served if its client disconnects meanwhile.
@@ -217,6 +263,13 @@ impl Pending {
             counters.durations.record(nanoseconds);
         }
         let (spec, microseconds) = (self.command.spec, nanoseconds / 1000);
+        if self.is_logged && weighing::is_large_reply(&config, reply.len()) {
+            weighing::note_large_reply(node, &self.client, self.arguments.clone(), reply.len());
+        }
+        if let Some(request) = &self.counted {
+            let (call, worked) = ((spec, request.request()), self.worked.unwrap_or(0));
+            weighing::count_load((node, &config), call, worked, reply.len());
+        }
         if is_slow(&config, spec, microseconds) {
             let arguments = || self.arguments;
             note_slow(

@@ -292,9 +292,9 @@ impl<'u> Unit<'u> {
             .begin_command(!self.session.origin.no_touch, later_bytes);
         self.is_wide |= self.session.origin.database != self.database;
         let result = self.handle(command.spec, request, out);
-        let finish = match to_end {
-            Some(_) => finish_in_script,
-            None => finish,
+        let finish = |node: &Node, session: &Session, batch: &mut Batch, bytes| match to_end {
+            Some(_) => finish_in_script(node, session, command, request, batch),
+            None => finish(node, session, command, request, batch, bytes),
         };
         let Unit {
             node,
@@ -314,7 +314,7 @@ impl<'u> Unit<'u> {
                 };
                 if let Some(reply) = now {
                     out.extend_from_slice(&reply);
-                    finish(node, session, command, request, batch);
+                    finish(node, session, batch, reply.len());
                     return Ok(());
                 }
                 let began = batch.ticks;
@@ -338,7 +338,7 @@ impl<'u> Unit<'u> {
         if command.spec.flags.contains(Flags::ADMIN) {
             batch.refresh_settings(node);
         }
-        finish(node, session, command, request, batch);
+        finish(node, session, batch, out.len() - start);
         Ok(())
     }
 
@@ -367,7 +367,8 @@ impl<'u> Unit<'u> {
                 write_error(self.node, self.session.origin.resp, &error, out);
             }
         }
-        finish(self.node, self.session, command, request, self.batch);
+        let bytes = out.len() - start;
+        finish(self.node, self.session, command, request, self.batch, bytes);
         Ok(())
     }
 

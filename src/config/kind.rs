@@ -34,6 +34,8 @@ pub(super) enum Kind {
     Ip,
     /// Letters, digits, hyphens and dots, or nothing.
     Hostname,
+    /// Three numbers up to 255, separated by dots.
+    Version,
     /// `HOST:PORT` words separated by spaces.
     Endpoints,
     /// `majority`, `all` or a number from 1.
@@ -137,6 +139,7 @@ impl Kind {
             Kind::Obsolete => "anything".to_owned(),
             Kind::Text | Kind::Hidden | Kind::File => "text".to_owned(),
             Kind::Ip => "an IP address, or nothing".to_owned(),
+            Kind::Version => "a version such as 7.4.0".to_owned(),
             Kind::Hostname => "a host name, or nothing".to_owned(),
             Kind::Endpoints => "a list of HOST:PORT".to_owned(),
             Kind::Quorum => "majority, all or a number from 1".to_owned(),
@@ -164,6 +167,7 @@ impl Kind {
                 | Kind::File
                 | Kind::Ip
                 | Kind::Hostname
+                | Kind::Version
                 | Kind::List
                 | Kind::Lines
                 | Kind::Renames

@@ -9,6 +9,7 @@ use super::values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, Field, LogFormat, LogLevel,
     MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret, Supervisor,
 };
+use crate::lua::RedisVersion;
 use crate::store::events::EventClasses;
 use coterie_protocol::quorum::Quorum;
 
@@ -346,9 +347,23 @@ parameters! {
         /// Form of the log messages: lines for people, or one JSON object a line.
         log_format: LogFormat = "text", Kind::Keyword(LogFormat::WORDS), AtStart;
         /// Microseconds above which a command enters the slow log; 0 logs every command, -1 none.
-        slowlog_log_slower_than: i64 = "10000", integer(-1, i64::MAX), Live;
+        slowlog_log_slower_than: i64 = "10000", integer(-1, i64::MAX), Live,
+            Alias { name: "commandlog-execution-slower-than", spellings: &[] };
         /// Number of commands that the slow log keeps.
-        slowlog_max_len: u64 = "128", integer(0, i64::MAX), Live;
+        slowlog_max_len: u64 = "128", integer(0, i64::MAX), Live,
+            Alias { name: "commandlog-slow-execution-max-len", spellings: &[] };
+        /// Bytes from which a request enters COMMANDLOG; 0 logs every request, -1 none.
+        commandlog_request_larger_than: i64 = "1048576", integer(-1, i64::MAX), Live;
+        /// Number of large requests that COMMANDLOG keeps.
+        commandlog_large_request_max_len: u64 = "128", integer(0, i64::MAX), Live;
+        /// Bytes from which a reply enters COMMANDLOG; 0 logs every reply, -1 none.
+        commandlog_reply_larger_than: i64 = "1048576", integer(-1, i64::MAX), Live;
+        /// Number of large replies that COMMANDLOG keeps.
+        commandlog_large_reply_max_len: u64 = "128", integer(0, i64::MAX), Live;
+        /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS).
+        cluster_slot_stats_enabled: bool = "no", Kind::Bool, Live;
+        /// Version of Redis that INFO, HELLO and scripts report. It changes no behaviour.
+        redis_version: RedisVersion = "8.2.3", Kind::Version, Live;
         /// Milliseconds after which a script counts as running for too long: other clients get BUSY, and SCRIPT KILL
         /// stops it. After twice that time it is stopped.
         lua_time_limit: u64 = "5000", integer(1, 86_400_000), ClusterWide,

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::error::ValueError;
 use super::kind::{Kind, parse_memory};
+use crate::lua::RedisVersion;
 use crate::store::events::EventClasses;
 use crate::text::split_quoted;
 use crate::wal;
@@ -119,6 +120,16 @@ impl Field for Option<IpAddr> {
 
     fn to_text(&self, _kind: &Kind) -> String {
         self.map(|address| address.to_string()).unwrap_or_default()
+    }
+}
+
+impl Field for RedisVersion {
+    fn parse(_kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
+        RedisVersion::parse(text).ok_or(ValueError::NOT_A_VERSION)
+    }
+
+    fn to_text(&self, _kind: &Kind) -> String {
+        self.to_string()
     }
 }
 

@@ -146,6 +146,16 @@ impl Interpreter {
         })
     }
 
+    /// Shows scripts the version of Redis that is in force.
+    ///
+    /// # Errors
+    /// There is not enough memory.
+    pub fn refresh_version(&self) -> Result<(), String> {
+        self.sandbox
+            .refresh_version()
+            .map_err(|error| error.to_string())
+    }
+
     /// Whether the interpreter must be discarded: a script was stopped or has left it with too much memory in
     /// use.
     pub fn is_spent(&self) -> bool {

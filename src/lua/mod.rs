@@ -19,10 +19,11 @@ pub mod scripts;
 mod tests;
 mod usage;
 mod value;
+mod version;
 mod watch;
 
 pub use interpreter::{Digest, Ended, Host, Interpreter, LogLevel, Run, digest_of};
 pub use library::{BAD_NAME, LoadError, Registered, is_name};
-pub use sandbox::REDIS_VERSION;
 pub use usage::interpreter_bytes;
+pub use version::{REDIS_VERSION, RedisVersion};
 pub use watch::MayGoOn;

@@ -188,7 +188,6 @@ function redis.debug() end
 
 redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 2, 3
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
-redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = host.version, host.version_number
 globals.redis = redis
 
 -- The table `redis` that libraries see while they are loaded.
@@ -199,6 +198,13 @@ for name, value in next, redis do
     end
 end
 redis.register_function = nil
+
+local versioned = { redis, loading }
+local function set_version(text, number)
+    for i = 1, #versioned do
+        versioned[i].REDIS_VERSION, versioned[i].REDIS_VERSION_NUM = text, number
+    end
+end
 
 -- Iterators and functions with callbacks are implemented in Lua, so that errors of a callback pass through unchanged.
 local next_match = host.next_match
@@ -424,4 +430,4 @@ local function run(script, keys, arguments)
     end, failed)
 end
 
-return sandbox, run, library_globals, set_loading
+return sandbox, run, library_globals, set_loading, set_version

@@ -8,18 +8,16 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, V
 use super::door::{self, CLOSED, Door};
 use super::error::{self, Raised};
 use super::random::Random;
+use super::version::RedisVersion;
 use super::watch::{MEMORY_BYTES_MAX, Watch};
 use super::{garbage, guards, libraries};
 
 /// Number of instructions between two checks of the time. It is low since a single instruction may copy or
 /// compare all memory.
 const INSTRUCTIONS_PER_LOOK: u32 = 1_000;
-/// Version of Redis that scripts see.
-pub const REDIS_VERSION: &str = "7.0.15";
-const REDIS_VERSION_NUMBER: u32 = 0x0007_000f;
 
 /// Return values of `prelude.lua`.
-type Prelude = (Table, Function, Table, Function);
+type Prelude = (Table, Function, Table, Function, Function);
 
 /// A Lua interpreter that is prepared for scripts.
 pub(super) struct Sandbox {
@@ -32,6 +30,9 @@ pub(super) struct Sandbox {
     pub library_globals: Table,
     /// … most of which are hidden while a library is loaded: takes whether one is.
     pub set_loading: Function,
+    /// Takes the version of Redis that scripts see, as a text and as a number.
+    set_version: Function,
+    version: Cell<Option<RedisVersion>>,
     /// Connects the running script to the server.
     pub door: Rc<Door>,
     pub watch: Watch,
@@ -60,7 +61,7 @@ impl Sandbox {
         guards::install(&lua, &globals, &proxies, &host.raw_get("look")?)?;
         host.raw_set("proxies", proxies)?;
         define_server(&lua, &host, &door)?;
-        let (sandbox, run, library_globals, set_loading): Prelude = lua
+        let (sandbox, run, library_globals, set_loading, set_version): Prelude = lua
             .load(include_str!("prelude.lua"))
             .set_name("=redis")
             .call((globals.clone(), host))?;
@@ -70,15 +71,33 @@ impl Sandbox {
             HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_LOOK),
             move |_, _| watched.look().map(|()| VmState::Continue),
         )?;
-        Ok(Sandbox {
+        let sandbox = Sandbox {
             lua,
             globals,
             run,
             library_globals,
             set_loading,
+            set_version,
+            version: Cell::new(None),
             door,
             watch,
-        })
+        };
+        sandbox.refresh_version()?;
+        Ok(sandbox)
+    }
+
+    /// Shows scripts the version of Redis that is in force.
+    ///
+    /// # Errors
+    /// There is not enough memory.
+    pub fn refresh_version(&self) -> mlua::Result<()> {
+        let version = RedisVersion::in_scripts();
+        if self.version.get() != Some(version) {
+            self.set_version
+                .call::<()>((version.to_string(), version.number()))?;
+            self.version.set(Some(version));
+        }
+        Ok(())
     }
 }
 
@@ -104,8 +123,6 @@ fn define_host(lua: &Lua, host: &Table, watch: &Watch) -> mlua::Result<()> {
     let watched = watch.clone();
     let is_stopped = lua.create_function(move |_, ()| Ok(watched.is_stopped()))?;
     host.raw_set("is_stopped", is_stopped)?;
-    host.raw_set("version", REDIS_VERSION)?;
-    host.raw_set("version_number", REDIS_VERSION_NUMBER)?;
     host.raw_set("failed", lua.create_function(error::failed)?)?;
     host.raw_set("caught", lua.create_function(error::caught)?)?;
     host.raw_set("handled", lua.create_function(error::handled)?)?;

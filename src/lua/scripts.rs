@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
@@ -22,6 +22,7 @@ pub struct Scripts {
     /// Number of running scripts that have exceeded their time limit.
     late: AtomicUsize,
     killed: AtomicBool,
+    evicted: AtomicU64,
 }
 
 #[derive(Default)]
@@ -71,6 +72,7 @@ impl Scripts {
                     .and_then(|oldest| texts.remove(&oldest))
             {
                 *bytes -= text.len();
+                self.evicted.fetch_add(1, Ordering::Relaxed);
             }
         }
         text
@@ -85,6 +87,11 @@ impl Scripts {
     pub fn usage(&self) -> (usize, usize) {
         let known = self.known.lock();
         (known.texts.len(), known.bytes)
+    }
+
+    /// Number of scripts that have left the cache to make room, since the start.
+    pub fn evicted(&self) -> u64 {
+        self.evicted.load(Ordering::Relaxed)
     }
 
     /// Starts to watch a script, which counts as slow after `limit`.

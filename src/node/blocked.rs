@@ -186,6 +186,14 @@ impl BlockedClients {
         tables.waiters.values().filter(waits_here).count()
     }
 
+    /// Returns the number of different keys that clients wait for.
+    pub fn key_count(&self) -> usize {
+        let waiters: Vec<_> = self.tables.lock().waiters.values().cloned().collect();
+        let interests = waiters.iter().map(|waiter| &waiter.interest);
+        let keys = interests.flat_map(|it| it.keys.iter().map(|key| (it.origin.database, key)));
+        keys.collect::<std::collections::BTreeSet<_>>().len()
+    }
+
     /// Ends a client's waiting. Returns whether it was waiting.
     pub fn unblock(&self, client: u64, end: End) -> bool {
         let waiter = {

@@ -6,6 +6,7 @@ pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
 pub mod latency;
+pub mod load;
 pub mod long_commands;
 pub(crate) mod memory;
 pub(crate) mod monitor;
@@ -13,6 +14,7 @@ mod notify;
 pub mod origin;
 pub mod outstanding;
 pub(crate) mod pause;
+pub(crate) mod processor;
 pub mod pubsub;
 pub mod rates;
 pub(crate) mod slowlog;
@@ -141,6 +143,14 @@ pub struct Node {
     pub tracking: Tracking,
     /// `SLOWLOG`.
     pub slow_log: SlowLog,
+    /// `COMMANDLOG` of large requests.
+    pub large_requests: SlowLog,
+    /// `COMMANDLOG` of large replies.
+    pub large_replies: SlowLog,
+    /// `HOTKEYS`.
+    pub hot_keys: load::HotKeys,
+    /// `CLUSTER SLOT-STATS`.
+    pub slot_loads: load::SlotLoads,
     /// `LATENCY`.
     pub latency: LatencyMonitor,
     /// Clock that measures the durations of commands.
@@ -155,6 +165,8 @@ pub struct Node {
     pub threads: AtomicUsize,
     /// Highest memory use seen, in bytes.
     pub peak_bytes: AtomicUsize,
+    /// Time of that use, Unix milliseconds.
+    pub peak_ms: AtomicU64,
     /// Lowest memory use besides the data seen so far, in bytes: what an idle server needs.
     pub idle_bytes: AtomicUsize,
     /// Whether expired keys are removed before a client asks for them (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -207,6 +219,7 @@ impl Node {
         let run_id: String = (0..40)
             .map(|_| char::from(b"0123456789abcdef"[rand::random_range(0..16)]))
             .collect();
+        config.redis_version.show_to_scripts();
         let node = Arc::new(Node {
             blocked: BlockedClients::new(engine.waited_keys().clone()),
             engine: engine.into(),
@@ -230,6 +243,10 @@ impl Node {
             tracking: Tracking::default(),
             watching: Mutex::new(()),
             slow_log: SlowLog::default(),
+            large_requests: SlowLog::default(),
+            large_replies: SlowLog::default(),
+            hot_keys: load::HotKeys::default(),
+            slot_loads: load::SlotLoads::default(),
             latency: LatencyMonitor::default(),
             ticks: quanta::Clock::new(),
             run_id,
@@ -238,6 +255,7 @@ impl Node {
             port: AtomicU64::new(0),
             threads: AtomicUsize::new(0),
             peak_bytes: AtomicUsize::new(0),
+            peak_ms: AtomicU64::new(0),
             idle_bytes: AtomicUsize::new(usize::MAX),
             active_expire: AtomicBool::new(true),
             checkpoint_scheduled: AtomicBool::new(false),
@@ -430,6 +448,7 @@ impl Node {
                 (self.engine.log()).set_durability(crate::config::log_durability(config.durability))
             }
         }
+        config.redis_version.show_to_scripts();
         self.engine.count_uses(uses_counted(&config));
         self.set_overhead(self.overhead(memory::allocated_bytes()));
         // In a cluster, the new password comes with the agreed default user.
@@ -565,6 +584,9 @@ impl Node {
         let peak = self
             .peak_bytes
             .fetch_max(allocated_bytes, Ordering::Relaxed);
+        if allocated_bytes > peak {
+            self.peak_ms.store(self.now_ms(), Ordering::Relaxed);
+        }
         let least = self.idle_bytes.fetch_min(idle, Ordering::Relaxed);
         (peak.max(allocated_bytes), least.min(idle))
     }

@@ -1,4 +1,4 @@
-//! `SLOWLOG`: the latest commands that took long.
+//! `SLOWLOG` and `COMMANDLOG`: the latest commands that took long, or were large.
 
 use std::collections::VecDeque;
 
@@ -17,7 +17,7 @@ pub struct SlowCommand {
     pub id: u64,
     /// Unix seconds.
     pub at: u64,
-    /// How long it took, in microseconds.
+    /// How long it took, in microseconds. In the logs of large requests and replies: their size in bytes.
     pub microseconds: u64,
     /// Its arguments, shortened as Redis does.
     pub arguments: Vec<Vec<u8>>,

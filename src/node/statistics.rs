@@ -69,12 +69,36 @@ impl Spell {
 pub struct Baseline {
     /// Number of expired keys.
     pub expired: u64,
+    /// Number of expired fields of hashes.
+    pub expired_fields: u64,
+    /// Number of scripts that have left the cache to make room.
+    pub evicted_scripts: u64,
     /// Number of large values and databases freed in the background.
     pub reclaimed: u64,
     /// Bytes received from other nodes.
     pub link_input: u64,
     /// Bytes sent to other nodes.
     pub link_output: u64,
+}
+
+/// Totals of the commands that have entered the slow log.
+#[derive(Default)]
+pub struct SlowCommands {
+    /// Their number.
+    pub count: AtomicU64,
+    /// Their durations together, in microseconds.
+    pub microseconds: AtomicU64,
+    /// The longest duration, in microseconds.
+    pub microseconds_max: AtomicU64,
+}
+
+impl SlowCommands {
+    /// Counts a command.
+    pub fn add(&self, microseconds: u64) {
+        self.count.fetch_add(1, Relaxed);
+        self.microseconds.fetch_add(microseconds, Relaxed);
+        self.microseconds_max.fetch_max(microseconds, Relaxed);
+    }
 }
 
 /// Counters of one command.
@@ -231,6 +255,14 @@ pub struct Statistics {
     pub error_replies: AtomicU64,
     /// Number of connections closed because of protocol errors or exceeded query buffers.
     pub protocol_errors: AtomicU64,
+    /// Number of connections closed because of `client-query-buffer-limit`.
+    pub query_limit_closings: AtomicU64,
+    /// Number of connections closed because of `client-output-buffer-limit`.
+    pub output_limit_closings: AtomicU64,
+    /// Number of denied requests, by their [`Reason`](crate::acl::log::Reason).
+    pub denied: [AtomicU64; 4],
+    /// Totals of the slow log.
+    pub slow_commands: SlowCommands,
     /// Number of error replies by error code, the first word.
     pub errors: Mutex<std::collections::BTreeMap<String, u64>>,
     /// Growth rates of some of these counters.
@@ -264,6 +296,10 @@ impl Statistics {
             evicted_clients: zero(),
             error_replies: zero(),
             protocol_errors: zero(),
+            query_limit_closings: zero(),
+            output_limit_closings: zero(),
+            denied: Default::default(),
+            slow_commands: SlowCommands::default(),
             errors: Mutex::default(),
             rates: Rates::default(),
         }
@@ -326,8 +362,14 @@ impl Statistics {
             &self.reads,
             &self.writes,
             &self.expiry_caps,
+            &self.query_limit_closings,
+            &self.output_limit_closings,
+            &self.slow_commands.count,
+            &self.slow_commands.microseconds,
+            &self.slow_commands.microseconds_max,
         ];
-        all.iter().for_each(|counter| counter.store(0, Relaxed));
+        let all = all.into_iter().chain(&self.denied);
+        all.for_each(|counter| counter.store(0, Relaxed));
         *self.baseline.lock() = baseline;
         *self.memory_exceeded.lock() = Spell::default();
         self.errors.lock().clear();

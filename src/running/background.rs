@@ -87,6 +87,7 @@ pub async fn sample(node: Arc<Node>) {
         statistics.rates.link_input.sample(received, elapsed);
         statistics.rates.link_output.sample(sent, elapsed);
         node.note_memory(memory::allocated_bytes());
+        node.hot_keys.stop_if_due(node.now_ms());
     }
 }
 

@@ -79,6 +79,10 @@ impl Registered {
 
 impl Drop for Registered {
     fn drop(&mut self) {
+        if self.client.is_too_slow.load(Relaxed) {
+            let statistics = &self.node.statistics;
+            statistics.output_limit_closings.fetch_add(1, Relaxed);
+        }
         self.node.clients.remove(self.client.id);
     }
 }

@@ -428,9 +428,17 @@ impl<S: Stream> Connection<S> {
             return Ok(());
         }
         let limits = self.node.config.load().client_output_buffer_limit.normal;
-        self.output.send(&mut self.stream, &limits).await?;
+        let sent = self.output.send(&mut self.stream, &limits).await;
+        sent.inspect_err(|error| self.note_limit(error))?;
         self.count_sent(unsent);
         Ok(())
+    }
+
+    /// Marks the client if an error comes from `client-output-buffer-limit`.
+    fn note_limit(&self, error: &std::io::Error) {
+        if error.kind() == std::io::ErrorKind::QuotaExceeded {
+            self.session.origin.client.is_too_slow.store(true, Relaxed);
+        }
     }
 
     /// Appends messages from the outbox to the replies so far; only some of them if there are many.
@@ -456,6 +464,10 @@ impl<S: Stream> Connection<S> {
     async fn fill(&mut self) -> Result<(), End> {
         let query_limit = self.node.config.load().client_query_buffer_limit;
         if (self.input.len() + self.session.queued_bytes()) as u64 > query_limit {
+            self.node
+                .statistics
+                .query_limit_closings
+                .fetch_add(1, Relaxed);
             self.node.statistics.protocol_errors.fetch_add(1, Relaxed);
             tracing::warn!(
                 client = self.session.origin.client.id,
@@ -540,7 +552,9 @@ impl<S: Stream> Connection<S> {
             Some(deadline) => match timeout_at(deadline, progress).await {
                 Ok(read) => Ok(read?),
                 Err(_) if self.output.unsent() as u64 > limits.soft => {
-                    Err(over_limit("soft").into())
+                    let error = over_limit("soft");
+                    self.note_limit(&error);
+                    Err(error.into())
                 }
                 // The client has read enough in time.
                 Err(_) => Ok(Some(poll_fn(|context| self.poll_read(context)).await?)),

@@ -107,9 +107,10 @@ impl Output {
 
 /// Returns the error for a client that is disconnected because of a limit.
 pub fn over_limit(which: &str) -> io::Error {
-    io::Error::other(format!(
-        "unsent replies exceed the {which} client-output-buffer-limit"
-    ))
+    io::Error::new(
+        io::ErrorKind::QuotaExceeded,
+        format!("unsent replies exceed the {which} client-output-buffer-limit"),
+    )
 }
 
 #[cfg(test)]

@@ -222,6 +222,11 @@ impl Keyspace {
             .change(hash, field, |hash| times_of(hash)?.field);
     }
 
+    /// Number of hashes with expiring fields.
+    pub fn lapsing_len(&self) -> usize {
+        self.lapsing.len()
+    }
+
     /// Whether any hash has expiring fields.
     pub fn has_lapsing(&self) -> bool {
         self.lapsing.len() > 0

@@ -35,7 +35,6 @@ const SAME: &[&str] = &[
     "CLUSTER SLAVES nosuch",
     "CLUSTER COUNT-FAILURE-REPORTS nosuch",
     "CLUSTER NOSUCH",
-    "CLUSTER MYSHARDID",
     "CLUSTER",
     "CLUSTER MEET a",
     "CLUSTER ADDSLOTS",
@@ -68,7 +67,8 @@ const SAME: &[&str] = &[
     "INFO cluster",
 ];
 
-fn start(program: Program) -> Server {
+/// Starts a cluster of one node.
+pub fn start(program: Program) -> Server {
     let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|listener| listener.local_addr());
     let port = port.expect("a free port").port();
     let server = Server::start(

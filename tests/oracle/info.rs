@@ -97,7 +97,7 @@ fn every_field_of_the_oracle_is_there() {
     report(&differences);
 }
 
-/// `HELLO` describes the server as the oracle does, except for the connection's id and all but the major version.
+/// `HELLO` describes the server as the oracle does, except for the connection's id and the version.
 #[test]
 fn hello_fields() {
     let (subject, oracle) = (Server::subject(), Server::oracle());
@@ -111,8 +111,7 @@ fn hello_fields() {
             let fields = reply.items();
             let pairs = fields.chunks_exact(2).map(|pair| {
                 let value = match pair[0].text().as_str() {
-                    "id" => pair[1].kind().to_owned(),
-                    "version" => pair[1].text().chars().take(2).collect(),
+                    "id" | "version" => pair[1].kind().to_owned(),
                     _ => pair[1].to_string(),
                 };
                 (pair[0].text(), value)

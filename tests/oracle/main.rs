@@ -13,6 +13,8 @@ mod generated;
 mod hashes;
 mod info;
 mod intended;
+mod later_info;
+mod load;
 mod long_collections;
 mod mutated;
 mod newer_data;

@@ -250,11 +250,13 @@ fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context)
     let mut client = describe(session, request, now_ms);
     client.truncate(client.trim_end().len());
     LogEntry {
+        id: 0,
         count: 1,
         reason: Reason::Command,
         context,
         object: Vec::new(),
         username: name.unwrap_or_default(),
+        created_ms: now_ms,
         time_ms: now_ms,
         client,
     }
@@ -263,5 +265,7 @@ fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context)
 fn keep(node: &Node, entry: LogEntry) {
     let max = node.config.load().acllog_max_len;
     let max = usize::try_from(max).unwrap_or(usize::MAX);
+    let denied = &node.statistics.denied[entry.reason as usize];
+    denied.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     node.acl.log.lock().add(entry, max);
 }

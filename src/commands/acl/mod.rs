@@ -107,7 +107,7 @@ fn log(call: &mut Control<'_, '_>) -> CommandResult {
     call.reply.array(entries.len());
     let reply = &mut *call.reply;
     for entry in entries {
-        reply.map(7);
+        reply.map(10);
         reply.bulk(b"count");
         reply.integer(entry.count as i64);
         for (name, value) in [
@@ -124,6 +124,14 @@ fn log(call: &mut Control<'_, '_>) -> CommandResult {
         reply.double(age_ms as f64 / 1000.0);
         reply.bulk(b"client-info");
         reply.bulk(entry.client.as_bytes());
+        for (name, value) in [
+            ("entry-id", entry.id),
+            ("timestamp-created", entry.created_ms),
+            ("timestamp-last-updated", entry.time_ms),
+        ] {
+            reply.bulk(name.as_bytes());
+            reply.integer(value as i64);
+        }
     }
     Ok(())
 }

@@ -66,11 +66,11 @@ fn slot(number: i64) -> Option<Slot> {
     u16::try_from(number).ok().and_then(Slot::new)
 }
 
-/// An iteration over the keys of a slot in one database.
-struct Walk {
+/// An iteration over the keys of a slot, or of a whole partition, in one database.
+pub(super) struct Walk {
     partition: PartitionId,
     database: DatabaseId,
-    slot: Slot,
+    slot: Option<Slot>,
     now_ms: u64,
 }
 
@@ -79,13 +79,22 @@ impl Walk {
         Walk {
             partition: call.node.engine.store().layout().partition_of(slot),
             database: call.session.origin.database,
-            slot,
+            slot: Some(slot),
             now_ms: call.now_ms,
         }
     }
 
+    pub(super) fn of_partition(partition: PartitionId, database: DatabaseId, now_ms: u64) -> Self {
+        Walk {
+            partition,
+            database,
+            slot: None,
+            now_ms,
+        }
+    }
+
     /// Visits at most this many keys that are not expired.
-    async fn visit(&self, data: &impl View, most: usize, mut visit: impl FnMut(&Entry)) {
+    pub(super) async fn visit(&self, data: &impl View, most: usize, mut visit: impl FnMut(&Entry)) {
         let (mut left, mut position) = (most, 0);
         let mut began = Instant::now();
         while left > 0 {
@@ -95,7 +104,8 @@ impl Walk {
                     keys.scan(position, STEP, |entry| {
                         let is_there =
                             !entry.is_expired(self.now_ms) && !entry.is_lapsed(self.now_ms);
-                        let is_one = is_there && Slot::of(entry.key()) == self.slot;
+                        let is_one =
+                            is_there && self.slot.is_none_or(|slot| Slot::of(entry.key()) == slot);
                         if is_one && left > 0 {
                             left -= 1;
                             visit(entry);

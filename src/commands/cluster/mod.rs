@@ -6,6 +6,7 @@ mod layout;
 mod nodes;
 mod ranges;
 mod refusal;
+mod slot_stats;
 mod summary;
 mod table;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use super::{CommandError, CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, is_one_of_masters};
 
 pub use layout::Endpoints;
+pub use slot_stats::parse_slot;
 pub use summary::Slots;
 pub use table::COMMANDS;
 
@@ -35,6 +37,8 @@ const HELP: &[&str] = &[
     "    List the connections to other nodes.",
     "MYID",
     "    Tell the id of this node.",
+    "MYSHARDID",
+    "    Tell the id of the shard that this node is the master of.",
     "NODES",
     "    List the members, a line each:",
     "    <id> <ip:port@cport,hostname> <flags> <master> <ping> <pong> <epoch> <link> <slot> ...",
@@ -42,6 +46,9 @@ const HELP: &[&str] = &[
     "    List the members that hold slots which <node-id> is asked for first.",
     "SHARDS",
     "    List the groups of slots with the same replicas, and their nodes.",
+    "SLOT-STATS (SLOTSRANGE <first> <last> | ORDERBY <figure> [LIMIT <count>] [ASC|DESC])",
+    "    Tell KEY-COUNT of the slots that this node is the master of, and with cluster-slot-stats-enabled",
+    "    also CPU-USEC, NETWORK-BYTES-IN and NETWORK-BYTES-OUT.",
     "SLOTS",
     "    List the ranges of slots and their nodes, the one to ask first first.",
 ];
@@ -82,6 +89,14 @@ fn shards(call: &mut Control<'_, '_>) -> CommandResult {
 
 fn my_id(call: &mut Control<'_, '_>) -> CommandResult {
     call.reply.bulk_display(ClusterView::of(call.node).own);
+    Ok(())
+}
+
+/// Every node is the master of a shard of its own, so the shard's id follows from the node's.
+fn my_shard_id(call: &mut Control<'_, '_>) -> CommandResult {
+    let node = ClusterView::of(call.node).own.to_string();
+    call.reply
+        .bulk(crate::lua::digest_of(node.as_bytes()).as_bytes());
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Table of `CLUSTER` and related commands.
 
 use super::refusal::refuse;
+use super::slot_stats::ORDER_ARGUMENTS;
 use crate::commands::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,
 };
@@ -232,6 +233,33 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         Handler::Control(super::my_id),
         "Returns the id of this node.",
     ),
+    CommandSpec {
+        flags: Flags::LOADING.union(PLAIN),
+        docs: Docs {
+            summary: "Returns the id of the shard that this node is the master of.",
+            since: "7.2.0",
+            ..DOCS
+        },
+        ..tells_state("cluster|myshardid", super::my_shard_id, "")
+    },
+    CommandSpec {
+        arity: -4,
+        flags: Flags::LOADING.union(PLAIN),
+        tips: &["nondeterministic_output", "request_policy:all_shards"],
+        docs: Docs {
+            summary: "Returns the keys and the load of the slots that this node is the master of.",
+            since: "8.2.0",
+            complexity: "O(N), N being the number of keys in the partitions of the slots",
+            arguments: SLOT_STATS_ARGUMENTS,
+            ..DOCS
+        },
+        locks: Locks::All,
+        ..tells(
+            "cluster|slot-stats",
+            Handler::Deferred(super::slot_stats::slot_stats),
+            "",
+        )
+    },
     tells_state(
         "cluster|nodes",
         super::nodes,
@@ -331,6 +359,14 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     ),
     refused("cluster|setslot", -4, "3.0.0", SETSLOT_ARGUMENTS),
 ];
+
+const SLOT_STATS_ARGUMENTS: &[Argument] = &[Argument::one_of(
+    "filter",
+    &[
+        SLOT_RANGE.flagged(&[]).after("SLOTSRANGE"),
+        Argument::block("orderby", ORDER_ARGUMENTS).after("ORDERBY"),
+    ],
+)];
 
 const FAILOVER_ARGUMENTS: &[Argument] = &[Argument::one_of(
     "options",

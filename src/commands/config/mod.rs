@@ -96,10 +96,13 @@ fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
     let (link_input, link_output) = call.node.link_bytes();
     call.node.statistics.reset(Baseline {
         expired: totals.expired,
+        expired_fields: totals.expired_fields,
+        evicted_scripts: call.node.scripts.evicted(),
         reclaimed: call.node.engine.reclaimed().1,
         link_input,
         link_output,
     });
+    call.node.slot_loads.reset();
     call.reply.ok();
     Ok(())
 }

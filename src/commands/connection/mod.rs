@@ -9,7 +9,6 @@ use super::acl::authenticate;
 use super::client::{set_name, valid_name};
 use super::{CommandError, CommandResult, Control};
 use crate::acl::DEFAULT_USER;
-use crate::lua::REDIS_VERSION;
 
 pub use table::COMMANDS;
 
@@ -132,7 +131,7 @@ fn greet(call: &mut Control<'_, '_>) {
     reply.bulk(b"server");
     reply.bulk(b"redis");
     reply.bulk(b"version");
-    reply.bulk(REDIS_VERSION.as_bytes());
+    reply.bulk_display(call.node.config.load().redis_version);
     reply.bulk(b"proto");
     reply.integer(match call.session.origin.resp {
         RespVersion::Resp2 => 2,

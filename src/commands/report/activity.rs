@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::totals::Totals;
 use super::value::{Field, Value};
+use crate::acl::log::Reason;
 use crate::commands::table;
 use crate::node::Node;
 use crate::node::pubsub::Topic;
@@ -83,10 +84,45 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
         ),
         count("expired_time_cap_reached_count", &statistics.expiry_caps),
     ];
+    fields.extend(later(node, &totals));
     fields.extend(eviction(node));
     fields.extend(sockets(node));
     fields.extend(links(node));
     fields
+}
+
+/// Returns the counters that came after Redis 7.0.
+#[rustfmt::skip]
+fn later(node: &Node, totals: &Totals) -> Vec<Field> {
+    let statistics = &node.statistics;
+    let before = *statistics.baseline.lock();
+    let slow = &statistics.slow_commands;
+    let count = |name, counter: &AtomicU64| Field::new(name, Value::count(counter.load(Relaxed)));
+    let since = |name, now: u64, then| Field::new(name, Value::count(now.saturating_sub(then)));
+    let denied = |name, reason: Reason| count(name, &statistics.denied[reason as usize]);
+    let milliseconds = |name, microseconds: &AtomicU64| {
+        Field::new(name, Value::Decimal(microseconds.load(Relaxed) as f64 / 1000.0, 2))
+    };
+    vec![
+        since("expired_subkeys", totals.expired_fields, before.expired_fields),
+        since("evicted_scripts", node.scripts.evicted(), before.evicted_scripts),
+        count("client_query_buffer_limit_disconnections", &statistics.query_limit_closings),
+        count("client_output_buffer_limit_disconnections", &statistics.output_limit_closings),
+        count("slowlog_commands_count", &slow.count),
+        milliseconds("slowlog_commands_time_ms_max", &slow.microseconds_max),
+        milliseconds("slowlog_commands_time_ms_sum", &slow.microseconds),
+        denied("acl_access_denied_auth", Reason::Authentication),
+        denied("acl_access_denied_cmd", Reason::Command),
+        denied("acl_access_denied_key", Reason::Key),
+        denied("acl_access_denied_channel", Reason::Channel),
+    ]
+}
+
+/// Returns whether `HOTKEYS` counts; nothing if it has no collection.
+pub(super) fn hot_keys(node: &Node) -> Vec<Field> {
+    let is_active = node.hot_keys.latest().map(|it| Value::flag(it.is_active()));
+    let field = is_active.map(|value| Field::new("hotkeys-tracking-active", value));
+    field.into_iter().collect()
 }
 
 /// Returns how long the use of memory was above its limit.

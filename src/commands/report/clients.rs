@@ -10,6 +10,10 @@ pub struct Buffers {
     pub clients: usize,
     /// Number of connections that wait for something other than their client.
     pub blocked: usize,
+    /// Number of connections with subscriptions.
+    pub subscribers: usize,
+    /// Number of connections that watch keys.
+    pub watching: usize,
     /// Size of all buffers in bytes.
     pub total_bytes: usize,
     /// Size of the largest input buffer in bytes.
@@ -26,6 +30,8 @@ impl Buffers {
             let sizes = client.buffers.sizes();
             buffers.clients += 1;
             buffers.blocked += usize::from(client.details.lock().blocked);
+            buffers.subscribers += usize::from(client.is_subscriber());
+            buffers.watching += usize::from(client.details.lock().watched > 0);
             buffers.total_bytes += client.buffer_bytes();
             buffers.max_input_bytes = buffers.max_input_bytes.max(sizes.query_capacity);
             buffers.max_output_bytes = buffers.max_output_bytes.max(sizes.output_bytes);
@@ -55,5 +61,11 @@ pub(super) fn clients(node: &Node) -> Vec<Field> {
             Value::count(node.statistics.limited_waits.count()),
         ),
         Field::new("tracking_clients", Value::count(node.tracking.clients())),
+        Field::new("pubsub_clients", Value::count(buffers.subscribers)),
+        Field::new("watching_clients", Value::count(buffers.watching)),
+        Field::new(
+            "total_blocking_keys",
+            Value::count(node.blocked.key_count()),
+        ),
     ]
 }

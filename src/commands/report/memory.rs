@@ -91,6 +91,7 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
     let quotient = |name, value: f64| Field::new(name, Value::Decimal(value, 2));
     let difference = |name, value: i64| Field::new(name, Value::Integer(value));
     let system = total_system_bytes();
+    let peak_ms = node.peak_ms.load(std::sync::atomic::Ordering::Relaxed);
     let (unreclaimed, reclaimed) = node.engine.reclaimed();
     let reclaimed = reclaimed.saturating_sub(node.statistics.baseline.lock().reclaimed);
     let mut fields = vec![
@@ -101,6 +102,7 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
         bytes("used_memory_rss_anonymous", process.anonymous),
         bytes("used_memory_peak", figures.peak),
         human("used_memory_peak_human", figures.peak),
+        Field::new("used_memory_peak_time", Value::count(peak_ms / 1000)),
         percent("used_memory_peak_perc", figures.peak_percentage()),
         bytes("used_memory_overhead", figures.overhead()),
         bytes("used_memory_startup", figures.startup),

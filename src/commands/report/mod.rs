@@ -37,6 +37,8 @@ pub enum Topic {
     Replication,
     /// Processor time.
     Cpu,
+    /// The state of `HOTKEYS`.
+    Hotkeys,
     /// Loaded modules.
     Modules,
     /// Counters of each command.
@@ -53,7 +55,7 @@ pub enum Topic {
 
 impl Topic {
     /// All topics in the order of `INFO`.
-    pub const ALL: [Topic; 13] = [
+    pub const ALL: [Topic; 14] = [
         Topic::Server,
         Topic::Clients,
         Topic::Memory,
@@ -61,6 +63,7 @@ impl Topic {
         Topic::Stats,
         Topic::Replication,
         Topic::Cpu,
+        Topic::Hotkeys,
         Topic::Modules,
         Topic::Commandstats,
         Topic::Errorstats,
@@ -79,6 +82,7 @@ impl Topic {
             Topic::Stats => "Stats",
             Topic::Replication => "Replication",
             Topic::Cpu => "CPU",
+            Topic::Hotkeys => "Hotkeys",
             Topic::Modules => "Modules",
             Topic::Commandstats => "Commandstats",
             Topic::Errorstats => "Errorstats",
@@ -97,13 +101,14 @@ impl Topic {
 /// Gathers the present values of a topic. `data` gives access to the partitions.
 pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
     let mut fields = match topic {
-        Topic::Server => server::server(node),
+        Topic::Server => [server::server(node), server::listeners(node)].concat(),
         Topic::Clients => clients::clients(node),
         Topic::Memory => memory::memory(node, data),
         Topic::Persistence => persistence::persistence(node, data),
         Topic::Stats => activity::stats(node, data),
         Topic::Replication => server::replication(node),
         Topic::Cpu => process::cpu(),
+        Topic::Hotkeys => activity::hot_keys(node),
         // Modules are not supported.
         Topic::Modules => Vec::new(),
         Topic::Commandstats => commands::counters(node),

@@ -63,6 +63,10 @@ fn checkpoints(node: &Node, data: &dyn View, status: &CheckpointStatus) -> Vec<F
         Field::new("rdb_current_bgsave_time_sec", seconds(so_far(node, status))),
         Field::new("rdb_saves", Value::count(status.made)),
         Field::new(
+            "rdb_saves_consecutive_failures",
+            Value::count(status.failures),
+        ),
+        Field::new(
             "rdb_last_load_keys_loaded",
             Value::count(statistics.loaded_keys.load(Relaxed)),
         ),

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::{Field, Value};
 use crate::config::Config;
-use crate::lua::REDIS_VERSION;
 use crate::node::Node;
 use crate::node::cluster_view::is_cluster;
 use crate::service::is_supervised;
@@ -28,7 +27,10 @@ pub(super) fn server(node: &Node) -> Vec<Field> {
     let hz = Value::count(config.hz);
     let threads = node.threads.load(Relaxed);
     vec![
-        Field::new("redis_version", Value::text(REDIS_VERSION)),
+        Field::new(
+            "redis_version",
+            Value::text(config.redis_version.to_string()),
+        ),
         Field::new("coterie_version", Value::text(env!("CARGO_PKG_VERSION"))),
         Field::new("redis_mode", Value::text(mode(node))),
         Field::new("os", Value::text(operating_system())),
@@ -51,6 +53,24 @@ pub(super) fn server(node: &Node) -> Vec<Field> {
         Field::new("io_threads_active", Value::flag(threads > 1)),
         Field::new("threads", Value::count(threads)),
     ]
+}
+
+/// Returns the sockets for clients, under the numbers that Redis gives their kinds.
+pub(super) fn listeners(node: &Node) -> Vec<Field> {
+    let config = node.config.load();
+    let addresses: String = config.bind.iter().map(|it| format!(",bind={it}")).collect();
+    let at = |name, port: u16| (port > 0).then(|| format!("name={name}{addresses},port={port}"));
+    let unix = config.unixsocket.as_ref();
+    let listeners = [
+        ("listener0", at("tcp", config.port)),
+        (
+            "listener1",
+            unix.map(|path| format!("name=unix,bind={}", path.display())),
+        ),
+        ("listener2", at("tls", config.tls_port)),
+    ];
+    let field = |(name, text): (_, Option<String>)| Some(Field::new(name, Value::text(text?)));
+    listeners.into_iter().filter_map(field).collect()
 }
 
 fn operating_system() -> String {

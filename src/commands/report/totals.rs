@@ -19,6 +19,8 @@ pub struct DatabaseTotals {
     pub keys: u64,
     /// Number of keys with an expiry.
     pub volatile: u64,
+    /// Number of hashes with fields that expire.
+    pub lapsing: u64,
     /// Size of the tables of keys, in bytes.
     pub table_bytes: usize,
     /// Size of the tables of keys with an expiry, in bytes.
@@ -38,6 +40,7 @@ impl DatabaseTotals {
     fn add(&mut self, keyspace: &Keyspace, now_ms: u64) {
         self.keys += keyspace.len() as u64;
         self.volatile += keyspace.volatile_len() as u64;
+        self.lapsing += keyspace.lapsing_len() as u64;
         self.table_bytes += keyspace.table_bytes();
         self.volatile_table_bytes += keyspace.volatile_table_bytes();
         if keyspace.volatile_len() == 0 {
@@ -63,6 +66,8 @@ pub struct Totals {
     pub databases: BTreeMap<DatabaseId, DatabaseTotals>,
     /// Number of keys that expired and were removed since the start.
     pub expired: u64,
+    /// The same for fields of hashes.
+    pub expired_fields: u64,
     /// Number of keys with tombstones: deleted or expired keys that are still remembered, and live keys that may have
     /// deleted elements.
     pub tombstones: u64,
@@ -85,6 +90,7 @@ impl Totals {
 
     fn add(&mut self, partition: &Partition, now_ms: u64) {
         self.expired += partition.expired();
+        self.expired_fields += partition.expired_fields();
         self.tombstones += partition.tombstones() as u64;
         for database in partition.databases() {
             if let Some(keyspace) = partition.keyspace(database)
@@ -131,6 +137,7 @@ pub(super) fn keyspace(node: &Node, data: &dyn View) -> Vec<Field> {
             ("keys".into(), Value::count(database.keys)),
             ("expires".into(), Value::count(database.volatile)),
             ("avg_ttl".into(), Value::count(database.average_ttl_ms())),
+            ("subexpiry".into(), Value::count(database.lapsing)),
         ];
         Field::of("db", number.to_string(), Value::Record(values))
     };

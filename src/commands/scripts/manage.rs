@@ -56,6 +56,14 @@ pub fn exists(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
+/// `SCRIPT SHOW`
+pub fn show(call: &mut Control<'_, '_>) -> CommandResult {
+    let text = Digest::parse(call.request.arg(2)).and_then(|name| call.node.scripts.get(name));
+    let text = text.ok_or(CommandError::line("NOSCRIPT No matching script."))?;
+    call.reply.bulk(&text);
+    Ok(())
+}
+
 /// `SCRIPT KILL`, `FUNCTION KILL`
 pub fn kill(call: &mut Control<'_, '_>) -> CommandResult {
     if !call.node.scripts.kill() {
@@ -90,6 +98,8 @@ pub fn help(call: &mut Control<'_, '_>) -> CommandResult {
             "    Stop a script that runs for long.",
             "LOAD <script>",
             "    Keep a script, to be called by its name.",
+            "SHOW <name>",
+            "    Tell the text of a script.",
         ],
     );
     Ok(())

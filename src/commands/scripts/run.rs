@@ -247,7 +247,10 @@ pub fn run_in(
 /// Takes this thread's interpreter, or creates one.
 fn interpreter() -> Result<Box<Interpreter>, CommandError> {
     match INTERPRETER.take() {
-        Some(interpreter) => Ok(interpreter),
+        Some(interpreter) => {
+            interpreter.refresh_version().map_err(CommandError::err)?;
+            Ok(interpreter)
+        }
         None => Interpreter::new().map(Box::new).map_err(CommandError::err),
     }
 }

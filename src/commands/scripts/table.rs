@@ -270,4 +270,19 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         },
         ..CommandSpec::NEW
     },
+    CommandSpec {
+        name: "script|show",
+        arity: 3,
+        handler: Handler::Control(manage::show),
+        flags: Flags::NOSCRIPT.union(Flags::STALE),
+        categories: Categories::SCRIPTING,
+        docs: Docs {
+            summary: "Returns the text of a stored script.",
+            since: "8.0.0",
+            group: "scripting",
+            arguments: &[Argument::new("sha1", "string")],
+            ..Docs::NEW
+        },
+        ..CommandSpec::NEW
+    },
 ];

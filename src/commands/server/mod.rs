@@ -12,7 +12,6 @@ use coterie_protocol::text::parse_i64;
 use super::call::{Control, Deferred};
 use super::error::{CommandError, CommandResult};
 use crate::engine::CheckpointError;
-use crate::lua::REDIS_VERSION;
 use crate::node::checkpoints::{make_checkpoint, start_checkpoint};
 use crate::node::monitor::Monitor;
 use shutdown::shutdown;
@@ -118,8 +117,9 @@ fn lolwut(call: &mut Control<'_, '_>) -> CommandResult {
     };
     let mut text = picture::families(version);
     text.push_str(&format!(
-        "Coterie {} (Redis ver. {REDIS_VERSION})\n",
-        env!("CARGO_PKG_VERSION")
+        "Coterie {} (Redis ver. {})\n",
+        env!("CARGO_PKG_VERSION"),
+        call.node.config.load().redis_version
     ));
     call.reply.verbatim("txt", text.as_bytes());
     Ok(())

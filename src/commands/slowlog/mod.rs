@@ -1,51 +1,54 @@
 //! `SLOWLOG`: the commands that took longer than `slowlog-log-slower-than`.
 
+pub mod command_log;
 mod table;
 
+use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 
 use super::call::Control;
 use super::error::{CommandError, CommandResult};
 use super::help;
+use crate::node::slowlog::SlowLog;
 
 pub use table::COMMANDS;
 
 /// Number of entries returned if none is given.
-const DEFAULT_COUNT: i64 = 10;
+const DEFAULT_COUNT: usize = 10;
 
 fn get(call: &mut Control<'_, '_>) -> CommandResult {
     if call.request.len() > 3 {
         return Err(help::wrong_subcommand("SLOWLOG", call.request.arg(1)));
     }
-    let count = match call.request.get(2) {
-        None => DEFAULT_COUNT,
-        Some(argument) => {
-            parse_i64(argument)
-                .filter(|count| *count >= -1)
-                .ok_or(CommandError::line(
-                    "ERR count should be greater than or equal to -1",
-                ))?
-        }
-    };
-    // -1 returns all entries.
-    let entries = call
-        .node
-        .slow_log
-        .newest(usize::try_from(count).unwrap_or(usize::MAX));
-    call.reply.array(entries.len());
-    for entry in entries {
-        call.reply.array(6);
-        call.reply.integer(entry.id as i64);
-        call.reply.integer(entry.at as i64);
-        call.reply.integer(entry.microseconds as i64);
-        call.reply.array(entry.arguments.len());
-        for argument in &entry.arguments {
-            call.reply.bulk(argument);
-        }
-        call.reply.bulk(entry.address.as_bytes());
-        call.reply.bulk(&entry.name);
-    }
+    let count = call.request.get(2).map_or(Ok(DEFAULT_COUNT), parse_count)?;
+    write_newest(&call.node.slow_log, count, call.reply);
     Ok(())
+}
+
+/// Reads a number of entries; -1 stands for all.
+fn parse_count(word: &[u8]) -> Result<usize, CommandError> {
+    let count = parse_i64(word).filter(|count| *count >= -1);
+    let count = count.ok_or(CommandError::line(
+        "ERR count should be greater than or equal to -1",
+    ))?;
+    Ok(usize::try_from(count).unwrap_or(usize::MAX))
+}
+
+fn write_newest(log: &SlowLog, count: usize, reply: &mut ReplyWriter<'_>) {
+    let entries = log.newest(count);
+    reply.array(entries.len());
+    for entry in entries {
+        reply.array(6);
+        reply.integer(entry.id as i64);
+        reply.integer(entry.at as i64);
+        reply.integer(entry.microseconds as i64);
+        reply.array(entry.arguments.len());
+        for argument in &entry.arguments {
+            reply.bulk(argument);
+        }
+        reply.bulk(entry.address.as_bytes());
+        reply.bulk(&entry.name);
+    }
 }
 
 fn len(call: &mut Control<'_, '_>) -> CommandResult {

@@ -343,7 +343,7 @@ fn execute_here(mut opening: Opening<'_>, queued: &Queued) -> Part {
             write_error(node, session.origin.resp, &error, &mut out);
         }
     }
-    finish(node, session, command, request, batch);
+    finish(node, session, command, request, batch, out.len());
     Part::Here(out)
 }
 

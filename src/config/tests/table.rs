@@ -18,6 +18,7 @@ fn samples(kind: &Kind) -> Vec<String> {
         }
         Kind::Hidden | Kind::Obsolete => vec![String::new()],
         Kind::Ip => vec!["192.0.2.1".into(), "2001:db8::1".into(), String::new()],
+        Kind::Version => vec!["7.0.15".into(), "255.0.255".into()],
         Kind::Hostname => vec!["a-1.example.org".into(), String::new()],
         Kind::Endpoints => vec!["a:1 [::1]:65535".into(), String::new()],
         Kind::Quorum => vec!["all".into(), "majority".into(), "1".into(), "255".into()],

@@ -60,6 +60,7 @@ impl Partition {
             self.is_time_untold = true;
             change.unwrap_or(0)
         };
+        self.expired_fields += count as u64;
         if self.notes_departed && count > 0 {
             let found = self
                 .keyspace(database)
@@ -71,6 +72,11 @@ impl Partition {
             self.departed.push((database, key.into(), what));
         }
         count
+    }
+
+    /// Number of expired fields that were removed since the start.
+    pub fn expired_fields(&self) -> u64 {
+        self.expired_fields
     }
 
     /// Hides expired fields of a replicated hash, which keeps them in its history.

@@ -57,6 +57,8 @@ pub struct Partition {
     /// Number of swaps of databases. A checkpoint that is walking the partition starts over when it changes.
     pub(super) swaps: u64,
     expired: u64,
+    /// Number of fields of hashes that have expired since the start.
+    expired_fields: u64,
     /// No key or field expires before this time, Unix milliseconds.
     due_at: u64,
     /// Whether expired keys are recorded in `departed`.
@@ -101,6 +103,7 @@ impl Partition {
             databases: SmallVec::new(),
             swaps: 0,
             expired: 0,
+            expired_fields: 0,
             due_at: u64::MAX,
             notes_departed: false,
             departed: Vec::new(),

@@ -60,7 +60,7 @@ const list = await client.client("LIST");
 assert.ok(list.split("\n").some((line) => line.includes("name=application") && line.includes(`db=${database} `)), list);
 const info = await client.info();
 assert.match(info, new RegExp(`db${database}:keys=${await client.dbsize()},`));
-assert.match(info, /redis_version:7\./);
+assert.match(info, /redis_version:8\./);
 const policy = await client.config("GET", "maxmemory-policy");
 assert.ok(JSON.stringify(policy).includes("noeviction"), JSON.stringify(policy));
 await assert.rejects(client.call("NOSUCH", "a"), /unknown command/);

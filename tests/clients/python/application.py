@@ -89,7 +89,7 @@ assert any(c["name"] == "application" and c["db"] == str(database) for c in clie
 equal(client.client_getname() in ("application", b"application"), True)
 info = client.info()
 equal(info[f"db{database}"]["keys"], client.dbsize())
-assert info["redis_version"].startswith("7."), info["redis_version"]
+assert info["redis_version"].startswith("8."), info["redis_version"]
 equal(client.config_get("maxmemory-policy"), {"maxmemory-policy": "noeviction"})
 equal(client.config_set("timeout", 0), True)
 assert "get" in client.command() and client.command_count() > 50

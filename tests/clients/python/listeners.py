@@ -5,6 +5,8 @@ import threading
 import time
 
 import redis
+from checks import eventually
+from redis.cache import CacheConfig
 
 url, protocol = sys.argv[1], int(sys.argv[2])
 client = redis.Redis.from_url(url, protocol=protocol)
@@ -115,6 +117,18 @@ client.flushdb()
 equal(next_message(told)["data"], None)
 equal(caching.client_tracking_off(), b"OK")
 told.close()
+
+# The cache that is built into redis-py, which refuses servers before 7.4.
+if protocol == 3:
+    cached = redis.Redis.from_url(url, protocol=3, cache_config=CacheConfig())
+    client.set("cached", "old")
+    equal(cached.get("cached"), b"old")
+    hits = client.info("stats")["keyspace_hits"]
+    equal(cached.get("cached"), b"old")
+    equal(client.info("stats")["keyspace_hits"], hits)
+    client.set("cached", "new")
+    eventually("the invalidation", lambda: cached.get("cached") == b"new")
+    cached.close()
 
 client.flushdb()
 client.close()
