@@ -195,3 +195,31 @@ fn the_version_is_the_same_everywhere_and_can_be_chosen() {
         "7.4.0"
     );
 }
+
+/// Modules bring commands of their own, and `HELLO` tells that there are none.
+#[test]
+fn every_command_after_7_0_up_to_the_reported_version_is_there() {
+    let (subject, reference) = (
+        Server::subject(),
+        Server::start(Options::new(Program::Redis8)),
+    );
+    let (mut ours, mut theirs) = (subject.connect(), reference.connect());
+    let series = |version: &str| -> Vec<u32> {
+        let numbers = version.split('.').take(2);
+        numbers.map(|it| it.parse().expect("a number")).collect()
+    };
+    let wanted = vec![7, 1]..=series(&info(&mut ours, "redis_version"));
+    let known = ours.run("COMMAND LIST").items();
+    let mut names = theirs.run("COMMAND LIST").items();
+    names.retain(|name| {
+        let docs = theirs
+            .call(&["COMMAND", "DOCS", &name.text()])
+            .items()
+            .remove(1);
+        field(&docs, "group").text() != "module"
+            && wanted.contains(&series(&field(&docs, "since").text()))
+    });
+    assert!(names.len() > 10);
+    names.retain(|name| !known.contains(name));
+    assert_eq!(names.iter().map(Reply::text).collect::<Vec<_>>(), [""; 0]);
+}
