@@ -31,7 +31,7 @@ mod operations;
 mod partition;
 mod past;
 mod prefetch;
-pub(crate) mod rdb;
+pub mod rdb;
 mod register;
 mod replica;
 mod size_class;

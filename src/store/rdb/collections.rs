@@ -25,8 +25,13 @@ const PACKED: u64 = 2;
 pub fn decode(bytes: &[u8], dialect: Dialect, budget: usize) -> Read<Value> {
     let mut reader = Reader::new(bytes, budget);
     let kind = reader.byte()?;
+    decode_as(&mut reader, kind, dialect)
+}
+
+/// Decodes a value whose type has been read.
+pub fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<Value> {
     if dialect == Dialect::Valkey && kind >= FIRST_OWN {
-        return valkey(&mut reader, kind);
+        return valkey(reader, kind);
     }
     match kind {
         kinds::STRING => {
@@ -35,25 +40,25 @@ pub fn decode(bytes: &[u8], dialect: Dialect, budget: usize) -> Read<Value> {
             Ok(Value::String(value.into_owned()))
         }
         kinds::LIST | kinds::LIST_ZIPLIST | kinds::LIST_QUICKLIST | kinds::LIST_QUICKLIST_2 => {
-            list(&mut reader, kind)
+            list(reader, kind)
         }
-        kinds::SET | kinds::SET_INTSET | kinds::SET_LISTPACK => set(&mut reader, kind),
+        kinds::SET | kinds::SET_INTSET | kinds::SET_LISTPACK => set(reader, kind),
         kinds::SORTED_SET
         | kinds::SORTED_SET_2
         | kinds::SORTED_SET_ZIPLIST
-        | kinds::SORTED_SET_LISTPACK => sorted_set(&mut reader, kind),
+        | kinds::SORTED_SET_LISTPACK => sorted_set(reader, kind),
         kinds::HASH | kinds::HASH_ZIPMAP | kinds::HASH_ZIPLIST | kinds::HASH_LISTPACK => {
-            hash(&mut reader, kind)
+            hash(reader, kind)
         }
-        kinds::HASH_UNTIL_EARLY | kinds::HASH_UNTIL => hash_until(&mut reader, kind),
+        kinds::HASH_UNTIL_EARLY | kinds::HASH_UNTIL => hash_until(reader, kind),
         kinds::HASH_LISTPACK_UNTIL_EARLY | kinds::HASH_LISTPACK_UNTIL => {
-            packed_hash_until(&mut reader, kind)
+            packed_hash_until(reader, kind)
         }
-        kinds::STREAM_LISTPACKS => stream::decode(&mut reader, 1),
-        kinds::STREAM_LISTPACKS_2 => stream::decode(&mut reader, 2),
-        kinds::STREAM_LISTPACKS_3 => stream::decode(&mut reader, 3),
-        kinds::STREAM_LISTPACKS_4 => stream::decode(&mut reader, 4),
-        kinds::STREAM_LISTPACKS_5 => stream::decode(&mut reader, 5),
+        kinds::STREAM_LISTPACKS => stream::decode(reader, 1),
+        kinds::STREAM_LISTPACKS_2 => stream::decode(reader, 2),
+        kinds::STREAM_LISTPACKS_3 => stream::decode(reader, 3),
+        kinds::STREAM_LISTPACKS_4 => stream::decode(reader, 4),
+        kinds::STREAM_LISTPACKS_5 => stream::decode(reader, 5),
         kinds::MODULE_EARLY | kinds::MODULE | kinds::MODULE_METADATA => Err(DecodeError::Module),
         _ => Err(DecodeError::UnknownType(kind, dialect)),
     }

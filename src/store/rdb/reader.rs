@@ -52,6 +52,11 @@ impl<'a> Reader<'a> {
         Reader { bytes, budget }
     }
 
+    /// Returns the bytes that have not been read.
+    pub fn rest(&self) -> &'a [u8] {
+        self.bytes
+    }
+
     /// Deducts bytes from the budget. Has to be called before they are allocated.
     pub fn charge(&mut self, bytes: usize) -> Read<()> {
         let left = self.budget.checked_sub(bytes);
