@@ -16,6 +16,8 @@ use crate::store::effect::Kind;
 const FIRST_OWN: u8 = 22;
 /// Expiry that Valkey writes for fields without one.
 const FOR_EVER: i64 = -1;
+/// Number of elements up to which comparing all pairs is faster than hashing.
+const FEW: usize = 12;
 /// List node that is a single value.
 const PLAIN: u64 = 1;
 /// List node that is a listpack.
@@ -175,9 +177,7 @@ impl Elements {
     /// Returns the whole value. Fails if it is empty, an element occurs twice, or the last value is missing.
     fn finish(self, kind: Kind) -> Read<Value> {
         let elements = self.all;
-        let mut seen = HashSet::with_capacity(elements.len());
-        let is_unique = elements.iter().all(|(element, ..)| seen.insert(&**element));
-        if !is_unique || elements.is_empty() || self.half.is_some() {
+        if !is_unique(&elements) || elements.is_empty() || self.half.is_some() {
             return Err(DecodeError::Malformed);
         }
         let attributes = Pairs::new();
@@ -187,6 +187,16 @@ impl Elements {
             attributes,
         })
     }
+}
+
+fn is_unique(elements: &super::Elements) -> bool {
+    let names = || elements.iter().map(|(element, ..)| &**element);
+    if elements.len() <= FEW {
+        let is_first = |(index, name)| !names().take(index).any(|earlier| earlier == name);
+        return names().enumerate().all(is_first);
+    }
+    let mut seen = HashSet::with_capacity(elements.len());
+    names().all(|name| seen.insert(name))
 }
 
 fn set(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {

@@ -69,10 +69,11 @@ impl<'a> Listpack<'a> {
             };
         }
         let (item, length) = element(self.rest).ok_or(DecodeError::Malformed)?;
-        let mut back = Vec::with_capacity(5);
-        put_back_length(length, &mut back);
-        let rest = self.rest.get(length..).unwrap_or_default();
-        self.rest = rest.strip_prefix(&*back).ok_or(DecodeError::Malformed)?;
+        let mut rest = self.rest.get(length..).unwrap_or_default();
+        for byte in back_length(length) {
+            rest = rest.strip_prefix(&[byte]).ok_or(DecodeError::Malformed)?;
+        }
+        self.rest = rest;
         self.count += 1;
         Ok(Some(item))
     }
@@ -265,12 +266,16 @@ fn back_length_bytes(length: usize) -> usize {
 /// Appends the trailing length field of an element, which is read backwards: seven bits a byte, the highest first; all
 /// but the first have the eighth bit set.
 fn put_back_length(length: usize, out: &mut Vec<u8>) {
+    out.extend(back_length(length));
+}
+
+fn back_length(length: usize) -> impl Iterator<Item = u8> {
     let bytes = back_length_bytes(length);
-    for index in (0..bytes).rev() {
+    (0..bytes).rev().map(move |index| {
         let bits = (length >> (7 * index)) as u8 & 0x7f;
         let is_first = index == bytes - 1;
-        out.push(if is_first { bits } else { bits | 0x80 });
-    }
+        if is_first { bits } else { bits | 0x80 }
+    })
 }
 
 #[cfg(test)]
