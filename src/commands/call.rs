@@ -168,7 +168,7 @@ impl Call<'_, '_> {
 }
 
 /// Returns an upper bound of an effect's encoded length in bytes.
-fn bytes_max(effect: &Effect<'_>) -> usize {
+pub(super) fn bytes_max(effect: &Effect<'_>) -> usize {
     let value = match *effect {
         Effect::Put { value, .. } | Effect::Sketch { value, .. } => value.len(),
         Effect::PutPadded { bytes, .. } | Effect::Splice { bytes, .. } => bytes.len(),

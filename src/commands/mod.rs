@@ -33,6 +33,7 @@ mod keys;
 mod latency;
 mod leading;
 mod lists;
+pub(crate) mod loading;
 mod long_double;
 mod memory;
 mod modules;

@@ -1,8 +1,46 @@
-//! Warns at the first start if there are data files of redis-server, as this server does not read them.
+//! Finds the data files of redis-server by its settings, and warns of those that are not loaded.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::config::Config;
+
+/// Settings of redis-server that matter only for loading its files.
+pub const SETTINGS: [&str; 4] = [
+    "dbfilename",
+    "appendfilename",
+    "appenddirname",
+    "aof-load-truncated",
+];
+
+fn setting(config: &Config, name: &str) -> String {
+    let found = config.get(name.as_bytes()).pop();
+    found.map(|(_, value)| value).unwrap_or_default()
+}
+
+/// Returns whether an append-only file may end within a command.
+pub fn loads_truncated(config: &Config) -> bool {
+    setting(config, "aof-load-truncated") == "yes"
+}
+
+/// Returns the file that redis-server would load, and whether that is an append-only file or its manifest. `appendonly` is
+/// on by default here, so the RDB file is also taken if there is no other.
+pub fn choose(config: &Config) -> Option<(PathBuf, bool)> {
+    let name = setting(config, "appendfilename");
+    let parts = PathBuf::from(setting(config, "appenddirname"));
+    let mut names = Vec::new();
+    if setting(config, "appendonly") == "yes" {
+        names.push((parts.join(format!("{name}.manifest")), true));
+        names.push((name.into(), true));
+    }
+    names.push((setting(config, "dbfilename").into(), false));
+    // The default directory of redis-server is the working directory.
+    let working = (config.dir == Config::default().dir).then_some(Path::new(""));
+    let directories = [&*config.dir].into_iter().chain(working);
+    let mut paths =
+        directories.flat_map(|it| names.iter().map(|(name, is_log)| (it.join(name), *is_log)));
+    // An empty file is chosen, too: it may be all that is left of a copy.
+    paths.find(|(path, _)| path.is_file())
+}
 
 /// Logs a warning for each data file of Redis in the data directory and in the working directory. For a node without
 /// keys.
@@ -11,9 +49,8 @@ pub fn warn_of_unread(config: &Config) {
         let path = std::path::absolute(&path).unwrap_or(path);
         let path = path.display();
         tracing::warn!(
-            "{path} has data of redis-server, which this server does not read: it starts empty. To bring the data over, \
-             start redis-server with it on another port, and copy the keys with DUMP and RESTORE, or as \
-             docs/compatibility.md shows under \"Bring the data over\""
+            "{path} has data of redis-server, and this node has no keys. Such files are loaded only at the first start \
+             with a new data directory; 'coterie-ctl import' loads them into a running node"
         );
     }
 }
@@ -33,7 +70,7 @@ fn unread(config: &Config, working: PathBuf) -> Vec<PathBuf> {
     found
 }
 
-fn has_content(path: &std::path::Path) -> bool {
+fn has_content(path: &Path) -> bool {
     match std::fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => {
             std::fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some())

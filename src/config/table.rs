@@ -211,6 +211,13 @@ parameters! {
     "Durability" {
         /// Directory of the log and the checkpoints; created if it does not exist.
         dir: std::path::PathBuf = "./data", Kind::Text, AtStart;
+        /// Whether the first start with a new data directory loads the files of redis-server that lie in it: the
+        /// append-only file, or dbfilename if there is none or appendonly is no. With the default dir, the working
+        /// directory is searched too.
+        import_at_start: bool = "yes", Kind::Bool, AtStart;
+        /// Whether that start leaves out keys and commands that can't be taken over, such as those of modules, instead
+        /// of stopping.
+        import_skip: bool = "no", Kind::Bool, AtStart;
         /// When a write is acknowledged: after it is on the disk (always), or at once, with the log synced every second
         /// (everysec) or when the operating system likes (os). No choice loses writes when only the process dies.
         durability: Durability = "everysec", Kind::Keyword(Durability::WORDS), Live,

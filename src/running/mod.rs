@@ -2,6 +2,7 @@
 
 mod background;
 pub(crate) mod cluster;
+pub mod import;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,6 +24,7 @@ use crate::tls::{CertificateError, Certificates};
 use crate::wal;
 
 use cluster::{ClusterError, ClusterNode};
+use import::{FirstStart, NotStarted};
 
 /// A node that serves clients until it is asked to stop.
 pub struct Running {
@@ -42,6 +44,9 @@ pub enum NodeError {
     /// Its libraries of functions could not be loaded.
     #[error(transparent)]
     Functions(#[from] std::io::Error),
+    /// The files of Redis beside its new data directory could not be loaded.
+    #[error(transparent)]
+    Import(#[from] NotStarted),
     /// It could not become part of its cluster.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
@@ -82,6 +87,7 @@ impl Running {
         // Before the recovery, which may take long.
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
+        let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) =
             Engine::open_counting(engine_options(&config)?, uses_counted(&config))?;
         tracing::info!(
@@ -106,6 +112,9 @@ impl Running {
         commands::load_users(&node).map_err(NodeError::Users)?;
         node.agreed.note_own(&node.acl, node.config.load_full());
         commands::open_functions(&node)?;
+        if let Some(first_start) = first_start {
+            first_start.finish(&node)?;
+        }
         if !node.engine.store().has_keys() {
             redis_files::warn_of_unread(&node.config.load());
         }
@@ -197,7 +206,8 @@ fn settle_repair(engine: &Engine) {
 
 /// Warns about settings of redis-server that have no effect.
 fn tell_ineffective(config: &Config) {
-    let names = config.without_effect();
+    let mut names = config.without_effect();
+    names.retain(|name| !redis_files::SETTINGS.contains(name));
     if !names.is_empty() {
         let names = names.join(", ");
         tracing::warn!("these settings of redis-server have no effect here: {names}");

@@ -94,6 +94,18 @@ impl DirectoryLock {
     }
 }
 
+/// Returns whether no log was ever created in a directory.
+pub(crate) fn is_unused(directory: &Path) -> bool {
+    let is_ours = |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        name == FORMAT_NAME || name.as_encoded_bytes().starts_with(b"segment-")
+    };
+    match fs::read_dir(directory) {
+        Ok(entries) => !entries.flatten().any(is_ours),
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    }
+}
+
 fn owner(file: &mut fs::File) -> Option<u32> {
     let mut text = String::new();
     file.take(TEXT_LIMIT).read_to_string(&mut text).ok()?;

@@ -46,6 +46,7 @@ mod tests;
 mod waiting;
 mod wakeups;
 
+pub(crate) use directory::is_unused;
 pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
 pub use inspect::{Inspection, inspect};

@@ -47,7 +47,7 @@ fn who_is_asked_to_let_a_node_join_is_named() {
 #[test]
 fn data_of_redis_is_not_passed_over_in_silence() {
     let files = [("dump.rdb", "REDIS0011")];
-    let process = Process::start("--port {port} --dir .", &files, "");
+    let process = Process::start("--port {port} --dir elsewhere", &files, "");
     let said = process.log();
     assert!(said.contains("dump.rdb has data of redis-server"), "{said}");
     let mut connection = process.connect().expect("it answers");

@@ -2,6 +2,7 @@
 
 mod table;
 
+use coterie_protocol::Actor;
 use coterie_protocol::text::parse_i64;
 
 use super::keys::{Copied, Value};
@@ -115,7 +116,7 @@ fn restore(call: &mut Call<'_, '_>) -> CommandResult {
         ttl => Some(ttl.wrapping_add(now_ms as i64)),
     };
     let is_over = expire_at.is_some_and(|at| at <= now_ms as i64);
-    let Some(value) = kept(value, call).filter(|_| !is_over) else {
+    let Some(value) = kept(value, now_ms, call.transaction.actor()).filter(|_| !is_over) else {
         return end(call, is_there);
     };
     let copied = Copied {
@@ -151,7 +152,7 @@ fn end(call: &mut Call<'_, '_>, is_there: bool) -> CommandResult {
 }
 
 /// Converts a decoded value to its stored form; `None` for a hash whose fields have all expired.
-fn kept(value: rdb::Value, call: &Call<'_, '_>) -> Option<Value> {
+pub(super) fn kept(value: rdb::Value, now_ms: u64, actor: Actor) -> Option<Value> {
     Some(match value {
         rdb::Value::String(value) => {
             let encoding = StringEncoding::of(&value);
@@ -159,7 +160,7 @@ fn kept(value: rdb::Value, call: &Call<'_, '_>) -> Option<Value> {
         }
         rdb::Value::List(values) => {
             let texts: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
-            let changes = insert_changes(None, 0, &texts, call.transaction.actor());
+            let changes = insert_changes(None, 0, &texts, actor);
             let elements = changes.into_iter().filter_map(|change| match change {
                 ListChange::Set(position, value) => {
                     Some((position.as_bytes().to_vec(), value.into_owned(), None))
@@ -173,7 +174,6 @@ fn kept(value: rdb::Value, call: &Call<'_, '_>) -> Option<Value> {
             mut elements,
             attributes,
         } => {
-            let now_ms = call.transaction.now_ms();
             elements.retain(|(_, _, until)| until.is_none_or(|at| at > now_ms));
             if elements.is_empty() && kind == Kind::Hash {
                 return None;

@@ -156,7 +156,7 @@ impl Engine {
     }
 
     /// Makes a checkpoint, and calls `rest` between slices, when nothing is locked.
-    pub(super) fn checkpoint_with(
+    pub(crate) fn checkpoint_with(
         &self,
         claim: CheckpointClaim,
         rest: &mut dyn FnMut(),

@@ -1,0 +1,227 @@
+//! Puts the keys and commands of Redis' files into a node that has no clients yet.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::{Actor, DatabaseId, Request};
+
+use super::call::bytes_max;
+use super::dump::kept;
+use super::execute::{Batch, Outcome, execute};
+use super::keys::Copied;
+use super::session::Session;
+use super::spec::{Categories, CommandSpec, Flags};
+use super::table;
+use crate::config::Config;
+use crate::engine::{Moment, Scope};
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::store::effect::{Effect, StringEncoding};
+use crate::store::rdb::file::{FileError, Key};
+use crate::store::{Entry, Kind, element_effect};
+use crate::wal::NoRoom;
+
+/// The time at which an append-only file is replayed, 1980. Nothing may expire meanwhile, since a later command can still
+/// extend it.
+pub const LONG_AGO_MS: u64 = 315_532_800_000;
+/// 2009, when Redis began. An earlier expiry was counted from [`LONG_AGO_MS`].
+const BEFORE_REDIS_MS: u64 = 1_230_768_000_000;
+/// Longest wait for room in the log before it is asked for again.
+const ROOM_WITHIN: Duration = Duration::from_secs(1);
+
+/// Reason why a key was not stored.
+#[derive(Debug)]
+pub enum NotLoaded {
+    Damaged(FileError),
+    NoRoom(NoRoom),
+}
+
+/// Stores keys, as if it were a certain time.
+pub struct KeyLoader<'n> {
+    node: &'n Node,
+    moment: Moment,
+    payload: Vec<u8>,
+}
+
+impl<'n> KeyLoader<'n> {
+    pub fn new(node: &'n Node, now_ms: u64) -> Self {
+        let moment = node.moment(&node.config.load());
+        KeyLoader {
+            node,
+            moment: Moment { now_ms, ..moment },
+            payload: Vec::new(),
+        }
+    }
+
+    /// Stores a key. Returns `false` if it has expired.
+    pub fn put(&mut self, database: DatabaseId, key: &Key<'_>) -> Result<bool, NotLoaded> {
+        let (expire_at, clock) = (key.expires_at_ms, self.moment.access);
+        if expire_at.is_some_and(|at| at < self.moment.now_ms) {
+            return Ok(false);
+        }
+        let access = match clock.counts_uses() {
+            true => key.frequency.map(|count| clock.used(count)),
+            false => key.idle_seconds.map(|seconds| clock.idle_for(seconds)),
+        };
+        let applied = if let Some(value) = key.string() {
+            let put = Effect::Put {
+                key: &key.name,
+                value: &value,
+                encoding: StringEncoding::of(&value),
+                expire_at,
+            };
+            self.apply(database, &key.name, &[put], access)
+        } else {
+            let value = key.value().map_err(NotLoaded::Damaged)?;
+            let Some(value) = kept(value, self.moment.now_ms, Actor::default()) else {
+                return Ok(false);
+            };
+            let copied = Copied { value, expire_at };
+            self.apply(database, &key.name, &copied.effects(&key.name), access)
+        };
+        applied.map(|()| true).map_err(NotLoaded::NoRoom)
+    }
+
+    fn apply(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        effects: &[Effect<'_>],
+        access: Option<u32>,
+    ) -> Result<(), NoRoom> {
+        let engine = &self.node.engine;
+        let bytes = effects.iter().map(bytes_max).sum();
+        while let Err(error) = engine.log().room(bytes) {
+            match error {
+                NoRoom::Preparing => engine.log().block_for_room(bytes, ROOM_WITHIN),
+                error => return Err(error),
+            }
+        }
+        let mut transaction = engine.begin(Scope::Key(key), self.moment, &mut self.payload);
+        transaction.apply_all(database, effects);
+        if let Some(access) = access {
+            transaction.set_access(database, key, access);
+        }
+        transaction.commit();
+        Ok(())
+    }
+
+    /// Counts from now the times to live that replayed commands have counted from [`LONG_AGO_MS`], as Redis would. Old
+    /// versions have logged such commands as they came, and scripts.
+    pub fn count_from_now(&mut self) -> Result<(), NoRoom> {
+        let store = self.node.engine.store();
+        let shift = self.node.now_ms().saturating_sub(LONG_AGO_MS);
+        for id in store.ids() {
+            let partition = store.lock(id);
+            let mut found = Vec::new();
+            for database in partition.databases() {
+                let entries = partition.keyspace(database).into_iter();
+                for entry in entries.flat_map(|keyspace| keyspace.iter()) {
+                    note_relative(entry, |field, at| {
+                        found.push((database, entry.key().to_vec(), field, at + shift));
+                    });
+                }
+            }
+            drop(partition);
+            for (database, key, field, at) in &found {
+                let at = Some(*at);
+                let effect = match field {
+                    None => Effect::ExpireAt { key, at },
+                    Some((field, value)) => element_effect(Kind::Hash, key, (field, value, at)),
+                };
+                self.apply(*database, key, &[effect], None)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Notes the expiry of a key, and those of its fields with their values, that were counted from [`LONG_AGO_MS`].
+fn note_relative(entry: &Entry, mut note: impl FnMut(Option<(Vec<u8>, Vec<u8>)>, u64)) {
+    let is_relative = |at: &u64| (LONG_AGO_MS..BEFORE_REDIS_MS).contains(at);
+    if let Some(at) = entry.expire_at().filter(is_relative) {
+        note(None, at);
+    }
+    if entry.hash().is_some() {
+        entry.for_each_element(|field, value, at| {
+            if let Some(at) = at.filter(is_relative) {
+                note(Some((field.to_vec(), value.to_vec())), at);
+            }
+        });
+    }
+}
+
+/// Executes the commands of an append-only file at [`LONG_AGO_MS`], without limits of memory or size. The node's log can't
+/// be replayed afterwards, as times in it go back and forth: a checkpoint has to follow.
+pub struct Replay<'n> {
+    node: &'n Arc<Node>,
+    session: Session,
+    config: Arc<Config>,
+    reply: Vec<u8>,
+}
+
+impl<'n> Replay<'n> {
+    pub fn new(node: &'n Arc<Node>) -> Self {
+        let address = || "file:0".to_owned();
+        let client = Client::new(0, address(), address(), true, -1, node.now_ms());
+        let mut config = Config::clone(&node.config.load());
+        config.maxmemory = 0;
+        config.slowlog_log_slower_than = -1;
+        Replay {
+            node,
+            session: Session::new(client.into(), true),
+            config: config.into(),
+            reply: Vec::new(),
+        }
+    }
+
+    /// Executes a command.
+    ///
+    /// # Errors
+    /// The error that it is answered with.
+    pub async fn run(&mut self, database: DatabaseId, request: Request<'_>) -> Result<(), String> {
+        let spec = table::find(request)
+            .map_err(|error| error.to_string())?
+            .spec;
+        if spec.flags.contains(Flags::ADMIN) && !spec.flags.contains(Flags::WRITE) {
+            return Err("ERR a file may not administer the server".to_owned());
+        }
+        self.session.origin.database = database;
+        self.reply.clear();
+        loop {
+            let mut batch = Batch::begin(self.node);
+            batch.config = self.config.clone();
+            if !self.needs_present(spec, request, batch.moment.now_ms) {
+                batch.moment.now_ms = LONG_AGO_MS;
+            }
+            let (session, reply) = (&mut self.session, &mut self.reply);
+            match execute(self.node, session, request, reply, &mut batch) {
+                Outcome::Replied => break,
+                Outcome::Later(delay) => delay.over(self.node).await,
+                // Nobody could end its wait.
+                Outcome::Deferred(_) if spec.flags.contains(Flags::BLOCKING) => break,
+                Outcome::Deferred(pending) => {
+                    self.reply = pending.wait(self.node).await;
+                    break;
+                }
+            }
+        }
+        self.session.outstanding = Default::default();
+        match self.reply.strip_prefix(b"-") {
+            Some(error) => Err(String::from_utf8_lossy(error).trim_end().to_owned()),
+            None => Ok(()),
+        }
+    }
+
+    /// Tells whether a command has to run in the present, and can: those of streams store times of delivery, which may not
+    /// lie ahead.
+    fn needs_present(&self, spec: &CommandSpec, request: Request<'_>, now_ms: u64) -> bool {
+        let (store, database) = (self.node.engine.store(), self.session.origin.database);
+        let has_expired = |key: &[u8]| {
+            let partition = store.lock(store.partition_of(key));
+            let entry = partition.find(database, key, LONG_AGO_MS);
+            entry.is_some_and(|entry| entry.is_expired(now_ms))
+        };
+        spec.categories.contains(Categories::STREAM) && !spec.keys.of(request).any(has_expired)
+    }
+}

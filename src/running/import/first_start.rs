@@ -1,0 +1,193 @@
+//! Loads the files of Redis that lie beside a new data directory, once.
+//!
+//! A mark is made before the directory has a log, and is removed when all data is on the disk, before any client is served.
+//! A start that finds the mark drops what the directory has, and begins again.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use coterie_protocol::DatabaseId;
+
+use super::load::{joined, load};
+use super::{Accepted, ImportError, Source};
+use crate::config::{Config, redis_files};
+use crate::engine::Scope;
+use crate::node::Node;
+use crate::wal;
+
+/// Name of the mark in the data directory.
+const MARK: &str = "IMPORTING";
+/// Time between two messages about the progress.
+const TELL_EVERY: Duration = Duration::from_secs(5);
+/// Number of loaded bytes after which the log is synced, so that little is left to wait for in the end.
+const SYNC_BYTES: u64 = 8 << 20;
+
+/// A load that has stopped the start.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the data of redis-server can't be loaded: {0}\n{advice}The next start begins again. With 'import-at-start no' it starts empty, and does not load the files later",
+    advice = advice_on(.0)
+)]
+pub struct NotStarted(#[from] pub ImportError);
+
+fn advice_on(error: &ImportError) -> &'static str {
+    match error {
+        ImportError::Unsupported(_) => "With 'import-skip yes' these are left out. ",
+        ImportError::CutOff { is_last: true, .. } => {
+            "With 'aof-load-truncated yes' the commands before that are loaded. "
+        }
+        _ => "",
+    }
+}
+
+/// A load that is due.
+pub struct FirstStart {
+    /// `None` if only the remains of an earlier try have to go.
+    source: Option<Source>,
+    is_repeated: bool,
+    /// The data directory, locked so that no second process makes the mark again after this one has removed it.
+    directory: File,
+}
+
+impl FirstStart {
+    /// Decides whether anything has to be loaded, and marks the directory if so. Call before that is opened.
+    pub fn prepare(config: &Config) -> Result<Option<FirstStart>, NotStarted> {
+        let (path, mark) = (&config.dir, config.dir.join(MARK));
+        let is_due = || mark.exists() || wal::is_unused(path);
+        if !is_due() {
+            return Ok(None);
+        }
+        let is_wanted = config.import_at_start && config.join.is_empty();
+        let chosen = is_wanted.then(|| redis_files::choose(config)).flatten();
+        if chosen.is_none() && !mark.exists() {
+            return Ok(None);
+        }
+        let directory = lock(path).map_err(ImportError::at(path))?;
+        if !is_due() {
+            return Ok(None);
+        }
+        let is_repeated = mark.exists();
+        let marked = File::create(&mark).and_then(|_| directory.sync_all());
+        marked.map_err(ImportError::at(&mark))?;
+        let open = |(path, is_log): (PathBuf, bool)| {
+            Source::at(&path).map(|source| Source { is_log, ..source })
+        };
+        Ok(Some(FirstStart {
+            source: chosen.map(open).transpose()?,
+            is_repeated,
+            directory,
+        }))
+    }
+
+    /// Loads the files, and removes the mark.
+    pub fn finish(self, node: &Arc<Node>) -> Result<(), NotStarted> {
+        if self.is_repeated {
+            tracing::warn!("an earlier start has not finished loading: its part is dropped");
+            empty(node)?;
+        }
+        if let Some(source) = &self.source {
+            // The caller's thread belongs to a runtime.
+            thread::scope(|scope| joined(scope.spawn(|| load_for_good(node, source))))?;
+        }
+        let mark = node.config.load().dir.join(MARK);
+        let removed = fs::remove_file(&mark).and_then(|()| self.directory.sync_all());
+        Ok(removed.map_err(ImportError::at(&mark))?)
+    }
+}
+
+fn lock(path: &Path) -> io::Result<File> {
+    fs::create_dir_all(path)?;
+    let directory = File::open(path)?;
+    match directory.try_lock() {
+        Err(fs::TryLockError::WouldBlock) => Err(io::Error::other("another process is loading it")),
+        // Where directories can't be locked, the lock of the log still keeps a second process from loading.
+        Ok(()) | Err(fs::TryLockError::Error(_)) => Ok(directory),
+    }
+}
+
+fn empty(node: &Node) -> Result<(), ImportError> {
+    let (engine, mut payload) = (&node.engine, Vec::new());
+    let used: Vec<DatabaseId> = engine.used_databases().iter().collect();
+    for database in used {
+        let moment = node.moment(&node.config.load());
+        let mut transaction = engine.begin(Scope::All, moment, &mut payload);
+        transaction.clear(database);
+        transaction.commit();
+    }
+    let cleared = node.functions.change(node.now_ms(), |libraries| {
+        libraries.clear();
+        io::Result::Ok(())
+    });
+    let kept = cleared.and_then(|_| node.functions.keep());
+    kept.map_err(ImportError::storage)?;
+    // Or the log would grow with each failed start.
+    checkpoint(node)
+}
+
+fn checkpoint(node: &Node) -> Result<(), ImportError> {
+    let claim = node.engine.checkpoints().claim();
+    let made = claim.and_then(|claim| node.engine.checkpoint_with(claim, &mut || {}));
+    made.map_err(ImportError::storage)
+}
+
+fn load_for_good(node: &Arc<Node>, source: &Source) -> Result<(), ImportError> {
+    let (config, log) = (node.config.load_full(), node.engine.log());
+    let (path, total) = (source.path.display(), source.bytes());
+    tracing::info!(
+        bytes = total,
+        "loading the data of redis-server from {path}"
+    );
+    let began = Instant::now();
+    let (mut told, mut synced) = (began, 0);
+    let mut progress = |bytes: u64| {
+        if bytes >= synced + SYNC_BYTES {
+            synced = bytes;
+            log.request_sync();
+        }
+        if told.elapsed() >= TELL_EVERY {
+            told = Instant::now();
+            tracing::info!("loaded {} % of {path}", bytes * 100 / total.max(1));
+        }
+    };
+    let accepted = Accepted {
+        unsupported: config.import_skip,
+        cut_off: redis_files::loads_truncated(&config),
+    };
+    let report = load(node, source, accepted, &mut progress)?;
+    if report.commands > 0 {
+        checkpoint(node)?;
+    }
+    let synced = log.wait_until_durable(log.appended());
+    synced.map_err(ImportError::storage)?;
+    for warning in report.warnings() {
+        tracing::warn!("{warning}");
+    }
+    let keys = count_keys(node);
+    node.statistics.loaded_keys.store(keys, Relaxed);
+    let (expired, commands, elapsed) = (report.expired, report.commands, began.elapsed());
+    tracing::info!(
+        keys,
+        expired,
+        commands,
+        ?elapsed,
+        "loaded {path}; later starts do not read it"
+    );
+    Ok(())
+}
+
+fn count_keys(node: &Node) -> u64 {
+    let store = node.engine.store();
+    let count = |id| {
+        let partition = store.lock(id);
+        let keyspaces = partition
+            .databases()
+            .filter_map(|it| partition.keyspace(it));
+        keyspaces.map(|it| it.len() as u64).sum::<u64>()
+    };
+    store.ids().map(count).sum()
+}

@@ -1,0 +1,219 @@
+//! Loads Redis' files into a node that has no clients yet.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::thread;
+
+use coterie_protocol::{DatabaseId, OwnedRequest};
+use tokio::runtime::Runtime;
+
+use super::report::shown;
+use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snapshot};
+use crate::commands::loading::{KeyLoader, LONG_AGO_MS, NotLoaded, Replay};
+use crate::node::Node;
+use crate::store::rdb::file::Item;
+use crate::store::{PREFETCH_KEYS, Prefetch};
+use crate::wal::NoRoom;
+
+/// Most threads that store keys. They share the end of the log.
+const THREADS_MAX: usize = 4;
+
+/// The losses that are accepted.
+#[derive(Clone, Copy, Debug)]
+pub struct Accepted {
+    /// Keys, commands and libraries that can't be taken over.
+    pub unsupported: bool,
+    /// The command or transaction within which the last file ends.
+    pub cut_off: bool,
+}
+
+/// Is told how many bytes have been loaded.
+pub type Progress<'p> = &'p mut (dyn FnMut(u64) + Send);
+
+struct Load<'a> {
+    node: &'a Arc<Node>,
+    runtime: Runtime,
+    replay: Replay<'a>,
+    /// The time at which keys expire or not.
+    now_ms: u64,
+    progress: Progress<'a>,
+    /// Size of the files before the present one.
+    done_bytes: u64,
+    report: Report,
+}
+
+/// Loads the files, on a thread outside any runtime. If commands were replayed, only a checkpoint makes the data last.
+pub fn load(
+    node: &Arc<Node>,
+    source: &Source,
+    accepted: Accepted,
+    progress: Progress<'_>,
+) -> Result<Report, ImportError> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let mut load = Load {
+        node,
+        runtime: runtime
+            .enable_time()
+            .build()
+            .map_err(ImportError::storage)?,
+        replay: Replay::new(node),
+        now_ms: match source.is_log {
+            true => LONG_AGO_MS,
+            false => node.now_ms(),
+        },
+        progress,
+        done_bytes: 0,
+        report: Report::default(),
+    };
+    for (index, (path, bytes)) in source.files.iter().enumerate() {
+        let has_snapshot = !source.is_log || begins_with_snapshot(path)?;
+        let offset = has_snapshot.then(|| load.snapshot(path)).transpose()?;
+        if source.is_log {
+            let is_last = index + 1 == source.files.len();
+            load.commands(path, offset.unwrap_or(0), is_last, accepted)?;
+        }
+        load.done_bytes += bytes;
+    }
+    if !accepted.unsupported && !load.report.left_out.is_empty() {
+        return Err(ImportError::Unsupported(load.report.unsupported()));
+    }
+    if load.report.commands > 0 {
+        let counted = KeyLoader::new(node, LONG_AGO_MS).count_from_now();
+        counted.map_err(ImportError::storage)?;
+    }
+    Ok(load.report)
+}
+
+impl Load<'_> {
+    /// Loads an RDB file. Returns its length.
+    fn snapshot(&mut self, path: &Path) -> Result<u64, ImportError> {
+        let snapshot = Snapshot::open(path)?;
+        let (node, now_ms, done_bytes) = (&**self.node, self.now_ms, self.done_bytes);
+        let threads = node.config.load().thread_count().min(THREADS_MAX);
+        let progress = &mut *self.progress;
+        let shares = thread::scope(|scope| {
+            let others: Vec<_> = (1..threads)
+                .map(|_| scope.spawn(|| store_share(node, &snapshot, now_ms, &mut |_| {})))
+                .collect();
+            let mut tell = |bytes| progress(done_bytes + bytes);
+            let mut shares = vec![store_share(node, &snapshot, now_ms, &mut tell)];
+            shares.extend(others.into_iter().map(joined));
+            shares
+        });
+        for share in shares {
+            let (report, libraries) = share?;
+            self.report.add(report);
+            libraries.iter().for_each(|code| self.library(code));
+        }
+        Ok(snapshot.offset())
+    }
+
+    fn library(&mut self, code: &[u8]) {
+        let request = OwnedRequest::new(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", code]);
+        let loading = self.replay.run(DatabaseId::DEFAULT, request.request());
+        if let Err(error) = self.runtime.block_on(loading) {
+            let heading = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+            let example = || format!("\"{}\" ({})", shown(heading), shown(error.as_bytes()));
+            self.report.leave_out("libraries".to_owned(), 1, example);
+        }
+    }
+
+    fn commands(
+        &mut self,
+        path: &Path,
+        from: u64,
+        is_last: bool,
+        accepted: Accepted,
+    ) -> Result<(), ImportError> {
+        let mut told = 0;
+        let cut = append_only::read(path, from, |logged| {
+            let (database, offset) = (database_of(self.node, logged.database)?, logged.offset);
+            self.report.commands += 1;
+            let running = self.replay.run(database, logged.request);
+            if let Err(error) = self.runtime.block_on(running) {
+                // A full disk is no property of the command, and must not be skipped.
+                if let Err(error @ NoRoom::Failed(_)) = self.node.engine.log().room(0) {
+                    return Err(ImportError::storage(error));
+                }
+                let name = shown(logged.request.name()).to_uppercase();
+                let error = shown(error.split(", with args").next().unwrap_or("").as_bytes());
+                let example = || format!("at byte {offset} of {} ({error})", path.display());
+                (self.report).leave_out(format!("commands {name}"), 1, example);
+            }
+            if offset >= told + (1 << 20) {
+                told = offset;
+                (self.progress)(self.done_bytes + offset);
+            }
+            Ok(())
+        })?;
+        let Some(offset) = cut else { return Ok(()) };
+        let path = path.to_owned();
+        if !(is_last && accepted.cut_off) {
+            return Err(ImportError::CutOff {
+                path,
+                offset,
+                is_last,
+            });
+        }
+        self.report.cut_off = Some((path, offset));
+        Ok(())
+    }
+}
+
+/// Returns the result of a thread, or passes its panic on.
+pub fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+    let result = thread.join();
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Stores the keys of the batches that this thread gets. Returns what else they have, and their libraries.
+fn store_share(
+    node: &Node,
+    snapshot: &Snapshot,
+    now_ms: u64,
+    progress: Progress<'_>,
+) -> Result<(Report, Vec<Vec<u8>>), ImportError> {
+    let mut loader = KeyLoader::new(node, now_ms);
+    let (mut report, mut libraries) = (Report::default(), Vec::new());
+    snapshot.read(|items| {
+        for items in items.chunks(PREFETCH_KEYS) {
+            prefetch(node, items);
+            for item in items {
+                match item {
+                    Item::Key(key) => match loader.put(database_of(node, key.database)?, key) {
+                        Ok(is_stored) => report.expired += u64::from(!is_stored),
+                        Err(NotLoaded::Damaged(error)) => return Err(snapshot.damaged(error)),
+                        Err(NotLoaded::NoRoom(error)) => return Err(ImportError::storage(error)),
+                    },
+                    Item::Library(code) => libraries.push(code.to_vec()),
+                    other => report.note(other),
+                }
+            }
+        }
+        if let Some(Item::Key(key)) = items.last() {
+            progress(key.offset);
+        }
+        Ok(())
+    })?;
+    Ok((report, libraries))
+}
+
+fn prefetch(node: &Node, items: &[Item<'_>]) {
+    let mut prefetch = Prefetch::new(node.engine.store());
+    for item in items {
+        if let Item::Key(key) = item
+            && let Ok(database) = database_of(node, key.database)
+        {
+            prefetch.add(database, &key.name, None);
+        }
+    }
+    prefetch.finish();
+}
+
+fn database_of(node: &Node, used: u64) -> Result<DatabaseId, ImportError> {
+    let configured = node.engine.store().databases();
+    match u16::try_from(used) {
+        Ok(number) if u32::from(number) < configured => Ok(DatabaseId(number)),
+        _ => Err(ImportError::Databases { used, configured }),
+    }
+}

@@ -1,0 +1,49 @@
+//! Loads the RDB and append-only files of Redis and Valkey: at a node's first start, or for `coterie-ctl import`.
+
+mod append_only;
+mod error;
+mod first_start;
+mod load;
+mod report;
+mod snapshot;
+mod source;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::clock::Clock;
+use crate::commands::known_commands;
+use crate::config::{Config, Durability};
+use crate::engine::Engine;
+use crate::node::Node;
+
+pub use error::ImportError;
+pub(super) use first_start::FirstStart;
+pub use first_start::NotStarted;
+pub use load::{Accepted, Progress};
+pub use report::Report;
+pub use snapshot::Snapshot;
+pub use source::{Source, begins_with_snapshot};
+
+/// Loads files into a node that serves nobody, so that its keys can be copied. Its log goes into `scratch`, an empty
+/// directory. Call outside a runtime.
+///
+/// # Errors
+/// The files are damaged, or more would be lost than is accepted.
+pub fn load_aside(
+    source: &Source,
+    (scratch, databases): (&Path, u32),
+    accepted: Accepted,
+    progress: Progress<'_>,
+) -> Result<(Arc<Node>, Report), ImportError> {
+    let mut config = Config::default();
+    (config.dir, config.databases) = (scratch.to_owned(), databases);
+    config.durability = Durability::Os;
+    config.log_segment_size = 8 << 20;
+    let options = super::engine_options(&config).map_err(ImportError::storage)?;
+    let (engine, _) = Engine::open(options).map_err(ImportError::storage)?;
+    let node = Node::new(engine, config, Clock::System, known_commands());
+    let report = load::load(&node, source, accepted, progress);
+    node.engine.close().map_err(ImportError::storage)?;
+    Ok((node, report?))
+}

@@ -1,0 +1,96 @@
+//! Counts what Redis' files have, and what can't be taken over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use crate::store::rdb::file::Item;
+
+/// Most kinds of things that are named, since a file could have any number.
+const KINDS_MAX: usize = 100;
+/// Most bytes of a name that are shown.
+const SHOWN_BYTES_MAX: usize = 100;
+
+/// The outcome of reading Redis' files.
+#[derive(Default, Debug)]
+pub struct Report {
+    /// Number of keys in RDB files that had expired.
+    pub expired: u64,
+    /// Number of commands that were replayed.
+    pub commands: u64,
+    /// For each kind of thing that can't be taken over, their number and one of them.
+    pub left_out: BTreeMap<String, (u64, String)>,
+    /// Modules whose own state the files have. Many save some even if they are not used.
+    pub modules: BTreeSet<String>,
+    /// The file whose end is cut off, and the offset up to which it was loaded.
+    pub cut_off: Option<(PathBuf, u64)>,
+}
+
+impl Report {
+    /// Notes an item if it belongs to a module.
+    pub fn note(&mut self, item: &Item<'_>) {
+        match item {
+            Item::Foreign {
+                database,
+                name,
+                kind,
+            } => {
+                let example = || format!("\"{}\" in database {database}", shown(name));
+                self.leave_out(format!("keys of type {kind}"), 1, example);
+            }
+            Item::ModuleData(name) if self.modules.len() < KINDS_MAX => {
+                self.modules.insert(name.clone());
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn leave_out(&mut self, kind: String, count: u64, example: impl FnOnce() -> String) {
+        let has_room = self.left_out.len() < KINDS_MAX || self.left_out.contains_key(&kind);
+        let kind = if has_room { kind } else { "others".to_owned() };
+        let entry = self.left_out.entry(kind).or_insert_with(|| (0, example()));
+        entry.0 += count;
+    }
+
+    /// Adds what another thread has found in an RDB file.
+    pub(super) fn add(&mut self, other: Report) {
+        self.expired += other.expired;
+        self.modules.extend(other.modules);
+        for (kind, (count, example)) in other.left_out {
+            self.leave_out(kind, count, || example);
+        }
+    }
+
+    /// Returns a line for each kind of thing that can't be taken over.
+    pub fn unsupported(&self) -> String {
+        let kinds = self.left_out.iter();
+        let lines = kinds.map(|(kind, (count, one))| format!("  {kind}: {count}, such as {one}"));
+        Vec::from_iter(lines).join("\n")
+    }
+
+    /// Returns sentences about all that was not taken over.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.left_out.is_empty() {
+            warnings.push(format!("Left out:\n{}", self.unsupported()));
+        }
+        if !self.modules.is_empty() {
+            let names = Vec::from_iter(self.modules.iter().map(String::as_str)).join(", ");
+            warnings.push(format!(
+                "The modules' own state, such as definitions of indexes, is not taken over: {names}."
+            ));
+        }
+        if let Some((path, offset)) = &self.cut_off {
+            let path = path.display();
+            warnings.push(format!(
+                "{path} is cut off within a command or transaction, and was loaded up to byte {offset}."
+            ));
+        }
+        warnings
+    }
+}
+
+/// Returns the beginning of any bytes as text that is safe to print.
+pub(super) fn shown(bytes: &[u8]) -> String {
+    let bytes = &bytes[..bytes.len().min(SHOWN_BYTES_MAX)];
+    bytes.escape_ascii().to_string()
+}

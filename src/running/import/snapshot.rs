@@ -1,0 +1,118 @@
+//! Reads an RDB file from the disk in batches of items, for one thread or for several that take turns.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use super::ImportError;
+use crate::lock::{Mutex, place};
+use crate::store::rdb::file::{FileError, FileReader, Item};
+
+/// Number of bytes that are read at once. They stay in the processor's cache until their keys are stored.
+pub(super) const PIECE_BYTES: usize = 128 << 10;
+
+/// An RDB file that is being read.
+pub struct Snapshot {
+    path: PathBuf,
+    reading: Mutex<Reading, { place::TURN }>,
+}
+
+struct Reading {
+    file: File,
+    reader: FileReader,
+    /// The beginning of the next record.
+    unused: Vec<u8>,
+    is_over: bool,
+}
+
+impl Snapshot {
+    /// Opens a file.
+    ///
+    /// # Errors
+    /// It can't be opened.
+    pub fn open(path: &Path) -> Result<Snapshot, ImportError> {
+        let reading = Reading {
+            file: File::open(path).map_err(ImportError::at(path))?,
+            reader: FileReader::default(),
+            unused: Vec::new(),
+            is_over: false,
+        };
+        Ok(Snapshot {
+            path: path.to_owned(),
+            reading: Mutex::new(reading),
+        })
+    }
+
+    /// Returns the number of bytes that have been handed out; in the end, the length of the RDB file.
+    pub fn offset(&self) -> u64 {
+        self.reading.lock().reader.offset()
+    }
+
+    /// Names the file in an error of one of its values.
+    pub fn damaged(&self, error: FileError) -> ImportError {
+        let path = self.path.clone();
+        ImportError::Snapshot { path, error }
+    }
+
+    /// Hands batches to `take` until the file ends. Threads that call this at the same time share the batches, and all stop
+    /// when one fails.
+    ///
+    /// # Errors
+    /// The file is damaged, or `take` has failed.
+    pub fn read<E: From<ImportError>>(
+        &self,
+        take: impl FnMut(&[Item<'_>]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let outcome = self.take_turns(take);
+        self.reading.lock().is_over = true;
+        outcome
+    }
+
+    fn take_turns<E: From<ImportError>>(
+        &self,
+        mut take: impl FnMut(&[Item<'_>]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        loop {
+            let mut reading = self.reading.lock();
+            // Stays set if this turn fails.
+            if std::mem::replace(&mut reading.is_over, true) {
+                return Ok(());
+            }
+            let mut bytes = std::mem::take(&mut reading.unused);
+            bytes.reserve(PIECE_BYTES);
+            let mut piece = (&reading.file).take(PIECE_BYTES as u64);
+            let read = piece.read_to_end(&mut bytes);
+            let read = read.map_err(ImportError::at(&self.path))?;
+            let (used, items) =
+                split(&mut reading.reader, &bytes).map_err(|it| self.damaged(it))?;
+            if used == 0 && read == 0 {
+                return Err(self.damaged(reading.reader.truncated(&bytes)).into());
+            }
+            reading.is_over = matches!(items.last(), Some(Item::End));
+            if used == 0 {
+                reading.unused = bytes;
+                continue;
+            }
+            reading.unused = bytes[used..].to_vec();
+            drop(reading);
+            take(&items)?;
+        }
+    }
+}
+
+/// Returns the number of bytes in whole records, and their items.
+fn split<'a>(
+    reader: &mut FileReader,
+    bytes: &'a [u8],
+) -> Result<(usize, Vec<Item<'a>>), FileError> {
+    let (mut used, mut items) = (0, Vec::new());
+    while !matches!(items.last(), Some(Item::End)) {
+        let (length, item) = reader.read(&bytes[used..])?;
+        used += length;
+        match item {
+            Some(item) => items.push(item),
+            None => break,
+        }
+    }
+    Ok((used, items))
+}
