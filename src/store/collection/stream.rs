@@ -103,7 +103,8 @@ impl StreamMark {
         bytes
     }
 
-    pub(super) fn decode(value: &[u8]) -> Option<Self> {
+    /// Decodes the value of its attribute.
+    pub fn decode(value: &[u8]) -> Option<Self> {
         let mut numbers = Numbers(value);
         Some(StreamMark {
             last_id: numbers.take_id()?,
@@ -130,7 +131,8 @@ impl GroupState {
         bytes
     }
 
-    pub(super) fn decode(value: &[u8]) -> Option<Self> {
+    /// Decodes the value of its attribute.
+    pub fn decode(value: &[u8]) -> Option<Self> {
         let mut numbers = Numbers(value);
         Some(GroupState {
             last_delivered: numbers.take_id()?,
@@ -154,7 +156,8 @@ impl ConsumerState {
         [self.seen_ms.to_be_bytes(), self.active_ms.to_be_bytes()].concat()
     }
 
-    pub(super) fn decode(value: &[u8]) -> Option<Self> {
+    /// Decodes the value of its attribute.
+    pub fn decode(value: &[u8]) -> Option<Self> {
         let mut numbers = Numbers(value);
         Some(ConsumerState {
             seen_ms: numbers.take()?,
@@ -183,7 +186,8 @@ impl<'a> PendingState<'a> {
         bytes
     }
 
-    pub(super) fn decode(value: &'a [u8]) -> Option<Self> {
+    /// Decodes the value of its attribute.
+    pub fn decode(value: &'a [u8]) -> Option<Self> {
         let mut numbers = Numbers(value);
         Some(PendingState {
             delivered_ms: numbers.take()?,
@@ -225,7 +229,8 @@ impl<'a> Attribute<'a> {
         name
     }
 
-    pub(super) fn decode(name: &'a [u8]) -> Option<Self> {
+    /// Decodes the name of an attribute.
+    pub fn decode(name: &'a [u8]) -> Option<Self> {
         let (&tag, rest) = name.split_first()?;
         if tag == 0 {
             return rest.is_empty().then_some(Attribute::Mark);

@@ -100,6 +100,16 @@ impl Client {
 
     /// Connects and logs in, with `patience` as the time limit for connecting and for each read or write.
     pub fn connect_within(target: &Target, patience: Duration) -> Result<Client, ClientError> {
+        let mut client = Client::open(target, patience)?;
+        match &target.password {
+            Some(password) => client.call(&["HELLO", "3", "AUTH", "default", password])?,
+            None => client.call(&["HELLO", "3"])?,
+        };
+        Ok(client)
+    }
+
+    /// Connects without a word, so that the server may be any Redis, and speaks RESP2.
+    pub fn open(target: &Target, patience: Duration) -> Result<Client, ClientError> {
         let encryption = target.tls.begin()?;
         let stream = open(&target.address, patience).and_then(|socket| {
             Ok::<Box<dyn Stream>, _>(match encryption {
@@ -107,15 +117,10 @@ impl Client {
                 None => Box::new(socket),
             })
         });
-        let mut client = Client {
+        Ok(Client {
             address: target.address.clone(),
             stream: stream.map_err(|source| ClientError::at(&target.address, source))?,
-        };
-        match &target.password {
-            Some(password) => client.call(&["HELLO", "3", "AUTH", "default", password])?,
-            None => client.call(&["HELLO", "3"])?,
-        };
-        Ok(client)
+        })
     }
 
     /// Sends a command and waits for its answer.

@@ -4,7 +4,9 @@ mod backup;
 mod client;
 mod clients;
 mod cluster;
+mod compare;
 mod doctor;
+mod import;
 mod keys;
 mod local;
 mod output;
@@ -57,6 +59,17 @@ enum Command {
     Backup(backup::Backup),
     /// Restores a backup into an empty cluster of any size
     Restore(backup::Restore),
+    /// Loads an RDB or append-only file of Redis or Valkey into an empty cluster
+    Import(import::Arguments),
+    /// Compares the keys of two servers or clusters, of Redis or Coterie
+    ///
+    /// Exit codes:
+    ///   0  no difference was found
+    ///   1  a side could not be asked
+    ///   2  the sides differ
+    ///   3  all that differs was changing meanwhile
+    #[command(verbatim_doc_comment)]
+    Compare(Box<compare::Arguments>),
     /// Runs a cluster of several processes on this machine, until Ctrl-C
     Local(local::Arguments),
     /// Checks the log and checkpoints of a node, prints the log, and repairs it
@@ -78,6 +91,10 @@ enum Error {
     #[error(transparent)]
     Backup(#[from] backup::BackupError),
     #[error(transparent)]
+    Import(#[from] import::Failure),
+    #[error(transparent)]
+    Compare(#[from] compare::CompareError),
+    #[error(transparent)]
     Keys(#[from] keys::Uncounted),
     #[error(transparent)]
     Restart(#[from] cluster::restart::RestartError),
@@ -98,6 +115,8 @@ fn main() -> ExitCode {
         Command::Clients(arguments) => clients::run(&arguments, &mut output),
         Command::Backup(arguments) => backup::backup(&arguments, &mut output),
         Command::Restore(arguments) => backup::restore(&arguments, &mut output),
+        Command::Import(arguments) => import::run(&arguments, &mut output),
+        Command::Compare(arguments) => compare::run(&arguments, &mut output),
         Command::Local(arguments) => local::run(&arguments, &mut output),
         Command::Wal(command) => wal::run(command, &mut output),
     };

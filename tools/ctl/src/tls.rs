@@ -79,6 +79,17 @@ pub enum Disagreement {
 }
 
 impl Tls {
+    /// Returns the options for another server: TLS if it has an authority, with a certificate and its key if given.
+    pub fn with(cacert: Option<PathBuf>, cert: Option<PathBuf>, key: Option<PathBuf>) -> Tls {
+        Tls {
+            tls: cacert.is_some(),
+            cacert,
+            cert,
+            key,
+            ..Tls::default()
+        }
+    }
+
     /// Returns this side of a new connection, before its handshake; `None` without TLS.
     pub fn begin(&self) -> Result<Option<ClientConnection>, OptionError> {
         if !self.tls {

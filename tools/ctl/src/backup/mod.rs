@@ -1,6 +1,7 @@
 //! `coterie-ctl backup` and `coterie-ctl restore`: copies of a running cluster, and clusters made from them.
 
 mod chain;
+pub mod destination;
 mod error;
 mod files;
 mod generation;

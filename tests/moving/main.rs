@@ -1,0 +1,10 @@
+//! Moving data between Redis or Valkey and Coterie, with real servers.
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod compare;
+mod file_reader;
+mod first_start;
+mod import;
+mod specimen;

@@ -1,0 +1,249 @@
+//! An empty cluster that is filled with keys, and has a mark until it is whole.
+
+use std::collections::BTreeMap;
+
+use coterie::engine::backup::UNFINISHED_RESTORE;
+use coterie::store::rdb::{self, file::Key};
+use coterie::store::{Entry, encode_exact};
+use coterie_protocol::{DatabaseId, Frame, PartitionId, Partitions};
+
+use super::error::BackupError;
+use super::leaders::{Leaders, is_passing};
+use super::nodes::{ask, call};
+use crate::client::{Client, ClientError, Target};
+use crate::cluster::topology::{list, text};
+use crate::output::escaped;
+
+/// Number of keys for one place, and their bytes, from which on they are sent.
+const BATCH_KEYS: usize = 1000;
+const BATCH_BYTES: usize = 4 << 20;
+/// Size of all waiting keys from which on they are sent. The keys of a file come in no order.
+const WAITING_BYTES: usize = 64 << 20;
+
+/// The answer to `COTERIE.BACKUP DIGEST`.
+pub struct Found {
+    pub time_ms: u64,
+    pub keys: u64,
+    pub digest: String,
+}
+
+/// A key with the arguments of its `RESTORE`.
+pub struct Dumped {
+    key: Vec<u8>,
+    expire_at: String,
+    value: Vec<u8>,
+    /// `IDLETIME` or `FREQ`, with its number.
+    usage: Option<(&'static str, String)>,
+}
+
+impl Dumped {
+    pub fn of(entry: &Entry) -> Dumped {
+        Dumped {
+            key: entry.key().to_vec(),
+            expire_at: entry.expire_at().map_or(0, |at| at.max(1)).to_string(),
+            value: encode_exact(entry),
+            usage: None,
+        }
+    }
+
+    pub fn of_file(key: &Key<'_>) -> Dumped {
+        let idle = key.idle_seconds.map(|it| it.min(u32::MAX.into()));
+        let idle = idle.map(|seconds| ("IDLETIME", seconds.to_string()));
+        // A node expects long work only of a long request, so strings are not left compressed.
+        let value = key.string().map(|text| encode_string(&text));
+        Dumped {
+            key: key.name.to_vec(),
+            expire_at: key.expires_at_ms.unwrap_or(0).to_string(),
+            value: value.unwrap_or_else(|| key.payload()),
+            usage: idle.or(key.frequency.map(|count| ("FREQ", count.to_string()))),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Dumped>() + self.key.len() + self.value.len()
+    }
+
+    fn command(&self) -> Vec<&[u8]> {
+        let mut words: Vec<&[u8]> = vec![
+            b"RESTORE",
+            &self.key,
+            self.expire_at.as_bytes(),
+            &self.value,
+            b"ABSTTL",
+            b"REPLACE",
+        ];
+        if let Some((option, number)) = &self.usage {
+            words.extend([option.as_bytes(), number.as_bytes()]);
+        }
+        words
+    }
+}
+
+fn encode_string(text: &[u8]) -> Vec<u8> {
+    let mut value = vec![0];
+    rdb::put_number(text.len() as u64, &mut value);
+    value.extend_from_slice(text);
+    rdb::sign(value)
+}
+
+type Place = (PartitionId, DatabaseId);
+
+/// Keys that are not sent yet.
+#[derive(Default)]
+struct Batch {
+    keys: Vec<Dumped>,
+    bytes: usize,
+}
+
+pub struct Destination {
+    leaders: Leaders,
+    waiting: BTreeMap<Place, Batch>,
+    waiting_bytes: usize,
+}
+
+impl Destination {
+    pub fn find(target: &Target) -> Result<Destination, ClientError> {
+        Ok(Destination {
+            leaders: Leaders::find(target)?,
+            waiting: BTreeMap::new(),
+            waiting_bytes: 0,
+        })
+    }
+
+    pub fn layout(&self) -> Partitions {
+        self.leaders.cluster.partitions
+    }
+
+    pub fn databases(&self) -> u32 {
+        self.leaders.cluster.databases
+    }
+
+    fn home_of_mark(&self) -> PartitionId {
+        self.leaders
+            .cluster
+            .partitions
+            .partition_of_key(UNFINISHED_RESTORE.as_bytes())
+    }
+
+    fn with_mark(&mut self, words: &[&str]) -> Result<Frame, BackupError> {
+        self.leaders.at(self.home_of_mark(), |client| {
+            client.call(&["SELECT", "0"])?;
+            client.call(words)
+        })
+    }
+
+    /// Checks that the target is empty, or has only an earlier try with the same mark. Returns whether it has one.
+    pub fn check_target(&mut self, own: &str) -> Result<bool, BackupError> {
+        match text(&self.with_mark(&["GET", UNFINISHED_RESTORE])?) {
+            Some(mark) if mark == own => return Ok(true),
+            Some(_) => return Err(BackupError::NotEmpty("part of another restore or import")),
+            None => {}
+        }
+        for id in self.leaders.cluster.partitions.iter() {
+            if self.look_at(id)?.keys > 0 {
+                return Err(BackupError::NotEmpty("keys"));
+            }
+        }
+        let libraries = self
+            .leaders
+            .at(self.home_of_mark(), |it| it.call(&["FUNCTION", "LIST"]))?;
+        match list(&libraries).is_some_and(<[Frame]>::is_empty) {
+            true => Ok(false),
+            false => Err(BackupError::NotEmpty("libraries of functions")),
+        }
+    }
+
+    pub fn look_at(&mut self, id: PartitionId) -> Result<Found, BackupError> {
+        self.leaders.at(id, |client| {
+            ask(client, &["DIGEST", &id.0.to_string()], |it| {
+                Some(Found {
+                    time_ms: it.number("time")?,
+                    keys: it.number("keys")?,
+                    digest: it.text("digest")?,
+                })
+            })
+        })
+    }
+
+    /// Marks the target as unfinished.
+    pub fn begin(&mut self, mark: &str) -> Result<(), BackupError> {
+        self.with_mark(&["SET", UNFINISHED_RESTORE, mark]).map(drop)
+    }
+
+    /// Removes the mark.
+    pub fn finish(&mut self) -> Result<(), BackupError> {
+        self.with_mark(&["DEL", UNFINISHED_RESTORE]).map(drop)
+    }
+
+    /// Loads one library at a time, since a cluster limits the size of one change.
+    pub fn load_library(&mut self, code: &[u8]) -> Result<(), BackupError> {
+        let loaded = self.leaders.at(self.home_of_mark(), |client| {
+            call(client, &[b"FUNCTION", b"LOAD", b"REPLACE", code])
+        });
+        if let Err(BackupError::Client(ClientError::Refused(error))) = loaded {
+            let heading = code.split(|byte| *byte == b'\n').next();
+            let heading = escaped(heading.unwrap_or_default());
+            return Err(BackupError::Library { heading, error });
+        }
+        loaded.map(drop)
+    }
+
+    /// Writes a key, at the latest with the next [`Destination::flush`].
+    pub fn add(&mut self, database: DatabaseId, dumped: Dumped) -> Result<(), BackupError> {
+        let place = (self.layout().partition_of_key(&dumped.key), database);
+        let batch = self.waiting.entry(place).or_default();
+        self.waiting_bytes += dumped.bytes();
+        batch.bytes += dumped.bytes();
+        batch.keys.push(dumped);
+        if batch.keys.len() >= BATCH_KEYS || batch.bytes >= BATCH_BYTES {
+            let batch = self.waiting.remove(&place).unwrap_or_default();
+            self.send(place, &batch)?;
+        }
+        match self.waiting_bytes >= WAITING_BYTES {
+            true => self.flush(),
+            false => Ok(()),
+        }
+    }
+
+    /// Writes all keys that wait.
+    pub fn flush(&mut self) -> Result<(), BackupError> {
+        let mut batches = std::mem::take(&mut self.waiting).into_iter();
+        batches.try_for_each(|(place, batch)| self.send(place, &batch))
+    }
+
+    fn send(
+        &mut self,
+        (id, DatabaseId(database)): Place,
+        batch: &Batch,
+    ) -> Result<(), BackupError> {
+        self.waiting_bytes -= batch.bytes;
+        match self.leaders.at(id, |it| put(it, database, &batch.keys))? {
+            None => Ok(()),
+            Some((key, error)) => Err(BackupError::Key {
+                key,
+                database,
+                error,
+            }),
+        }
+    }
+}
+
+/// Writes keys of one database. Returns the first one that is refused for good, with the error.
+fn put(
+    client: &mut Client,
+    database: u16,
+    keys: &[Dumped],
+) -> Result<Option<(String, String)>, ClientError> {
+    client.call(&["SELECT", &database.to_string()])?;
+    let commands: Vec<_> = keys.iter().map(Dumped::command).collect();
+    for (dumped, answer) in keys.iter().zip(client.call_all(&commands)?) {
+        if let Frame::SimpleError { data, .. } = answer {
+            let error = ClientError::Refused(data);
+            return match is_passing(&error) {
+                true => Err(error),
+                false => Ok(Some((escaped(&dumped.key), error.to_string()))),
+            };
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,218 @@
+//! `coterie-ctl compare`: tells whether two servers or clusters have the same data, while both may be written to.
+
+mod print;
+mod side;
+mod walk;
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use crate::Error;
+use crate::client::{ClientError, Target};
+use crate::cluster::table::Table;
+use crate::output::{FAILING, IMPAIRED, Question, escaped, write_json};
+use crate::tls::Tls;
+use side::Side;
+use walk::Findings;
+
+/// Options of `coterie-ctl compare`.
+#[derive(Args)]
+pub struct Arguments {
+    /// Address of the source, or of any node of its cluster; --address names the target
+    #[arg(value_name = "HOST:PORT")]
+    source: String,
+    /// Compare every key, not only counts and samples
+    #[arg(long)]
+    all: bool,
+    /// Number of keys to draw from each database of each side
+    #[arg(long, value_name = "NUMBER", default_value_t = 1000, conflicts_with = "all",
+        value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
+    samples: u32,
+    /// Times of expiry may be this many milliseconds apart
+    #[arg(long, value_name = "MS", default_value_t = 1000)]
+    tolerance: u64,
+    /// Look again at what differs for this many milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 2000)]
+    settle: u32,
+    /// User of the source
+    #[arg(long, value_name = "NAME", requires = "source_password")]
+    source_user: Option<String>,
+    /// Password of the source
+    #[arg(
+        long,
+        value_name = "PASSWORD",
+        env = "COTERIE_CTL_SOURCE_PASSWORD",
+        hide_env_values = true
+    )]
+    source_password: Option<String>,
+    /// Connect to the source with TLS, and trust the authorities in this PEM file
+    #[arg(long, value_name = "FILE")]
+    source_cacert: Option<PathBuf>,
+    /// PEM file with the certificate to show to the source
+    #[arg(long, value_name = "FILE", requires_all = ["source_cacert", "source_key"])]
+    source_cert: Option<PathBuf>,
+    /// PEM file with its private key
+    #[arg(long, value_name = "FILE", requires = "source_cert")]
+    source_key: Option<PathBuf>,
+    #[command(flatten)]
+    question: Question,
+}
+
+/// Why the sides can't be compared.
+#[derive(Debug, thiserror::Error)]
+pub enum CompareError {
+    #[error(transparent)]
+    Client(ClientError),
+    #[error("{address}: {error}{advice}", advice = advice_on(.error))]
+    Refused { address: String, error: String },
+    #[error("{0} did not answer as a Redis does, or has a value of more than 256 MiB")]
+    Unexpected(String),
+    #[error("{0} and {1} are the same server or cluster. --address names the target")]
+    Same(String, String),
+}
+
+impl CompareError {
+    fn at(address: &str, error: ClientError) -> CompareError {
+        let address = address.to_owned();
+        match error {
+            ClientError::Refused(error) => CompareError::Refused { address, error },
+            ClientError::Unexpected(address) => CompareError::Unexpected(address),
+            other => CompareError::Client(other),
+        }
+    }
+}
+
+fn advice_on(error: &str) -> &'static str {
+    match error.split(' ').next() {
+        Some("MOVED" | "ASK") => ". Slots are moving: compare again when they have arrived",
+        Some("NOAUTH") => " Give --source-password for the source, --password for the target",
+        _ => "",
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Equal,
+    Changing,
+    Different,
+}
+
+impl Verdict {
+    fn of(findings: &Findings) -> Verdict {
+        let do_counts_differ = !findings.is_whole && findings.counts[0] != findings.counts[1];
+        if findings.differing > 0 || do_counts_differ && !findings.do_counts_change {
+            Verdict::Different
+        } else if findings.changing > 0 || do_counts_differ {
+            Verdict::Changing
+        } else {
+            Verdict::Equal
+        }
+    }
+
+    fn word(self) -> &'static str {
+        match self {
+            Verdict::Equal => "equal",
+            Verdict::Changing => "changing",
+            Verdict::Different => "different",
+        }
+    }
+}
+
+pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
+    let mut sides = sides(arguments)?;
+    let mut all = Vec::new();
+    for database in &sides[0].databases | &sides[1].databases {
+        all.push(walk::compare(&mut sides, database, arguments)?);
+    }
+    let are_libraries_equal = sides[0].libraries()? == sides[1].libraries()?;
+    let verdict = match are_libraries_equal {
+        true => all.iter().map(Verdict::of).max().unwrap_or(Verdict::Equal),
+        false => Verdict::Different,
+    };
+    if arguments.question.json {
+        let databases: Vec<Value> = all.iter().map(as_json).collect();
+        let report = json!({"verdict": verdict.word(), "libraries_equal": are_libraries_equal, "databases": databases});
+        write_json(output, &report)?;
+    } else {
+        write_tables(&all, output)?;
+        if !are_libraries_equal {
+            writeln!(output, "The libraries of functions differ.")?;
+        }
+        writeln!(output, "{}", conclusion(verdict, &all))?;
+    }
+    Ok(match verdict {
+        Verdict::Equal => ExitCode::SUCCESS,
+        Verdict::Changing => IMPAIRED.into(),
+        Verdict::Different => FAILING.into(),
+    })
+}
+
+fn sides(arguments: &Arguments) -> Result<[Side; 2], CompareError> {
+    let source = Target {
+        address: arguments.source.clone(),
+        password: arguments.source_password.clone(),
+        tls: Tls::with(
+            arguments.source_cacert.clone(),
+            arguments.source_cert.clone(),
+            arguments.source_key.clone(),
+        ),
+    };
+    let source = Side::find(&source, arguments.source_user.as_deref())?;
+    let target = Side::find(&arguments.question.target, None)?;
+    match source.runs.is_disjoint(&target.runs) {
+        true => Ok([source, target]),
+        false => Err(CompareError::Same(source.address, target.address)),
+    }
+}
+
+fn conclusion(verdict: Verdict, all: &[Findings]) -> &'static str {
+    match verdict {
+        Verdict::Equal if all.iter().all(|it| it.is_whole) => "All keys are equal.",
+        Verdict::Equal => "Counts and samples are equal. --all compares every key.",
+        Verdict::Changing => {
+            "All that differs was changing. Compare again when writes have stopped."
+        }
+        Verdict::Different => "The sides differ.",
+    }
+}
+
+fn as_json(findings: &Findings) -> Value {
+    let named = findings.named.iter();
+    let keys: Vec<Value> = named
+        .map(|(key, what, changing)| json!({"key": escaped(key), "difference": what, "changing": changing}))
+        .collect();
+    json!({"database": findings.database, "source": findings.counts[0], "target": findings.counts[1],
+        "all": findings.is_whole, "compared": findings.compared, "differing": findings.differing,
+        "changing": findings.changing, "keys": keys})
+}
+
+fn write_tables(all: &[Findings], output: &mut dyn Write) -> io::Result<()> {
+    let (mut totals, mut keys) = (Table::default(), Table::default());
+    let heading = "database source target compared differing changing verdict";
+    totals.row(heading.split(' ').map(str::to_owned));
+    for it in all {
+        let [source, target] = it.counts;
+        let numbers = [
+            it.database.into(),
+            source,
+            target,
+            it.compared,
+            it.differing,
+            it.changing,
+        ];
+        let cells = numbers.iter().map(u64::to_string);
+        totals.row(cells.chain([Verdict::of(it).word().to_owned()]));
+        for (key, what, has_changed) in &it.named {
+            let note = if *has_changed { " (changing)" } else { "" };
+            let key = format!("\"{}\"", escaped(key));
+            keys.row([it.database.to_string(), key, format!("{what}{note}")]);
+        }
+    }
+    totals.write(output)?;
+    writeln!(output)?;
+    keys.write(output)
+}

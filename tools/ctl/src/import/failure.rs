@@ -1,0 +1,45 @@
+//! Why an import fails, and what to do then.
+
+use std::io;
+
+use coterie::engine::backup::UNFINISHED_RESTORE;
+use coterie::running::import::ImportError;
+
+use crate::backup::BackupError;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    #[error("{0}{advice}", advice = advice_on(.0))]
+    Files(#[from] ImportError),
+    #[error(transparent)]
+    Target(#[from] BackupError),
+    #[error(
+        "the target has {0}, and an import needs an empty one. FLUSHALL and FUNCTION FLUSH empty it"
+    )]
+    NotEmpty(&'static str),
+    #[error(
+        "the files have only part of the data: a restore or import was not finished, as their key {UNFINISHED_RESTORE} tells"
+    )]
+    HalfRestored,
+    #[error("can't make a temporary directory for the replay: {0}. TMPDIR names another place")]
+    Scratch(io::Error),
+    #[error(
+        "the target has {found} keys, and the files {expected} that never expire: were keys evicted, or have clients deleted some?"
+    )]
+    Missing { found: u64, expected: u64 },
+    #[error(
+        "{0}\nThe import is not finished, as the key {UNFINISHED_RESTORE} tells. Run the same command again, or undo it with FLUSHALL and FUNCTION FLUSH."
+    )]
+    GivenUp(Box<Failure>),
+}
+
+fn advice_on(error: &ImportError) -> &'static str {
+    match error {
+        ImportError::Unsupported(_) => "\nWith --skip these are left out.",
+        ImportError::CutOff { is_last: true, .. } => {
+            ". With --truncated the commands before that are imported."
+        }
+        ImportError::CutOff { .. } => ", and other files follow it. Take another copy.",
+        _ => "",
+    }
+}

@@ -1,0 +1,117 @@
+//! `coterie-ctl import`: loads the files of Redis or Valkey into an empty cluster. All is read and checked before anything
+//! is written.
+
+mod contents;
+mod failure;
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use coterie::running::import::{Accepted, Source};
+use serde_json::{Map, Value, json};
+
+use crate::Error;
+use crate::backup::BackupError;
+use crate::backup::destination::Destination;
+use crate::output::{Question, write_json};
+use contents::Contents;
+pub use failure::Failure;
+
+/// Options of `coterie-ctl import`.
+#[derive(Args)]
+pub struct Arguments {
+    /// An RDB file, an append-only file, or an appendonlydir
+    #[arg(value_name = "PATH")]
+    path: PathBuf,
+    /// Leave out keys and commands that can't be taken over, such as those of modules
+    #[arg(long)]
+    skip: bool,
+    /// Load an append-only file that ends within a command or transaction, up to that
+    #[arg(long)]
+    truncated: bool,
+    #[command(flatten)]
+    question: Question,
+}
+
+pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
+    let (contents, keys) = import(arguments)?;
+    let (report, libraries) = (&contents.report, contents.libraries.len());
+    for warning in report.warnings() {
+        eprintln!("{warning}");
+    }
+    if arguments.question.json {
+        let left_out = report.left_out.iter();
+        let left_out: Map<String, Value> = left_out
+            .map(|(kind, (count, _))| (kind.clone(), json!(count)))
+            .collect();
+        let cut_off_at = report.cut_off.as_ref().map(|(_, offset)| offset);
+        let summary = json!({"keys": keys, "libraries": libraries, "commands": report.commands,
+            "left_out": left_out, "modules": report.modules, "cut_off_at": cut_off_at});
+        write_json(output, &summary)?;
+    } else {
+        writeln!(output, "Imported {keys} keys and {libraries} libraries.")?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns what the files have, and the number of keys in the target.
+fn import(arguments: &Arguments) -> Result<(Contents, u64), Failure> {
+    let source = Source::at(&arguments.path)?;
+    let mut destination =
+        Destination::find(&arguments.question.target).map_err(BackupError::from)?;
+    let mark = mark_of(&source);
+    let is_begun = destination.check_target(&mark).map_err(|it| match it {
+        BackupError::NotEmpty(what) => Failure::NotEmpty(what),
+        other => other.into(),
+    })?;
+    let accepted = Accepted {
+        unsupported: arguments.skip,
+        cut_off: arguments.truncated,
+    };
+    let mut contents = Contents::read(&source, destination.databases(), accepted)?;
+    if is_begun {
+        eprintln!("Going on with an import that was not finished.");
+    }
+    destination.begin(&mark)?;
+    let keys = fill(&mut destination, &mut contents, arguments.skip);
+    Ok((contents, keys.map_err(|it| Failure::GivenUp(it.into()))?))
+}
+
+/// Returns a text that tells this import from that of other files, or of the same ones at another time.
+fn mark_of(source: &Source) -> String {
+    let changes = source.files.iter().filter_map(|(path, _)| {
+        let changed = path.metadata().ok()?.modified().ok()?;
+        changed.duration_since(std::time::UNIX_EPOCH).ok()
+    });
+    let changed = changes.max().unwrap_or_default().as_nanos();
+    format!("import of {} bytes, written at {changed}", source.bytes())
+}
+
+/// Writes everything, and removes the mark if no key is missing. Returns the number of keys.
+fn fill(
+    destination: &mut Destination,
+    contents: &mut Contents,
+    skip: bool,
+) -> Result<u64, Failure> {
+    for code in std::mem::take(&mut contents.libraries) {
+        match destination.load_library(&code) {
+            Ok(()) => contents.libraries.push(code),
+            Err(error @ BackupError::Library { .. }) if skip => eprintln!("Left out: {error}"),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    contents.write(destination)?;
+    destination.flush()?;
+    let mut found = 0;
+    for id in destination.layout().iter() {
+        found += destination.look_at(id)?.keys;
+    }
+    let expected = contents.lasting;
+    if found < expected {
+        return Err(Failure::Missing { found, expected });
+    }
+    destination.finish()?;
+    Ok(found)
+}
