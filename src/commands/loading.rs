@@ -136,8 +136,11 @@ impl<'n> KeyLoader<'n> {
     }
 }
 
+/// A field of a hash, with its value.
+type Field = (Vec<u8>, Vec<u8>);
+
 /// Notes the expiry of a key, and those of its fields with their values, that were counted from [`LONG_AGO_MS`].
-fn note_relative(entry: &Entry, mut note: impl FnMut(Option<(Vec<u8>, Vec<u8>)>, u64)) {
+fn note_relative(entry: &Entry, mut note: impl FnMut(Option<Field>, u64)) {
     let is_relative = |at: &u64| (LONG_AGO_MS..BEFORE_REDIS_MS).contains(at);
     if let Some(at) = entry.expire_at().filter(is_relative) {
         note(None, at);

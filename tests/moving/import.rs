@@ -231,7 +231,11 @@ fn old_append_only_files_are_imported_up_to_a_cut_on_request() {
     let mut client = source.connect();
     run(
         &mut client,
-        &["DEBUG SET-ACTIVE-EXPIRE 0", "SET early 1 PX 1"],
+        &[
+            "DEBUG SET-ACTIVE-EXPIRE 0",
+            "SET early 1 PX 1",
+            "SET moved 1",
+        ],
     );
     let mut bytes = fs::read(saved(&source)).expect("the preamble");
     let add = |bytes: &mut Vec<u8>, lines: &[&str]| {
@@ -246,6 +250,14 @@ fn old_append_only_files_are_imported_up_to_a_cut_on_request() {
         "SHUTDOWN",
     ];
     add(&mut bytes, &lines);
+    let dump = client.run("DUMP moved");
+    let dump = dump.bytes().expect("a dump");
+    bytes.extend(encode_command(&[
+        b"RESTORE-ASKING",
+        &b"arrived"[..],
+        b"0",
+        dump,
+    ]));
     let whole = format!("byte {}", bytes.len());
     add(&mut bytes, &["MULTI", "SET half 1", "EXEC"]);
     let file = source.dir().join("appendonly.aof");
@@ -259,7 +271,7 @@ fn old_append_only_files_are_imported_up_to_a_cut_on_request() {
     assert_says(
         import(&["--truncated", "--skip"]),
         0,
-        &["Imported 2 keys", &whole],
+        &["Imported 4 keys", &whole],
     );
     let mut client = target.connect();
     assert_eq!(client.run("TTL early").integer(), Some(-1));

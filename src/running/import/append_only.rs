@@ -18,12 +18,15 @@ pub struct Logged<'a> {
     pub request: Request<'a>,
 }
 
+/// A command of a transaction, behind its database and offset.
+type Queued = (u64, u64, OwnedRequest);
+
 /// The state of the connection that the file stands for.
 #[derive(Default)]
 struct Framing {
     database: u64,
-    /// The offset of the open transaction, and its commands with their databases and offsets.
-    transaction: Option<(u64, Vec<(u64, u64, OwnedRequest)>)>,
+    /// The offset of the open transaction, and its commands.
+    transaction: Option<(u64, Vec<Queued>)>,
 }
 
 /// Hands the commands from an offset on to `take`. Returns the offset behind the last whole command or transaction if the file
@@ -90,6 +93,11 @@ impl Framing {
                 return Ok(false);
             };
             self.database = number;
+        } else if is(b"restore-asking") {
+            // A node of a Redis Cluster has received a key with its slot.
+            let mut plain = OwnedRequest::new(&[b"RESTORE"]);
+            request.iter().skip(1).for_each(|word| plain.push(word));
+            return self.pass(plain.request(), offset, take);
         } else if is(b"multi") {
             return Ok(self.transaction.replace((offset, Vec::new())).is_none());
         } else if is(b"exec") {
