@@ -64,7 +64,8 @@ pub(super) fn admit(
             "ERR Replica can't interact with the keyspace",
         ));
     }
-    Ok(())
+    // `EXEC` is refused for writes that were queued before following began.
+    super::following::admit(node, &session.origin, transactions::flags(session, spec))
 }
 
 /// Checks that memory and the log have room for a command, and evicts keys if necessary.

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 
-use super::{CommandError, Control, acl, config, functions};
+use super::{CommandError, Control, acl, config, following, functions};
 use crate::acl::Account;
 use crate::cluster::topology::{Amendment, Common, Entries};
 use crate::node::Node;
@@ -102,7 +102,18 @@ fn refusal(error: ProposalError) -> CommandError {
     CommandError::Line(error.to_string().into())
 }
 
-async fn catch_up(node: &Node) -> Result<(), CommandError> {
+/// Has the cluster agree on a change that needs no client's rights.
+pub(super) async fn agree_for_node<T>(
+    node: &Node,
+    draft: impl FnMut(&Node) -> Drafted<T>,
+) -> Result<T, CommandError> {
+    catch_up(node).await?;
+    // The semaphore is never closed.
+    let _turn = node.agreed.turn.acquire().await;
+    amend(node, draft, || Ok(())).await
+}
+
+pub(super) async fn catch_up(node: &Node) -> Result<(), CommandError> {
     let cluster = node.cluster().ok_or_else(ProposalError::no_member);
     cluster.map_err(refusal)?.catch_up().await.map_err(refusal)
 }
@@ -143,6 +154,7 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         acl::agreed::put_in_force(node, &common, &earlier);
         config::agreed::put_in_force(node, &common, &earlier);
         functions::agreed::put_in_force(node, &common, &earlier);
+        following::plan::put_in_force(node, &common, &earlier);
         node.agreed.set_in_force(common);
     }
 }
@@ -157,6 +169,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     }
     let libraries = functions::agreed::unagreed(node, common);
     entries.extend(functions::agreed::entries(libraries));
+    entries.extend(following::plan::unagreed(node, common));
     entries
 }
 

@@ -22,6 +22,7 @@ mod dump;
 mod error;
 mod execute;
 mod expiry;
+pub(crate) mod following;
 mod functions;
 mod geo;
 mod hashes;

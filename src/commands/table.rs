@@ -28,6 +28,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     debug::COMMANDS,
     dump::COMMANDS,
     expiry::COMMANDS,
+    super::following::COMMANDS,
     functions::COMMANDS,
     geo::COMMANDS,
     hashes::COMMANDS,

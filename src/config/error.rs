@@ -36,6 +36,8 @@ impl ValueError {
     );
     pub(super) const NOT_ENDPOINTS: Self =
         Self::fixed("argument must be a list of HOST:PORT, as in 192.0.2.1:6379");
+    pub(super) const NOT_AN_ADDRESS: Self =
+        Self::fixed("argument must be a host and a port, as in 192.0.2.1 6379, or 'no one'");
     pub(super) const NOT_A_QUORUM: Self =
         Self::fixed("argument must be 'majority', 'all' or a number from 1 to 255");
     pub(super) const NOT_EVENT_CLASSES: Self =

@@ -122,7 +122,7 @@ pub(super) const GROUP: &str = "Redis";
 const fn is_secret(name: &str) -> bool {
     matches!(
         name.as_bytes(),
-        b"masterauth" | b"tls-key-file-pass" | b"tls-client-key-file-pass"
+        b"tls-key-file-pass" | b"tls-client-key-file-pass"
     )
 }
 
@@ -193,8 +193,6 @@ pub(super) static INERT: &[Parameter] = inert! {
     "io-threads-do-reads" = "no", Kind::Bool, AtStart;
     "jemalloc-bg-thread" = "yes", Kind::Bool, Live;
     "list-compress-depth" = "0", natural(), Live;
-    "masterauth" = "", Kind::Text, Live;
-    "masteruser" = "", Kind::Text, Live;
     "maxmemory-eviction-tenacity" = "10", integer(0, 100), Live;
     "min-replicas-max-lag" = "10", natural(), Live, "min-slaves-max-lag";
     "no-appendfsync-on-rewrite" = "no", Kind::Bool, Live;
@@ -214,7 +212,6 @@ pub(super) static INERT: &[Parameter] = inert! {
     "repl-diskless-sync-delay" = "5", natural(), Live;
     "repl-diskless-sync-max-replicas" = "0", natural(), Live;
     "repl-ping-replica-period" = "10", integer(1, i32::MAX as i64), Live, "repl-ping-slave-period";
-    "repl-timeout" = "60", integer(1, i32::MAX as i64), Live;
     "replica-announce-ip" = "", Kind::Text, Live, "slave-announce-ip";
     "replica-announce-port" = "0", port(), Live, "slave-announce-port";
     "replica-announced" = "yes", Kind::Bool, Live;
@@ -289,13 +286,8 @@ const fn first(words: &[&'static str]) -> &'static str {
 
 /// Settings for features of Redis that this server replaces with others or does not have.
 pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
-    "replicaof" = &["", "no one"], AtStart, "slaveof" =>
-        "there are no replicas of a master: nodes of a cluster hold the keys together. Start this one with an empty 'dir' \
-         and --join HOST:PORT";
     "min-replicas-to-write" = &["0"], Live, "min-slaves-to-write" =>
         "'write-quorum' says how many replicas hold a write before it is acknowledged";
-    "tls-replication" = &["no"], Live =>
-        "there are no replicas of a master: 'tls-cluster' encrypts what the nodes of a cluster send each other";
     "loadmodule" = &[], AtStart =>
         "there are no modules: leave this out. Functions (FUNCTION LOAD) and scripts run inside the server";
     "sentinel" = &[], AtStart =>

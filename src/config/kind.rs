@@ -38,6 +38,8 @@ pub(super) enum Kind {
     Version,
     /// `HOST:PORT` words separated by spaces.
     Endpoints,
+    /// A host and a port as two words, or nothing.
+    Address,
     /// `majority`, `all` or a number from 1.
     Quorum,
     /// Words separated by spaces.
@@ -142,6 +144,7 @@ impl Kind {
             Kind::Version => "a version such as 7.4.0".to_owned(),
             Kind::Hostname => "a host name, or nothing".to_owned(),
             Kind::Endpoints => "a list of HOST:PORT".to_owned(),
+            Kind::Address => "a host and a port, or nothing".to_owned(),
             Kind::Quorum => "majority, all or a number from 1".to_owned(),
             Kind::EventClasses => "any of the letters Ag$lshzxeKEtmdn, or nothing".to_owned(),
             Kind::List => "a list of words".to_owned(),
@@ -172,6 +175,7 @@ impl Kind {
                 | Kind::Lines
                 | Kind::Renames
                 | Kind::Endpoints
+                | Kind::Address
                 | Kind::EventClasses
         )
     }
@@ -197,6 +201,7 @@ impl Kind {
                 | Kind::SavePoints
                 | Kind::Obsolete
                 | Kind::Endpoints
+                | Kind::Address
                 | Kind::Percentiles
                 | Kind::OutputBufferLimits
                 | Kind::Only(_)
@@ -218,7 +223,7 @@ impl Kind {
                 let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
                 Ok(words.join(" "))
             }
-            (Kind::SavePoints | Kind::Only(_), []) => Ok(String::new()),
+            (Kind::SavePoints | Kind::Address | Kind::Only(_), []) => Ok(String::new()),
             (_, []) => Err("at least one value"),
             _ => Ok(words.join(" ")),
         }

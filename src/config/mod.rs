@@ -14,6 +14,7 @@
 //! error texts are those of Redis 7.0 wherever it has the same parameter. Parameters that only Redis has are in a table
 //! of their own (the `inert` module).
 
+mod address;
 pub(crate) mod descriptors;
 pub mod doors;
 mod environment;
@@ -42,6 +43,7 @@ use std::borrow::Cow;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+pub use address::Address;
 pub use error::{ConfigError, Place, RewriteError, SetError, ValueError};
 pub use table::Config;
 pub use values::{

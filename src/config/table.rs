@@ -307,6 +307,20 @@ parameters! {
         /// Largest difference between the clocks of two nodes, in milliseconds; a node that is further off is refused.
         max_drift_ms: u32 = "500", integer(1, 86_400_000), AtStart;
     }
+    "Following a Redis or Valkey" {
+        /// Host and port of a server to follow from the start, as REPLICAOF does; empty for none. It is ignored by a node
+        /// that has data of its own or joins a cluster.
+        replicaof: Option<super::Address> = "", Kind::Address, AtStart, Alias { name: "slaveof", spellings: &[] };
+        /// User to log in as at the server that is followed; empty for the default user.
+        masteruser: String = "", Kind::Text, Live;
+        /// Password for the server that is followed; empty for none.
+        masterauth: Secret = "", Kind::Text, Live;
+        /// Use TLS towards the server that is followed. Its certificate must be from an authority of tls-ca-cert-file;
+        /// that of tls-cert-file is shown to it, if there is one.
+        tls_replication: bool = "no", Kind::Bool, Live;
+        /// Seconds of silence after which the connection to the server that is followed is opened anew.
+        repl_timeout: u32 = "60", integer(1, i32::MAX as i64), Live;
+    }
     "Memory" {
         /// Memory for data, in bytes, at which maxmemory-policy applies; 0 is no limit.
         maxmemory: u64 = "0", memory(0, u64::MAX), Live;

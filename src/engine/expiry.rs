@@ -20,6 +20,7 @@ pub struct ExpiryCycle {
 impl ExpiryCycle {
     /// Removes expired keys and fields, checking about `budget` of them. Returns whether there may be more.
     pub fn step(&mut self, engine: &Engine, budget: usize, now_ms: u64) -> bool {
+        let now_ms = engine.held(now_ms);
         let partitions = engine.store.layout().count();
         let mut spent = 0;
         for _ in 0..partitions {

@@ -106,6 +106,8 @@ pub struct Engine {
     everywhere: AtomicU64,
     /// See [`Engine::set_peers_read_bulk`].
     peers_read_bulk: AtomicBool,
+    /// See [`Engine::hold_time`].
+    time_limit_ms: AtomicU64,
     watch: Watch,
     /// Settings of LFU counters for changes from other nodes; `None` if the eviction policy does not use them.
     lfu: Mutex<Option<LfuSettings>>,
@@ -134,6 +136,22 @@ impl Engine {
     /// Notes whether all other nodes are known to read the effects of [`Transaction::takes_bulk`].
     pub(crate) fn set_peers_read_bulk(&self, all_do: bool) {
         self.peers_read_bulk.store(all_do, Ordering::Relaxed);
+    }
+
+    /// Keeps the time of transactions and of expiry from passing a limit, in Unix milliseconds; `None` frees it.
+    pub(crate) fn hold_time(&self, limit_ms: Option<u64>) {
+        let limit_ms = limit_ms.unwrap_or(u64::MAX);
+        self.time_limit_ms.store(limit_ms, Ordering::Relaxed);
+    }
+
+    /// Raises the limit of [`Engine::hold_time`].
+    pub(crate) fn let_time_pass(&self, until_ms: u64) {
+        self.time_limit_ms.fetch_max(until_ms, Ordering::Relaxed);
+    }
+
+    #[inline]
+    fn held(&self, now_ms: u64) -> u64 {
+        now_ms.min(self.time_limit_ms.load(Ordering::Relaxed))
     }
 
     fn access_at(&self, now_ms: u64) -> AccessClock {

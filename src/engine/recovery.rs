@@ -166,6 +166,7 @@ pub(super) fn open(
         waited_keys: Arc::default(),
         everywhere: Default::default(),
         peers_read_bulk: Default::default(),
+        time_limit_ms: u64::MAX.into(),
         reclaimer: Reclaimer::start()?,
         eviction: Pool::new(options.partitions.count()),
         checkpoints,

@@ -37,6 +37,9 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if node.scripts.is_busy() {
         found.push("A script has exceeded its time limit.".to_owned());
     }
+    if node.following.is_loading() {
+        found.push("The copy from the source is not whole yet.".to_owned());
+    }
     if let Some(failure) = &view.log_failure {
         found.push(format!("The log takes no writes: {failure}."));
     }

@@ -5,6 +5,7 @@ pub mod blocked;
 pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
+pub mod following;
 pub mod latency;
 pub mod load;
 pub mod long_commands;
@@ -121,6 +122,8 @@ pub struct Node {
     pub acl: Acl,
     /// The users, libraries and settings of the cluster, as far as they are in force here.
     pub agreed: agreed::Agreed,
+    /// `REPLICAOF`.
+    pub following: following::Following,
     /// Certificates for TLS; set at the start if the settings use it.
     pub certificates: OnceLock<Arc<Certificates>>,
     /// Connections.
@@ -229,6 +232,7 @@ impl Node {
                 config.requirepass.expose().as_bytes(),
             ),
             agreed: agreed::Agreed::default(),
+            following: following::Following::default(),
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),
             certificates: OnceLock::new(),
@@ -360,7 +364,11 @@ impl Node {
         let overhead = self.overhead_bytes.load(Ordering::Relaxed);
         (config.maxmemory > 0).then(|| EvictionSettings {
             limit_bytes: config.maxmemory.saturating_sub(overhead),
-            policy: EvictionPolicy::of(config.maxmemory_policy),
+            // The source decides which keys there are.
+            policy: EvictionPolicy::of(match self.following.is_on() {
+                true => MaxmemoryPolicy::Noeviction,
+                false => config.maxmemory_policy,
+            }),
             samples: config.maxmemory_samples as usize,
         })
     }

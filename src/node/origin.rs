@@ -43,6 +43,8 @@ pub struct Origin {
     pub proxied: bool,
     /// Whether the server makes the request itself.
     pub internal: bool,
+    /// Whether the request comes from the server that this one follows.
+    pub is_link: bool,
     /// Number of times that the request was sent on because routes had changed.
     pub tries: u8,
     /// Deadline of the request, once it was sent on.
@@ -62,6 +64,7 @@ impl Origin {
             forwarded: false,
             proxied: false,
             internal: false,
+            is_link: false,
             tries: 0,
             deadline: None,
         }

@@ -41,7 +41,7 @@ pub enum NodeError {
     /// Its data directory could not be recovered.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// Its libraries of functions could not be loaded.
+    /// Its libraries of functions, or the file that says whom it follows, could not be loaded.
     #[error(transparent)]
     Functions(#[from] std::io::Error),
     /// The files of Redis beside its new data directory could not be loaded.
@@ -118,6 +118,7 @@ impl Running {
         if !node.engine.store().has_keys() {
             redis_files::warn_of_unread(&node.config.load());
         }
+        commands::following::open(&node)?;
         // A port that is taken stops the start before the node has joined a cluster.
         let http_listeners = http::bind(&node.config.load())?;
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
@@ -143,6 +144,7 @@ impl Running {
         running.keep("sample", background::sample);
         running.keep("serve-waiting", commands::serve_always);
         running.keep("announce-masters", commands::announce_masters);
+        running.keep("follow", commands::following::follow);
         running.keep("give-notice", commands::give_notice_of_drains);
         Ok(running)
     }

@@ -13,6 +13,7 @@ use crate::commands::delay::Delay;
 use crate::commands::dispatch::{Routed, route, subject_of};
 use crate::commands::error::CommandError;
 use crate::commands::execute::{Batch, REFUSALS_MAX, note_outstanding, write_error};
+use crate::commands::following;
 use crate::commands::routing::Way;
 use crate::commands::run::{Data, Ran, run_data};
 use crate::commands::session::Session;
@@ -75,6 +76,9 @@ fn try_once(
         debug_assert!(false, "only data is waited for");
         return Err(CommandError::Arity(spec.name.into()));
     };
+    if let Some(line) = following::refusal(node, &session.origin, spec.flags) {
+        return Err(CommandError::line(line));
+    }
     let may_write = spec.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE);
     if let Some(until_ms) = node.pause.holds(may_write, batch.moment.now_ms) {
         return Ok(Err(Delay::Pause(until_ms)));

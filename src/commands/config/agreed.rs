@@ -4,7 +4,7 @@ use super::changed;
 use crate::acl::{DEFAULT_USER, User};
 use crate::cluster::topology::{Common, Entries, Topic};
 use crate::commands::agreement::Proposer;
-use crate::commands::{CommandError, Control, Deferred, acl};
+use crate::commands::{CommandError, Control, Deferred, acl, following};
 use crate::config::Config;
 use crate::node::Node;
 use crate::node::agreed::Own;
@@ -63,7 +63,8 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
 
 /// Applies the settings that have changed since `earlier`.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
-    for (name, value) in common.since(earlier, Topic::Setting) {
+    let news = common.since(earlier, Topic::Setting);
+    for (name, value) in news.filter(|(name, _)| *name != following::plan::NAME.as_bytes()) {
         if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
             tracing::error!(%error, "this version can't apply a setting of the cluster");
         }

@@ -142,7 +142,8 @@ fn greet(call: &mut Control<'_, '_>) {
     reply.bulk(b"mode");
     reply.bulk(crate::commands::report::mode(call.node).as_bytes());
     reply.bulk(b"role");
-    reply.bulk(b"master");
+    let follows = call.node.following.is_on();
+    reply.bulk(if follows { b"replica" } else { b"master" });
     reply.bulk(b"modules");
     reply.array(0);
 }

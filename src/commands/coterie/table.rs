@@ -15,6 +15,7 @@ const CHANGES: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE);
 
 /// Flags of commands that hand out data of all keys.
 const BACKS_UP: Flags = Flags::ADMIN
+    .union(Flags::NO_ASYNC_LOADING)
     .union(Flags::NOSCRIPT)
     .union(Flags::NO_MULTI)
     .union(Flags::SKIP_SLOWLOG);

@@ -117,6 +117,9 @@ pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
         Topic::Cluster => server::cluster(node),
         Topic::Keyspace => totals::keyspace(node, data),
     };
+    if topic == Topic::Replication {
+        fields = super::following::with_source(node, fields);
+    }
     fields.extend(absent::fields(topic));
     Section {
         title: topic.title(),

@@ -9,6 +9,7 @@ use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use super::declaration::Declared;
 use crate::commands::acl;
 use crate::commands::error::CommandError;
+use crate::commands::following;
 use crate::commands::spec::{Categories, Flags, Handler};
 use crate::commands::streams;
 use crate::commands::table::{self, Command};
@@ -81,6 +82,10 @@ impl<'a, 'u> UnitHost<'a, 'u> {
             return Err("ERR Wrong number of args calling Redis command from script".into());
         }
         if let Some(text) = self.refusal(spec.flags) {
+            return Err(text.into());
+        }
+        let node = self.unit.node();
+        if let Some(text) = following::refusal(node, &self.unit.session().origin, spec.flags) {
             return Err(text.into());
         }
         acl::admit_in_script(self.unit.node(), self.unit.session(), command, request)?;

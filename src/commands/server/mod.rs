@@ -83,6 +83,9 @@ fn rewrite_log(call: &mut Control<'_, '_>) -> CommandResult {
 
 /// `ROLE`: always `master` with replication offset 0 and no replicas.
 fn role(call: &mut Control<'_, '_>) -> CommandResult {
+    if super::following::write_role(call.node, call.reply) {
+        return Ok(());
+    }
     call.reply.array(3);
     call.reply.bulk(b"master");
     call.reply.integer(0);

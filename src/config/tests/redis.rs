@@ -95,11 +95,8 @@ fn it_is_the_content_that_tells_the_form_of_a_file() {
 #[test]
 fn what_is_not_there_is_refused_with_another_way() {
     for (line, way) in [
-        ("replicaof 192.0.2.1 6379", "--join"),
-        ("slaveof 192.0.2.1 6379", "--join"),
         ("rename-command CONFIG secret", "-flushall"),
         ("loadmodule /usr/lib/x.so a b", "FUNCTION LOAD"),
-        ("tls-replication yes", "tls-cluster"),
         ("min-replicas-to-write 1", "write-quorum"),
         ("sentinel monitor a 192.0.2.1 6379 2", "Sentinel"),
     ] {
@@ -221,7 +218,7 @@ fn harmless_settings_are_kept() {
         ("repl-diskless-load", "disabled", "swapdb"),
         ("appendonly", "yes", "no"),
         ("save", "", "3600 1"),
-        ("masterauth", "", "hunter2"),
+        ("tls-key-file-pass", "", "hunter2"),
         ("shutdown-on-sigterm", "default", "save now"),
     ] {
         assert_eq!(get(&config, name), default);

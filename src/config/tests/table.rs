@@ -21,6 +21,7 @@ fn samples(kind: &Kind) -> Vec<String> {
         Kind::Version => vec!["7.0.15".into(), "255.0.255".into()],
         Kind::Hostname => vec!["a-1.example.org".into(), String::new()],
         Kind::Endpoints => vec!["a:1 [::1]:65535".into(), String::new()],
+        Kind::Address => vec!["a.example 1".into(), "::1 65535".into(), String::new()],
         Kind::Quorum => vec!["all".into(), "majority".into(), "1".into(), "255".into()],
         Kind::EventClasses => vec!["AKEm".into(), "g$nE".into(), String::new()],
         Kind::Text | Kind::File => vec!["a b".into(), "é\"\\\n'#".into(), String::new()],

@@ -97,6 +97,7 @@ impl<'a> Transaction<'a> {
             }
         }
         let mut moment = moment;
+        moment.now_ms = engine.held(moment.now_ms);
         if let [only] = &guards[..]
             && only.is_ordered()
         {

@@ -9,6 +9,7 @@ use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use serde_json::{Value, json};
 
 use crate::cluster::topology::{Member, MemberState, Step, Wait};
+use crate::commands::following::Summary;
 use crate::http::Site;
 use crate::http::health::obstacles;
 use crate::http::partitions::{Lead, leads};
@@ -32,6 +33,7 @@ pub async fn cluster(
         "epoch": view.topology.epoch.0,
         "hasQuorum": view.has_quorum,
         "obstacles": obstacles(&site.node, &view),
+        "following": Summary::of(&site.node).map(|it| json!({"isUp": it.is_up(), "text": it.sentence()})),
         "nodes": nodes.collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),
         "moves": moves(&view),

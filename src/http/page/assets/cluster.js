@@ -9,7 +9,7 @@ import { counted, element, fill, size, table } from "./elements.js";
  * @typedef {{leader: number | null, term: number, replicas: number[], state: string}} Partition
  * @typedef {{partition: number, from: number[], to: number[], step: number, waitsFor: string | null}} Move
  * @typedef {{epoch: number, hasQuorum: boolean, obstacles: string[], nodes: Member[], partitions: Partition[],
- *   moves: Move[]}} Cluster
+ *   moves: Move[], following: {isUp: boolean, text: string} | null}} Cluster
  */
 
 const HUES = [215, 145, 280, 180, 320, 95, 245];
@@ -28,16 +28,18 @@ export function showCluster(cluster) {
 }
 
 /** @param {Cluster} cluster */
-function showVerdict({ nodes, partitions, obstacles, hasQuorum }) {
+function showVerdict({ nodes, partitions, obstacles, hasQuorum, following }) {
   const ailing = nodes.filter((node) => node.liveness !== "up");
   const warnings = ailing.map((node) => `Node ${node.address} is ${node.liveness}.`);
   const short = partitions.filter((partition) => partition.state === "under-replicated").length;
   if (short > 0) warnings.push(`Under-replicated: ${counted(short, "partition")}.`);
   if (!hasQuorum) warnings.push("The topology can't change: too few nodes answer.");
+  if (following && !following.isUp) warnings.push(following.text);
+  const notes = following?.isUp ? [following.text] : [];
   let title = element("strong", "good", "All is well");
   if (warnings.length > 0) title = element("strong", "warn", "All data is available, but not all is well");
   if (obstacles.length > 0) title = element("strong", "bad", "This node can't serve all requests");
-  fill("verdict", title, ...[...obstacles, ...warnings].map((sentence) => element("p", "", sentence)));
+  fill("verdict", title, ...[...obstacles, ...warnings, ...notes].map((sentence) => element("p", "", sentence)));
 }
 
 /** @param {number | null} index of a node */

@@ -1,0 +1,313 @@
+//! Applies the commands of a source in pipelines, as a client of this node: each exactly once, or with a failure.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::quorum::Quorum;
+use coterie_protocol::{DatabaseId, OwnedRequest, Request, frame};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::across;
+use super::lookout::{Lookout, resharded};
+use super::redo::{Fate, Tried, redo};
+use super::runner::note_error;
+use super::stream::Change;
+use super::trouble::{Trouble, Wish, shown};
+use crate::commands::session::{Origin, Session};
+use crate::commands::spec::{Categories, CommandSpec, Flags, Parts};
+use crate::commands::{perform_all, table};
+use crate::node::Node;
+use crate::node::clients::Client;
+
+/// Time that replicas get to acknowledge a pipeline. A client's limit would turn each hiccup into a new full copy.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(20);
+/// Pause before commands are executed again.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Number of commands of one pipeline.
+const PIPELINE_MAX: usize = 1024;
+
+/// Returns a session that may write while clients may not.
+pub(super) fn session(node: &Node) -> Session {
+    let address = || "source:0".to_owned();
+    let client = Client::new(0, address(), address(), true, -1, node.now_ms());
+    let mut origin = Origin::new(client.into()).internal();
+    origin.is_link = true;
+    origin.consistency.read = Some(Quorum::Majority);
+    origin.deadline = Some(Instant::now() + COMMITTED_WITHIN);
+    Session::of(origin)
+}
+
+/// Checks that following would delete nothing.
+pub(super) async fn check_empty(node: &Arc<Node>) -> Result<(), Trouble> {
+    let refuse = |what: &str, way: &str| {
+        let text =
+            format!("{what}, which the copy would replace. If they can go, send {way} first");
+        Err(Trouble::Stop(text))
+    };
+    for number in (0..=u16::MAX).take(node.engine.store().databases() as usize) {
+        let mut session = session(node);
+        session.origin.database = DatabaseId(number);
+        match &perform_all(node, session, &[OwnedRequest::new(&["DBSIZE"])]).await[..] {
+            b":0\r\n" => {}
+            [b':', ..] => return refuse(&format!("database {number} has keys"), "FLUSHALL"),
+            error => {
+                return Err(Trouble::Broken(format!(
+                    "can't count the keys: {}",
+                    shown(error)
+                )));
+            }
+        }
+    }
+    match node.functions.libraries().iter().len() {
+        0 => Ok(()),
+        _ => refuse("there are libraries of functions", "FUNCTION FLUSH"),
+    }
+}
+
+/// Checks that all changes have one order. Replicas that merge need the true time, and can't repeat a write safely.
+pub(super) fn check_ordered(node: &Node) -> Result<(), Trouble> {
+    let text = "the replicas of a database merge. Keep majority quorums (COTERIE.POLICY) until after the switch";
+    match node.engine.store().is_merging() {
+        true => Err(Trouble::Stop(text.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// Whether commands may be executed again when it is unknown what came of them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repeat {
+    /// All may.
+    Any,
+    /// Those may that their row calls plain.
+    Plain,
+}
+
+/// Executes commands for the links of one round.
+pub(super) struct Applier<'a> {
+    pub(super) node: &'a Arc<Node>,
+    wishes: &'a watch::Sender<Wish>,
+}
+
+impl<'a> Applier<'a> {
+    pub(super) fn new(node: &'a Arc<Node>, wishes: &'a watch::Sender<Wish>) -> Self {
+        Applier { node, wishes }
+    }
+
+    /// Deletes all keys and libraries.
+    pub(super) async fn clear(&self) -> Result<(), Trouble> {
+        let requests = vec![
+            OwnedRequest::new(&["FLUSHALL"]),
+            OwnedRequest::new(&["FUNCTION", "FLUSH"]),
+        ];
+        self.perform(0, requests, Repeat::Any).await.map(drop)
+    }
+
+    /// Applies the commands of a copy.
+    pub(super) async fn store(&self, changes: Vec<Change>) -> Result<(), Trouble> {
+        let mut changes = changes.into_iter().peekable();
+        while let Some(&(database, _)) = changes.peek() {
+            let same = std::iter::from_fn(|| changes.next_if(|it| it.0 == database));
+            let requests = same.take(PIPELINE_MAX).map(|it| it.1).collect();
+            self.perform(database, requests, Repeat::Any).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the commands of a master's stream.
+    pub(super) async fn apply(
+        &self,
+        changes: Vec<Change>,
+        master: &Lookout,
+    ) -> Result<(), Trouble> {
+        let (mut selected, mut pipeline) = (0, Vec::new());
+        for (database, change) in changes {
+            let request = change.request();
+            let spec = vetted(request, master)?;
+            let is_alone = self.is_alone(spec, request);
+            if is_alone || database != selected || pipeline.len() == PIPELINE_MAX {
+                self.perform(selected, std::mem::take(&mut pipeline), Repeat::Plain)
+                    .await?;
+                selected = database;
+            }
+            match is_alone {
+                true => self.apply_alone(database, spec, &change, master).await?,
+                false => pipeline.push(change),
+            }
+        }
+        self.perform(selected, pipeline, Repeat::Plain)
+            .await
+            .map(drop)
+    }
+
+    /// Returns whether a command touches more than its keys, or more than this cluster lets one command touch.
+    fn is_alone(&self, spec: &CommandSpec, request: Request<'_>) -> bool {
+        let mut keys = spec.keys.of(request);
+        let Some(first) = keys.next() else {
+            return spec.flags.contains(Flags::WRITE);
+        };
+        let store = self.node.engine.store();
+        let is_spread = self.node.others().is_some()
+            && spec.parts == Parts::Refused
+            && keys.any(|key| store.partition_of(key) != store.partition_of(first));
+        is_spread || spec.locks.covers_everything(request)
+    }
+
+    async fn apply_alone(
+        &self,
+        database: u64,
+        spec: &CommandSpec,
+        change: &OwnedRequest,
+        master: &Lookout,
+    ) -> Result<(), Trouble> {
+        let request = change.request();
+        let (name, address) = (shown(request.name()), master.address());
+        let (is_wide, is_flush) = (
+            spec.locks.covers_everything(request),
+            spec.parts != Parts::Refused,
+        );
+        if is_wide && master.is_shard() && spec.keys.of(request).len() == 0 {
+            return Err(Trouble::Anew(format!(
+                "{name} at {address} concerns only a part of the data"
+            )));
+        }
+        if is_wide && !is_flush && self.node.others().is_some() {
+            return Err(Trouble::Anew(format!(
+                "a cluster can't execute this {name} of {address}"
+            )));
+        }
+        if !is_wide && spec.keys.of(request).len() > 0 {
+            return across::apply(self, database, spec, request).await;
+        }
+        match self
+            .perform(database, vec![change.clone()], Repeat::Plain)
+            .await
+        {
+            // Each master of a Redis Cluster has the libraries, and tells of their changes.
+            Err(Trouble::Stop(error)) if master.is_shard() && is_known_already(&error) => Ok(()),
+            done => done.map(drop),
+        }
+    }
+
+    /// Executes commands until all have taken effect, in their order for each key. Returns their replies.
+    pub(super) async fn perform(
+        &self,
+        database: u64,
+        mut requests: Vec<OwnedRequest>,
+        repeat: Repeat,
+    ) -> Result<Vec<Vec<u8>>, Trouble> {
+        let mut replies = vec![Vec::new(); requests.len()];
+        let mut places: Vec<usize> = (0..requests.len()).collect();
+        let mut may_have_changed = false;
+        while !requests.is_empty() {
+            let latest = self.perform_once(database, &requests).await?;
+            let fates: Vec<Fate> = latest.iter().map(|reply| Fate::of(reply)).collect();
+            let wrong = fates.iter().position(|fate| *fate == Fate::Wrong);
+            let failed = fates.iter().position(|fate| *fate != Fate::Done);
+            let error = wrong
+                .or(failed)
+                .map(|index| failure(&requests[index], &latest[index]));
+            for (place, reply) in places.iter().zip(latest) {
+                replies[*place] = reply;
+            }
+            let Some(error) = error else {
+                break;
+            };
+            let again = match wrong {
+                // Otherwise the error may come from the commands that failed or were repeated before it.
+                Some(_) if wrong == failed && !may_have_changed => {
+                    return Err(Trouble::Stop(error));
+                }
+                Some(_) => None,
+                None => redo(&tried(&requests, &fates, repeat)),
+            };
+            let Some(again) = again.filter(|_| *self.wishes.borrow() != Wish::Halt) else {
+                return Err(Trouble::Anew(error));
+            };
+            may_have_changed |= again.iter().any(|index| fates[*index] != Fate::Refused);
+            note_error(self.node, format!("{error}; it is tried again"));
+            places = again.iter().map(|index| places[*index]).collect();
+            requests = (again
+                .iter()
+                .map(|index| std::mem::take(&mut requests[*index])))
+            .collect();
+            sleep(PAUSE).await;
+        }
+        Ok(replies)
+    }
+
+    async fn perform_once(
+        &self,
+        database: u64,
+        requests: &[OwnedRequest],
+    ) -> Result<Vec<Vec<u8>>, Trouble> {
+        let is_here = |number: &u16| u32::from(*number) < self.node.engine.store().databases();
+        let Some(number) = u16::try_from(database).ok().filter(is_here) else {
+            return Err(Trouble::Stop(format!(
+                "the source uses database {database}: raise 'databases' here"
+            )));
+        };
+        let mut session = session(self.node);
+        session.origin.database = DatabaseId(number);
+        let all = perform_all(self.node, session, requests).await;
+        // A single node never has to wait, and would keep the thread from its other tasks.
+        tokio::task::yield_now().await;
+        let mut rest = &all[..];
+        let next = |_| Some(rest.split_off(..frame::length(rest)?)?.to_vec());
+        let replies: Option<Vec<_>> = requests.iter().map(next).collect();
+        replies.ok_or_else(|| Trouble::Anew("a command of the source has no reply".to_owned()))
+    }
+}
+
+/// Returns the row of a command that a master may send: one that changes data, in the slots of that master.
+fn vetted(request: Request<'_>, master: &Lookout) -> Result<&'static CommandSpec, Trouble> {
+    let changes = |spec: &&CommandSpec| {
+        let is_replicated = spec.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE)
+            || spec.categories.contains(Categories::SCRIPTING);
+        is_replicated && !spec.flags.contains(Flags::INTERNAL)
+    };
+    let spec = table::find(request).ok().map(|it| it.spec);
+    match spec.filter(changes) {
+        Some(spec) if spec.keys.of(request).all(|key| master.serves(key)) => Ok(spec),
+        Some(_) => Err(resharded()),
+        // `MIGRATE` brings keys in this way.
+        None if request.name().eq_ignore_ascii_case(b"restore-asking") => Err(resharded()),
+        None => Err(Trouble::Stop(format!(
+            "{} sends the command {}, which is no write that this server knows",
+            master.address(),
+            shown(request.name())
+        ))),
+    }
+}
+
+fn is_known_already(error: &str) -> bool {
+    error.ends_with("already exists") || error.ends_with("Library not found")
+}
+
+fn tried<'r>(requests: &'r [OwnedRequest], fates: &[Fate], repeat: Repeat) -> Vec<Tried<'r>> {
+    let tried = |(request, fate): (&'r OwnedRequest, &Fate)| {
+        let request = request.request();
+        let spec = table::find(request).ok().map(|it| it.spec);
+        Tried {
+            fate: *fate,
+            keys: spec.map_or_else(Vec::new, |it| it.keys.of(request).collect()),
+            is_blind: repeat == Repeat::Any || spec.is_some_and(|it| it.is_plain(request)),
+        }
+    };
+    requests.iter().zip(fates).map(tried).collect()
+}
+
+/// Names a command, its key and its error. Values stay out of the log.
+fn failure(request: &OwnedRequest, reply: &[u8]) -> String {
+    let request = request.request();
+    let key = table::find(request)
+        .ok()
+        .and_then(|it| it.spec.keys.of(request).next());
+    let key = key.map(|key| format!(" of the key \"{}\"", shown(key)));
+    let error = shown(reply.get(1..).unwrap_or_default());
+    format!(
+        "{}{} failed here: {error}",
+        shown(request.name()),
+        key.unwrap_or_default()
+    )
+}

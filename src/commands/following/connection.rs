@@ -1,0 +1,174 @@
+//! A connection to a source: TCP or TLS, logged in, with a limit on its silence.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use coterie_protocol::{ReplyWriter, RespVersion, frame};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::trouble::{Trouble, shown};
+use crate::config::{Address, Config};
+use crate::tls::tool_side;
+
+const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
+/// Room for one read.
+const READ_BYTES: usize = 256 << 10;
+/// Size of the largest reply to a question.
+const REPLY_BYTES_MAX: usize = 16 << 20;
+
+trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Socket for S {}
+
+/// The text of a reply, or the line of an error.
+pub(super) type Answer = Result<String, String>;
+
+/// A connection to a source.
+pub(super) struct Connection {
+    /// Bytes that were received and not used yet.
+    pub(super) input: BytesMut,
+    /// How long the source may be silent.
+    pub(super) patience: Duration,
+    socket: Box<dyn Socket>,
+    address: Address,
+}
+
+impl Connection {
+    /// Connects, and logs in with `masteruser` and `masterauth`.
+    pub(super) async fn open(config: Arc<Config>, address: &Address) -> Result<Self, Trouble> {
+        let socket = timeout(CONNECTED_WITHIN, dial(config.clone(), address)).await;
+        let socket = socket.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let failed = |error| Trouble::Broken(format!("can't connect to {address}: {error}"));
+        let mut connection = Connection {
+            input: BytesMut::new(),
+            patience: CONNECTED_WITHIN,
+            socket: socket.map_err(failed)?,
+            address: address.clone(),
+        };
+        let password = config.masterauth.expose();
+        if !password.is_empty() {
+            let mut words = vec!["AUTH", &config.masteruser, password];
+            words.retain(|word| !word.is_empty());
+            if let Err(line) = connection.ask(&words).await? {
+                // The rest of an error may quote the password.
+                let code = line.split(' ').next().unwrap_or_default();
+                let way = "check 'masteruser' and 'masterauth'";
+                return Err(connection.broken(format_args!("refuses the login ({code}): {way}")));
+            }
+        }
+        Ok(connection)
+    }
+
+    /// Returns the failure of this connection. The text continues a sentence that begins with the source.
+    pub(super) fn broken(&self, what: impl std::fmt::Display) -> Trouble {
+        Trouble::Broken(format!("{} {what}", self.address))
+    }
+
+    /// Returns the failure for an error of the source, with the way on.
+    pub(super) fn refused(&self, command: &str, line: &str) -> Trouble {
+        let way = match line.split(' ').next() {
+            Some("NOAUTH") => " Set 'masterauth'",
+            Some("NOPERM") => {
+                ". Give 'masteruser' the rights +psync +replconf +info +time +cluster|nodes"
+            }
+            _ => "",
+        };
+        self.broken(format_args!("refuses {command}: {line}{way}"))
+    }
+
+    /// Sends a command.
+    pub(super) async fn send(&mut self, words: &[&str]) -> Result<(), Trouble> {
+        let mut out = Vec::new();
+        let mut request = ReplyWriter::new(&mut out, RespVersion::Resp2);
+        request.array(words.len());
+        words.iter().for_each(|word| request.bulk(word.as_bytes()));
+        let socket = &mut self.socket;
+        let write = async {
+            socket.write_all(&out).await?;
+            socket.flush().await
+        };
+        match timeout(self.patience, write).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
+            Err(_) => Err(self.broken("does not read")),
+        }
+    }
+
+    /// Sends a command and reads its reply.
+    pub(super) async fn ask(&mut self, words: &[&str]) -> Result<Answer, Trouble> {
+        self.send(words).await?;
+        loop {
+            skip_newlines(&mut self.input);
+            let is_resp = self.input.first().is_none_or(|it| b"+-:$*".contains(it));
+            if !is_resp || self.input.len() > REPLY_BYTES_MAX {
+                return Err(self.broken("does not answer as a Redis: check 'tls-replication'"));
+            }
+            match frame::length(&self.input) {
+                Some(length) => return Ok(answer(&self.input.split_to(length))),
+                None => self.fill().await?,
+            }
+        }
+    }
+
+    /// Waits for more input. Nothing is lost if this is dropped.
+    pub(super) async fn fill(&mut self) -> Result<(), Trouble> {
+        self.input.reserve(READ_BYTES);
+        let mut room = bytes::BufMut::limit(&mut self.input, READ_BYTES);
+        match timeout(self.patience, self.socket.read_buf(&mut room)).await {
+            Ok(Ok(0)) => Err(self.broken("has closed the connection")),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
+            Err(_) => Err(self.silent()),
+        }
+    }
+
+    /// Returns the failure of a source that has sent nothing for too long.
+    pub(super) fn silent(&self) -> Trouble {
+        self.broken(format_args!("was silent for {:?}", self.patience))
+    }
+}
+
+/// Drops the empty lines by which a source shows that it lives while it prepares a copy.
+pub(super) fn skip_newlines(input: &mut BytesMut) {
+    input.advance(input.iter().take_while(|byte| **byte == b'\n').count());
+}
+
+/// Returns a line or a string without its framing, and an array as it was sent.
+fn answer(reply: &[u8]) -> Answer {
+    let text = String::from_utf8_lossy(reply);
+    match text.split_at_checked(1) {
+        Some(("-", line)) => Err(shown(line.as_bytes())),
+        Some(("+" | ":", line)) => Ok(line.trim_end().to_owned()),
+        Some(("$", rest)) => Ok(rest.split_once('\n').unwrap_or_default().1.to_owned()),
+        _ => Ok(text.into_owned()),
+    }
+}
+
+async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Socket>> {
+    let socket = TcpStream::connect((address.host.as_str(), address.port)).await?;
+    socket.set_nodelay(true)?;
+    if !config.tls_replication {
+        return Ok(Box::new(socket));
+    }
+    let name = match ServerName::try_from(address.host.clone()) {
+        Ok(name) => name,
+        Err(_) => socket.peer_addr()?.ip().into(),
+    };
+    let connector = tokio::task::spawn_blocking(move || connector(&config)).await??;
+    Ok(Box::new(connector.connect(name, socket).await?))
+}
+
+/// Reads the certificates, which a node need not have for its own clients. Blocks on the disk.
+fn connector(config: &Config) -> io::Result<TlsConnector> {
+    let missing = || io::Error::other("'tls-replication' needs 'tls-ca-cert-file'");
+    let authorities = config.tls_ca_cert_file.as_deref().ok_or_else(missing)?;
+    let identity = (config.tls_cert_file.as_deref()).zip(config.tls_key_file.as_deref());
+    let identity = identity.map(|(own, key)| [("tls-cert-file", own), ("tls-key-file", key)]);
+    let side = tool_side(("tls-ca-cert-file", authorities), identity).map_err(io::Error::other)?;
+    Ok(Arc::new(side).into())
+}

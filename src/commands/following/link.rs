@@ -1,0 +1,303 @@
+//! The link to one master: it asks for a full copy, applies the stream, and goes on after a broken connection.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::apply::{Applier, check_ordered};
+use super::connection::Connection;
+use super::copy::FullCopy;
+use super::lookout::{Lookout, Sample};
+use super::runner::Round;
+use super::stream::{Position, Resync, Stream};
+use super::trouble::{Trouble, Wish, unless_halted};
+use crate::node::following::{LinkProgress, LinkState};
+
+/// Interval at which the master is asked how far it is.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Pause before a connection is opened again.
+const PAUSE: Duration = Duration::from_millis(250);
+/// Time that a change is assumed to travel at most, if the master can't be asked how far it is.
+const TRAVEL_MS: u64 = 10_000;
+/// How long a link is drained at most whose master can't be asked how far it is, and keeps sending.
+const DRAINED_WITHIN: Duration = Duration::from_secs(5);
+
+/// The link to one master.
+pub(super) struct Link {
+    round: Arc<Round>,
+    /// Its place among the links in the progress.
+    index: usize,
+    lookout: Lookout,
+    /// The oldest answer of the master whose offset has not been applied.
+    sample: Option<Sample>,
+    /// The offset in the master's last answer; `None` if it gave none.
+    source_offset: Option<u64>,
+}
+
+impl Link {
+    pub(super) fn new(round: Arc<Round>, index: usize, lookout: Lookout) -> Self {
+        Link {
+            round,
+            index,
+            lookout,
+            sample: None,
+            source_offset: None,
+        }
+    }
+
+    /// Follows the master. Returns `Ok` once it is drained.
+    pub(super) async fn run(mut self) -> Result<(), Trouble> {
+        let ended = self.follow().await;
+        self.tell(|link| link.state = LinkState::Down);
+        ended
+    }
+
+    async fn follow(&mut self) -> Result<(), Trouble> {
+        let round = self.round.clone();
+        let (connection, mut position) = self.copy().await?;
+        let mut connection = Some(connection);
+        loop {
+            // A master that lives may have more than a broken connection has brought, so it is tried once more.
+            let is_last = connection.is_none() && *round.wishes.borrow() == Wish::Drain;
+            let opened = match connection.take() {
+                Some(connection) => Ok(connection),
+                None => unless_halted(&round.wishes, self.resume(&mut position)).await,
+            };
+            let is_lost = opened.is_err();
+            let ended = match opened {
+                Ok(connection) => self.stream(connection, &mut position).await,
+                Err(trouble) => Err(trouble),
+            };
+            let Err(broken @ Trouble::Broken(_)) = ended else {
+                return ended;
+            };
+            self.tell(|link| link.state = LinkState::Down);
+            round.note(&broken);
+            if is_last && is_lost {
+                // A master that answers and refuses the link may have acknowledged more.
+                return match self.lookout.is_there().await {
+                    true => Err(Trouble::Anew(broken.to_string())),
+                    false => Ok(()),
+                };
+            }
+            round.rest(PAUSE).await?;
+        }
+    }
+
+    /// Opens a connection, and asks for the stream from a position, or else for a copy.
+    async fn ask(&mut self, from: Option<&Position>) -> Result<(Connection, Resync), Trouble> {
+        self.lookout.locate().await?;
+        let (node, address) = (&self.round.node, self.lookout.address().clone());
+        let mut connection = Connection::open(node.config.load_full(), &address).await?;
+        let port = node.port.load(Relaxed).to_string();
+        // Servers refuse the options that they don't know. Valkey chooses the format of the copy by the version.
+        for option in [
+            ["listening-port", &port],
+            ["capa", "eof"],
+            ["capa", "psync2"],
+            ["version", "9.0.0"],
+        ] {
+            let _ = connection.ask(&["REPLCONF", option[0], option[1]]).await?;
+        }
+        connection.patience = Duration::from_secs(node.config.load().repl_timeout.into());
+        self.tell(|link| link.address = address);
+        if from.is_none() {
+            self.tell(|link| link.state = LinkState::Copying);
+        }
+        let (id, offset) = from.map_or(("?", "-1".into()), |it| {
+            (&it.id, (it.offset + 1).to_string())
+        });
+        let answer = connection.ask(&["PSYNC", id, &offset]).await?;
+        let line = answer.map_err(|line| connection.refused("PSYNC", &line))?;
+        let resync = Resync::read(&line).ok_or_else(|| connection.broken("does not know PSYNC"))?;
+        if let Resync::Full(Position { id, .. }) | Resync::Continue(Some(id)) = &resync {
+            self.lookout.check_circle(id)?;
+        }
+        Ok((connection, resync))
+    }
+
+    async fn resume(&mut self, position: &mut Position) -> Result<Connection, Trouble> {
+        let (connection, resync) = self.ask(Some(position)).await?;
+        let address = self.lookout.address();
+        let Resync::Continue(id) = resync else {
+            let reason = "it has restarted, or 'repl-backlog-size' is too small there";
+            let offset = position.offset;
+            return Err(Trouble::Anew(format!(
+                "{address} can't go on from offset {offset}: {reason}"
+            )));
+        };
+        tracing::info!("{address} goes on from offset {}", position.offset);
+        if let Some(id) = id.filter(|id| *id != position.id) {
+            (position.id, self.sample) = (id, None);
+        }
+        Ok(connection)
+    }
+
+    /// Stores a full copy. Returns the connection, and the position at which its stream begins.
+    async fn copy(&mut self) -> Result<(Connection, Position), Trouble> {
+        let round = self.round.clone();
+        let asked = async {
+            self.lookout.sample().await?;
+            self.ask(None).await
+        };
+        let (mut connection, resync) = unless_halted(&round.wishes, asked).await?;
+        let Resync::Full(position) = resync else {
+            return Err(connection.broken("sends no copy"));
+        };
+        tracing::info!("copying from {}", self.lookout.address());
+        let (applier, mut copy) = (
+            Applier::new(&round.node, &round.wishes),
+            FullCopy::default(),
+        );
+        loop {
+            let changes = copy.take(&mut connection.input)?;
+            // The earlier data stays until there is something to replace it.
+            if !changes.is_empty() || copy.is_whole {
+                round.begin_copy().await?;
+            }
+            applier.store(changes).await?;
+            let now_ms = round.node.now_ms();
+            self.tell(|link| {
+                (link.copy_bytes, link.copied_bytes) = (copy.size(), copy.offset());
+                (link.copied_keys, link.heard_ms) = (copy.keys, now_ms);
+            });
+            if copy.is_whole {
+                break;
+            }
+            let filled = unless_halted(&round.wishes, connection.fill()).await;
+            filled.map_err(|trouble| match trouble {
+                Trouble::Broken(how) => {
+                    Trouble::Anew(format!("{how} at byte {} of the copy", copy.offset()))
+                }
+                other => other,
+            })?;
+        }
+        round.end_copy().await?;
+        let database = copy.database;
+        Ok((
+            connection,
+            Position {
+                database,
+                ..position
+            },
+        ))
+    }
+
+    /// Applies the stream of one connection, and moves the position with it.
+    async fn stream(
+        &mut self,
+        mut connection: Connection,
+        position: &mut Position,
+    ) -> Result<(), Trouble> {
+        let round = self.round.clone();
+        let applier = Applier::new(&round.node, &round.wishes);
+        let mut stream = Stream::new(position.clone());
+        let (mut next_look, mut heard) = (Instant::now(), Instant::now());
+        // The offset that ends the draining, if the master tells one, and when that began.
+        let mut end: Option<(Option<u64>, Instant)> = None;
+        self.tell(|link| link.state = LinkState::Up);
+        loop {
+            let changes = stream.take(&mut connection.input)?;
+            let read_offset = stream.read_offset() + connection.input.len() as u64;
+            self.tell(|link| link.read_offset = read_offset);
+            applier.apply(changes, &self.lookout).await?;
+            position.clone_from(stream.position());
+            // This answers `REPLCONF GETACK` as well.
+            connection
+                .send(&["REPLCONF", "ACK", &position.offset.to_string()])
+                .await?;
+            let begins_to_end = end.is_none() && *round.wishes.borrow() == Wish::Drain;
+            if begins_to_end || Instant::now() >= next_look {
+                unless_halted(&round.wishes, self.look(&position.id)).await?;
+                next_look = Instant::now() + LOOK_EVERY;
+            }
+            self.note_applied(position.offset);
+            if begins_to_end {
+                end = Some((self.source_offset, Instant::now()));
+            }
+            let is_reached = |(offset, since): (Option<u64>, Instant)| {
+                offset.map_or(since.elapsed() > DRAINED_WITHIN, |it| position.offset >= it)
+            };
+            if end.is_some_and(is_reached) {
+                return Ok(());
+            }
+            let has_more = self.wait(&mut connection, next_look).await?;
+            match end {
+                Some((None, _)) if !has_more => return Ok(()),
+                _ if has_more => heard = Instant::now(),
+                _ if heard.elapsed() > connection.patience => return Err(connection.silent()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Waits for more of the stream, up to a deadline. Returns whether some came.
+    async fn wait(&self, connection: &mut Connection, deadline: Instant) -> Result<bool, Trouble> {
+        let filled = tokio::select! {
+            biased;
+            filled = connection.fill() => Some(filled),
+            () = ready(()) => None,
+        };
+        if filled.is_none() && self.source_offset.is_none() {
+            self.tell(|link| {
+                let sent_ms = link.heard_ms.saturating_sub(TRAVEL_MS);
+                link.applied_until_ms = link.applied_until_ms.max(sent_ms);
+            });
+        }
+        let more = async {
+            match filled {
+                Some(filled) => filled.map(|()| true),
+                None => (timeout_at(deadline, connection.fill()).await)
+                    .map_or(Ok(false), |it| it.map(|()| true)),
+            }
+        };
+        let has_more = unless_halted(&self.round.wishes, more).await?;
+        if has_more {
+            let now_ms = self.round.node.now_ms();
+            self.tell(|link| link.heard_ms = now_ms);
+        }
+        Ok(has_more)
+    }
+
+    /// Asks the master how far it is, and whether it still has its slots.
+    async fn look(&mut self, id: &str) -> Result<(), Trouble> {
+        check_ordered(&self.round.node)?;
+        if self.lookout.locate().await? {
+            let address = self.lookout.address();
+            return Err(Trouble::Broken(format!(
+                "{address} has taken over from its master"
+            )));
+        }
+        let sample = match self.lookout.sample().await {
+            // The stream's own connection tells whether the master is lost.
+            Err(Trouble::Broken(_)) => None,
+            sample => sample?.filter(|it| it.id == id || it.id.is_empty()),
+        };
+        self.source_offset = sample.as_ref().map(|it| it.offset);
+        if let Some(sample) = sample {
+            self.tell(|link| {
+                (link.source_offset, link.lineage) = (sample.offset, sample.lineage.clone())
+            });
+            self.sample.get_or_insert(sample);
+        }
+        Ok(())
+    }
+
+    fn note_applied(&mut self, offset: u64) {
+        let reached = self.sample.take_if(|sample| sample.offset <= offset);
+        self.tell(|link| {
+            link.applied_offset = offset;
+            link.applied_until_ms = reached.map_or(link.applied_until_ms, |it| it.time_ms);
+        });
+    }
+
+    fn tell(&self, change: impl FnOnce(&mut LinkProgress)) {
+        let mut progress = self.round.node.following.progress.lock();
+        if let Some(link) = progress.links.get_mut(self.index) {
+            change(link);
+        }
+    }
+}
