@@ -1,5 +1,6 @@
 //! Applies the commands of a source in pipelines, as a client of this node: each exactly once, or with a failure.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::runner::note_error;
 use super::stream::Change;
 use super::trouble::{Trouble, Wish, shown};
 use crate::commands::session::{Origin, Session};
-use crate::commands::spec::{Categories, CommandSpec, Flags, Parts};
+use crate::commands::spec::{Categories, CommandSpec, Flags, Locks, Parts};
 use crate::commands::{perform_all, table};
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -120,24 +121,37 @@ impl<'a> Applier<'a> {
         changes: Vec<Change>,
         master: &Lookout,
     ) -> Result<(), Trouble> {
-        let (mut selected, mut pipeline) = (0, Vec::new());
+        // Each database has a pipeline, or a master that alternates between two would cost a round trip for each command.
+        let mut pipelines: BTreeMap<u64, Vec<OwnedRequest>> = BTreeMap::new();
+        let mut has_crossing = false;
         for (database, change) in changes {
             let request = change.request();
             let spec = vetted(request, master)?;
-            let is_alone = self.is_alone(spec, request);
-            if is_alone || database != selected || pipeline.len() == PIPELINE_MAX {
-                self.perform(selected, std::mem::take(&mut pipeline), Repeat::Plain)
-                    .await?;
-                selected = database;
+            let (is_alone, crosses) = (self.is_alone(spec, request), may_cross(spec, request));
+            let has_others = pipelines.keys().any(|other| *other != database);
+            let is_full = (pipelines.get(&database)).is_some_and(|it| it.len() == PIPELINE_MAX);
+            if is_alone || is_full || has_others && (crosses || has_crossing) {
+                self.perform_each(std::mem::take(&mut pipelines)).await?;
+                has_crossing = false;
             }
-            match is_alone {
-                true => self.apply_alone(database, spec, &change, master).await?,
-                false => pipeline.push(change),
+            if is_alone {
+                self.apply_alone(database, spec, &change, master).await?;
+            } else {
+                pipelines.entry(database).or_default().push(change);
+                has_crossing |= crosses;
             }
         }
-        self.perform(selected, pipeline, Repeat::Plain)
-            .await
-            .map(drop)
+        self.perform_each(pipelines).await
+    }
+
+    async fn perform_each(
+        &self,
+        pipelines: BTreeMap<u64, Vec<OwnedRequest>>,
+    ) -> Result<(), Trouble> {
+        for (database, pipeline) in pipelines {
+            self.perform(database, pipeline, Repeat::Plain).await?;
+        }
+        Ok(())
     }
 
     /// Returns whether a command touches more than its keys, or more than this cluster lets one command touch.
@@ -278,6 +292,12 @@ fn vetted(request: Request<'_>, master: &Lookout) -> Result<&'static CommandSpec
             shown(request.name())
         ))),
     }
+}
+
+/// Returns whether a command may touch another database than its own, as `MOVE` and `COPY` do.
+fn may_cross(spec: &CommandSpec, request: Request<'_>) -> bool {
+    let has_several = spec.parts == Parts::Refused && spec.keys.of(request).len() > 1;
+    has_several || !matches!(spec.locks, Locks::Keys)
 }
 
 fn is_known_already(error: &str) -> bool {

@@ -198,7 +198,7 @@ impl Link {
         let (mut next_look, mut heard) = (Instant::now(), Instant::now());
         // The offset that ends the draining, if the master tells one, and when that began.
         let mut end: Option<(Option<u64>, Instant)> = None;
-        self.tell(|link| link.state = LinkState::Up);
+        self.tell(|link| (link.state, link.applied_offset) = (LinkState::Up, position.offset));
         loop {
             let changes = stream.take(&mut connection.input)?;
             let read_offset = stream.read_offset() + connection.input.len() as u64;

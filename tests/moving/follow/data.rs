@@ -42,6 +42,11 @@ pub const AFTER: &str = r##"
     RENAME lasting renamed
     COPY hash copied DB 3
     MOVE m3 3
+    SELECT 3
+    INCR m3
+    MOVE m3 0
+    SELECT 0
+    INCR m3
     LMOVE list queue LEFT RIGHT
     RPOPLPUSH list queue
     BLMOVE list queue RIGHT RIGHT 0
@@ -138,7 +143,7 @@ impl Load {
                 run_all(&mut connection, &lines);
                 count.fetch_add(1, Relaxed);
                 // Leaves the processor to a follower that is built without optimisation.
-                std::thread::sleep(std::time::Duration::from_millis(5));
+                std::thread::sleep(std::time::Duration::from_millis(25));
             }
         });
         Load {
@@ -151,7 +156,7 @@ impl Load {
     /// Waits for some more writes.
     pub fn go_on(&self) {
         let before = self.rounds.load(Relaxed);
-        wait_until("more writes", || self.rounds.load(Relaxed) > before + 20);
+        wait_until("more writes", || self.rounds.load(Relaxed) > before + 5);
     }
 
     /// Returns the number of acknowledged increments of `count`.
