@@ -143,6 +143,7 @@ impl Halves {
         if self.merged == before {
             return;
         }
+        self.all_mut().for_each(Partition::break_tap);
         self.begin_merging();
         let Some(merging) = &mut self.merging else {
             return;

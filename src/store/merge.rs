@@ -170,6 +170,9 @@ impl Partition {
             Effect::Operation { .. } => return Merged::Known,
             _ => effect.key().unwrap_or_default(),
         };
+        if self.is_tapped() {
+            self.tell_whole(database, key);
+        }
         self.make_keyspace(database);
         self.change_beside(database, |_| ());
         if let Effect::Put {
@@ -364,6 +367,7 @@ impl Partition {
     }
 
     fn merge_clear(&mut self, database: DatabaseId, stamp: Stamp, latest: Version) -> Merged {
+        self.tell_all(database);
         let Some(replica) = &mut self.replica else {
             return Merged::Known;
         };
@@ -480,6 +484,7 @@ impl Partition {
 
     /// Drops all data, after the partition has moved to other nodes.
     pub fn clear_all(&mut self) {
+        self.break_tap();
         for database in self.databases() {
             let keyspace = self.take_keyspace(database);
             self.garbage.extend(keyspace.map(Garbage::Keyspace));

@@ -38,6 +38,7 @@ mod size_class;
 mod sketch;
 mod state;
 mod table;
+pub(crate) mod tap;
 mod text;
 
 use std::sync::Arc;
@@ -68,6 +69,7 @@ pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
 pub use past::PastChange;
 pub use prefetch::{PREFETCH_KEYS, Prefetch};
 pub use rdb::encode_exact;
+pub use rdb::export::Tally as ExportTally;
 pub use table::{Hashed, POSITION_BITS, position};
 pub use text::Text;
 
@@ -473,6 +475,9 @@ impl std::ops::DerefMut for PartitionGuard<'_> {
 
 impl Drop for PartitionGuard<'_> {
     fn drop(&mut self) {
+        if self.halves.all().any(Partition::is_tapped) {
+            self.drain_tap();
+        }
         for half in self.halves.all_mut() {
             if !half.departed.is_empty() {
                 let keys = std::mem::take(&mut half.departed);

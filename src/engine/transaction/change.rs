@@ -7,7 +7,7 @@ use coterie_protocol::{DatabaseId, Stamp, Version};
 use super::Transaction;
 use super::record::Undo;
 use crate::store::effect::{Effect, Kind, StringEncoding};
-use crate::store::{Entry, element_effect};
+use crate::store::{Entry, element_effect, tap};
 use crate::wal::NoRoom;
 
 /// Number of effects that [`Transaction::apply_each`] has in memory.
@@ -234,6 +234,14 @@ impl Transaction<'_> {
     pub fn clear(&mut self, database: DatabaseId) {
         let version = self.record(database, &Effect::Clear);
         self.note_cleared();
+        if self.covers_everything()
+            && self.guards.iter().all(|guard| guard.is_tapped())
+            && self.actor.is_none()
+        {
+            tap::tell_everywhere(&mut self.guards, database, &Effect::Clear);
+        } else {
+            (self.guards.iter_mut()).for_each(|guard| guard.tell_all(database));
+        }
         for (index, guard) in self.guards.iter_mut().enumerate() {
             if let Some(actor) = self.actor {
                 debug_assert!(self.undo.is_none(), "refused in a cluster");
@@ -268,6 +276,9 @@ impl Transaction<'_> {
             undo.push(Undo::Swap(database, *with));
         }
         let version = self.record(database, effect);
+        if self.guards.iter().any(|guard| guard.is_tapped()) {
+            tap::tell_everywhere(&mut self.guards, database, effect);
+        }
         for guard in &mut self.guards {
             guard.apply(database, effect, version, &self.moment.access);
         }

@@ -8,7 +8,7 @@ use crate::engine::watch::Notice;
 use crate::engine::{COORDINATED, EFFECTS, MANY, effects_of};
 use crate::store::effect::{Effect, StringEncoding, encode_actor, encode_database};
 use crate::store::events::EventClasses;
-use crate::store::{Aside, Keyspace};
+use crate::store::{Aside, Keyspace, tap};
 use crate::wal::{LogOffset, RecordHeader};
 
 /// Size of the scratch space, in bytes, that is kept after use.
@@ -155,6 +155,8 @@ impl Transaction<'_> {
             Undo::Swap(one, other) => {
                 for guard in &mut self.guards {
                     guard.swap(one, other);
+                    // Keys that have expired since were told under the other number.
+                    guard.break_tap();
                 }
             }
         }
@@ -213,6 +215,7 @@ impl Drop for Transaction<'_> {
             for change in undo.into_iter().rev() {
                 self.undo(change);
             }
+            (self.guards.iter_mut()).for_each(|guard| guard.take_back_told());
             self.give_payload_back();
             // Only these notices remain true after a rollback.
             self.notices.retain(|notice| match notice {
@@ -224,6 +227,9 @@ impl Drop for Transaction<'_> {
         // A single change that was applied but not committed is complete: memory and log must agree on it.
         if self.has_changes() {
             self.append();
+        }
+        if self.guards.len() > 1 && self.guards.iter().any(|guard| guard.is_tapped()) {
+            tap::send_together(&mut self.guards);
         }
         for guard in self.guards.iter_mut().filter(|guard| guard.has_garbage()) {
             self.engine.reclaimer.free(guard.take_garbage());

@@ -116,6 +116,21 @@ impl Collection {
         count
     }
 
+    /// Returns the fields that [`Collection::lapse`] would remove.
+    pub fn lapsed_fields(&self, now_ms: u64, max: usize) -> Vec<Vec<u8>> {
+        let (Some(expiries), Elements::Table(table)) = (&self.expiries, &self.elements) else {
+            return Vec::new();
+        };
+        let name = |&(at, hash): &(u64, u64)| {
+            let is_it = |entry: &Entry| {
+                entry.expire_at() == Some(at) && entry.hash_with(table.seed()) == hash
+            };
+            table.find(hash, is_it).map(|entry| entry.key().to_vec())
+        };
+        let due = expiries.range(..(now_ms, 0)).take(max);
+        due.filter_map(name).collect()
+    }
+
     /// Whether an expired field is still kept in the history.
     pub fn remembers_lapsed(&self, field: &[u8]) -> bool {
         let history = self.history.as_ref();

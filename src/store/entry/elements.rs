@@ -101,6 +101,18 @@ impl Entry {
             .map_or(0, |collection| collection.lapse(now_ms, max))
     }
 
+    /// Returns expired fields, among them all that [`Entry::lapse`] would remove.
+    pub(in crate::store) fn lapsed_fields(&self, now_ms: u64, max: usize) -> Vec<Vec<u8>> {
+        if let Some(collection) = self.collection() {
+            return collection.lapsed_fields(now_ms, max);
+        }
+        let mut fields = Vec::new();
+        self.for_each_element(|field, _, until| {
+            fields.extend(until.filter(|at| *at < now_ms).map(|_| field.to_vec()));
+        });
+        fields
+    }
+
     /// Time at which the first field of a hash expires, Unix milliseconds; `None` if none does.
     #[inline]
     pub(in crate::store) fn next_lapse(&self) -> Option<u64> {

@@ -23,6 +23,9 @@ impl Partition {
         access: &AccessClock,
     ) {
         debug_assert!(!self.is_replicated());
+        if self.is_tapped() {
+            self.tell_in_time(database, effect, version);
+        }
         match *effect {
             Effect::Put {
                 key,
@@ -133,6 +136,9 @@ impl Partition {
         };
         let (seed, mut added) = (self.seed, 0);
         self.remove_expired(database, key, last);
+        if self.is_tapped() {
+            return self.set_one_by_one((database, key, kind), effects, (last, access));
+        }
         let pairs = effects.iter().filter_map(|effect| match effect {
             Effect::ElementSet { element, value, .. } => Some((*element, *value)),
             _ => None,
@@ -173,7 +179,7 @@ impl Partition {
     /// Removes the key or fields that have expired at this version. Removals by expiry are not logged, so a
     /// replay may find what no longer existed when the change was made.
     #[inline]
-    fn remove_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
+    pub(super) fn remove_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
         let expires = |keyspace: &Keyspace| keyspace.volatile_len() > 0 || keyspace.has_lapsing();
         if self.keyspace(database).is_some_and(expires) {
             self.remove_if_expired(database, key, version);
@@ -188,6 +194,7 @@ impl Partition {
             is_over.then(|| keyspace.remove(key, hash)).flatten()
         });
         if let Some(entry) = expired.flatten() {
+            (self.tap.iter_mut()).for_each(|tap| tap.expired(database, key));
             note_gone(&mut self.gone, &mut self.clock, (database, &entry), now_ms);
             discard(&mut self.garbage, entry);
         }

@@ -55,6 +55,7 @@ impl Partition {
             return false;
         };
         self.expired += 1;
+        (self.tap.iter_mut()).for_each(|tap| tap.expired(database, entry.key()));
         if self.notes_departed {
             self.departed
                 .push((database, entry.key().into(), Departure::Key));

@@ -43,6 +43,8 @@ impl Partition {
         if !is_due {
             return 0;
         }
+        let due = found.filter(|_| self.is_tapped());
+        let due = due.map(|entry| entry.lapsed_fields(now_ms, max));
         let count = if self.is_replicated() {
             self.hide_lapsed(database, key, hash, (now_ms, max))
         } else {
@@ -61,6 +63,9 @@ impl Partition {
             change.unwrap_or(0)
         };
         self.expired_fields += count as u64;
+        if let Some(fields) = due {
+            self.tell_lapsed(database, key, &fields);
+        }
         if self.notes_departed && count > 0 {
             let found = self
                 .keyspace(database)

@@ -4,6 +4,7 @@ mod apply;
 mod due;
 mod lapse;
 mod ordered;
+mod tapped;
 mod undo;
 mod walked;
 
@@ -17,6 +18,7 @@ use super::entry::Entry;
 use super::keyspace::{Keyspace, Lookup};
 use super::replica::Replica;
 use super::state::Context;
+use super::tap::Tap;
 use ordered::Ordered;
 use walked::note_gone;
 
@@ -70,6 +72,8 @@ pub struct Partition {
     pub(super) garbage: Vec<Garbage>,
     /// Additional state of a replicated partition.
     pub(super) replica: Option<Box<Replica>>,
+    /// Tells the changes to Redis replicas; `None` if there are none.
+    pub(super) tap: Option<Box<Tap>>,
     /// State of an ordered partition.
     ordered: Option<Ordered>,
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
@@ -110,6 +114,7 @@ impl Partition {
             allocated_bytes: 0,
             garbage: Vec::new(),
             replica: None,
+            tap: None,
             ordered: None,
             follows: false,
             gone: None,
@@ -339,6 +344,7 @@ impl Partition {
             gone,
             clock,
             is_time_untold,
+            tap,
             ..
         } = self;
         let keyspace = databases.get_mut(database.index())?.as_deref_mut()?;
@@ -346,6 +352,7 @@ impl Partition {
             Lookup::Live(entry) => entry,
             Lookup::Expired { entry, freed_bytes } => {
                 *expired += 1;
+                tap.iter_mut().for_each(|tap| tap.expired(database, key));
                 if *notes_departed {
                     departed.push((database, key.into(), Departure::Key));
                 }
@@ -372,6 +379,9 @@ impl Partition {
 
     /// Completes a `Put` that was applied without its value.
     pub fn adopt_value(&mut self, database: DatabaseId, key: &[u8], value: bytes::Bytes) {
+        if self.is_tapped() {
+            self.tell_whole(database, key);
+        }
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
             keyspace.update(key, hash, |entry| entry.adopt(value))

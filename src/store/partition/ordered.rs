@@ -154,6 +154,7 @@ impl Partition {
 
     /// Removes the keys of a database from one position up to another, if there are any.
     pub fn clear_range(&mut self, database: DatabaseId, from: u64, to: Option<u64>) {
+        self.break_tap();
         let end = to.unwrap_or(u64::MAX);
         let mut keys = Vec::new();
         if let Some(keyspace) = self.keyspace(database) {

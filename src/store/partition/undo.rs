@@ -188,6 +188,9 @@ impl Partition {
             _ => false,
         };
         let live = if is_dispensable {
+            if self.is_tapped() {
+                self.tell(database, &Effect::Delete { key });
+            }
             let removed = self.change(database, |keyspace, _| keyspace.remove(key, hash));
             removed.flatten()
         } else {

@@ -7,6 +7,7 @@
 //! on until that many bytes are there, and a value may not become larger than a record of the log can hold.
 
 mod collections;
+pub mod export;
 pub mod file;
 mod listpack;
 mod lzf;

@@ -27,29 +27,34 @@ const PACKED: u64 = 2;
 /// listpack, or a set as an intset.
 pub fn encode(entry: &Entry, is_compact: bool) -> Vec<u8> {
     let mut out = Vec::new();
+    put_value(entry, is_compact, &mut out);
+    sign(out)
+}
+
+/// Appends the type and the value of a key.
+pub(super) fn put_value(entry: &Entry, is_compact: bool, out: &mut Vec<u8>) {
     match entry.kind() {
         Kind::String => {
             out.push(kinds::STRING);
-            put_string(entry.value(), &mut out);
+            put_string(entry.value(), out);
         }
         Kind::List => entry
             .list()
             .into_iter()
-            .for_each(|list| put_list(list, &mut out)),
-        Kind::Set => (entry.set().into_iter()).for_each(|set| put_set(set, is_compact, &mut out)),
+            .for_each(|list| put_list(list, out)),
+        Kind::Set => (entry.set().into_iter()).for_each(|set| put_set(set, is_compact, out)),
         Kind::Hash => {
-            (entry.hash().into_iter()).for_each(|hash| put_hash(hash, is_compact, &mut out));
+            (entry.hash().into_iter()).for_each(|hash| put_hash(hash, is_compact, out));
         }
         Kind::SortedSet => {
             let set = entry.sorted_set().into_iter();
-            set.for_each(|set| put_sorted_set(set, is_compact, &mut out));
+            set.for_each(|set| put_sorted_set(set, is_compact, out));
         }
         Kind::Stream => {
             out.push(kinds::STREAM_LISTPACKS_2);
-            (entry.stream().into_iter()).for_each(|stream| stream::encode(stream, 2, &mut out));
+            (entry.stream().into_iter()).for_each(|stream| stream::encode(stream, 2, out));
         }
     }
-    sign(out)
 }
 
 /// Encodes a key's value for `RESTORE` on a Coterie node, with what Redis 7.0 has no room for: the expiry of fields, and

@@ -1,0 +1,60 @@
+//! Applies changes to a partition with a tap, which must see the state before each effect.
+
+use coterie_protocol::{DatabaseId, Version};
+
+use super::Partition;
+use crate::store::effect::{Effect, Kind};
+use crate::store::{AccessClock, Entry};
+
+impl Partition {
+    /// Tells an effect that is about to be applied, after the removal of what it would find expired.
+    #[cold]
+    pub(super) fn tell_in_time(
+        &mut self,
+        database: DatabaseId,
+        effect: &Effect<'_>,
+        version: Version,
+    ) {
+        if let Effect::ElementSet { key, .. }
+        | Effect::BlockSet { key, .. }
+        | Effect::FieldUntil { key, .. }
+        | Effect::AttributeSet { key, .. }
+        | Effect::ElementDelete { key, .. }
+        | Effect::AttributeDelete { key, .. }
+        | Effect::StreamTrim { key, .. }
+        | Effect::RangeDelete { key, .. } = *effect
+        {
+            self.remove_expired(database, key, version);
+        }
+        self.tell(database, effect);
+    }
+
+    /// Does the work of [`Partition::set_elements`].
+    #[cold]
+    pub(super) fn set_one_by_one(
+        &mut self,
+        (database, key, kind): (DatabaseId, &[u8], Kind),
+        effects: &[Effect<'_>],
+        (version, access): (Version, &AccessClock),
+    ) -> usize {
+        let count = |partition: &Partition| {
+            let entry = partition.find(database, key, 0);
+            (entry.filter(|entry| entry.kind() == kind)).map_or(0, Entry::element_count)
+        };
+        let before = count(self);
+        let list = self.find(database, key, 0).and_then(Entry::list);
+        let head = list.and_then(|list| list.position_at(0));
+        let is_before_head = |effect: &Effect<'_>| match (effect, &head) {
+            (Effect::ElementSet { element, .. }, Some(head)) => *element < head.as_bytes(),
+            _ => false,
+        };
+        // Pushes at the head come lowest first. In that order, all but the first would be insertions in the middle.
+        let is_reversed = effects.iter().all(is_before_head);
+        let apply = |effect| self.apply(database, effect, version, access);
+        match is_reversed {
+            true => effects.iter().rev().for_each(apply),
+            false => effects.iter().for_each(apply),
+        }
+        count(self).saturating_sub(before)
+    }
+}

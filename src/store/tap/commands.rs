@@ -1,0 +1,270 @@
+//! The Redis commands of one transaction, and their encoding on the way to the node that feeds the replicas.
+//!
+//! A command is: kind `u8`, database `u16`, number of arguments `u32`, length `u64`, and the arguments as bulk strings. A
+//! transaction ends with the byte [`END`]. Numbers are little-endian.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coterie_protocol::DatabaseId;
+
+use super::{digits, streams};
+use crate::store::{Entry, StreamId, rdb};
+
+/// Largest number of arguments to which a command grows by taking in the next ones.
+const JOINED_MAX: u32 = 1024;
+
+const END: u8 = 0;
+const COMMAND: u8 = 1;
+/// A command that servers without expiry of fields don't know.
+const FIELD_EXPIRY: u8 = 2;
+
+struct Command {
+    kind: u8,
+    database: DatabaseId,
+    count: u32,
+    arguments: Vec<u8>,
+    /// Whether it tells of expiry, which a rollback does not take back.
+    is_final: bool,
+}
+
+type Name = (DatabaseId, Vec<u8>);
+
+#[derive(Default)]
+pub(super) struct Commands {
+    list: Vec<Command>,
+    /// Keys that are sent whole at the end, so that their further changes need no command.
+    restated: BTreeSet<Name>,
+    /// Streams whose mark is sent at the end, with the last id that replicas know of.
+    marked: BTreeMap<Name, StreamId>,
+}
+
+/// Appends a bulk string.
+pub fn put_argument(argument: &[u8], out: &mut Vec<u8>) {
+    out.push(b'$');
+    out.extend_from_slice(itoa::Buffer::new().format(argument.len()).as_bytes());
+    out.extend_from_slice(b"\r\n");
+    out.extend_from_slice(argument);
+    out.extend_from_slice(b"\r\n");
+}
+
+impl Command {
+    fn new(database: DatabaseId, words: &[&[u8]]) -> Self {
+        let mut command = Command {
+            kind: COMMAND,
+            database,
+            count: 0,
+            arguments: Vec::new(),
+            is_final: false,
+        };
+        command.extend(words);
+        command
+    }
+
+    fn extend(&mut self, words: &[&[u8]]) {
+        let bytes = words.iter().map(|word| word.len() + 16).sum();
+        self.arguments.reserve(bytes);
+        self.count += words.len() as u32;
+        (words.iter()).for_each(|word| put_argument(word, &mut self.arguments));
+    }
+}
+
+impl Commands {
+    pub fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    pub fn add(&mut self, database: DatabaseId, words: &[&[u8]]) {
+        self.list.push(Command::new(database, words));
+    }
+
+    /// Takes over the commands of others that are finished.
+    pub fn append(&mut self, others: &mut Commands) {
+        self.list.append(&mut others.list);
+    }
+
+    pub fn about<'a>(&'a mut self, database: DatabaseId, key: &'a [u8]) -> About<'a> {
+        About {
+            commands: self,
+            database,
+            key,
+        }
+    }
+
+    pub fn is_restated(&self, database: DatabaseId, key: &[u8]) -> bool {
+        !self.restated.is_empty() && self.restated.contains(&(database, key.to_vec()))
+    }
+
+    /// Adds the removal of a key, or of one of its fields, that has expired.
+    pub fn expired(&mut self, database: DatabaseId, key: &[u8], field: Option<&[u8]>) {
+        let mut command = match field {
+            _ if self.is_restated(database, key) => return,
+            Some(field) => Command::new(database, &[b"HDEL", key, field]),
+            None => Command::new(database, &[b"DEL", key]),
+        };
+        command.is_final = true;
+        self.list.push(command);
+    }
+
+    pub fn take_back(&mut self) {
+        self.list.retain(|command| command.is_final);
+        self.marked.clear();
+    }
+
+    /// Adds the commands that were left for the end. `held` finds the present entry of a key.
+    pub fn finish<'e>(&mut self, held: impl Fn(DatabaseId, &[u8]) -> Option<&'e Entry>) {
+        for (database, key) in std::mem::take(&mut self.marked).into_keys() {
+            let stream = held(database, &key).and_then(Entry::stream);
+            if let Some(stream) = stream.filter(|_| !self.is_restated(database, &key)) {
+                streams::tell_mark(&mut self.about(database, &key), stream);
+            }
+        }
+        for (database, key) in std::mem::take(&mut self.restated) {
+            self.about(database, &key).whole(held(database, &key));
+        }
+    }
+
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        for command in &self.list {
+            out.push(command.kind);
+            out.extend_from_slice(&command.database.0.to_le_bytes());
+            out.extend_from_slice(&command.count.to_le_bytes());
+            out.extend_from_slice(&(command.arguments.len() as u64).to_le_bytes());
+            out.extend_from_slice(&command.arguments);
+        }
+    }
+}
+
+/// Ends the encoded commands of a transaction.
+pub(super) fn end_transaction(out: &mut Vec<u8>) {
+    out.push(END);
+}
+
+/// Adds commands about one key.
+pub(super) struct About<'a> {
+    commands: &'a mut Commands,
+    database: DatabaseId,
+    key: &'a [u8],
+}
+
+impl About<'_> {
+    fn command(&self, name: &str, rest: &[&[u8]]) -> Command {
+        let mut command = Command::new(self.database, &[name.as_bytes(), self.key]);
+        command.extend(rest);
+        command
+    }
+
+    pub fn say(&mut self, name: &str, rest: &[&[u8]]) {
+        let command = self.command(name, rest);
+        self.commands.list.push(command);
+    }
+
+    /// Adds a command that takes any number of elements, or only its elements if the one before is like it.
+    pub fn join(&mut self, name: &str, element: &[&[u8]]) {
+        let mut next = self.command(name, &[]);
+        let is_like = |last: &&mut Command| {
+            (last.database, last.is_final) == (next.database, false)
+                && last.count < JOINED_MAX
+                && last.arguments.starts_with(&next.arguments)
+        };
+        if let Some(last) = self.commands.list.last_mut().filter(is_like) {
+            return last.extend(element);
+        }
+        next.extend(element);
+        self.commands.list.push(next);
+    }
+
+    /// Adds a subcommand of `XGROUP`.
+    pub fn group(&mut self, subcommand: &str, rest: &[&[u8]]) {
+        let head = [b"XGROUP", subcommand.as_bytes(), self.key];
+        (self.commands).add(self.database, &[&head, rest].concat());
+    }
+
+    pub fn field_expiry(&mut self, field: &[u8], at: u64) {
+        let mut command = self.command(Told::FIELD_EXPIRY, &[&digits(at), b"FIELDS", b"1", field]);
+        command.kind = FIELD_EXPIRY;
+        self.commands.list.push(command);
+    }
+
+    /// Has the key sent whole at the end of the transaction.
+    pub fn restate(&mut self) {
+        let name = (self.database, self.key.to_vec());
+        self.commands.restated.insert(name);
+    }
+
+    /// Has the mark of the stream sent at the end of the transaction. Replicas know `last_id` so far.
+    pub fn mark(&mut self, last_id: StreamId) {
+        let name = (self.database, self.key.to_vec());
+        self.commands.marked.entry(name).or_insert(last_id);
+    }
+
+    /// Returns the last id that replicas know of a stream whose mark they lack.
+    pub fn marked(&mut self) -> Option<&mut StreamId> {
+        let marked = Some(&mut self.commands.marked).filter(|marked| !marked.is_empty())?;
+        marked.get_mut(&(self.database, self.key.to_vec()))
+    }
+
+    pub fn string(&mut self, value: &[u8], expire_at: Option<u64>) {
+        match expire_at {
+            Some(at) => self.say("SET", &[value, b"PXAT", &digits(at.max(1))]),
+            None => self.say("SET", &[value]),
+        }
+    }
+
+    fn whole(&mut self, entry: Option<&Entry>) {
+        let Some(entry) = entry else {
+            return self.say("DEL", &[]);
+        };
+        if entry.kind() == crate::store::Kind::String {
+            return self.string(entry.value(), entry.expire_at());
+        }
+        let at = digits(entry.expire_at().map_or(0, |at| at.max(1)));
+        let value = rdb::encode(entry, false);
+        self.say("RESTORE", &[&at, &value, b"REPLACE", b"ABSTTL"]);
+        if entry.next_lapse().is_some() {
+            entry.for_each_element(|field, _, until| {
+                until
+                    .into_iter()
+                    .for_each(|at| self.field_expiry(field, at));
+            });
+        }
+    }
+}
+
+/// A command as it was read from an outlet.
+pub struct Told<'a> {
+    /// Its database.
+    pub database: DatabaseId,
+    /// Whether it is a [`Told::FIELD_EXPIRY`].
+    pub is_field_expiry: bool,
+    /// Number of its arguments, with the name.
+    pub count: u32,
+    /// The arguments as bulk strings.
+    pub arguments: &'a [u8],
+}
+
+impl<'a> Told<'a> {
+    /// The one command that Redis 7.0 lacks.
+    pub const FIELD_EXPIRY: &'static str = "HPEXPIREAT";
+
+    /// Reads the commands of the first transaction into `commands`. Returns the bytes after it; `None` if it is malformed.
+    pub fn split(mut bytes: &'a [u8], commands: &mut Vec<Told<'a>>) -> Option<&'a [u8]> {
+        loop {
+            let (&kind, rest) = bytes.split_first()?;
+            if kind == END {
+                return Some(rest);
+            }
+            let (database, rest) = rest.split_first_chunk()?;
+            let (count, rest) = rest.split_first_chunk()?;
+            let (length, rest) = rest.split_first_chunk()?;
+            let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
+            let arguments;
+            (arguments, bytes) = rest.split_at_checked(length)?;
+            commands.push(Told {
+                database: DatabaseId(u16::from_le_bytes(*database)),
+                is_field_expiry: kind == FIELD_EXPIRY,
+                count: u32::from_le_bytes(*count),
+                arguments,
+            });
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Holds the commands that taps have told, until the node that feeds the replicas fetches them.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use coterie_protocol::PartitionId;
+
+use super::commands::end_transaction;
+use crate::lock::Mutex;
+use crate::order::Position;
+
+/// Why an outlet or a snapshot has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Broken {
+    /// Nothing needs it any more.
+    #[error("it was closed")]
+    Closed,
+    /// It has too much that was not fetched.
+    #[error("the changes that wait exceed the client-output-buffer-limit of replicas")]
+    Overflow,
+    /// A partition was emptied, or a database has changed over.
+    #[error("a partition has moved, or the policy of a database has changed")]
+    Replaced,
+    /// Keys that a snapshot lacks are gone, or have another database.
+    #[error("databases were flushed or swapped during the copy")]
+    Flushed,
+}
+
+/// The changes of one transaction.
+#[derive(Default)]
+pub(super) struct Unit {
+    pub commands: Vec<u8>,
+    pub reached: Vec<(PartitionId, Position)>,
+}
+
+/// The changes between two moments.
+#[derive(Default)]
+pub struct Cut {
+    /// Whole transactions, for [`Told::split`](super::Told::split).
+    pub commands: Vec<u8>,
+    /// For each changed partition of a cluster, the last change that they have. It may not be committed yet.
+    pub reached: BTreeMap<PartitionId, Position>,
+}
+
+/// See the module.
+pub struct Outlet {
+    unread: Mutex<Cut>,
+    limit_bytes: usize,
+    ended: OnceLock<Broken>,
+}
+
+impl Outlet {
+    /// Creates an outlet that ends if more than this many bytes wait.
+    pub fn new(limit_bytes: usize) -> Self {
+        Outlet {
+            unread: Mutex::default(),
+            limit_bytes,
+            ended: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn add(&self, mut unit: Unit) {
+        let mut unread = self.unread.lock();
+        if unread.commands.len() > self.limit_bytes {
+            self.ended.get_or_init(|| Broken::Overflow);
+        }
+        if !self.is_ended() {
+            unread.commands.append(&mut unit.commands);
+            end_transaction(&mut unread.commands);
+            unread.reached.extend(unit.reached);
+        }
+    }
+
+    /// Takes the changes since the last call.
+    ///
+    /// # Errors
+    /// The outlet has ended, so changes may be missing.
+    pub fn cut(&self) -> Result<Cut, Broken> {
+        let cut = std::mem::take(&mut *self.unread.lock());
+        self.ended.get().map_or(Ok(cut), |reason| Err(*reason))
+    }
+
+    /// Ends the outlet. Each partition drops it when it is unlocked the next time.
+    pub fn end(&self, reason: Broken) {
+        self.ended.get_or_init(|| reason);
+    }
+
+    /// Returns whether the outlet has ended.
+    pub fn is_ended(&self) -> bool {
+        self.ended.get().is_some()
+    }
+}

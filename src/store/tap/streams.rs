@@ -1,0 +1,114 @@
+//! Finds the commands for a change of a stream or its consumer groups. Where Redis would refuse one, the key is sent whole.
+
+use super::{About, digits};
+use crate::store::effect::Effect;
+use crate::store::{Attribute, GroupState, PendingState, StreamId, StreamView, decode_fields};
+
+fn text(id: StreamId) -> Vec<u8> {
+    format!("{}-{}", id.ms, id.sequence).into_bytes()
+}
+
+pub(super) fn tell(out: &mut About<'_>, stream: Option<StreamView<'_>>, effect: &Effect<'_>) {
+    let told = match (*effect, stream) {
+        (Effect::ElementSet { element, value, .. }, _) => {
+            add(out, stream, StreamId::from_bytes(element), value)
+        }
+        (Effect::ElementDelete { element, .. }, Some(_)) => {
+            out.join("XDEL", &[&text(StreamId::from_bytes(element))]);
+            Some(())
+        }
+        (Effect::StreamTrim { below, .. }, Some(_)) => {
+            out.say("XTRIM", &[b"MINID", &text(StreamId::from_bytes(&below))]);
+            Some(())
+        }
+        (Effect::AttributeSet { name, value, .. }, Some(stream)) => set(out, stream, name, value),
+        (Effect::AttributeDelete { name, .. }, Some(stream)) => unset(out, stream, name),
+        _ => None,
+    };
+    if told.is_none() {
+        out.restate();
+    }
+}
+
+fn add(
+    out: &mut About<'_>,
+    stream: Option<StreamView<'_>>,
+    id: StreamId,
+    fields: &[u8],
+) -> Option<()> {
+    let last = match out.marked() {
+        Some(known) => std::mem::replace(known, id),
+        None => stream.map_or(StreamId::MIN, StreamView::last_id),
+    };
+    (id > last).then(|| {
+        let id = text(id);
+        let mut words = vec![&id[..]];
+        words.extend(decode_fields(fields));
+        out.say("XADD", &words);
+    })
+}
+
+fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -> Option<()> {
+    match Attribute::decode(name)? {
+        // It comes before the entry that it counts, which Redis would then refuse.
+        Attribute::Mark => out.mark(stream.last_id()),
+        Attribute::Group(group) => {
+            let state = GroupState::decode(value)?;
+            let read = state.entries_read.map_or_else(|| digits(-1), digits);
+            let subcommand = match stream.group(group) {
+                Some(_) => "SETID",
+                // Newer servers would lower the count to what they know of.
+                None if out.marked().is_some() => return None,
+                None if state.entries_read > Some(stream.mark().entries_added) => return None,
+                None => "CREATE",
+            };
+            let id = text(state.last_delivered);
+            out.group(subcommand, &[group, &id, b"ENTRIESREAD", &read]);
+        }
+        Attribute::Consumer(group, consumer) => {
+            if stream.group(group)?.consumer(consumer).is_none() {
+                out.group("CREATECONSUMER", &[group, consumer]);
+            }
+        }
+        Attribute::Pending(group, id) => {
+            stream.group(group).and(stream.fields(id))?;
+            let state = PendingState::decode(value)?;
+            let (id, time) = (text(id), digits(state.delivered_ms));
+            let deliveries = digits(state.deliveries);
+            let claim: [&[u8]; 4] = [group, state.consumer, b"0", &id];
+            let options: [&[u8]; 6] = [
+                b"TIME",
+                &time,
+                b"RETRYCOUNT",
+                &deliveries,
+                b"FORCE",
+                b"JUSTID",
+            ];
+            out.say("XCLAIM", &[&claim[..], &options].concat());
+        }
+    }
+    Some(())
+}
+
+fn unset(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8]) -> Option<()> {
+    match Attribute::decode(name)? {
+        Attribute::Mark => return None,
+        Attribute::Group(group) => out.group("DESTROY", &[group]),
+        // They went with their group.
+        Attribute::Consumer(group, _) | Attribute::Pending(group, _)
+            if stream.group(group).is_none() => {}
+        Attribute::Consumer(group, consumer) => out.group("DELCONSUMER", &[group, consumer]),
+        Attribute::Pending(group, id) => out.say("XACK", &[group, &text(id)]),
+    }
+    Some(())
+}
+
+pub(super) fn tell_mark(out: &mut About<'_>, stream: StreamView<'_>) {
+    let mark = stream.mark();
+    let (added, deleted) = (digits(mark.entries_added), text(mark.max_deleted_id));
+    let last = text(mark.last_id);
+    out.say(
+        "XSETID",
+        &[&last, b"ENTRIESADDED", &added, b"MAXDELETEDID", &deleted],
+    );
+}
