@@ -77,6 +77,8 @@ fn route_in_cluster(
 ) -> Result<Routed, CommandError> {
     match spec.handler {
         Handler::Data(_) | Handler::Script(_) => {}
+        // A deferred write changes keys only by commands of its own, which are routed.
+        Handler::Deferred(_) if spec.flags.contains(Flags::WRITE) => return Ok(Routed::Here(None)),
         Handler::Deferred(_) if spec.keys.of(request).len() > 0 => {}
         // Transaction commands route the commands of the transaction themselves.
         Handler::Unit(_) if !spec.categories.contains(Categories::TRANSACTION) => {}

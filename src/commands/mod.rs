@@ -22,6 +22,7 @@ mod dump;
 mod error;
 mod execute;
 mod expiry;
+mod feed;
 pub(crate) mod following;
 mod functions;
 mod geo;

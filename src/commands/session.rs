@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, PartitionId, RespVersion};
 
 use super::aside::Haste;
 pub use super::coterie::Reading;
+pub use super::feed::Handshake;
 use crate::acl::Account;
 use crate::cluster::replication::Operation;
 use crate::commands::{Queue, Watched};
@@ -70,6 +71,8 @@ pub struct Session {
     pub haste: Haste,
     /// The backup that it reads; `None` if it makes none.
     pub backup: Option<Arc<Reading>>,
+    /// Its state as a Redis replica; `None` before `REPLCONF`, `PSYNC` or `SYNC`.
+    pub handshake: Option<Box<Handshake>>,
 }
 
 /// Progress of one request, over all attempts to execute it.
@@ -142,6 +145,7 @@ impl Session {
             payload: Vec::new(),
             haste: Haste::None,
             backup: None,
+            handshake: None,
         }
     }
 

@@ -29,6 +29,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     dump::COMMANDS,
     expiry::COMMANDS,
     super::following::COMMANDS,
+    super::feed::COMMANDS,
     functions::COMMANDS,
     geo::COMMANDS,
     hashes::COMMANDS,

@@ -69,7 +69,7 @@ fn wait(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let wanted = usize::try_from(wanted).unwrap_or(0);
     let elsewhere = elsewhere(call);
     Ok(Box::pin(async move {
-        let mut have = others(&node, offset, wanted, Safety::Stored, deadline).await;
+        let mut have = replicas(&node, offset, wanted, deadline).await;
         for answer in elsewhere {
             // What a node that is lost has written, others have, or nobody was told of it.
             let answer = in_time(answer, deadline).await;
@@ -167,6 +167,25 @@ fn deadline(call: &Control<'_, '_>, index: usize) -> Result<Option<Instant>, Com
     }
     let end = Instant::now().checked_add(Duration::from_millis(timeout));
     Ok(end.filter(|_| timeout > 0))
+}
+
+/// Waits for the other nodes of a cluster, or for the Redis replicas of a single server. Returns how many have the writes.
+async fn replicas(
+    node: &Node,
+    offset: LogOffset,
+    wanted: usize,
+    deadline: Option<Instant>,
+) -> usize {
+    let nodes = others(node, offset, wanted, Safety::Stored, deadline);
+    if node.replication().is_some_and(|it| it.is_clustered()) {
+        return nodes.await;
+    }
+    // Either kind may still come.
+    tokio::select! {
+        biased;
+        have @ 1.. = nodes => have,
+        have = super::feed::wait(node, wanted, deadline) => have,
+    }
 }
 
 /// Waits for other nodes. Returns how many have all records up to an offset.

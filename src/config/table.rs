@@ -166,6 +166,13 @@ parameters! {
         /// limit, after a number of seconds above the soft limit; 0 is no limit.
         client_output_buffer_limit: OutputBufferLimits =
             "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60", Kind::OutputBufferLimits, Live;
+        /// Bytes of the stream to Redis replicas that are kept, so that one whose connection broke needs no full copy.
+        repl_backlog_size: u64 = "1mb", memory(1, LARGEST), Live;
+        /// Seconds for which that stream is kept up after the last replica has left; 0 is no limit.
+        repl_backlog_ttl: u64 = "3600", integer(0, i64::MAX), Live;
+        /// Seconds from one PING in that stream to the next.
+        repl_ping_replica_period: u32 = "10", integer(1, i32::MAX as i64), Live,
+            Alias { name: "repl-ping-slave-period", spellings: &[] };
         /// Memory that the buffers of all clients together may use, in bytes or in percent of maxmemory; above it the
         /// largest clients are disconnected. 0 is no limit.
         maxmemory_clients: MemoryLimit = "0", Kind::MemoryOrPercent, Live;

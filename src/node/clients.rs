@@ -66,6 +66,8 @@ pub struct ClientDetails {
     pub last_command: &'static str,
     /// Whether `MONITOR` is on.
     pub monitor: bool,
+    /// Whether it has sent `PSYNC` or `SYNC`.
+    pub is_replica: bool,
     /// `CLIENT NO-EVICT on`.
     pub no_evict: bool,
     /// `CLIENT NO-TOUCH on`.
@@ -232,6 +234,7 @@ impl Client {
                 resp: RespVersion::Resp2,
                 last_command: "NULL",
                 monitor: false,
+                is_replica: false,
                 no_evict: false,
                 no_touch: false,
                 follows_redirects: false,

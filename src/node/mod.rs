@@ -5,6 +5,7 @@ pub mod blocked;
 pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
+pub(crate) mod feed;
 pub mod following;
 pub mod latency;
 pub mod load;
@@ -128,6 +129,8 @@ pub struct Node {
     pub certificates: OnceLock<Arc<Certificates>>,
     /// Connections.
     pub clients: Registry,
+    /// Replicas that are Redis servers.
+    pub(crate) feeds: feed::Feeds,
     /// `MONITOR`.
     pub monitors: Monitors,
     /// `CLIENT PAUSE`.
@@ -237,6 +240,7 @@ impl Node {
             statistics: Statistics::new(commands.own_count()),
             certificates: OnceLock::new(),
             clients: Registry::default(),
+            feeds: feed::Feeds::default(),
             monitors: Monitors::default(),
             pause: Pause::default(),
             long_commands: Arc::default(),
@@ -503,7 +507,7 @@ impl Node {
         let links = peers.iter().flat_map(|peers| peers.iter());
         let links = links.filter_map(|peer| peer.link());
         let unsent: usize = links.map(|link| link.status().bytes_waiting).sum();
-        self.engine.leaving_bytes() + unsent
+        self.engine.leaving_bytes() + unsent + self.feeds.backlog_bytes() as usize
     }
 
     /// Returns the bytes received from and sent to other nodes since the start.

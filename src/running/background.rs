@@ -163,6 +163,7 @@ pub async fn close_idle(node: Arc<Node>) {
             let idle_ms = now_ms.saturating_sub(client.active_ms.load(Relaxed));
             let details = client.details.lock();
             let is_exempt = details.monitor
+                || details.is_replica
                 || details.blocked
                 || details.is_busy
                 || details.listens_to != [0; 3];

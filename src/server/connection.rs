@@ -1,5 +1,7 @@
 //! One connection: reads requests, executes them in batches, sends their replies in order.
 
+mod replica;
+
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -121,6 +123,10 @@ impl<S: Stream> Connection<S> {
             }
             if self.session.monitor {
                 Box::pin(self.monitor()).await?;
+            }
+            if let Some(stream) = (self.session.handshake.as_mut()).and_then(|it| it.stream.take())
+            {
+                return Box::pin(self.feed(stream)).await;
             }
             self.fill().await?;
             self.gather().await;

@@ -53,7 +53,7 @@ fn apply(mut bytes: Vec<u8>, mutations: &[Mutation]) -> Vec<u8> {
 /// Names, or parts of them, of commands whose replies differ between servers or from moment to moment, or that could
 /// block for ever. Streams that contain one anywhere are rejected, as they would hide what this test is about;
 /// mutations can turn other names into these.
-const UNSTEADY: [&[u8]; 32] = [
+const UNSTEADY: [&[u8]; 33] = [
     b"bgrewriteaof",
     b"bgsave",
     b"blmpop",
@@ -84,6 +84,7 @@ const UNSTEADY: [&[u8]; 32] = [
     b"scan",
     b"shutdown",
     b"slowlog",
+    b"sync",
     b"time",
     b"ttl",
 ];

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Replication;
 use super::ordered::Leader;
-use crate::order::Term;
+use crate::order::{Position, Term};
 use crate::wal::LogOffset;
 
 /// Time that the other replicas have to confirm all partitions.
@@ -39,9 +39,8 @@ impl Replication {
         let deadline = Instant::now() + CONFIRMED_WITHIN;
         let mut sure = Vec::new();
         for (id, term) in led {
-            if self.confirm_commit(id, term, deadline).await
-                && self.confirm_lease(id, term, deadline).await
-            {
+            let position = self.engine.copy_of(id).position();
+            if self.confirm_led((id, term), position, deadline).await {
                 sure.push(id);
             }
         }
@@ -68,14 +67,19 @@ impl Replication {
         unheard
     }
 
-    /// Waits until all changes so far are committed. Returns whether they are, in this term.
-    async fn confirm_commit(&self, id: PartitionId, term: Term, deadline: Instant) -> bool {
-        let position = self.engine.copy_of(id).position();
+    /// Waits until the changes up to a position are committed. Returns whether they are, and this node still leads in this term.
+    pub(crate) async fn confirm_led(
+        &self,
+        (id, term): (PartitionId, Term),
+        position: Position,
+        deadline: Instant,
+    ) -> bool {
         let leaders = &self.ordered.leaders;
         while position.term == term && leaders.term(id) == term {
             let is_met = |quorum: &_| self.is_committed(*quorum, position.end, id);
             if self.routes().route(id).majorities().iter().all(is_met) {
-                return self.is_settled((id, term, position.end), deadline).await;
+                return self.is_settled((id, term, position.end), deadline).await
+                    && self.confirm_lease(id, term, deadline).await;
             }
             if Instant::now() >= deadline {
                 break;

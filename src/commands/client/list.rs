@@ -166,6 +166,7 @@ fn write_line(text: &mut String, client: &Client, now_ms: u64, own_arguments: Op
 pub(super) fn flags(client: &Client, details: &ClientDetails, mode: Option<&Mode>) -> String {
     let letters = [
         ('O', details.monitor),
+        ('S', details.is_replica),
         ('P', details.listens_to != [0; 3]),
         ('x', details.queued.is_some()),
         ('b', details.blocked),

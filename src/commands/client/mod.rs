@@ -42,10 +42,11 @@ impl ClientType {
         }
     }
 
-    /// Returns the type of a client. None is a master or a replica, because nodes replicate over connections of their
-    /// own.
+    /// Returns the type of a client. Other nodes are no replicas here, because they have connections of their own.
     fn of(client: &Client) -> Self {
-        if client.is_subscriber() {
+        if client.details.lock().is_replica {
+            ClientType::Replica
+        } else if client.is_subscriber() {
             ClientType::PubSub
         } else {
             ClientType::Normal

@@ -21,6 +21,12 @@ pub fn of(request: Request<'_>) -> Result<Vec<(&[u8], KeyFlags)>, CommandError> 
     if all.is_empty() {
         return Err(CommandError::err("Invalid arguments specified for command"));
     }
+    if let Some(flags) = incomplete(spec) {
+        return Ok(all
+            .into_iter()
+            .map(|place| (request.arg(place), flags))
+            .collect());
+    }
     let is_unknown = |spec: &KeySpec| matches!(spec.find, Find::Unknown);
     let last_unknown = spec.key_specs.iter().rposition(is_unknown);
     // Of several unspecified sets of keys, only the last can be among the arguments. The names of the others depend on
@@ -45,6 +51,9 @@ pub fn accesses(spec: &CommandSpec, request: Request<'_>) -> Vec<(usize, KeyFlag
     if all.is_empty() {
         return accesses;
     }
+    if let Some(flags) = incomplete(spec) {
+        return all.into_iter().map(|place| (place, flags)).collect();
+    }
     for key_spec in spec.key_specs {
         let flags = flags(key_spec, request);
         if !flags.contains(KeyFlags::NOT_KEY) {
@@ -53,6 +62,13 @@ pub fn accesses(spec: &CommandSpec, request: Request<'_>) -> Vec<(usize, KeyFlag
         }
     }
     accesses
+}
+
+/// Returns how a command uses all its keys if its specifications may miss some, so that only its own positions count.
+fn incomplete(spec: &CommandSpec) -> Option<KeyFlags> {
+    let mut all = spec.key_specs.iter().map(|key_spec| key_spec.flags);
+    let found = all.find(|flags| flags.contains(KeyFlags::INCOMPLETE));
+    found.map(|flags| flags.difference(KeyFlags::INCOMPLETE))
 }
 
 /// Returns the positions of a specification's keys. An unspecified set consists of the keys that no other specification

@@ -94,6 +94,7 @@ fn changed(current: &Config, pairs: &[(&[u8], &[u8])]) -> Result<Config, Command
 fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
     let totals = Totals::gather(call.node, call.view(), call.now_ms);
     let (link_input, link_output) = call.node.link_bytes();
+    call.node.feeds.reset_counters();
     call.node.statistics.reset(Baseline {
         expired: totals.expired,
         expired_fields: totals.expired_fields,

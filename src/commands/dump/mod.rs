@@ -1,5 +1,6 @@
 //! `DUMP` and `RESTORE`: values in the serialization format of Redis.
 
+mod migrate;
 mod table;
 
 use coterie_protocol::Actor;

@@ -1,11 +1,13 @@
-//! Command table of `DUMP` and `RESTORE`.
+//! Command table of `DUMP`, `RESTORE` and `MIGRATE`.
 
-use super::{dump, restore};
+use super::{dump, migrate, restore};
 use crate::commands::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Secrets,
 };
 
-/// `DUMP` and `RESTORE`.
+const MOVED: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
+
+/// `DUMP`, `RESTORE` and `MIGRATE`.
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "dump",
@@ -22,6 +24,50 @@ pub static COMMANDS: &[CommandSpec] = &[
             group: "generic",
             complexity: "O(1) to access the key and additional O(N*M) to serialize it, where N is the number of Redis objects composing the value and M their average size. For small string values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1).",
             arguments: &[Argument::key("key")],
+            ..Docs::NEW
+        },
+        ..CommandSpec::NEW
+    },
+    CommandSpec {
+        name: "migrate",
+        arity: -6,
+        handler: Handler::Deferred(migrate::migrate),
+        flags: Flags::WRITE.union(Flags::MOVABLEKEYS),
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS),
+        keys: Keys::Found(migrate::keys),
+        key_specs: &[
+            KeySpec::range(MOVED, 3, 0, 1),
+            KeySpec::range(MOVED.union(KeyFlags::INCOMPLETE), 0, -1, 1).behind("KEYS", -2),
+        ],
+        secrets: Secrets::From(6),
+        tips: &["nondeterministic_output"],
+        docs: Docs {
+            summary: "Moves keys to another server.",
+            since: "2.6.0",
+            group: "generic",
+            complexity: "That of DUMP and DEL here, and of RESTORE on the other server.",
+            arguments: &[
+                Argument::new("host", "string"),
+                Argument::new("port", "integer"),
+                Argument::key("key"),
+                Argument::new("destination-db", "integer"),
+                Argument::new("timeout", "integer"),
+                Argument::word("copy", "COPY").optional(),
+                Argument::word("replace", "REPLACE").optional(),
+                Argument::new("password", "string").after("AUTH").optional(),
+                Argument::block(
+                    "username_password",
+                    &[
+                        Argument::new("username", "string"),
+                        Argument::new("password", "string"),
+                    ],
+                )
+                .after("AUTH2")
+                .optional(),
+                Argument::key("keys")
+                    .after("KEYS")
+                    .flagged(&["optional", "multiple"]),
+            ],
             ..Docs::NEW
         },
         ..CommandSpec::NEW

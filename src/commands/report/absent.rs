@@ -28,9 +28,6 @@ const PERSISTENCE: &[&str] = &[
 ];
 
 const STATS: &[&str] = &[
-    "sync_full",
-    "sync_partial_ok",
-    "sync_partial_err",
     "migrate_cached_sockets",
     "slave_expires_tracked_keys",
     "active_defrag_hits",

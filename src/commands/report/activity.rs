@@ -88,6 +88,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
     fields.extend(eviction(node));
     fields.extend(sockets(node));
     fields.extend(links(node));
+    fields.extend(crate::commands::feed::report::syncs(node));
     fields
 }
 

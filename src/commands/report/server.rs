@@ -81,22 +81,11 @@ fn operating_system() -> String {
         .join(" ")
 }
 
-/// There are no replicas in Redis' sense, so every node reports itself as a master without replicas.
+/// Every node is a master. Its replicas in Redis' sense are the servers that follow it, not the other nodes.
 pub(super) fn replication(node: &Node) -> Vec<Field> {
-    let history = format!("{:040x}", node.engine.log().id());
-    vec![
-        Field::new("role", Value::text("master")),
-        Field::new("connected_slaves", Value::count(0)),
-        Field::new("master_failover_state", Value::text("no-failover")),
-        Field::new("master_replid", Value::text(history)),
-        Field::new("master_replid2", Value::text("0".repeat(40))),
-        Field::new("master_repl_offset", Value::count(0)),
-        Field::new("second_repl_offset", Value::Integer(-1)),
-        Field::new("repl_backlog_active", Value::count(0)),
-        Field::new("repl_backlog_size", Value::count(0)),
-        Field::new("repl_backlog_first_byte_offset", Value::count(0)),
-        Field::new("repl_backlog_histlen", Value::count(0)),
-    ]
+    let mut fields = vec![Field::new("role", Value::text("master"))];
+    fields.extend(crate::commands::feed::report::replication(node));
+    fields
 }
 
 pub(super) fn cluster(node: &Node) -> Vec<Field> {

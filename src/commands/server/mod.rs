@@ -81,15 +81,12 @@ fn rewrite_log(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// `ROLE`: always `master` with replication offset 0 and no replicas.
+/// `ROLE`.
 fn role(call: &mut Control<'_, '_>) -> CommandResult {
     if super::following::write_role(call.node, call.reply) {
         return Ok(());
     }
-    call.reply.array(3);
-    call.reply.bulk(b"master");
-    call.reply.integer(0);
-    call.reply.array(0);
+    super::feed::report::role(call.node, call.reply);
     Ok(())
 }
 

@@ -88,7 +88,7 @@ const ROWS: &[Row] = &[
     ("pubsubshard_channels", Gauge, "redis_pubsubshard_channels", "Shard channels with subscribers."),
     ("tracking_total_keys", Gauge, "redis_tracking_total_keys", "Keys that clients may have cached."),
     ("latest_fork_usec", Gauge, "redis_latest_fork_seconds", "Always 0: checkpoints do not fork."),
-    ("connected_slaves", Gauge, "redis_connected_slaves", "Always 0: replicas belong to partitions, not to nodes."),
+    ("connected_slaves", Gauge, "redis_connected_slaves", "Redis servers that follow this node."),
     ("used_cpu_sys", Counter, "redis_cpu_sys_seconds_total", "Processor time in the kernel."),
     ("used_cpu_user", Counter, "redis_cpu_user_seconds_total", "Processor time outside the kernel."),
     ("cluster_enabled", Gauge, "redis_cluster_enabled", "Whether clients are told of a cluster."),

@@ -1,0 +1,247 @@
+//! `MIGRATE`: moves keys to another server. No lock is held meanwhile: a key that changes on its way is sent again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::text::parse_i64;
+use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::commands::session::{Origin, Session};
+use crate::commands::spec::Positions;
+use crate::commands::{CommandError, Control, Deferred, perform};
+use crate::node::Node;
+
+/// Index of the first option.
+const OPTIONS: usize = 6;
+/// Number of times that a key is sent before it counts as too busy.
+const TRIES: usize = 5;
+/// Longest reply of the target that is read, in bytes.
+const LINE_BYTES_MAX: u64 = 1024;
+/// Number of bytes that have to be sent within the time limit.
+const STEP_BYTES: usize = 64 << 10;
+
+const NO_CONNECTION: CommandError =
+    CommandError::line("IOERR error or timeout connecting to the client");
+const NOT_WRITTEN: CommandError =
+    CommandError::line("IOERR error or timeout writing to target instance");
+const NOT_READ: CommandError =
+    CommandError::line("IOERR error or timeout reading to target instance");
+
+#[derive(Default)]
+struct Options {
+    copies: bool,
+    replaces: bool,
+    /// Indices of the arguments of `AUTH`.
+    login: std::ops::Range<usize>,
+    keys: Positions,
+}
+
+impl Options {
+    fn parse(request: Request<'_>) -> Result<Options, CommandError> {
+        let mut options = Options::default();
+        options.keys.range = 3..4;
+        let mut index = OPTIONS;
+        while let Some(word) = request.get(index) {
+            index += 1;
+            match &word.to_ascii_lowercase()[..] {
+                b"copy" => options.copies = true,
+                b"replace" => options.replaces = true,
+                b"auth" if index < request.len() => {
+                    (options.login, index) = (index..index + 1, index + 1)
+                }
+                b"auth2" if index + 1 < request.len() => {
+                    (options.login, index) = (index..index + 2, index + 2)
+                }
+                b"keys" if request.arg(3).is_empty() => {
+                    (options.keys.range, index) = (index..request.len(), request.len())
+                }
+                b"keys" => {
+                    return Err(CommandError::err(
+                        "When using MIGRATE KEYS option, the key argument must be set to the empty string",
+                    ));
+                }
+                _ => return Err(CommandError::Syntax),
+            }
+        }
+        Ok(options)
+    }
+}
+
+/// Returns the positions of the keys.
+pub fn keys(request: Request<'_>) -> Positions {
+    Options::parse(request).map_or_else(|_| Positions::default().after(3), |options| options.keys)
+}
+
+pub fn migrate(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let options = Options::parse(call.request)?;
+    let number = |index| parse_i64(call.request.arg(index)).ok_or(CommandError::NotInteger);
+    let (limit_ms, _database) = (number(5)?, number(4)?);
+    if call.transaction.is_some() {
+        return Err(CommandError::err(
+            "MIGRATE can't be part of a transaction or a script",
+        ));
+    }
+    let resp = call.session.origin.resp;
+    let mut migration = Migration {
+        node: call.node.clone(),
+        session: Session::of(Origin {
+            resp: RespVersion::Resp2,
+            ..call.session.origin.internal()
+        }),
+        request: call.request.into(),
+        options,
+        limit: Duration::from_millis(if limit_ms > 0 { limit_ms as u64 } else { 1000 }),
+        target: None,
+    };
+    Ok(Box::pin(async move {
+        let outcome = migration.run().await;
+        let mut out = Vec::new();
+        let mut reply = ReplyWriter::new(&mut out, resp);
+        match outcome {
+            Ok(true) => reply.ok(),
+            Ok(false) => reply.simple("NOKEY"),
+            Err(error) => reply.error(error.to_line()),
+        }
+        out
+    }))
+}
+
+struct Migration {
+    node: Arc<Node>,
+    /// Reads and deletes the keys, wherever they are in a cluster.
+    session: Session,
+    request: OwnedRequest,
+    options: Options,
+    limit: Duration,
+    /// `None` until there is a key to send.
+    target: Option<BufReader<TcpStream>>,
+}
+
+impl Migration {
+    /// Returns whether any key existed. A key that the target refuses stays, and the others are moved all the same.
+    async fn run(&mut self) -> Result<bool, CommandError> {
+        let mut outcome = Ok(false);
+        for index in self.options.keys.clone() {
+            let key = self.request.request().arg(index).to_vec();
+            match self.move_key(&key).await {
+                Ok(existed) => outcome = outcome.map(|any| any || existed),
+                Err(error) if self.target.is_some() => outcome = outcome.and(Err(error)),
+                Err(error) => return Err(error),
+            }
+        }
+        outcome
+    }
+
+    async fn move_key(&mut self, key: &[u8]) -> Result<bool, CommandError> {
+        for tries in 0..TRIES {
+            self.session.end_transaction();
+            self.here(&[b"WATCH", key]).await?;
+            let dumped = self.here(&[b"DUMP", key]).await?;
+            let left = self.here(&[b"PTTL", key]).await?;
+            let left_ms = left.trim_ascii().get(1..).and_then(parse_i64);
+            let value = dumped.splitn(2, |byte| *byte == b'\n').nth(1);
+            let value = value.and_then(|it| it.strip_suffix(b"\r\n"));
+            let (Some(value), Some(left_ms @ -1..)) = (value, left_ms) else {
+                // It was deleted after it was sent.
+                if tries > 0 {
+                    self.there(&[b"DEL", key]).await?;
+                }
+                return Ok(false);
+            };
+            let ttl = if left_ms < 0 { 0 } else { left_ms.max(1) }.to_string();
+            let restore: [&[u8]; 5] = [b"RESTORE", key, ttl.as_bytes(), value, b"REPLACE"];
+            let replaces = self.options.replaces || tries > 0;
+            self.there(&restore[..4 + usize::from(replaces)]).await?;
+            if self.options.copies {
+                return Ok(true);
+            }
+            self.here(&[b"MULTI"]).await?;
+            self.here(&[b"DEL", key]).await?;
+            if !self.here(&[b"EXEC"]).await?.starts_with(b"*-1") {
+                return Ok(true);
+            }
+        }
+        Err(CommandError::quoting(
+            "TRYAGAIN The key '",
+            key,
+            "' keeps changing: it stays here, and the target has an earlier value",
+        ))
+    }
+
+    /// Executes a command on this server. Returns its encoded reply.
+    async fn here(&mut self, words: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
+        let reply = perform(&self.node, &mut self.session, &OwnedRequest::new(words)).await;
+        match reply.strip_prefix(b"-") {
+            Some(error) => Err(CommandError::quoting("", error.trim_ascii(), "")),
+            None => Ok(reply),
+        }
+    }
+
+    /// Executes a command on the target. The connection is dropped if it fails.
+    async fn there(&mut self, words: &[&[u8]]) -> Result<(), CommandError> {
+        let mut target = match self.target.take() {
+            Some(target) => target,
+            None => self.connect().await?,
+        };
+        let line = exchange(&mut target, words, self.limit).await?;
+        self.target = Some(target);
+        accepted(&line)
+    }
+
+    async fn connect(&mut self) -> Result<BufReader<TcpStream>, CommandError> {
+        let request = self.request.request();
+        let host = String::from_utf8_lossy(request.arg(1)).into_owned();
+        let port = parse_i64(request.arg(2)).and_then(|port| u16::try_from(port).ok());
+        let connecting = timeout(
+            self.limit,
+            TcpStream::connect((host, port.ok_or(NO_CONNECTION)?)),
+        );
+        let stream = connecting
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(NO_CONNECTION)?;
+        stream.set_nodelay(true).map_err(|_| NO_CONNECTION)?;
+        let mut target = BufReader::new(stream);
+        if !self.options.login.is_empty() {
+            let mut login: Vec<&[u8]> = vec![b"AUTH"];
+            login.extend(self.options.login.clone().map(|index| request.arg(index)));
+            accepted(&exchange(&mut target, &login, self.limit).await?)?;
+        }
+        accepted(&exchange(&mut target, &[b"SELECT", request.arg(4)], self.limit).await?)?;
+        Ok(target)
+    }
+}
+
+/// Sends a command whose reply is one line, and reads that.
+async fn exchange(
+    target: &mut BufReader<TcpStream>,
+    words: &[&[u8]],
+    limit: Duration,
+) -> Result<Vec<u8>, CommandError> {
+    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
+    (words.iter()).for_each(|word| crate::store::tap::put_argument(word, &mut bytes));
+    for step in bytes.chunks(STEP_BYTES) {
+        let written = timeout(limit, target.write_all(step)).await;
+        written.ok().and_then(Result::ok).ok_or(NOT_WRITTEN)?;
+    }
+    let (mut line, mut reply) = (Vec::new(), target.take(LINE_BYTES_MAX));
+    match timeout(limit, reply.read_until(b'\n', &mut line)).await {
+        Ok(Ok(_)) if line.ends_with(b"\r\n") && b"+-:".contains(&line[0]) => Ok(line),
+        _ => Err(NOT_READ),
+    }
+}
+
+fn accepted(line: &[u8]) -> Result<(), CommandError> {
+    match line.strip_prefix(b"-") {
+        Some(error) => Err(CommandError::quoting(
+            "ERR Target instance replied with error: ",
+            error.trim_ascii(),
+            "",
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,100 @@
+//! Brings the requests of a feed to the nodes that lead partitions, and their answers back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::{OwnedRequest, ReplyWriter};
+
+use super::FeedError;
+use crate::cluster::replication::Peer;
+use crate::commands::session::{Origin, Session};
+use crate::commands::spanning::forward;
+use crate::commands::{CommandError, Control, Deferred};
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::node::feed::source::{self, Answer, Ask};
+
+/// The command between nodes. Its argument is the number of a feed with an [`Ask`], and its reply an [`Answer`] or a reason.
+pub const FEED: &str = "coterie.feed";
+/// Time limit for the answer of a node that is not lost.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(40);
+
+/// Another node; `None` for this one.
+pub type Leader = Option<Arc<Peer>>;
+
+/// Answers another node.
+pub fn answer(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let (feed, ask) =
+        postcard::from_bytes(call.request.arg(1)).map_err(|_| CommandError::Syntax)?;
+    let (node, resp) = (call.node.clone(), call.session.origin.resp);
+    Ok(Box::pin(async move {
+        let answer = source::answer(node, feed, ask).await;
+        let encoded = postcard::to_stdvec(&answer.map_err(|error| error.to_string()));
+        let mut out = Vec::new();
+        ReplyWriter::new(&mut out, resp).bulk(&encoded.unwrap_or_default());
+        out
+    }))
+}
+
+/// Sends a request of the feed with a number.
+pub async fn ask(
+    node: &Arc<Node>,
+    leader: &Leader,
+    feed: u64,
+    ask: Ask,
+) -> Result<Answer, FeedError> {
+    let Some((peer, replication)) = leader.as_ref().zip(node.replication()) else {
+        let answer = source::answer(node.clone(), feed, ask).await;
+        return answer.map_err(|error| FeedError::Source(error.to_string()));
+    };
+    let reply = {
+        let encoded = postcard::to_stdvec(&(feed, ask)).map_err(|_| FeedError::Malformed)?;
+        let request = OwnedRequest::new(&[FEED.as_bytes(), &encoded]);
+        let nobody = Client::new(0, String::new(), String::new(), true, -1, 0);
+        let session = Session::of(Origin::new(nobody.into()));
+        let epoch = replication.routes().epoch;
+        forward(peer, &session, epoch, 0, &[], None, request.request())
+    };
+    let reply = tokio::select! {
+        biased;
+        reply = reply => reply.ok(),
+        () = peer.lost() => None,
+        () = tokio::time::sleep(ANSWERED_WITHIN) => None,
+    };
+    let reply = reply.ok_or(FeedError::Silent)?;
+    let bulk = reply.strip_prefix(b"$").ok_or(FeedError::Malformed)?;
+    let body = bulk.splitn(2, |byte| *byte == b'\n').nth(1);
+    let answer: Result<Answer, String> =
+        postcard::from_bytes(body.unwrap_or_default()).map_err(|_| FeedError::Malformed)?;
+    answer.map_err(FeedError::Source)
+}
+
+/// Has every node that leads partitions begin to collect changes, and adds it to `leaders`.
+pub async fn open(node: &Arc<Node>, feed: u64, leaders: &mut Vec<Leader>) -> Result<(), FeedError> {
+    let peers = node.replication().map(|it| it.peers.all().to_vec());
+    let others = peers.into_iter().flatten().skip(1);
+    let mut nodes = vec![None];
+    nodes.extend(others.filter(|peer| peer.is_connected()).map(Some));
+    let (mut led, mut failure) = (Vec::new(), FeedError::Leaderless);
+    for leader in nodes {
+        match ask(node, &leader, feed, Ask::Open).await {
+            Ok(answer) if answer.led.is_empty() => {}
+            Ok(answer) => {
+                led.extend(answer.led);
+                leaders.push(leader);
+            }
+            // That matters only if it leads.
+            Err(error) => failure = error,
+        }
+    }
+    led.sort_unstable();
+    let all = node.engine.store().ids().map(|id| id.0);
+    all.eq(led).then_some(()).ok_or(failure)
+}
+
+/// Sends a request to all leaders whose answers do not matter: a source that nobody asks ends by itself.
+pub async fn tell(node: &Arc<Node>, leaders: &[Leader], feed: u64, told: Ask) {
+    for leader in leaders {
+        let _ = ask(node, leader, feed, told).await;
+    }
+}

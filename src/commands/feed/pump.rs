@@ -1,0 +1,171 @@
+//! Fills a feed: fetches the committed changes from all leaders, round after round.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::FeedError;
+use super::leaders::{self, Leader};
+use crate::lua::functions::Libraries;
+use crate::node::Node;
+use crate::node::feed::source::{Ask, Copy, limit_bytes};
+use crate::node::feed::{Begun, Feed, Wish, Writer};
+
+/// Pauses after a round that has brought changes, and after one without. A wish ends either.
+const BUSY_PAUSE: Duration = Duration::from_millis(1);
+const IDLE_PAUSE: Duration = Duration::from_millis(10);
+
+struct Pump {
+    node: Arc<Node>,
+    feed: Arc<Feed>,
+    leaders: Vec<Leader>,
+    writer: Writer,
+    /// The libraries that replicas have.
+    libraries: Arc<Libraries>,
+    pinged: Instant,
+}
+
+/// Ends the feed also if its task panics: it must not go on after a gap.
+impl Drop for Pump {
+    fn drop(&mut self) {
+        self.end("its task has ended".to_owned());
+    }
+}
+
+/// Fills a feed until it ends.
+pub async fn run(node: Arc<Node>, feed: Arc<Feed>, mut wishes: mpsc::Receiver<Wish>) {
+    let mut pump = Pump {
+        libraries: node.functions.libraries(),
+        node,
+        feed,
+        leaders: Vec::new(),
+        writer: Writer::default(),
+        pinged: Instant::now(),
+    };
+    let mut taken = Vec::new();
+    if let Err(error) = pump.rounds(&mut wishes, &mut taken).await {
+        tracing::warn!(%error, "the stream for Redis replicas has ended; they have to take a full copy");
+        pump.end(error.to_string());
+    }
+    // Those who wait for an answer now find the reason.
+    drop((wishes, taken));
+    leaders::tell(&pump.node, &pump.leaders, pump.feed.number, Ask::Close).await;
+}
+
+impl Pump {
+    fn end(&self, reason: String) {
+        for replica in self.feed.end(reason) {
+            self.node.clients.kill(&replica.client);
+        }
+    }
+
+    async fn rounds(
+        &mut self,
+        wishes: &mut mpsc::Receiver<Wish>,
+        taken: &mut Vec<Wish>,
+    ) -> Result<(), FeedError> {
+        leaders::open(&self.node, self.feed.number, &mut self.leaders).await?;
+        let mut pause = IDLE_PAUSE;
+        while !self.is_unused() {
+            let mut next = tokio::time::timeout(pause, wishes.recv())
+                .await
+                .ok()
+                .flatten();
+            let mut copy = None;
+            while let Some(wish) = next {
+                if let Wish::Copy(_, wanted, _) = &wish {
+                    copy = Some(*wanted);
+                }
+                taken.push(wish);
+                next = copy.is_none().then(|| wishes.try_recv().ok()).flatten();
+            }
+            self.fetch(copy).await?;
+            pause = if self.writer.is_empty() {
+                IDLE_PAUSE
+            } else {
+                BUSY_PAUSE
+            };
+            self.append();
+            self.grant(std::mem::take(taken));
+        }
+        Ok(())
+    }
+
+    fn is_unused(&self) -> bool {
+        let since_ms = match self.node.config.load().repl_backlog_ttl {
+            0 => 0,
+            seconds => (self.node.now_ms()).saturating_sub(seconds.saturating_mul(1000)),
+        };
+        self.feed.end_if_unused(since_ms)
+    }
+
+    /// Writes all changes so far, and begins a copy where they end.
+    async fn fetch(&mut self, copy: Option<Copy>) -> Result<(), FeedError> {
+        let (node, number) = (&self.node, self.feed.number);
+        for leader in &self.leaders {
+            let mut answer = leaders::ask(node, leader, number, Ask::Cut(copy)).await?;
+            let mut changes = answer.bytes;
+            while answer.has_more {
+                answer = leaders::ask(node, leader, number, Ask::Changes).await?;
+                changes.append(&mut answer.bytes);
+                tokio::task::yield_now().await;
+            }
+            (self.writer.transactions(&changes)).ok_or(FeedError::Malformed)?;
+        }
+        let libraries = node.functions.libraries();
+        if !Arc::ptr_eq(&libraries, &self.libraries) {
+            let payload = libraries.encode();
+            (self.writer).command(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
+            self.libraries = libraries;
+        }
+        let period = Duration::from_secs(node.config.load().repl_ping_replica_period.into());
+        if self.pinged.elapsed() >= period && !self.feed.replicas().is_empty() {
+            self.writer.command(&[b"PING"]);
+            self.pinged = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Hands what was written to the replicas.
+    fn append(&mut self) {
+        if self.writer.is_empty() {
+            return;
+        }
+        let kept_bytes = self.node.config.load().repl_backlog_size;
+        for slow in (self.feed).append(self.writer.take(), kept_bytes, limit_bytes(&self.node)) {
+            tracing::warn!(
+                replica = slow.client.address,
+                "closed: a replica is further behind than client-output-buffer-limit allows"
+            );
+            self.node.clients.kill(&slow.client);
+        }
+    }
+
+    fn grant(&mut self, wishes: Vec<Wish>) {
+        let (_, end) = self.feed.extent();
+        let mut asks = false;
+        // An asker that has left needs no answer.
+        for wish in wishes {
+            match wish {
+                Wish::Copy(replica, _, answer) => {
+                    self.writer.forget_database();
+                    let _ = answer.send(Begun {
+                        offset: self.feed.place(&replica),
+                        leaders: self.leaders.clone(),
+                        libraries: self.libraries.clone(),
+                    });
+                }
+                Wish::Acknowledgements(answer) => {
+                    asks = true;
+                    let _ = answer.send(end);
+                }
+            }
+        }
+        if asks && (self.feed.replicas().iter()).any(|it| it.offset() < Some(end)) {
+            self.writer.command(&[b"REPLCONF", b"GETACK", b"*"]);
+            self.append();
+        }
+    }
+}

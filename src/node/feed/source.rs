@@ -1,0 +1,298 @@
+//! A node's part in a feed, its own or another node's: the committed changes and the keys of the partitions that it leads.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use coterie_protocol::PartitionId;
+use serde::{Deserialize, Serialize};
+use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::Instant;
+
+use crate::cluster::replication::Replication;
+use crate::cluster::replication::ordered::Leader;
+use crate::lock::{Mutex, place};
+use crate::node::Node;
+use crate::node::cluster_view::ClusterView;
+use crate::order::Term;
+use crate::store::PartitionGuard;
+use crate::store::rdb::export::{Format, Style, Tally};
+use crate::store::tap::{Broken, Cut, Outlet, Snapshot};
+
+/// Size of the pieces in which changes and keys are fetched, unless a key is larger.
+const PIECE_BYTES: usize = 512 << 10;
+/// Time that changes have to be committed in.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(10);
+/// A source ends when its feed has not asked for this long.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+
+/// Describes a copy of the keys.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Copy {
+    /// Random.
+    pub number: u64,
+    pub format: Format,
+    /// Whether the stream follows, which tells what expires.
+    pub is_followed: bool,
+}
+
+/// A request of a feed.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum Ask {
+    /// Begins to collect changes.
+    Open,
+    /// Returns the first piece of the changes since the last cut. A copy begins exactly where they end.
+    Cut(Option<Copy>),
+    /// Returns the next piece of them.
+    Changes,
+    /// Returns the next piece of a copy.
+    Keys(u64),
+    EndCopy(u64),
+    Close,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Answer {
+    /// Numbers of the partitions that the node answers for, after [`Ask::Open`].
+    pub led: Vec<u16>,
+    pub bytes: Vec<u8>,
+    pub has_more: bool,
+    pub tally: Tally,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum SourceError {
+    #[error(transparent)]
+    Broken(#[from] Broken),
+    #[error("a partition has another leader")]
+    NotLed,
+    #[error("a majority has not confirmed the changes in time")]
+    Uncommitted,
+    #[error("its work has failed: {0}")]
+    Failed(#[from] JoinError),
+}
+
+struct Walk {
+    snapshot: Arc<Snapshot>,
+    /// Number of the partitions that are done.
+    done: AtomicUsize,
+}
+
+impl Drop for Walk {
+    fn drop(&mut self) {
+        self.snapshot.end(Broken::Closed);
+    }
+}
+
+struct Source {
+    outlet: Arc<Outlet>,
+    /// In ascending order, with the term that each is led in; `None` on a single server.
+    led: Vec<(PartitionId, Option<Term>)>,
+    unread: Mutex<Bytes>,
+    walks: Mutex<HashMap<u64, Arc<Walk>>>,
+    was_asked: AtomicBool,
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.outlet.end(Broken::Closed);
+    }
+}
+
+/// The sources of a node, by the numbers of their feeds.
+#[derive(Default)]
+pub struct Sources(Mutex<HashMap<u64, Arc<Source>>, { place::TABLE }>);
+
+/// Answers a request of the feed with a number.
+pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, SourceError> {
+    let source = || {
+        let found = node.feeds.sources.0.lock().get(&feed).cloned();
+        let source = found.ok_or(Broken::Closed)?;
+        source.was_asked.store(true, Relaxed);
+        Ok::<_, Broken>(source)
+    };
+    match ask {
+        Ask::Open => return open(node, feed).await,
+        Ask::Cut(copy) => return source()?.cut(&node, copy).await,
+        Ask::Changes => return Ok(source()?.next_changes()),
+        Ask::Keys(copy) => {
+            let source = source()?;
+            return spawn_blocking(move || source.next_keys(&node, copy)).await?;
+        }
+        Ask::EndCopy(copy) => drop(source()?.walks.lock().remove(&copy)),
+        Ask::Close => drop(node.feeds.sources.0.lock().remove(&feed)),
+    }
+    Ok(Answer::default())
+}
+
+fn clustered(node: &Node) -> Option<&Arc<Replication>> {
+    node.replication().filter(|it| it.is_clustered())
+}
+
+fn own_term(replication: &Replication, id: PartitionId) -> Option<Term> {
+    match replication.leader(id) {
+        Leader::Own(term) => Some(term),
+        Leader::Peer(_) | Leader::Nobody => None,
+    }
+}
+
+/// Returns how many bytes may wait for a replica.
+pub fn limit_bytes(node: &Node) -> u64 {
+    match node.config.load().client_output_buffer_limit.replica.hard {
+        0 => u64::MAX,
+        bytes => bytes,
+    }
+}
+
+async fn open(node: Arc<Node>, feed: u64) -> Result<Answer, SourceError> {
+    let ids = node.engine.store().ids();
+    let led: Vec<_> = match clustered(&node) {
+        Some(replication) => {
+            let terms = ids.map(|id| (id, own_term(replication, id)));
+            terms.filter(|(_, term)| term.is_some()).collect()
+        }
+        None if node.is_removed() || ClusterView::of(&node).topology.members.len() > 1 => {
+            Vec::new()
+        }
+        None => ids.map(|id| (id, None)).collect(),
+    };
+    let answer = Answer {
+        led: led.iter().map(|(id, _)| id.0).collect(),
+        ..Answer::default()
+    };
+    if led.is_empty() {
+        return Ok(answer);
+    }
+    let source = Arc::new(Source {
+        outlet: Arc::new(Outlet::new(limit_bytes(&node) as usize)),
+        led,
+        unread: Mutex::default(),
+        walks: Mutex::default(),
+        was_asked: AtomicBool::new(false),
+    });
+    node.feeds.sources.0.lock().insert(feed, source.clone());
+    tokio::spawn(watch(Arc::downgrade(&node), feed));
+    spawn_blocking(move || {
+        let mut guards = source.lock_all(&node);
+        (guards.iter_mut()).for_each(|guard| guard.attach(&source.outlet));
+    })
+    .await?;
+    Ok(answer)
+}
+
+/// Ends a source whose feed went down with its node.
+async fn watch(node: Weak<Node>, feed: u64) {
+    loop {
+        tokio::time::sleep(ABANDONED_AFTER).await;
+        let Some(node) = node.upgrade() else { return };
+        let mut sources = node.feeds.sources.0.lock();
+        if !(sources.get(&feed)).is_some_and(|it| it.was_asked.swap(false, Relaxed)) {
+            sources.remove(&feed);
+            return;
+        }
+    }
+}
+
+impl Source {
+    fn lock_all<'n>(&self, node: &'n Node) -> Vec<PartitionGuard<'n>> {
+        let store = node.engine.store();
+        self.led.iter().map(|(id, _)| store.lock(*id)).collect()
+    }
+
+    async fn cut(
+        self: Arc<Self>,
+        node: &Arc<Node>,
+        copy: Option<Copy>,
+    ) -> Result<Answer, SourceError> {
+        let cut = match copy {
+            Some(copy) => {
+                let (source, node) = (self.clone(), node.clone());
+                spawn_blocking(move || source.begin_copy(&node, copy)).await??
+            }
+            None => self.outlet.cut()?,
+        };
+        let (replication, deadline) = (clustered(node), Instant::now() + COMMITTED_WITHIN);
+        for &(id, term) in &self.led {
+            if replication.map(|it| own_term(it, id)) != term.map(Some) {
+                return Err(SourceError::NotLed);
+            }
+            if let Some(((replication, term), position)) =
+                replication.zip(term).zip(cut.reached.get(&id))
+                && !replication
+                    .confirm_led((id, term), *position, deadline)
+                    .await
+            {
+                return Err(SourceError::Uncommitted);
+            }
+        }
+        if copy.is_some() || !cut.commands.is_empty() {
+            let log = node.engine.log();
+            log.wait_until_acknowledged(log.appended()).await;
+        }
+        *self.unread.lock() = cut.commands.into();
+        Ok(self.next_changes())
+    }
+
+    /// Cuts the changes and begins a copy at one moment. Blocks.
+    fn begin_copy(&self, node: &Node, copy: Copy) -> Result<Cut, Broken> {
+        let moment = node.moment(&node.config.load());
+        let style = Style {
+            format: copy.format,
+            access: moment.access,
+            now_ms: if copy.is_followed { 0 } else { moment.now_ms },
+        };
+        // The walk itself leaves up to a piece unread.
+        let limit = (limit_bytes(node) as usize).saturating_add(2 * PIECE_BYTES);
+        let snapshot = Arc::new(Snapshot::new(style, limit));
+        let mut guards = self.lock_all(node);
+        let mut cut = self.outlet.cut()?;
+        for guard in &mut guards {
+            guard.begin_snapshot(&snapshot);
+            (cut.reached).extend(guard.copy().map(|it| (guard.id(), it.position())));
+        }
+        drop(guards);
+        let done = AtomicUsize::new(0);
+        let walk = Arc::new(Walk { snapshot, done });
+        self.walks.lock().insert(copy.number, walk);
+        Ok(cut)
+    }
+
+    fn next_changes(&self) -> Answer {
+        let mut unread = self.unread.lock();
+        let has_more = unread.len() > PIECE_BYTES;
+        let piece = match has_more {
+            true => unread.split_to(PIECE_BYTES),
+            false => std::mem::take(&mut *unread),
+        };
+        Answer {
+            bytes: piece.into(),
+            has_more,
+            ..Answer::default()
+        }
+    }
+
+    /// Walks on until there is a piece of a copy. Blocks.
+    fn next_keys(&self, node: &Node, copy: u64) -> Result<Answer, SourceError> {
+        let walk = self.walks.lock().get(&copy).cloned();
+        let walk = walk.ok_or(Broken::Closed)?;
+        let next = || self.led.get(walk.done.load(Relaxed));
+        while let Some((id, _)) = next().filter(|_| walk.snapshot.unread_bytes() < PIECE_BYTES) {
+            let mut partition = node.engine.store().lock(*id);
+            if !partition.advance_snapshot(&walk.snapshot) {
+                walk.done.fetch_add(1, Relaxed);
+            }
+            drop(partition);
+            std::thread::yield_now();
+        }
+        let (bytes, tally) = walk.snapshot.take()?;
+        Ok(Answer {
+            bytes,
+            tally,
+            has_more: next().is_some(),
+            ..Answer::default()
+        })
+    }
+}
