@@ -140,6 +140,13 @@ impl Client {
         self.receive(commands.len())
     }
 
+    /// Sends a command whose answer is no frame, and returns the connection to read it from.
+    pub fn into_answer(mut self, words: &[&[u8]]) -> Result<impl Read + use<>, ClientError> {
+        let sent = self.send(&[words.to_vec()]);
+        sent.map_err(|source| ClientError::at(&self.address, source))?;
+        Ok(self.stream)
+    }
+
     fn send(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<()> {
         let mut request = Vec::new();
         for words in commands {

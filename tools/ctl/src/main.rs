@@ -7,6 +7,7 @@ mod cluster;
 mod compare;
 mod doctor;
 mod import;
+mod export;
 mod keys;
 mod local;
 mod output;
@@ -70,6 +71,8 @@ enum Command {
     ///   3  all that differs was changing meanwhile
     #[command(verbatim_doc_comment)]
     Compare(Box<compare::Arguments>),
+    /// Writes all keys and functions to an RDB file that Redis and Valkey load
+    Export(export::Arguments),
     /// Runs a cluster of several processes on this machine, until Ctrl-C
     Local(local::Arguments),
     /// Checks the log and checkpoints of a node, prints the log, and repairs it
@@ -99,6 +102,8 @@ enum Error {
     #[error(transparent)]
     Restart(#[from] cluster::restart::RestartError),
     #[error(transparent)]
+    Export(#[from] export::ExportError),
+    #[error(transparent)]
     Local(#[from] local::LocalError),
     #[error("writing the output: {0}")]
     Output(#[from] io::Error),
@@ -117,6 +122,7 @@ fn main() -> ExitCode {
         Command::Restore(arguments) => backup::restore(&arguments, &mut output),
         Command::Import(arguments) => import::run(&arguments, &mut output),
         Command::Compare(arguments) => compare::run(&arguments, &mut output),
+        Command::Export(arguments) => export::run(&arguments, &mut output),
         Command::Local(arguments) => local::run(&arguments, &mut output),
         Command::Wal(command) => wal::run(command, &mut output),
     };

@@ -1,0 +1,158 @@
+//! `coterie-ctl export`: writes all keys and libraries to an RDB file, which a node sends as it would to a replica.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use clap::{Args, ValueEnum};
+use coterie::report::human_bytes;
+use coterie::store::ExportTally;
+
+use crate::client::{Client, ClientError, Target};
+
+/// Time limit for each read. A node may take long over a large key.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Time for which a cluster is asked again that lacks a leader, and the interval.
+const LED_WITHIN: Duration = Duration::from_secs(15);
+const ASKED_EVERY: Duration = Duration::from_millis(250);
+/// Interval at which the size so far is shown.
+const SHOWN_EVERY: Duration = Duration::from_secs(2);
+/// Number of the last bytes that are kept to find the mark and the tally in.
+const END_BYTES: usize = 256;
+
+#[derive(Args)]
+pub struct Arguments {
+    /// The file to write; one that exists is replaced when the new one is whole
+    file: PathBuf,
+    /// The servers that are to load it
+    #[arg(long = "for", value_name = "SERVER", default_value = "7")]
+    reader: Reader,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Reader {
+    /// Redis from 7.0 on, and Valkey; fields of hashes lose their expiry
+    #[value(name = "7")]
+    Redis7,
+    /// Redis from 7.4 on
+    #[value(name = "8")]
+    Redis8,
+    /// Valkey from 9.0 on
+    #[value(name = "valkey9")]
+    Valkey9,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{}: {source}", path.display())]
+    File { path: PathBuf, source: io::Error },
+    #[error(
+        "the copy broke off after {0} bytes ({1}); nothing was written. The node's log says why; run the export again"
+    )]
+    BrokenOff(u64, io::Error),
+}
+
+pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, crate::Error> {
+    let mut partial = arguments.file.clone().into_os_string();
+    partial.push(format!(".{}.partial", std::process::id()));
+    let written = write(arguments, Path::new(&partial));
+    if written.is_err() {
+        // It may not exist, and the first error matters more.
+        let _ = fs::remove_file(&partial);
+    }
+    let (bytes, tally) = written?;
+    let (keys, file) = (tally.keys, arguments.file.display());
+    writeln!(
+        output,
+        "Wrote {keys} keys to {file} ({}).",
+        human_bytes(bytes)
+    )?;
+    if tally.dropped_expiries > 0 {
+        writeln!(
+            output,
+            "{} fields of hashes were written without their expiry, which Redis 7.0 lacks. --for 8 and --for valkey9 keep it.",
+            tally.dropped_expiries
+        )?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Writes the file under another name, and renames it. Returns its size and its tally.
+fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), ExportError> {
+    let failed = |source| ExportError::File {
+        path: arguments.file.clone(),
+        source,
+    };
+    let mut file = File::create(partial).map_err(failed)?;
+    let began = Instant::now();
+    let (mut stream, mark) = loop {
+        match ask(arguments) {
+            Err(ClientError::Refused(error))
+                if error.starts_with("NOMASTERLINK") && began.elapsed() < LED_WITHIN =>
+            {
+                std::thread::sleep(ASKED_EVERY);
+            }
+            asked => break asked?,
+        }
+    };
+    let (mut length, mut end, mut shown) = (0, Vec::new(), Instant::now());
+    while !end.ends_with(&mark) {
+        let piece = match stream.fill_buf() {
+            Ok([]) => Err(io::ErrorKind::UnexpectedEof.into()),
+            read => read,
+        };
+        let piece = piece.map_err(|error| ExportError::BrokenOff(length, error))?;
+        file.write_all(piece).map_err(failed)?;
+        end.extend_from_slice(&piece[piece.len().saturating_sub(END_BYTES)..]);
+        end.drain(..end.len().saturating_sub(END_BYTES));
+        let read = piece.len();
+        stream.consume(read);
+        length += read as u64;
+        if shown.elapsed() >= SHOWN_EVERY {
+            eprintln!("{} so far", human_bytes(length));
+            shown = Instant::now();
+        }
+    }
+    let unexpected = || ClientError::Unexpected(arguments.target.address.clone());
+    let tally = ExportTally::read(&end).ok_or_else(unexpected)?;
+    length -= mark.len() as u64;
+    let folder = (partial.parent()).filter(|it| !it.as_os_str().is_empty());
+    file.set_len(length)
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::rename(partial, &arguments.file))
+        .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
+        .map_err(failed)?;
+    Ok((length, tally))
+}
+
+/// Asks for a copy. Returns its bytes, and the mark that follows them.
+fn ask(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientError> {
+    let mut client = Client::connect_within(&arguments.target, PATIENCE)?;
+    let mut options = vec!["REPLCONF", "capa", "eof", "rdb-only", "1"];
+    match arguments.reader {
+        Reader::Redis7 => {}
+        Reader::Redis8 => options.extend(["capa", "field-expiry"]),
+        Reader::Valkey9 => options.extend(["version", "9.0.0"]),
+    }
+    client.call(&options)?;
+    let address = arguments.target.address.clone();
+    let mut stream = BufReader::with_capacity(1 << 20, client.into_answer(&[b"SYNC"])?);
+    let mut line = String::new();
+    if let Err(source) = stream.by_ref().take(1024).read_line(&mut line) {
+        return Err(ClientError::Connection { address, source });
+    }
+    match (
+        line.strip_prefix('-'),
+        line.trim_end().strip_prefix("$EOF:"),
+    ) {
+        (Some(error), _) => Err(ClientError::Refused(error.trim_end().to_owned())),
+        (_, Some(mark)) if mark.len() == 40 => Ok((stream, mark.into())),
+        _ => Err(ClientError::Unexpected(address)),
+    }
+}
