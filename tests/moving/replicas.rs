@@ -1,0 +1,278 @@
+//! Redis and Valkey as replicas of a node, and of a cluster.
+
+use crate::churn::{Churn, LIBRARY, info, run, wait_until_equal};
+use crate::common::{Cluster, Connection, Link, Options, Program, Server, Setup, wait_until};
+
+struct Replica {
+    server: Server,
+    client: Connection,
+    has_field_expiry: bool,
+}
+
+impl Replica {
+    /// Starts a replica that stops at the first command of its master that fails.
+    fn of(program: Program, port: u16) -> Replica {
+        let options = Options::new(program).flag("propagation-error-behavior", "panic");
+        let server = Server::start(options.flag("crash-log-enabled", "no"));
+        let mut client = server.connect();
+        run(&mut client, &[&format!("REPLICAOF 127.0.0.1 {port}")]);
+        Replica {
+            server,
+            client,
+            has_field_expiry: program != Program::Oracle,
+        }
+    }
+
+    fn wait_until_up(&mut self) {
+        wait_until("the link is up", || {
+            info(&mut self.client, "master_link_status") == "up"
+        });
+    }
+
+    #[track_caller]
+    fn wait_until_like(&mut self, master: &mut Connection) {
+        self.wait_until_up();
+        wait_until_equal(master, &mut self.client, self.has_field_expiry);
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.server.log_tail());
+        }
+    }
+}
+
+fn master() -> Server {
+    Server::start(Options::new(Program::Subject).flag("partitions", "16"))
+}
+
+#[test]
+fn replicas_of_each_kind_get_every_change_of_a_node() {
+    let master = master();
+    let (client, mut churn) = (&mut master.connect(), Churn::new(master.connect(), true));
+    run(client, &["DEBUG POPULATE 500 key 6000", LIBRARY]);
+    churn.write(30);
+    let mut replicas = Vec::new();
+    churn.during(|| {
+        let programs = [Program::Oracle, Program::Redis8, Program::Valkey];
+        replicas.extend(programs.map(|program| Replica::of(program, master.port())));
+        replicas.iter_mut().for_each(Replica::wait_until_up);
+    });
+    let large = format!("SET large {} EX 9000", "x".repeat(1_500_000));
+    let steps: [&[&str]; 5] = [
+        // A transaction that meets a large value is rolled back, and executed again on another thread.
+        &[
+            &large,
+            "MULTI",
+            "RPUSH once a",
+            "DEL key:5",
+            "GET large",
+            "EXEC",
+        ],
+        &[
+            "MULTI",
+            "SET a 1",
+            "SWAPDB 0 1",
+            "SET b 2",
+            "FLUSHDB",
+            "SET c 3",
+            "EXEC",
+            "FUNCTION FLUSH",
+        ],
+        &["FLUSHALL", LIBRARY],
+        &[
+            "CONFIG SET maxmemory-policy allkeys-random maxmemory 1",
+            "CONFIG SET maxmemory 0",
+        ],
+        &[],
+    ];
+    for step in steps {
+        (replicas.iter_mut()).for_each(|it| it.wait_until_like(client));
+        run(client, step);
+        churn.write(30);
+    }
+    assert_eq!(client.run("WAIT 3 0").integer(), Some(3));
+    assert_eq!(client.run("ROLE").items()[2].items().len(), 3);
+    assert_eq!(info(client, "sync_full"), "3");
+    for replica in &mut replicas {
+        replica.wait_until_like(client);
+        assert_eq!(
+            info(&mut replica.client, "master_replid"),
+            info(client, "master_replid")
+        );
+        wait_until("the offsets agree", || {
+            info(&mut replica.client, "slave_repl_offset") == info(client, "master_repl_offset")
+        });
+    }
+}
+
+#[test]
+fn a_replica_goes_on_from_the_backlog_and_wait_counts_it() {
+    let master = master();
+    let client = &mut master.connect();
+    let mut replica = Replica::of(Program::Oracle, master.port());
+    replica.wait_until_up();
+    run(client, &["SELECT 1", "RPUSH list a"]);
+    assert_eq!(client.run("WAIT 1 0").integer(), Some(1));
+    let line = format!("ip=127.0.0.1,port={},state=online", replica.server.port());
+    assert!(info(client, "slave0").starts_with(&line));
+    assert_eq!(client.run("CLIENT KILL TYPE replica").integer(), Some(1));
+    run(client, &["RPUSH list b"]);
+    wait_until("it is back", || info(client, "sync_partial_ok") == "1");
+    assert_eq!(client.run("WAIT 1 0").integer(), Some(1));
+    run(&mut replica.client, &["SELECT 1"]);
+    assert_eq!(replica.client.run("LLEN list").integer(), Some(2));
+    assert_eq!(
+        client.run("WAIT 2 1").integer().map(|it| it < 2),
+        Some(true)
+    );
+    assert_eq!(info(client, "sync_full"), "1");
+    let mut stranger = master.connect();
+    let beyond = format!("PSYNC {} 999999999", info(client, "master_replid"));
+    assert!(stranger.run(&beyond).text().starts_with("FULLRESYNC"));
+}
+
+/// Becomes a replica by hand, without any `REPLCONF`. Returns when the copy is read.
+fn listen(master: &Server) -> Connection {
+    let mut listener = master.connect();
+    listener.send(b"SYNC\r\n").expect("it is sent");
+    let is_whole = |bytes: &[u8]| {
+        let head = bytes
+            .trim_ascii_start()
+            .split_inclusive(|byte| *byte == b'\n')
+            .next();
+        let head = String::from_utf8_lossy(head.unwrap_or_default());
+        let length = head
+            .strip_prefix('$')
+            .and_then(|it| it.trim().parse::<usize>().ok());
+        length.is_some_and(|length| bytes.trim_ascii_start().len() == head.len() + length)
+    };
+    assert!(is_whole(&listener.read_bytes_until(is_whole).0));
+    listener
+}
+
+#[test]
+fn the_stream_has_changes_and_not_whole_values() {
+    let master = master();
+    let client = &mut master.connect();
+    run(
+        client,
+        &[
+            "CONFIG SET repl-ping-replica-period 9000",
+            "RPUSH l a b c",
+            "XADD x 1-1 f v",
+            "XGROUP CREATE x g $",
+        ],
+    );
+    let mut listener = listen(&master);
+    let told = [
+        ("LPUSH l x y", "SELECT 0, LPUSH l x y"),
+        ("RPOPLPUSH l m", "MULTI, RPUSH m c, RPOP l, EXEC"),
+        ("XADD x 2-* f v", "XADD x 2-0 f v"),
+        (
+            "XREADGROUP GROUP g c STREAMS x >",
+            "MULTI, XGROUP CREATECONSUMER x g c, XCLAIM x g c 0 2-0, XGROUP SETID x g 2-0, EXEC",
+        ),
+        ("XACK x g 2-0", "XACK x g 2-0"),
+        ("INCR n", "SET n 1"),
+        ("PEXPIRE n 50", "PEXPIREAT n, DEL n"),
+        ("CONFIG SET repl-ping-replica-period 1", "PING"),
+    ];
+    for (line, expected) in told {
+        run(client, &[line]);
+        let mut expected: Vec<&str> = expected.split(", ").collect();
+        // Commands on different keys or attributes may come in any order.
+        while !expected.is_empty() {
+            let words: Vec<String> = listener.read().items().iter().map(|it| it.text()).collect();
+            let found = expected
+                .iter()
+                .position(|it| words.join(" ").starts_with(it));
+            expected.remove(found.unwrap_or_else(|| panic!("{line} has sent {words:?}")));
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_does_not_read_is_dropped() {
+    let master = master();
+    let client = &mut master.connect();
+    run(
+        client,
+        &[r#"CONFIG SET client-output-buffer-limit "replica 4mb 0 0""#],
+    );
+    let _listener = listen(&master);
+    assert_eq!(info(client, "connected_slaves"), "1");
+    let line = format!("SET a {}", "x".repeat(200_000));
+    wait_until("it is dropped", || {
+        run(client, &[&line]);
+        info(client, "connected_slaves") == "0"
+    });
+}
+
+#[test]
+fn only_administrators_may_become_replicas() {
+    let master = master();
+    let client = &mut master.connect();
+    assert!(
+        client
+            .run("REPLCONF colour red")
+            .is_error("ERR Unrecognized")
+    );
+    assert!(
+        client
+            .run("COTERIE.FEED x")
+            .is_error("ERR This command can only")
+    );
+    run(
+        client,
+        &["ACL SETUSER app on nopass ~* +@all -@admin", "AUTH app x"],
+    );
+    for line in ["SYNC", "PSYNC ? -1", "REPLCONF capa eof"] {
+        assert!(client.run(line).is_error("NOPERM"), "{line}");
+    }
+}
+
+#[test]
+fn a_replica_follows_a_cluster_that_loses_a_node() {
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", "16");
+    let mut cluster = Cluster::start(setup.flag("write-timeout-ms", "20000"));
+    let client = &mut cluster.client(0);
+    run(
+        client,
+        &["COTERIE.POLICY SET 1 consistency available", LIBRARY],
+    );
+    cluster.eventually(|| {
+        let merging = [0, 1, 2].map(|node| cluster.statistic(node, "merging_partitions"));
+        (merging == [Some(16); 3])
+            .then_some(())
+            .ok_or(format!("{merging:?}"))
+    });
+    cluster.eventually(|| {
+        let led = [0, 1, 2].map(|node| cluster.statistic(node, "led_partitions"));
+        let all_lead = led.iter().all(|count| *count > Some(0));
+        all_lead.then_some(()).ok_or(format!("{led:?}"))
+    });
+    let mut churn = Churn::new(cluster.client(1), false);
+    churn.write(4);
+    let mut replica = Replica::of(Program::Redis8, cluster.address(0).port());
+    for first in ["PING", "FLUSHALL"] {
+        // On a busy machine leaders change, and a new copy would hide what the stream lacks.
+        let is_streamed = |_| {
+            replica.wait_until_up();
+            let id = info(&mut replica.client, "master_replid");
+            client.run(first);
+            churn.write(3);
+            replica.wait_until_like(client);
+            info(&mut replica.client, "master_replid") == id
+        };
+        assert!((0..30).any(is_streamed), "no stream has lasted");
+    }
+    assert_eq!(client.run("WAIT 2 0").integer(), Some(2));
+    cluster.kill(2);
+    churn.write(2);
+    replica.wait_until_like(client);
+    crate::export::load(cluster.address(1).port(), "8", Program::Redis8, client);
+    crate::migrate::moves_keys(client);
+}
