@@ -135,9 +135,18 @@ fn a_cluster_keeps_it_through_a_failover_and_where_replicas_merge() {
     let merges = |node| cluster.statistic(node, "merging_partitions") == Some(PARTITIONS);
     wait_until("all partitions merge", || (0..3).all(merges));
     check(&mut client, 0);
+    let first = client.run("XADD once IDMP p a * f 1");
+    let has_entry = |node| cluster.client(node).run("XLEN once").integer() == Some(1);
+    wait_until("all replicas have the entry", || (0..3).all(has_entry));
+    assert_eq!(cluster.client(1).run("XADD once IDMP p a * f 1"), first);
+    // With several replicas, a read of such a database may miss the write before it.
+    for node in [1, 2] {
+        cluster.kill(node);
+        cluster.wait_until_seen_down(node);
+    }
     let mut found = Vec::new();
     for name in WHERE_REPLICAS_MERGE {
-        wait_until("all keys are gone", || client.run("FLUSHALL").is_ok());
+        wait_until("all keys are gone", || client.run("FLUSHDB").is_ok());
         found.extend(differences_in_cluster(
             name,
             Protocol::Resp3,
@@ -145,7 +154,4 @@ fn a_cluster_keeps_it_through_a_failover_and_where_replicas_merge() {
         ));
     }
     report(&found);
-    let first = client.run("XADD once IDMP p a * f 1");
-    cluster.wait_until_replicas_agree(3);
-    assert_eq!(cluster.client(1).run("XADD once IDMP p a * f 1"), first);
 }

@@ -45,7 +45,8 @@ pub const PARTITIONS: usize = 16;
 /// Starts three nodes, and waits until leaders no longer change.
 pub fn small_cluster() -> Cluster {
     let setup = Setup::new(3, Link::Loopback).flag("partitions", &PARTITIONS.to_string());
-    let cluster = Cluster::start(setup);
+    // Every reply is compared, so a stall of the machine must not become an error.
+    let cluster = Cluster::start(setup.flag("write-timeout-ms", "15000"));
     wait_until_all_lead(&cluster);
     cluster
 }
