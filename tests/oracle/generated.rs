@@ -569,6 +569,8 @@ pub fn command() -> impl Strategy<Value = Command> {
     (command, 0u8..40, value()).prop_map(|(mut command, odds, extra)| {
         match odds {
             0 if command.len() > 1 => drop(command.pop()),
+            // These two take an option since Redis 7.2, so a wrong one gets another error.
+            1 if command[0].to_ascii_uppercase().ends_with(b"RANK") && command.len() == 3 => {}
             // As a timeout, the extra argument could block for ever.
             1 if !is_blocking(&command) => command.push(extra),
             _ => {}
