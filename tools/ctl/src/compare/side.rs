@@ -1,12 +1,13 @@
 //! One side of a comparison: a Redis, a Redis Cluster or Coterie. It is asked in RESP2, with commands that all of them have.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coterie::lua::functions;
 use coterie_protocol::{Frame, Slot};
 
 use super::CompareError;
+use crate::backup::nodes::PAUSE;
 use crate::client::{Client, ClientError, Target};
 use crate::cluster::info::Info;
 use crate::cluster::topology::{integer, list, text};
@@ -15,6 +16,10 @@ use crate::cluster::topology::{integer, list, text};
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 /// Size of the requests that are sent before any answer is read. They must fit the socket's buffer.
 const PIPELINE_BYTES: usize = 16 << 10;
+/// Errors of a server that is loading, busy or without a leader for the moment.
+const PASSING: [&str; 5] = ["CLUSTERDOWN", "NOQUORUM", "TRYAGAIN", "LOADING", "BUSY "];
+/// Time for which commands are repeated that meet those.
+const REPEATED_FOR: Duration = Duration::from_secs(30);
 const SLOTS: usize = 16384;
 
 pub type Command<'a> = Vec<&'a [u8]>;
@@ -250,7 +255,7 @@ impl Side {
                 total <= PIPELINE_BYTES
             });
             let (now, later) = commands.split_at(fitting.count().max(1));
-            let answered = self.masters[master].call_all(now);
+            let answered = call_patiently(&mut self.masters[master], now);
             answers.extend(answered.map_err(|error| self.error(error))?);
             commands = later;
         }
@@ -262,6 +267,24 @@ impl Side {
             }
         }
         Ok(answers)
+    }
+}
+
+fn call_patiently(
+    client: &mut Client,
+    commands: &[Command<'_>],
+) -> Result<Vec<Frame>, ClientError> {
+    let is_passing = |answer: &Frame| match answer {
+        Frame::SimpleError { data, .. } => PASSING.iter().any(|code| data.starts_with(code)),
+        _ => false,
+    };
+    let began = Instant::now();
+    loop {
+        let answers = client.call_all(commands)?;
+        if !answers.iter().any(is_passing) || began.elapsed() > REPEATED_FOR {
+            return Ok(answers);
+        }
+        std::thread::sleep(PAUSE);
     }
 }
 
