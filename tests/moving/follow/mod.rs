@@ -5,6 +5,8 @@ mod bad_input;
 mod cluster;
 mod data;
 
+use std::time::{Duration, Instant};
+
 use crate::common::{Connection, DEADLINE, Options, Program, Server, wait_until};
 
 /// Returns the options of a source that sends its copy at once.
@@ -32,11 +34,11 @@ fn info(connection: &mut Connection, field: &str) -> String {
 
 /// Waits until a field of `INFO` contains a text.
 fn wait_for(connection: &mut Connection, field: &str, text: &str) {
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     while !info(connection, field).contains(text) {
         let all = connection.run("INFO replication").text();
         assert!(began.elapsed() < DEADLINE, "{field} lacks {text:?}:\n{all}");
-        std::thread::sleep(std::time::Duration::from_millis(10));
+        std::thread::sleep(Duration::from_millis(10));
     }
 }
 
@@ -53,13 +55,11 @@ fn follow(target: &mut Connection, port: u16) {
 
 /// Waits until the follower has committed all writes of a connection to the source.
 fn settle(source: &mut Connection, target: &mut Connection) {
-    let replicas = source.run("WAIT 1 20000").integer();
-    assert_eq!(
-        replicas,
-        Some(1),
-        "{}",
-        target.run("INFO replication").text()
-    );
+    let began = Instant::now();
+    while source.run("WAIT 1 1000").integer() != Some(1) {
+        let all = target.run("INFO replication").text();
+        assert!(began.elapsed() < DEADLINE, "no acknowledgement:\n{all}");
+    }
 }
 
 /// Asserts that a command is refused with these words.
