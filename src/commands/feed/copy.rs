@@ -11,7 +11,7 @@ use super::FeedError;
 use super::leaders::{self, Leader};
 use super::link::{ALIVE_EVERY, Link};
 use crate::node::feed::Begun;
-use crate::node::feed::source::{Ask, Copy};
+use crate::node::feed::source::{Ask, CopyPlan};
 use crate::store::rdb::export::Envelope;
 
 /// Size of the pieces in which a file is read, in bytes.
@@ -20,7 +20,7 @@ const PIECE_BYTES: u64 = 512 << 10;
 /// The pieces of a file that are yet to come.
 struct Pieces<'l> {
     link: &'l Link,
-    copy: Copy,
+    copy: CopyPlan,
     header: Option<Vec<u8>>,
     /// The leaders that have more keys. They take turns, since each keeps keys that have changed until it is asked.
     leaders: VecDeque<Leader>,
@@ -54,7 +54,7 @@ impl Pieces<'_> {
 }
 
 impl Link {
-    pub async fn send_copy(&self, copy: Copy, begun: &Begun) -> Result<(), FeedError> {
+    pub async fn send_copy(&self, copy: CopyPlan, begun: &Begun) -> Result<(), FeedError> {
         let (envelope, header) = {
             let libraries = (begun.libraries.iter()).filter(|_| !self.wanted.lacks_libraries);
             Envelope::begin(

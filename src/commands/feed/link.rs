@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{FeedError, leaders, pump};
 use crate::node::Node;
-use crate::node::feed::source::{Ask, Copy};
+use crate::node::feed::source::{Ask, CopyPlan};
 use crate::node::feed::{Begun, Feed, Replica, Wish};
 
 /// Interval of the empty lines that tell a replica that its copy is being prepared.
@@ -103,7 +103,7 @@ impl Link {
 
     /// Sends a copy and the stream. A replica that has sent `SYNC` is not told the offset.
     async fn begin_anew(&self, is_told: bool) -> Result<(), FeedError> {
-        let copy = Copy {
+        let copy = CopyPlan {
             number: rand::random(),
             format: self.replica.format,
             is_followed: self.replica.follows,
@@ -144,7 +144,7 @@ impl Link {
     }
 
     /// Has the feed begin a copy; `None` if it has ended.
-    async fn begin_copy(&self, copy: Copy) -> Option<Begun> {
+    async fn begin_copy(&self, copy: CopyPlan) -> Option<Begun> {
         let (answer, begun) = oneshot::channel();
         let wish = Wish::Copy(self.replica.clone(), copy, answer);
         self.feed.wishes.send(wish).await.ok()?;

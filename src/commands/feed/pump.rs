@@ -10,7 +10,7 @@ use super::FeedError;
 use super::leaders::{self, Leader};
 use crate::lua::functions::Libraries;
 use crate::node::Node;
-use crate::node::feed::source::{Ask, Copy, limit_bytes};
+use crate::node::feed::source::{Ask, CopyPlan, limit_bytes};
 use crate::node::feed::{Begun, Feed, Wish, Writer};
 
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
@@ -102,7 +102,7 @@ impl Pump {
     }
 
     /// Writes all changes so far, and begins a copy where they end.
-    async fn fetch(&mut self, copy: Option<Copy>) -> Result<(), FeedError> {
+    async fn fetch(&mut self, copy: Option<CopyPlan>) -> Result<(), FeedError> {
         let (node, number) = (&self.node, self.feed.number);
         for leader in &self.leaders {
             let mut answer = leaders::ask(node, leader, number, Ask::Cut(copy)).await?;

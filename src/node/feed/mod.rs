@@ -17,7 +17,7 @@ use crate::lock::{Mutex, place};
 use crate::store::rdb::export::Format;
 use backlog::Backlog;
 pub use backlog::{Chunk, Writer};
-use source::{Copy, Sources};
+use source::{CopyPlan, Sources};
 
 /// Number of requests that may wait for the task of a feed.
 const WISHES_MAX: usize = 64;
@@ -69,7 +69,7 @@ impl Replica {
 /// A request to the task that fills a feed. Each is answered when the stream has all writes that were acknowledged before.
 pub enum Wish {
     /// Begins a copy at the end of the stream.
-    Copy(Arc<Replica>, Copy, oneshot::Sender<Begun>),
+    Copy(Arc<Replica>, CopyPlan, oneshot::Sender<Begun>),
     /// Asks the replicas how far they are. The answer is the end of the stream.
     Acknowledgements(oneshot::Sender<u64>),
 }

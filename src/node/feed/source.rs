@@ -31,7 +31,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
 /// Describes a copy of the keys.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Copy {
+pub struct CopyPlan {
     /// Random.
     pub number: u64,
     pub format: Format,
@@ -45,7 +45,7 @@ pub enum Ask {
     /// Begins to collect changes.
     Open,
     /// Returns the first piece of the changes since the last cut. A copy begins exactly where they end.
-    Cut(Option<Copy>),
+    Cut(Option<CopyPlan>),
     /// Returns the next piece of them.
     Changes,
     /// Returns the next piece of a copy.
@@ -205,7 +205,7 @@ impl Source {
     async fn cut(
         self: Arc<Self>,
         node: &Arc<Node>,
-        copy: Option<Copy>,
+        copy: Option<CopyPlan>,
     ) -> Result<Answer, SourceError> {
         let cut = match copy {
             Some(copy) => {
@@ -237,7 +237,7 @@ impl Source {
     }
 
     /// Cuts the changes and begins a copy at one moment. Blocks.
-    fn begin_copy(&self, node: &Node, copy: Copy) -> Result<Cut, Broken> {
+    fn begin_copy(&self, node: &Node, copy: CopyPlan) -> Result<Cut, Broken> {
         let moment = node.moment(&node.config.load());
         let style = Style {
             format: copy.format,

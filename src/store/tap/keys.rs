@@ -10,6 +10,9 @@ use crate::store::{Entry, Score, SortedSetView};
 /// The bytes of a HyperLogLog sketch that have its last count.
 const CACHED_COUNT: std::ops::Range<usize> = 8..16;
 
+/// A member of a sorted set, after its score.
+type Scored<'a> = (f64, &'a [u8]);
+
 pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>) {
     match (*effect, old) {
         (
@@ -92,13 +95,8 @@ fn tell_unordered(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>)
     }
 }
 
-fn remove_ranks(
-    out: &mut About<'_>,
-    set: SortedSetView<'_>,
-    first: (f64, &[u8]),
-    last: (f64, &[u8]),
-) {
-    let count_while = |holds: &dyn Fn((f64, &[u8])) -> bool| {
+fn remove_ranks(out: &mut About<'_>, set: SortedSetView<'_>, first: Scored<'_>, last: Scored<'_>) {
+    let count_while = |holds: &dyn Fn(Scored<'_>) -> bool| {
         count_before(set.len(), |rank| {
             (set.member_at(rank)).is_some_and(|(member, score)| holds((score, &member)))
         })
