@@ -123,7 +123,7 @@ fn list(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
         }
     }
     if values.is_empty() {
-        return Err(DecodeError::Malformed);
+        return Err(DecodeError::Empty);
     }
     Ok(Value::List(values))
 }
@@ -177,8 +177,11 @@ impl Elements {
     /// Returns the whole value. Fails if it is empty, an element occurs twice, or the last value is missing.
     fn finish(self, kind: Kind) -> Read<Value> {
         let elements = self.all;
-        if !is_unique(&elements) || elements.is_empty() || self.half.is_some() {
+        if !is_unique(&elements) || self.half.is_some() {
             return Err(DecodeError::Malformed);
+        }
+        if elements.is_empty() {
+            return Err(DecodeError::Empty);
         }
         let attributes = Pairs::new();
         Ok(Value::Elements {

@@ -18,6 +18,9 @@ pub enum DecodeError {
     /// The value is malformed.
     #[error("Bad data format")]
     Malformed,
+    /// A collection has no elements.
+    #[error("Bad data format")]
+    Empty,
     /// The value or metadata of the key belongs to a module, which alone can read it.
     #[error(
         "Bad data format: the value or metadata of its key belongs to a module, and modules are not supported"

@@ -407,11 +407,6 @@ fn what_is_no_value_is_refused() {
         b"\x00\x81\x7f\xff\xff\xff\xff\xff\xff\xff",
         b"\x02\x81\x00\x00\x00\x00\x7f\xff\xff\xff",
         b"\x00\xc3\x02\x81\x00\x00\x00\x00\x7f\xff\xff\xff\x00a",
-        // Empty values.
-        b"\x01\x00",
-        b"\x02\x00",
-        b"\x12\x00",
-        b"\x10\x07\x07\x00\x00\x00\x00\x00\xff",
         // Duplicate elements.
         b"\x02\x02\x01a\x01a",
         b"\x04\x02\x01f\x01v\x01f\x01w",
@@ -433,6 +428,11 @@ fn what_is_no_value_is_refused() {
     for bytes in refused {
         let read = decode_within_bounds(bytes);
         assert_eq!(read, Err(DecodeError::Malformed), "{bytes:x?}");
+    }
+    let packed = b"\x10\x07\x07\x00\x00\x00\x00\x00\xff";
+    for bytes in [&b"\x01\x00"[..], b"\x02\x00", b"\x12\x00", packed] {
+        let read = decode_within_bounds(bytes);
+        assert_eq!(read, Err(DecodeError::Empty), "{bytes:x?}");
     }
 }
 

@@ -57,9 +57,10 @@ impl From<DecodeError> for Problem {
         match error {
             DecodeError::TooLarge => Problem::TooLarge,
             DecodeError::UnknownType(kind, _) => Problem::UnknownType(kind),
-            DecodeError::Footer | DecodeError::Malformed | DecodeError::Module => {
-                Problem::Malformed
-            }
+            DecodeError::Footer
+            | DecodeError::Malformed
+            | DecodeError::Empty
+            | DecodeError::Module => Problem::Malformed,
         }
     }
 }

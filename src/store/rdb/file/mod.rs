@@ -11,7 +11,7 @@ mod walk;
 use crc::{Digest, Table};
 
 use super::reader::{Read, Reader};
-use super::{BYTES_MAX, CHECKSUM, Dialect, kinds};
+use super::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, collections, kinds};
 use item::module_name;
 use layout::opcodes;
 use walk::{Stop, Walk};
@@ -200,7 +200,7 @@ impl FileReader {
             }));
         }
         // Old servers could save collections without elements, which Redis passes over, too.
-        if kind != kinds::STRING && body.rest() == [0] {
+        if kind != kinds::STRING && is_empty(kind, self.dialect, body.rest()) {
             return Ok(None);
         }
         Ok(Some(Item::Key(Key {
@@ -215,6 +215,13 @@ impl FileReader {
             encoded: body.rest(),
         })))
     }
+}
+
+/// Tells whether a collection has no elements.
+fn is_empty(kind: u8, dialect: Dialect, encoded: &[u8]) -> bool {
+    let decode = || collections::decode_as(&mut Reader::new(encoded, BYTES_MAX), kind, dialect);
+    // Packed encodings then end right behind their count, which spares nearly all others the decoding.
+    encoded == [0] || (encoded.ends_with(&[0, 0xff]) && decode() == Err(DecodeError::Empty))
 }
 
 fn version(header: &[u8; HEADER_BYTES]) -> Result<(Dialect, u16), Problem> {
