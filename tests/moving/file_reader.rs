@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use coterie::running::import::{ImportError, Snapshot};
 use coterie::store::rdb::file::{FileError, FileReader, Item, Problem};
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -83,6 +84,48 @@ fn records_of_old_servers_clusters_and_modules_are_read() {
     );
     let (items, length) = read(&[&b"VALKEY080\xf3\x03job\x01\x00\x05"[..], end].concat(), 1);
     assert!(length.is_ok() && items.len() == 1, "{items:?} {length:?}");
+}
+
+#[test]
+fn collections_without_elements_are_passed_over() {
+    let ziplist = b"\x0b\x0b\0\0\0\x0a\0\0\0\0\0\xff";
+    let listpack = b"\x07\x07\0\0\0\0\0\xff";
+    let cases: [(&[u8], &[u8]); 7] = [
+        (b"\x09\x01k", b"\x02\0\xff"),
+        (b"\x0a\x01k", ziplist),
+        (b"\x0c\x01k", ziplist),
+        (b"\x0e\x01k\x01", ziplist),
+        (b"\x10\x01k", listpack),
+        (b"\x12\x01k\x01\x02", listpack),
+        // This set ends like the others, and has a member.
+        (b"\x02\x04full", b"\x01\x02\0\xff"),
+    ];
+    let records = cases.map(|(head, value)| [head, value].concat()).concat();
+    let (items, length) = read(&[&b"REDIS0004"[..], &records, b"\xff"].concat(), 1);
+    assert!(length.is_ok() && items.len() == 1, "{items:?} {length:?}");
+    assert!(items[0].contains("Ok(Elements"), "{items:?}");
+}
+
+#[test]
+fn a_second_pass_reads_the_same_file_although_it_was_replaced() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [path, newer] = ["dump.rdb", "temp.rdb"].map(|name| folder.path().join(name));
+    std::fs::write(&path, b"REDIS0004\0\x01k\x03old\xff").expect("a file");
+    std::fs::write(&newer, b"REDIS0004\0\x01k\x03new\xff").expect("a file");
+    let snapshot = Snapshot::open(&path).expect("the file");
+    let pass = || {
+        let mut seen = Vec::new();
+        let read = snapshot.read(|items| {
+            seen.extend(items.iter().map(|item| format!("{item:?}")));
+            Ok::<(), ImportError>(())
+        });
+        read.expect("an intact file");
+        seen
+    };
+    let first = pass();
+    std::fs::rename(&newer, &path).expect("a new name");
+    snapshot.rewind().expect("the beginning");
+    assert_eq!((first.len(), pass()), (2, first));
 }
 
 proptest! {

@@ -167,6 +167,19 @@ fn an_import_that_fails_in_the_middle_is_marked_and_can_go_on() {
     assert_same(&source, &mut client);
 }
 
+#[test]
+fn an_import_that_loses_keys_to_eviction_is_not_finished() {
+    let source = Server::oracle();
+    let script = "for i = 1, 2000 do redis.call('SET', i, string.rep('x', 10000), 'EX', 99999) end";
+    assert!(!source.connect().call(&["EVAL", script, "0"]).is_error(""));
+    let small = options().flag("maxmemory", "15mb");
+    let target = Server::start(small.flag("maxmemory-policy", "volatile-lru"));
+    let said = import(&saved(&source), &[], target.port());
+    assert_says(said, 1, &["the files 2000", "evicted", "not finished"]);
+    let mark = target.connect().call(&["EXISTS", UNFINISHED_RESTORE]);
+    assert_eq!(mark.integer(), Some(1));
+}
+
 /// Returns a server whose append-only file has a base, and behind it what only a careful replay gets right.
 pub fn with_log(options: Options) -> Server {
     let server = Server::start(options.flag("appendonly", "yes"));
@@ -190,6 +203,8 @@ pub fn with_log(options: Options) -> Server {
         "EXPIRE extended 100000",
         "EXEC",
         "RENAME plain elsewhere",
+        // Redis 8 logs it as HSETEX.
+        "HINCRBYFLOAT hash one 0.5",
         "SUNIONSTORE union numbers words",
         "XREADGROUP GROUP group bob STREAMS stream >",
         "SELECT 3",

@@ -1,7 +1,7 @@
 //! Reads an RDB file from the disk in batches of items, for one thread or for several that take turns.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
 
 use super::ImportError;
@@ -41,6 +41,18 @@ impl Snapshot {
             path: path.to_owned(),
             reading: Mutex::new(reading),
         })
+    }
+
+    /// Goes back to the beginning of the same file, even if its name has been given to another.
+    ///
+    /// # Errors
+    /// The file can be read only once.
+    pub fn rewind(&self) -> Result<(), ImportError> {
+        let mut reading = self.reading.lock();
+        reading.reader = FileReader::default();
+        reading.unused.clear();
+        reading.is_over = false;
+        reading.file.rewind().map_err(ImportError::at(&self.path))
     }
 
     /// Returns the number of bytes that have been handed out; in the end, the length of the RDB file.

@@ -1,7 +1,8 @@
 //! The checked contents of Redis' files. An RDB file is read a second time for its keys; commands are replayed in this
 //! process, since they may span slots and must find keys that have expired since.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use coterie::engine::backup::UNFINISHED_RESTORE;
@@ -18,17 +19,20 @@ use super::Failure;
 use crate::backup::destination::{Destination, Dumped};
 use crate::cluster::progress::Progress;
 
+/// Stands for the expiry of a key or field that has none.
+const NEVER: u64 = u64::MAX;
+
 pub struct Contents {
     keys: Keys,
     pub libraries: Vec<Vec<u8>>,
-    /// Number of keys that never expire, neither as a whole nor field by field.
-    pub lasting: u64,
+    /// Numbers of keys by the Unix second in which they expire, as a whole or with their last field.
+    ends: BTreeMap<u64, u64>,
     pub report: Report,
 }
 
 enum Keys {
-    /// An RDB file and its size in bytes.
-    File(PathBuf, u64),
+    /// An RDB file and its size in bytes. It stays open, since a running server puts a new one in its place at each save.
+    File(Arc<Snapshot>, u64),
     Replayed(Arc<Node>),
 }
 
@@ -69,16 +73,16 @@ impl Contents {
 
     /// Checks the RDB file that a file begins with. Returns its length, too.
     fn check(path: &Path, bytes: u64, configured: u32) -> Result<(Contents, u64), Failure> {
-        let mut contents = Contents::of(Keys::File(path.to_owned(), bytes));
+        let snapshot = Arc::new(Snapshot::open(path)?);
+        let mut contents = Contents::of(Keys::File(snapshot.clone(), bytes));
         let mut progress = Bytes(Progress::of("MiB checked"), bytes);
-        let snapshot = Snapshot::open(path)?;
         snapshot.read(|items| {
             for item in items {
                 match item {
                     Item::Key(key) => {
                         let value = key.value().map_err(|error| snapshot.damaged(error))?;
                         refuse_mark(database_of(key, configured)?, &key.name)?;
-                        contents.lasting += u64::from(key.expires_at_ms.is_none() && lasts(&value));
+                        contents.count(key.expires_at_ms, end_of_value(&value));
                     }
                     Item::Library(code) => contents.libraries.push(code.to_vec()),
                     other => contents.report.note(other),
@@ -101,7 +105,7 @@ impl Contents {
         contents.libraries = libraries.iter().map(|it| it.code.to_vec()).collect();
         for id in node.engine.store().ids() {
             visit(&node, id, |database, entry| {
-                contents.lasting += u64::from(entry_lasts(entry));
+                contents.count(entry.expire_at(), end_of_entry(entry));
                 refuse_mark(database, entry.key())
             })?;
         }
@@ -112,17 +116,29 @@ impl Contents {
         Contents {
             keys,
             libraries: Vec::new(),
-            lasting: 0,
+            ends: BTreeMap::new(),
             report: Report::default(),
         }
+    }
+
+    fn count(&mut self, expiry_ms: Option<u64>, end_of_value_ms: u64) {
+        let end_ms = expiry_ms.unwrap_or(NEVER).min(end_of_value_ms);
+        *self.ends.entry(end_ms / 1000).or_default() += 1;
+    }
+
+    /// Returns the number of keys that outlast the second of this time.
+    pub fn keys_after(&self, time_ms: u64) -> u64 {
+        let later = self.ends.range(time_ms / 1000 + 1..);
+        later.map(|(_, count)| count).sum()
     }
 
     /// Adds all keys to the target, which drops those that have expired by its clock.
     pub fn write(&self, destination: &mut Destination) -> Result<(), Failure> {
         match &self.keys {
-            Keys::File(path, bytes) => {
+            Keys::File(snapshot, bytes) => {
                 let mut progress = Bytes(Progress::of("MiB written"), *bytes);
-                let (snapshot, configured) = (Snapshot::open(path)?, destination.databases());
+                let configured = destination.databases();
+                snapshot.rewind()?;
                 snapshot.read(|items| {
                     for item in items {
                         if let Item::Key(key) = item {
@@ -180,21 +196,27 @@ fn refuse_mark(database: DatabaseId, key: &[u8]) -> Result<(), Failure> {
     }
 }
 
-fn lasts(value: &Value) -> bool {
+/// Returns when the last field of a hash expires.
+fn end_of_value(value: &Value) -> u64 {
     match value {
         Value::Elements {
             kind: Kind::Hash,
             elements,
             ..
-        } => elements.iter().any(|(_, _, until)| until.is_none()),
-        _ => true,
+        } => {
+            let ends = elements.iter().map(|(_, _, until)| until.unwrap_or(NEVER));
+            ends.max().unwrap_or(0)
+        }
+        _ => NEVER,
     }
 }
 
-fn entry_lasts(entry: &Entry) -> bool {
-    let mut lasts = entry.kind() != Kind::Hash;
-    if !lasts {
-        entry.for_each_element(|_, _, until| lasts |= until.is_none());
+/// As [`end_of_value`], for a replayed key.
+fn end_of_entry(entry: &Entry) -> u64 {
+    if entry.kind() != Kind::Hash {
+        return NEVER;
     }
-    lasts && entry.expire_at().is_none()
+    let mut end = 0;
+    entry.for_each_element(|_, _, until| end = until.unwrap_or(NEVER).max(end));
+    end
 }

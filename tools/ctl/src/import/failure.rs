@@ -24,7 +24,7 @@ pub enum Failure {
     #[error("can't make a temporary directory for the replay: {0}. TMPDIR names another place")]
     Scratch(io::Error),
     #[error(
-        "the target has {found} keys, and the files {expected} that never expire: were keys evicted, or have clients deleted some?"
+        "the target has {found} keys, and the files {expected} that have not expired: were keys evicted for lack of 'maxmemory', or have clients deleted some?"
     )]
     Missing { found: u64, expected: u64 },
     #[error(

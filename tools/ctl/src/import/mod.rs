@@ -104,11 +104,13 @@ fn fill(
     }
     contents.write(destination)?;
     destination.flush()?;
-    let mut found = 0;
+    let (mut found, mut time_ms) = (0, 0);
     for id in destination.layout().iter() {
-        found += destination.look_at(id)?.keys;
+        let part = destination.look_at(id)?;
+        found += part.keys;
+        time_ms = part.time_ms.max(time_ms);
     }
-    let expected = contents.lasting;
+    let expected = contents.keys_after(time_ms);
     if found < expected {
         return Err(Failure::Missing { found, expected });
     }
