@@ -21,9 +21,9 @@ use crate::store::rdb::file::{FileError, Key};
 use crate::store::{Entry, Kind, element_effect};
 use crate::wal::NoRoom;
 
-/// The time at which an append-only file is replayed, 1980. Nothing may expire meanwhile, since a later command can still
+/// The time at which an append-only file is replayed, 1971. Nothing may expire meanwhile, since a later command can still
 /// extend it.
-pub const LONG_AGO_MS: u64 = 315_532_800_000;
+pub const LONG_AGO_MS: u64 = 31_536_000_000;
 /// 2009, when Redis began. An earlier expiry was counted from [`LONG_AGO_MS`].
 const BEFORE_REDIS_MS: u64 = 1_230_768_000_000;
 /// Longest wait for room in the log before it is asked for again.
@@ -194,9 +194,7 @@ impl<'n> Replay<'n> {
         loop {
             let mut batch = Batch::begin(self.node);
             batch.config = self.config.clone();
-            if !self.needs_present(spec, request, batch.moment.now_ms) {
-                batch.moment.now_ms = LONG_AGO_MS;
-            }
+            batch.moment.now_ms = self.time_for(spec, request, batch.moment.now_ms);
             let (session, reply) = (&mut self.session, &mut self.reply);
             match execute(self.node, session, request, reply, &mut batch) {
                 Outcome::Replied => break,
@@ -216,15 +214,18 @@ impl<'n> Replay<'n> {
         }
     }
 
-    /// Tells whether a command has to run in the present, and can: those of streams store times of delivery, which may not
-    /// lie ahead.
-    fn needs_present(&self, spec: &CommandSpec, request: Request<'_>, now_ms: u64) -> bool {
+    /// Returns the time at which a command runs. Those of streams store times of delivery, which may not lie ahead, so they
+    /// run as late as all their keys exist.
+    fn time_for(&self, spec: &CommandSpec, request: Request<'_>, now_ms: u64) -> u64 {
+        if !spec.categories.contains(Categories::STREAM) {
+            return LONG_AGO_MS;
+        }
         let (store, database) = (self.node.engine.store(), self.session.origin.database);
-        let has_expired = |key: &[u8]| {
+        let expiry = |key: &[u8]| {
             let partition = store.lock(store.partition_of(key));
-            let entry = partition.find(database, key, LONG_AGO_MS);
-            entry.is_some_and(|entry| entry.is_expired(now_ms))
+            partition.find(database, key, LONG_AGO_MS)?.expire_at()
         };
-        spec.categories.contains(Categories::STREAM) && !spec.keys.of(request).any(has_expired)
+        let expiries = spec.keys.of(request).filter_map(expiry);
+        expiries.fold(now_ms, u64::min)
     }
 }

@@ -22,24 +22,32 @@ pub fn loads_truncated(config: &Config) -> bool {
     setting(config, "aof-load-truncated") == "yes"
 }
 
-/// Returns the file that redis-server would load, and whether that is an append-only file or its manifest. `appendonly` is
-/// on by default here, so the RDB file is also taken if there is no other.
-pub fn choose(config: &Config) -> Option<(PathBuf, bool)> {
+/// The data files of redis-server in one directory.
+pub struct Found {
+    /// The append-only file, or its manifest.
+    pub log: Option<PathBuf>,
+    /// The RDB file.
+    pub snapshot: Option<PathBuf>,
+}
+
+/// Returns the files of the first directory that has one to load. An append-only file is left out, with a warning, if
+/// `appendonly` is off.
+pub fn find(config: &Config) -> Option<Found> {
     let name = setting(config, "appendfilename");
-    let parts = PathBuf::from(setting(config, "appenddirname"));
-    let mut names = Vec::new();
-    if setting(config, "appendonly") == "yes" {
-        names.push((parts.join(format!("{name}.manifest")), true));
-        names.push((name.into(), true));
-    }
-    names.push((setting(config, "dbfilename").into(), false));
+    let manifest = Path::new(&setting(config, "appenddirname")).join(format!("{name}.manifest"));
     // The default directory of redis-server is the working directory.
     let working = (config.dir == Config::default().dir).then_some(Path::new(""));
-    let directories = [&*config.dir].into_iter().chain(working);
-    let mut paths =
-        directories.flat_map(|it| names.iter().map(|(name, is_log)| (it.join(name), *is_log)));
-    // An empty file is chosen, too: it may be all that is left of a copy.
-    paths.find(|(path, _)| path.is_file())
+    let mut directories = [&*config.dir].into_iter().chain(working);
+    directories.find_map(|directory| {
+        // An empty file counts, too: it may be all that is left of a copy.
+        let file = |name: &Path| Some(directory.join(name)).filter(|path| path.is_file());
+        let mut log = file(&manifest).or_else(|| file(Path::new(&name)));
+        if let Some(path) = log.take_if(|_| setting(config, "appendonly") != "yes") {
+            tracing::warn!("{} is passed over, as 'appendonly' is no", path.display());
+        }
+        let snapshot = file(Path::new(&setting(config, "dbfilename")));
+        (log.is_some() || snapshot.is_some()).then_some(Found { log, snapshot })
+    })
 }
 
 /// Logs a warning for each data file of Redis in the data directory and in the working directory. For a node without
@@ -59,7 +67,8 @@ pub fn warn_of_unread(config: &Config) {
 fn unread(config: &Config, working: PathBuf) -> Vec<PathBuf> {
     let name = |setting: &[u8]| config.get(setting).pop().map(|(_, name)| name);
     let settings: [&[u8]; 3] = [b"dbfilename", b"appendfilename", b"appenddirname"];
-    let names: Vec<String> = settings.into_iter().filter_map(name).collect();
+    let mut names: Vec<String> = settings.into_iter().filter_map(name).collect();
+    names.retain(|name| !name.is_empty());
     let mut found = Vec::new();
     for directory in [&config.dir, &working] {
         let paths = names.iter().map(|name| directory.join(name));

@@ -1,10 +1,11 @@
 //! Loads the files of Redis that lie beside a new data directory, once.
 //!
 //! A mark is made before the directory has a log, and is removed when all data is on the disk, before any client is served.
-//! A start that finds the mark drops what the directory has, and begins again.
+//! It gets the id of the log before the first key is stored. A start that finds the mark of its log drops what the
+//! directory has, and begins again.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -29,11 +30,32 @@ const SYNC_BYTES: u64 = 8 << 20;
 
 /// A load that has stopped the start.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "the data of redis-server can't be loaded: {0}\n{advice}The next start begins again. With 'import-at-start no' it starts empty, and does not load the files later",
-    advice = advice_on(.0)
-)]
-pub struct NotStarted(#[from] pub ImportError);
+pub enum NotStarted {
+    /// The files can't be loaded.
+    #[error(
+        "the data of redis-server can't be loaded: {0}\n{advice}The next start begins again. With 'import-at-start no' it starts empty, and does not load the files later",
+        advice = advice_on(.0)
+    )]
+    Files(#[from] ImportError),
+    /// The append-only file may be a leftover.
+    #[error(
+        "{} is empty or older than {}, so it is unclear which has the data of redis-server. If that ran with 'appendonly yes', set 'dbfilename' to \"\" to load the first; otherwise set 'appendonly no' to load the second",
+        log.display(),
+        snapshot.display()
+    )]
+    Unclear {
+        /// The append-only file, or its manifest.
+        log: PathBuf,
+        /// The RDB file.
+        snapshot: PathBuf,
+    },
+    /// The mark lies beside data that its load has not written.
+    #[error(
+        "{} tells of an unfinished load of Redis' files, but the directory has been used or replaced since. Remove that file to keep the data as it is, or load into a new directory",
+        .0.display()
+    )]
+    StrayMark(PathBuf),
+}
 
 fn advice_on(error: &ImportError) -> &'static str {
     match error {
@@ -62,9 +84,10 @@ impl FirstStart {
         if !is_due() {
             return Ok(None);
         }
-        let is_wanted = config.import_at_start && config.join.is_empty();
-        let chosen = is_wanted.then(|| redis_files::choose(config)).flatten();
-        if chosen.is_none() && !mark.exists() {
+        let is_wanted = config.import_at_start && config.join.is_empty() && !has_served(path);
+        let found = is_wanted.then(|| redis_files::find(config)).flatten();
+        let source = found.map(choose).transpose()?.flatten();
+        if source.is_none() && !mark.exists() {
             return Ok(None);
         }
         let directory = lock(path).map_err(ImportError::at(path))?;
@@ -72,13 +95,12 @@ impl FirstStart {
             return Ok(None);
         }
         let is_repeated = mark.exists();
-        let marked = File::create(&mark).and_then(|_| directory.sync_all());
-        marked.map_err(ImportError::at(&mark))?;
-        let open = |(path, is_log): (PathBuf, bool)| {
-            Source::at(&path).map(|source| Source { is_log, ..source })
-        };
+        if !is_repeated {
+            let marked = File::create(&mark).and_then(|_| directory.sync_all());
+            marked.map_err(ImportError::at(&mark))?;
+        }
         Ok(Some(FirstStart {
-            source: chosen.map(open).transpose()?,
+            source,
             is_repeated,
             directory,
         }))
@@ -86,6 +108,11 @@ impl FirstStart {
 
     /// Loads the files, and removes the mark.
     pub fn finish(self, node: &Arc<Node>) -> Result<(), NotStarted> {
+        let directory = node.config.load().dir.clone();
+        let mark = directory.join(MARK);
+        if has_served(&directory) || !claim(&mark, node).map_err(ImportError::at(&mark))? {
+            return Err(NotStarted::StrayMark(mark));
+        }
         if self.is_repeated {
             tracing::warn!("an earlier start has not finished loading: its part is dropped");
             empty(node)?;
@@ -94,10 +121,53 @@ impl FirstStart {
             // The caller's thread belongs to a runtime.
             thread::scope(|scope| joined(scope.spawn(|| load_for_good(node, source))))?;
         }
-        let mark = node.config.load().dir.join(MARK);
         let removed = fs::remove_file(&mark).and_then(|()| self.directory.sync_all());
         Ok(removed.map_err(ImportError::at(&mark))?)
     }
+}
+
+/// Takes the append-only file before the RDB file, as redis-server does with `appendonly yes`. That is the default only
+/// here, so the setting does not tell whether the append-only file was still in use.
+fn choose(found: redis_files::Found) -> Result<Option<Source>, NotStarted> {
+    let Some(log) = found.log else {
+        let source = found.snapshot.map(|path| Source::at(&path)).transpose()?;
+        return Ok(source.map(|source| Source {
+            is_log: false,
+            ..source
+        }));
+    };
+    let source = Source::at(&log)?;
+    if let Some(snapshot) = found.snapshot {
+        let written = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+        let logged = source.files.iter().filter_map(|(path, _)| written(path));
+        if source.bytes() == 0 || logged.max() < written(&snapshot) {
+            return Err(NotStarted::Unclear { log, snapshot });
+        }
+        tracing::warn!(
+            "{} is passed over for the append-only file; 'appendonly no' would load it",
+            snapshot.display()
+        );
+    }
+    Ok(Some(source))
+}
+
+/// Tells whether a node has got further than the load in a directory. Earlier releases do so in spite of the mark.
+fn has_served(directory: &Path) -> bool {
+    directory.join("topology").exists()
+}
+
+/// Ties the mark to the node's log. Returns `false` if the node has data that was not loaded under this mark.
+fn claim(mark: &Path, node: &Node) -> io::Result<bool> {
+    let id = format!("{:032x}\n", node.engine.log().id());
+    if fs::read(mark)? == id.as_bytes() {
+        return Ok(true);
+    }
+    if node.engine.store().has_keys() || node.functions.libraries().iter().next().is_some() {
+        return Ok(false);
+    }
+    let mut file = File::create(mark)?;
+    file.write_all(id.as_bytes())?;
+    file.sync_all().map(|()| true)
 }
 
 fn lock(path: &Path) -> io::Result<File> {
