@@ -113,7 +113,7 @@ pub struct Following {
     pub lease_ns: AtomicU64,
     /// The state of the links.
     pub progress: Mutex<Progress>,
-    /// Lets one `REPLICAOF` run at a time.
+    /// Lets one `REPLICAOF host port` run at a time.
     pub turn: Semaphore,
     ending: Mutex<Option<Ending>>,
     has_ending: Notify,
@@ -169,6 +169,11 @@ impl Following {
     pub fn ask_to_end(&self, ending: Ending) {
         *self.ending.lock() = Some(ending);
         self.has_ending.notify_one();
+    }
+
+    /// Drops a request to end that the runner has not taken.
+    pub fn withdraw_ending(&self) {
+        *self.ending.lock() = None;
     }
 
     /// Waits for a request to end whose client still waits.

@@ -94,12 +94,13 @@ impl Steps<'_> {
         let [pops_left, pushes_left] = ends.map(|end| end.eq_ignore_ascii_case(b"left"));
         let pop = if pops_left { b"LPOP" } else { b"RPOP" };
         let push = if pushes_left { b"LPUSH" } else { b"RPUSH" };
-        let reply = self.run(&[pop, from], Repeat::Plain).await?;
+        let index: &[u8] = if pops_left { b"0" } else { b"-1" };
+        let reply = self.run(&[b"LINDEX", from, index], Repeat::Any).await?;
         let missing = || Trouble::Anew(format!("the list \"{}\" is missing here", shown(from)));
         let element = string(&reply).ok_or_else(missing)?;
-        self.run(&[push, to, element], Repeat::Plain)
-            .await
-            .map(drop)
+        // If following is given up between these two, the element is in both lists and not in neither.
+        self.run(&[push, to, element], Repeat::Plain).await?;
+        self.run(&[pop, from], Repeat::Plain).await.map(drop)
     }
 
     /// Copies the keys into the partition of the first one, executes the command there, and copies back what it changed.

@@ -127,6 +127,7 @@ impl<'a> Applier<'a> {
         for (database, change) in changes {
             let request = change.request();
             let spec = vetted(request, master)?;
+            self.check_script(spec, master)?;
             let (is_alone, crosses) = (self.is_alone(spec, request), may_cross(spec, request));
             let has_others = pipelines.keys().any(|other| *other != database);
             let is_full = (pipelines.get(&database)).is_some_and(|it| it.len() == PIPELINE_MAX);
@@ -142,6 +143,20 @@ impl<'a> Applier<'a> {
             }
         }
         self.perform_each(pipelines).await
+    }
+
+    /// Refuses a script in a cluster: the node that it is forwarded to would take its writes for a client's.
+    fn check_script(&self, spec: &CommandSpec, master: &Lookout) -> Result<(), Trouble> {
+        let is_script = spec.categories.contains(Categories::SCRIPTING)
+            && spec.flags.contains(Flags::MAY_REPLICATE);
+        if is_script && self.node.others().is_some() {
+            return Err(Trouble::Stop(format!(
+                "{} sends scripts in place of their writes, which only a single node can follow. Set \
+                 'lua-replicate-commands yes' there",
+                master.address()
+            )));
+        }
+        Ok(())
     }
 
     async fn perform_each(

@@ -22,8 +22,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const PAUSE: Duration = Duration::from_millis(250);
 /// Time that a change is assumed to travel at most, if the master can't be asked how far it is.
 const TRAVEL_MS: u64 = 10_000;
-/// How long a link is drained at most whose master can't be asked how far it is, and keeps sending.
-const DRAINED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The link to one master.
 pub(super) struct Link {
@@ -33,8 +31,8 @@ pub(super) struct Link {
     lookout: Lookout,
     /// The oldest answer of the master whose offset has not been applied.
     sample: Option<Sample>,
-    /// The offset in the master's last answer; `None` if it gave none.
-    source_offset: Option<u64>,
+    /// Whether the master's last answer had an offset and a time.
+    is_timed: bool,
 }
 
 impl Link {
@@ -44,11 +42,11 @@ impl Link {
             index,
             lookout,
             sample: None,
-            source_offset: None,
+            is_timed: false,
         }
     }
 
-    /// Follows the master. Returns `Ok` once it is drained.
+    /// Follows the master. Returns `Ok` once it has ended for the switch.
     pub(super) async fn run(mut self) -> Result<(), Trouble> {
         let ended = self.follow().await;
         self.tell(|link| link.state = LinkState::Down);
@@ -60,13 +58,10 @@ impl Link {
         let (connection, mut position) = self.copy().await?;
         let mut connection = Some(connection);
         loop {
-            // A master that lives may have more than a broken connection has brought, so it is tried once more.
-            let is_last = connection.is_none() && *round.wishes.borrow() == Wish::Drain;
             let opened = match connection.take() {
                 Some(connection) => Ok(connection),
                 None => unless_halted(&round.wishes, self.resume(&mut position)).await,
             };
-            let is_lost = opened.is_err();
             let ended = match opened {
                 Ok(connection) => self.stream(connection, &mut position).await,
                 Err(trouble) => Err(trouble),
@@ -76,12 +71,8 @@ impl Link {
             };
             self.tell(|link| link.state = LinkState::Down);
             round.note(&broken);
-            if is_last && is_lost {
-                // A master that answers and refuses the link may have acknowledged more.
-                return match self.lookout.is_there().await {
-                    true => Err(Trouble::Anew(broken.to_string())),
-                    false => Ok(()),
-                };
+            if *round.wishes.borrow() == Wish::End {
+                return Ok(());
             }
             round.rest(PAUSE).await?;
         }
@@ -196,8 +187,7 @@ impl Link {
         let applier = Applier::new(&round.node, &round.wishes);
         let mut stream = Stream::new(position.clone());
         let (mut next_look, mut heard) = (Instant::now(), Instant::now());
-        // The offset that ends the draining, if the master tells one, and when that began.
-        let mut end: Option<(Option<u64>, Instant)> = None;
+        let mut wishes = round.wishes.subscribe();
         self.tell(|link| (link.state, link.applied_offset) = (LinkState::Up, position.offset));
         loop {
             let changes = stream.take(&mut connection.input)?;
@@ -209,27 +199,20 @@ impl Link {
             connection
                 .send(&["REPLCONF", "ACK", &position.offset.to_string()])
                 .await?;
-            let begins_to_end = end.is_none() && *round.wishes.borrow() == Wish::Drain;
-            if begins_to_end || Instant::now() >= next_look {
+            if Instant::now() >= next_look {
                 unless_halted(&round.wishes, self.look(&position.id)).await?;
                 next_look = Instant::now() + LOOK_EVERY;
             }
             self.note_applied(position.offset);
-            if begins_to_end {
-                end = Some((self.source_offset, Instant::now()));
-            }
-            let is_reached = |(offset, since): (Option<u64>, Instant)| {
-                offset.map_or(since.elapsed() > DRAINED_WITHIN, |it| position.offset >= it)
+            let has_more = tokio::select! {
+                biased;
+                _ = wishes.wait_for(|wish| *wish == Wish::End) => return Ok(()),
+                has_more = self.wait(&mut connection, next_look) => has_more?,
             };
-            if end.is_some_and(is_reached) {
-                return Ok(());
-            }
-            let has_more = self.wait(&mut connection, next_look).await?;
-            match end {
-                Some((None, _)) if !has_more => return Ok(()),
-                _ if has_more => heard = Instant::now(),
-                _ if heard.elapsed() > connection.patience => return Err(connection.silent()),
-                _ => {}
+            if has_more {
+                heard = Instant::now();
+            } else if heard.elapsed() > connection.patience {
+                return Err(connection.silent());
             }
         }
     }
@@ -241,7 +224,7 @@ impl Link {
             filled = connection.fill() => Some(filled),
             () = ready(()) => None,
         };
-        if filled.is_none() && self.source_offset.is_none() {
+        if filled.is_none() && !self.is_timed {
             self.tell(|link| {
                 let sent_ms = link.heard_ms.saturating_sub(TRAVEL_MS);
                 link.applied_until_ms = link.applied_until_ms.max(sent_ms);
@@ -276,7 +259,7 @@ impl Link {
             Err(Trouble::Broken(_)) => None,
             sample => sample?.filter(|it| it.id == id || it.id.is_empty()),
         };
-        self.source_offset = sample.as_ref().map(|it| it.offset);
+        self.is_timed = sample.as_ref().is_some_and(|it| it.time_ms.is_some());
         if let Some(sample) = sample {
             self.tell(|link| {
                 (link.source_offset, link.lineage) = (sample.offset, sample.lineage.clone())
@@ -288,10 +271,14 @@ impl Link {
 
     fn note_applied(&mut self, offset: u64) {
         let reached = self.sample.take_if(|sample| sample.offset <= offset);
+        let time_ms = reached.as_ref().and_then(|it| it.time_ms);
         self.tell(|link| {
             link.applied_offset = offset;
-            link.applied_until_ms = reached.map_or(link.applied_until_ms, |it| it.time_ms);
+            link.applied_until_ms = time_ms.unwrap_or(link.applied_until_ms);
         });
+        if let Some(sample) = reached {
+            self.round.switch.note_reached(self.index, sample.asked);
+        }
     }
 
     fn tell(&self, change: impl FnOnce(&mut LinkProgress)) {

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::Slot;
+use tokio::time::Instant;
 
 use super::connection::{Answer, Connection};
 use super::shards::Shards;
 use super::trouble::Trouble;
-use crate::config::{Address, Config, Secret};
+use crate::config::Address;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 
@@ -24,7 +25,9 @@ pub(super) struct Sample {
     pub(super) id: String,
     pub(super) offset: u64,
     /// All that the master did before this time of its clock is before the offset; Unix milliseconds.
-    pub(super) time_ms: u64,
+    pub(super) time_ms: Option<u64>,
+    /// The same by this node's clock: a moment before the question was sent.
+    pub(super) asked: Instant,
     /// See [`crate::node::following::LinkProgress::lineage`].
     pub(super) lineage: Vec<String>,
 }
@@ -116,14 +119,20 @@ impl Lookout {
         Ok(shards.masters.iter().enumerate().map(lookout).collect())
     }
 
-    /// Returns whether the master takes a connection and answers, be it with an error.
-    pub(super) async fn is_there(&mut self) -> bool {
-        let mut config = Config::clone(&self.node.config.load());
-        config.masterauth = Secret::new("");
-        match Connection::open(config.into(), &self.address).await {
-            Ok(mut connection) => connection.ask(&["PING"]).await.is_ok(),
-            Err(_) => false,
+    /// Does what [`Lookout::masters`] does. If the server is lost, asks these others of its Redis Cluster in turn.
+    pub(super) async fn masters_or(&mut self, others: &[Address]) -> Result<Vec<Lookout>, Trouble> {
+        let lost = match self.masters().await {
+            Ok(masters) => return Ok(masters),
+            Err(lost) => lost,
+        };
+        for other in others.iter().filter(|it| **it != self.address) {
+            if let Ok(masters) = Lookout::new(&self.node, other.clone()).masters().await
+                && masters.iter().all(Lookout::is_shard)
+            {
+                return Ok(masters);
+            }
         }
+        Err(lost)
     }
 
     fn broken(&self, what: &str) -> Trouble {
@@ -168,6 +177,7 @@ impl Lookout {
 
     /// Asks for the end of the master's stream; `None` if the user may not.
     pub(super) async fn sample(&mut self) -> Result<Option<Sample>, Trouble> {
+        let asked = Instant::now();
         let time = self.ask(&["TIME"]).await?.ok();
         let Ok(info) = self.ask(&["INFO", "replication"]).await? else {
             return Ok(None);
@@ -181,27 +191,24 @@ impl Lookout {
         let ids = std::iter::once(id.as_str()).chain(further);
         let lineage: Vec<String> = ids.filter_map(maker).take(LINEAGE_MAX).collect();
         lineage.iter().try_for_each(|id| self.check_circle(id))?;
-        if id == format!("{:040x}", self.node.engine.log().id()) {
-            return Err(self.circle());
-        }
         let offset = field("master_repl_offset").and_then(|text| text.parse().ok());
         let time_ms = time.as_deref().and_then(milliseconds);
-        Ok(offset.zip(time_ms).map(|(offset, time_ms)| Sample {
+        Ok(offset.map(|offset| Sample {
             id,
             offset,
             time_ms,
+            asked,
             lineage,
         }))
     }
 
-    /// Checks that a replication id was not made by this node or its cluster.
+    /// Checks that a replication id was not made here. A feed's id begins with that of the cluster, or with that of
+    /// its node if that had no cluster yet.
     pub(super) fn check_circle(&self, id: &str) -> Result<(), Trouble> {
         let view = ClusterView::of(&self.node);
-        let cluster = self
-            .node
-            .cluster()
-            .map(|_| view.topology.cluster.to_string());
-        let mut own = cluster.into_iter().chain([view.own.to_string()]);
+        let cluster = Some(view.topology.cluster).filter(|it| it.0 != 0);
+        let nodes = view.topology.members.keys().chain([&view.own]);
+        let mut own = (nodes.map(ToString::to_string)).chain(cluster.map(|it| it.to_string()));
         match own.any(|own| maker(&own) == maker(id)) {
             true => Err(self.circle()),
             false => Ok(()),

@@ -17,6 +17,7 @@ mod report;
 mod runner;
 mod shards;
 mod stream;
+mod switch;
 mod table;
 mod trouble;
 mod upkeep;

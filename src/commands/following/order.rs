@@ -45,8 +45,6 @@ pub(super) fn replicaof(call: &mut Control<'_, '_>) -> Result<Deferred, CommandE
     let (node, origin) = (call.node.clone(), &call.session.origin);
     let (resp, is_forwarded) = (origin.resp, origin.forwarded);
     Ok(Box::pin(async move {
-        // The semaphore is never closed.
-        let _turn = node.following.turn.acquire().await;
         let done = match order {
             Order::Follow(source) => begin(&node, source).await,
             Order::End { is_forced } => end(&node, is_forced, is_forwarded).await.map(|()| "OK"),
@@ -61,6 +59,8 @@ pub(super) fn replicaof(call: &mut Control<'_, '_>) -> Result<Deferred, CommandE
 }
 
 async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, CommandError> {
+    // The semaphore is never closed.
+    let _turn = node.following.turn.acquire().await;
     let earlier = node.following.plan();
     let is_stopped = node.following.progress.lock().is_stopped;
     let goes_on = |it: &Plan| it.source == source && !is_stopped && !is_runner_lost(node, it);
@@ -68,7 +68,7 @@ async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, Comman
         return Ok("OK Already connected to specified master");
     }
     check_ordered(node).map_err(refusal)?;
-    check_versions(node).await?;
+    check_versions(node, earlier.is_none()).await?;
     let mut lookout = Lookout::new(node, source.clone());
     if let Ok(Err(circle @ Trouble::Stop(_))) = timeout(CHECKED_WITHIN, lookout.sample()).await {
         return Err(refusal(circle));
@@ -89,16 +89,27 @@ fn refusal(trouble: Trouble) -> CommandError {
     }
 }
 
-/// Checks that no other node is of a version that would go on taking writes.
-async fn check_versions(node: &Node) -> CommandResult {
+/// Checks that no other node is of a version that would go on taking writes. Before the first order all have to
+/// answer, as a node is down just while it is upgraded. A later one may replace a runner that is lost.
+async fn check_versions(node: &Node, needs_all: bool) -> CommandResult {
     let question = OwnedRequest::new(&[NEWS, "{}"]);
+    let mut fit = 1;
     for answer in spanning::ask_others(node, &session(node), question.request()) {
-        let answer = timeout(CHECKED_WITHIN, answer).await;
-        if answer.is_ok_and(|it| it.is_ok_and(|reply| reply.starts_with(b"-ERR unknown"))) {
+        let Ok(Ok(reply)) = timeout(CHECKED_WITHIN, answer).await else {
+            continue;
+        };
+        if reply.starts_with(b"-ERR unknown") {
             return Err(CommandError::line(
                 "ERR Can't follow: a node of this cluster runs an older version. Upgrade all nodes first",
             ));
         }
+        fit += usize::from(reply.starts_with(b"+OK"));
+    }
+    if needs_all && fit < ClusterView::of(node).topology.members.len() {
+        return Err(CommandError::line(
+            "TRYAGAIN Can't follow: a node of this cluster does not answer, and may run an older version. Start it or \
+             remove it first",
+        ));
     }
     Ok(())
 }
@@ -134,14 +145,23 @@ async fn end(node: &Arc<Node>, is_forced: bool, is_forwarded: bool) -> CommandRe
 
 async fn end_here(node: &Node, is_forced: bool) -> CommandResult {
     let own = ClusterView::of(node).own;
-    let (outcome, told) = oneshot::channel();
+    let (outcome, mut told) = oneshot::channel();
     node.following.ask_to_end(Ending { is_forced, outcome });
-    let is_of_another = |plan: Option<&Plan>| plan.is_some_and(|it| it.runner != own);
-    tokio::select! {
+    let is_not_own = |plan: Option<&Plan>| plan.is_none_or(|it| it.runner != own);
+    let told = tokio::select! {
         biased;
-        told = told => told.map_err(|_| OVERTAKEN)?.map_err(|line| CommandError::Line(line.into())),
-        _ = node.following.plan_that(is_of_another) => Err(OVERTAKEN),
-    }
+        told = &mut told => told,
+        plan = node.following.plan_that(is_not_own) => {
+            // The runner answers a request that it has taken. Any other would wait for the next plan, and end that.
+            node.following.withdraw_ending();
+            if plan.is_some() {
+                return Err(OVERTAKEN);
+            }
+            told.await
+        }
+    };
+    told.map_err(|_| OVERTAKEN)?
+        .map_err(|line| CommandError::Line(line.into()))
 }
 
 /// Has the runner end following; `None` if it does not answer.

@@ -157,7 +157,8 @@ impl Summary {
     }
 }
 
-fn lag_bytes(link: &LinkProgress) -> u64 {
+/// Returns how much of the stream of a master is known not to be applied.
+pub(super) fn lag_bytes(link: &LinkProgress) -> u64 {
     let end = link.source_offset.max(link.read_offset);
     end.saturating_sub(link.applied_offset)
 }

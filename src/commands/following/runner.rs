@@ -13,15 +13,20 @@ use super::apply::{Applier, check_empty, check_ordered};
 use super::link::Link;
 use super::lookout::Lookout;
 use super::plan::{self, OVERTAKEN};
+use super::switch::{Switch, incomplete};
 use super::trouble::{Trouble, Wish, unless_halted};
 use super::upkeep::{TAKEN_OVER_AFTER, own_plan, renew_lease, tell_progress};
 use crate::node::Node;
-use crate::node::following::{Ending, LinkProgress, LinkState, Plan, Stage};
+use crate::node::following::{Ending, LinkProgress, Plan, Stage};
 
 /// Pause before the source is tried again.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Longest such pause. It doubles with each copy that is in vain, as each makes the source fork.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Time that the links get to end, and the cluster to agree on that, before the client is told that it takes longer.
+const ENDED_WITHIN: Duration = Duration::from_secs(20);
+const UNDER_WAY: &str = "NOQUORUM The source's data is here, but the switch is not through yet and may still happen: \
+                         see role in INFO. REPLICAOF NO ONE FORCE does not wait for the links";
 
 /// Follows the source whenever the plan names this node.
 pub async fn follow(node: Arc<Node>) {
@@ -49,9 +54,7 @@ async fn run_plan(node: &Arc<Node>, plan: Plan) {
         }
         if let Some(ending) = ending {
             // A client that has left needs no answer.
-            let _ = ending
-                .outcome
-                .send(round.end_regardless(ending.is_forced).await);
+            let _ = ending.outcome.send(round.end_regardless().await);
         }
         if began.elapsed() > 2 * PAUSE_MAX {
             longer = PAUSE;
@@ -69,6 +72,7 @@ async fn run_plan(node: &Arc<Node>, plan: Plan) {
 pub(super) struct Round {
     pub(super) node: Arc<Node>,
     pub(super) wishes: watch::Sender<Wish>,
+    pub(super) switch: Switch,
     plan: Plan,
     /// Set once the earlier data is gone.
     begun: OnceCell<()>,
@@ -81,6 +85,7 @@ impl Round {
         Round {
             node: node.clone(),
             wishes: watch::Sender::new(Wish::Run),
+            switch: Switch::default(),
             plan: plan.clone(),
             begun: OnceCell::new(),
             copying: AtomicUsize::new(1),
@@ -96,40 +101,63 @@ impl Round {
         let following = &self.node.following;
         let is_other = |plan: Option<&Plan>| plan.is_none_or(|it| it.turn != self.plan.turn);
         let mut work = pin!(self.run(pause));
-        let (mut drained, mut outcome) = (None::<Ending>, None);
+        let (mut waiting, mut outcome) = (None::<(Ending, Instant)>, None);
         let regardless = loop {
+            let asked = waiting.as_ref().map(|(_, asked)| *asked);
             tokio::select! {
                 biased;
                 _ = following.plan_that(is_other) => break None,
                 ending = following.ending() => match self.obstacle() {
-                    _ if ending.is_forced || self.has_nothing() => break Some(ending),
+                    _ if ending.is_forced => break Some(ending),
                     Some(obstacle) => drop(ending.outcome.send(Err(obstacle))),
-                    None => {
-                        self.wishes.send_replace(Wish::Drain);
-                        drained = Some(ending);
-                    }
+                    None => waiting = Some((ending, Instant::now())),
                 },
                 ended = &mut work => {
                     outcome = Some(ended);
                     break None;
                 }
+                line = self.try_to_end(asked) => {
+                    if let Some((ending, _)) = waiting.take() {
+                        let _ = ending.outcome.send(Err(line));
+                    }
+                }
             }
         };
-        self.wishes.send_replace(Wish::Halt);
+        let was_ending = self.wishes.send_replace(Wish::Halt) == Wish::End;
         let outcome = match outcome {
             Some(outcome) => outcome,
             None => work.await,
         };
-        if let Some(ending) = drained {
+        if let Some((ending, _)) = waiting {
             let _ = ending.outcome.send(match &outcome {
-                Err(trouble) if following.is_on() => Err(incomplete(&trouble.to_string())),
+                Err(trouble) if following.is_on() || !was_ending => {
+                    Err(incomplete(&trouble.to_string()))
+                }
                 _ => Ok(()),
             });
         }
         (outcome, regardless)
     }
 
-    /// Returns `Ok` once the links are drained and following has ended.
+    /// Ends the links once they have caught up with the moment of a request, if there is one. Returns the line for a
+    /// client that has waited long enough.
+    async fn try_to_end(&self, asked: Option<Instant>) -> String {
+        let Some(asked) = asked else {
+            return std::future::pending().await;
+        };
+        let is_ending = *self.wishes.borrow() == Wish::End;
+        if !is_ending && let Err(refusal) = self.switch.catch_up(&self.node, asked).await {
+            return refusal;
+        }
+        // Only this task changes the wish. It is to halt already if a link has failed.
+        if *self.wishes.borrow() == Wish::Run {
+            self.wishes.send_replace(Wish::End);
+        }
+        sleep(ENDED_WITHIN).await;
+        UNDER_WAY.to_owned()
+    }
+
+    /// Returns `Ok` once the links and following have ended for the switch.
     async fn run(self: &Arc<Self>, pause: Option<Duration>) -> Result<(), Trouble> {
         let links = unless_halted(&self.wishes, self.links_after(pause)).await?;
         let mut tasks = JoinSet::new();
@@ -157,7 +185,10 @@ impl Round {
             None => std::future::pending().await,
         }
         let mut lookout = Lookout::new(&self.node, self.plan.source.clone());
-        let lookouts = lookout.masters().await?;
+        let earlier = self.node.following.progress.lock().links.clone();
+        let earlier: Vec<_> = earlier.into_iter().map(|link| link.address).collect();
+        let lookouts = lookout.masters_or(&earlier).await?;
+        self.switch.begin(lookouts.len());
         self.copying.store(lookouts.len(), Relaxed);
         let progress = lookouts.iter().map(|lookout| LinkProgress {
             address: lookout.address().clone(),
@@ -214,11 +245,9 @@ impl Round {
     }
 
     /// Ends following without the links. A part of a copy is deleted, as nothing would tell it from a whole one.
-    async fn end_regardless(&self, is_forced: bool) -> Result<(), String> {
+    async fn end_regardless(&self) -> Result<(), String> {
         match self.stage() {
             None => return Err(OVERTAKEN.to_string()),
-            Some(Stage::Waiting) => {}
-            Some(_) if !is_forced => return Err(incomplete("a copy has begun")),
             Some(Stage::Copying) => {
                 let wishes = watch::Sender::new(Wish::Run);
                 let applier = Applier::new(&self.node, &wishes);
@@ -227,7 +256,7 @@ impl Round {
                     return Err("TRYAGAIN The part of the copy could not be deleted".to_owned());
                 }
             }
-            Some(Stage::Whole) => {}
+            Some(Stage::Waiting | Stage::Whole) => {}
         }
         let ended = plan::change_turn(&self.node, self.plan.turn, |_| None).await;
         ended.map_err(|error| error.to_string())?;
@@ -239,14 +268,6 @@ impl Round {
         let plan = self.node.following.plan();
         plan.filter(|it| it.turn == self.plan.turn)
             .map(|it| it.stage)
-    }
-
-    /// Returns whether nothing was copied, and no copy is on its way.
-    fn has_nothing(&self) -> bool {
-        let is_waiting = self.stage() == Some(Stage::Waiting);
-        let progress = self.node.following.progress.lock();
-        let is_down = |link: &LinkProgress| link.state == LinkState::Down;
-        is_waiting && !progress.last_error.is_empty() && progress.links.iter().all(is_down)
     }
 
     /// Returns the refusal of a switch while data is missing.
@@ -288,11 +309,4 @@ pub(super) fn note_error(node: &Node, error: String) {
     if earlier != error {
         tracing::warn!("following: {error}");
     }
-}
-
-fn incomplete(reason: &str) -> String {
-    format!(
-        "ERR Not all of the source's data is here ({reason}). Wait for master_link_status:up in INFO, or give up with \
-         REPLICAOF NO ONE FORCE, which deletes a part of a copy and keeps a whole one"
-    )
 }

@@ -24,8 +24,8 @@ pub(super) enum Trouble {
 pub(super) enum Wish {
     /// They go on.
     Run,
-    /// They apply what their masters have done so far, and end.
-    Drain,
+    /// They have all that the switch needs, and end behind a whole transaction.
+    End,
     /// They end as soon as no command is under way.
     Halt,
 }

@@ -77,8 +77,15 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let (key, name, consumer) = (request.arg(1), request.arg(2), request.arg(3));
     let now_ms = call.transaction.now_ms();
+    // The data's time is held back while a source is followed, so the deliveries of that are all in its future.
+    let latest_ms = match call.node.following.is_on() {
+        true => call.node.now_ms().max(now_ms),
+        false => now_ms,
+    };
     let (stream, group) = group(call.transaction, call.database, key, name)?;
-    let (claim, last_id) = Claim::parse(request, now_ms)?;
+    let (mut claim, last_id) = Claim::parse(request, now_ms)?;
+    // The clocks of clients may differ a little: a time in the future means now.
+    claim.terms.delivered_ms = claim.terms.delivered_ms.min(latest_ms);
     let mut change = Change::default();
     let mut state = group.state();
     if last_id > state.last_delivered {
@@ -197,9 +204,7 @@ impl Claim {
                 }
             }
         }
-        // The clocks of clients may differ a little: a time in the future means now.
-        let delivered_ms = u64::try_from(delivered_ms).unwrap_or(now_ms);
-        terms.delivered_ms = delivered_ms.min(now_ms);
+        terms.delivered_ms = u64::try_from(delivered_ms).unwrap_or(now_ms);
         Ok(last_id)
     }
 

@@ -1,7 +1,7 @@
 //! One node follows Redis 7.0, Redis 8.8 and Valkey 9.
 
 use super::data::{AFTER, BEFORE, Load, assert_same, extend_behind_a_lag};
-use super::{both, follow, info, refused, run_all, settle, source, wait_for};
+use super::{both, follow, info, refused, run_all, settle, source, switch, wait_for};
 use crate::common::{Authority, Options, Program, Server, free_port, wait_until};
 
 fn moves_over_under_load(options: Options) {
@@ -26,7 +26,7 @@ fn moves_over_under_load(options: Options) {
     let acknowledged = load.stop();
     // The switch has to fetch what the cut keeps from it.
     run_all(&mut from, "CLIENT KILL TYPE replica\nSET last write");
-    run_all(&mut to, "REPLICAOF NO ONE");
+    switch(&mut to);
     assert_eq!(info(&mut from, "sync_full"), "1");
     assert_eq!(to.run("GET count").text(), acknowledged);
     assert_same(&mut [&mut from], &mut to);
@@ -109,7 +109,11 @@ fn a_follower_takes_no_writes_and_goes_on_after_a_restart() {
     run_all(&mut from, "INCR count");
     wait_for(&mut to, "master_last_error", "OOM");
     assert_eq!(from.run("WAIT 1 50").integer(), Some(0));
+    // A switch that is refused leaves no wish behind.
+    refused(&mut to, "REPLICAOF NO ONE", "not applied yet");
     run_all(&mut to, "CONFIG SET maxmemory 0");
+    settle(&mut from, &mut to);
+    run_all(&mut from, "SET still followed");
     settle(&mut from, &mut to);
     assert_same(&mut [&mut from], &mut to);
     assert_eq!(info(&mut from, "sync_full"), "1");
@@ -124,7 +128,9 @@ fn a_follower_takes_no_writes_and_goes_on_after_a_restart() {
 
     source.kill();
     wait_for(&mut to, "master_link_status", "down");
-    run_all(&mut to, "REPLICAOF NO ONE");
+    // A source that does not answer may have more.
+    refused(&mut to, "REPLICAOF NO ONE", "is down");
+    run_all(&mut to, "REPLICAOF NO ONE FORCE");
     // A setting that was left behind does not delete what has been written since.
     target.kill();
     target.restart_with(|it| {
@@ -166,8 +172,34 @@ fn with_tls_and_a_user_that_may_only_replicate() {
         &format!("{} masterauth hunter2", trust(&own.authority)),
     );
     wait_for(&mut to, "master_link_status", "up");
-    run_all(&mut from, "INCR a");
-    run_all(&mut to, "REPLICAOF NO ONE");
+    refused(&mut to, "REPLICAOF NO ONE", "+info");
+    // The offset does not need `TIME`.
+    run_all(&mut from, "ACL SETUSER copier +info\nINCR a");
+    switch(&mut to);
     assert_eq!(to.run("GET a").text(), "2");
     assert!(!target.log_tail().contains("hunter"));
+}
+
+#[test]
+fn a_circle_through_a_redis_is_refused_from_either_end() {
+    let (redis, node) = (Server::start(source(Program::Oracle)), Server::subject());
+    let (mut from, mut to) = both(&redis, &node);
+    run_all(&mut to, "SET a 1");
+    follow(&mut from, node.port());
+    let line = format!("REPLICAOF 127.0.0.1 {}", redis.port());
+    // If the Redis is slow to answer, the key is the reason for the refusal.
+    wait_until("the circle to be named", || {
+        let reply = to.run(&line);
+        assert!(reply.is_error("ERR"), "{reply:?}");
+        reply.text().contains("a replica of it")
+    });
+
+    // A replica that is promoted has an id of its own, so the way back is open.
+    run_all(&mut from, "REPLICAOF NO ONE");
+    run_all(&mut to, "FLUSHALL");
+    follow(&mut to, redis.port());
+    run_all(&mut from, &format!("REPLICAOF 127.0.0.1 {}", node.port()));
+    wait_for(&mut to, "master_link_stopped", "1");
+    assert!(info(&mut to, "master_last_error").contains("a replica of it"));
+    assert_eq!(to.run("GET a").text(), "1");
 }

@@ -3,8 +3,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, UNIX_EPOCH};
 
-use super::{info, refused, run_all, wait_for};
+use super::{begin, info, refused, run_all, wait_for};
 use crate::common::{Connection, DEADLINE, Server};
 
 const ID: &str = "0123456789012345678901234567890123456789";
@@ -12,13 +13,13 @@ const ID: &str = "0123456789012345678901234567890123456789";
 const FILE: &[u8] = b"REDIS0009\xfe\x00\x00\x01a\x011\x00\x01b\x012\xff\0\0\0\0\0\0\0\0";
 
 /// A source that refuses all commands but `PSYNC`, which the test answers.
-struct MadeUp {
+pub(super) struct MadeUp {
     port: u16,
     asked: Receiver<(String, TcpStream)>,
 }
 
 impl MadeUp {
-    fn followed_by(target: &mut Connection) -> MadeUp {
+    pub(super) fn followed_by(target: &mut Connection) -> MadeUp {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let (tell, asked) = channel();
@@ -30,7 +31,7 @@ impl MadeUp {
                 });
             }
         });
-        run_all(target, &format!("REPLICAOF 127.0.0.1 {port}"));
+        begin(target, port);
         MadeUp { port, asked }
     }
 
@@ -46,6 +47,11 @@ impl MadeUp {
     fn copy(&self, size: usize, bytes: &[u8]) -> TcpStream {
         let head = format!("\n\n+FULLRESYNC {ID} 100\r\n\n\n${size}\r\n");
         self.answer("? -1", &[head.as_bytes(), bytes])
+    }
+
+    /// Answers with a whole copy, and this stream behind it.
+    pub(super) fn stream(&self, stream: &str) -> TcpStream {
+        self.copy(FILE.len(), &[FILE, stream.as_bytes()].concat())
     }
 }
 
@@ -108,7 +114,8 @@ fn a_target_with_data_a_wrong_address_and_the_server_itself_are_refused() {
     let line = format!("+FULLRESYNC {}{} 0\r\n", &own[..16], &ID[16..]);
     let _link = replica.answer("? -1", &[line.as_bytes()]);
     wait_for(&mut to, "master_last_error", "a replica of it");
-    run_all(&mut to, "REPLICAOF NO ONE\nSET own data");
+    refused(&mut to, "REPLICAOF NO ONE", "FORCE");
+    run_all(&mut to, "REPLICAOF NO ONE FORCE\nSET own data");
 }
 
 #[test]
@@ -193,10 +200,39 @@ fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() 
         ("SELECT 99\r\nDEL a\r\n", "raise 'databases'"),
     ] {
         run_all(&mut to, &format!("REPLICAOF 127.0.0.1 {}", source.port));
-        let _link = source.copy(FILE.len(), &[FILE, stream.as_bytes()].concat());
+        let _link = source.stream(stream);
         wait_for(&mut to, "master_last_error", words);
         wait_for(&mut to, "master_link_stopped", "1");
     }
     run_all(&mut to, "REPLICAOF NO ONE FORCE\nSELECT 0");
     assert_eq!(to.run("INCR b").integer(), Some(3));
+}
+
+#[test]
+fn a_delivery_keeps_its_time_and_force_overtakes_a_switch_that_is_stuck() {
+    let target = Server::subject();
+    let (mut to, mut first) = (target.connect(), target.connect());
+    let source = MadeUp::followed_by(&mut to);
+    // The delivery is after the time that is held, and before the node's clock.
+    std::thread::sleep(Duration::from_millis(20));
+    let delivered = UNIX_EPOCH.elapsed().unwrap().as_millis();
+    std::thread::sleep(Duration::from_millis(20));
+    let mut link = source.stream(&format!(
+        "XADD s 1-1 f v\r\nXGROUP CREATE s g 0\r\nXCLAIM s g c 0 1-1 TIME {delivered} FORCE JUSTID\r\n"
+    ));
+    crate::common::wait_until("the time of the delivery", || {
+        format!("{:?}", to.run("XINFO STREAM s FULL")).contains(&delivered.to_string())
+    });
+    let pending = to.run("XPENDING s g - + 1").items()[0].items();
+    assert!(pending[2].integer() >= Some(0), "{pending:?}");
+
+    run_all(&mut to, "CONFIG SET maxmemory 1");
+    link.write_all(b"INCR a\r\n").unwrap();
+    wait_for(&mut to, "master_last_error", "OOM");
+    first.send(b"REPLICAOF NO ONE\r\n").unwrap();
+    // The later of two requests replaces the earlier, and either may be the later.
+    crate::common::wait_until("FORCE", || to.run("REPLICAOF NO ONE FORCE").is_ok());
+    // The other client gets an answer as well.
+    first.read();
+    assert_eq!(info(&mut to, "role"), "master");
 }

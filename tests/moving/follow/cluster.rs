@@ -1,7 +1,8 @@
 //! Three nodes follow one Redis, and then a Redis Cluster.
 
+use super::bad_input::MadeUp;
 use super::data::{AFTER, BEFORE, Load, assert_same, extend_behind_a_lag};
-use super::{follow, info, refused, run_all, settle, source, wait_for};
+use super::{follow, info, refused, run_all, settle, source, switch, wait_for};
 use crate::common::{Cluster, Connection, Link, Program, Server, Setup, free_port, wait_until};
 
 fn three_nodes() -> Cluster {
@@ -56,9 +57,12 @@ fn three_nodes_follow_a_redis_and_outlast_the_node_that_runs_the_link() {
     load.go_on();
     load.stop();
     let mut third = cluster.client(2);
-    run_all(&mut third, "REPLICAOF NO ONE");
+    switch(&mut third);
     assert_same(&mut [&mut from], &mut third);
     run_all(&mut third, "SET own write");
+    // The version of the node that is down is unknown.
+    let line = format!("REPLICAOF 127.0.0.1 {}", source.port());
+    refused(&mut third, &line, "may run an older version");
 }
 
 /// A node of a Redis Cluster.
@@ -127,7 +131,8 @@ fn three_nodes_follow_a_redis_cluster_through_a_failover_and_a_moved_slot() {
         shard.count();
     }
     let mut to = cluster.client(0);
-    follow(&mut to, low.server.port());
+    // The master that is named is the one that dies.
+    follow(&mut to, high.server.port());
     let library =
         "FUNCTION LOAD \"#!lua name=a\\nredis.register_function('f', function() return 1 end)\"";
     for shard in [&mut low, &mut high] {
@@ -173,7 +178,11 @@ fn three_nodes_follow_a_redis_cluster_through_a_failover_and_a_moved_slot() {
     wait_for(&mut to, "master_link_status", "up");
     low.count();
     spare.count();
-    run_all(&mut to, "REPLICAOF NO ONE");
+    switch(&mut to);
     assert_same(&mut [&mut low.client, &mut spare.client], &mut to);
     assert_eq!(to.run("FCALL f 0").integer(), Some(1));
+
+    run_all(&mut to, "FLUSHALL\nFUNCTION FLUSH");
+    let _link = MadeUp::followed_by(&mut to).stream("EVAL return 0\r\n");
+    wait_for(&mut to, "master_last_error", "lua-replicate-commands");
 }

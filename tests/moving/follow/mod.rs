@@ -42,15 +42,33 @@ fn wait_for(connection: &mut Connection, field: &str, text: &str) {
     }
 }
 
-/// Follows the server at a port, and waits for the whole copy.
-fn follow(target: &mut Connection, port: u16) {
+/// Begins to follow the server at a port.
+fn begin(target: &mut Connection, port: u16) {
     // The nodes of a new cluster take a moment until they agree on settings.
     wait_until("REPLICAOF", || {
         let reply = target.run(&format!("REPLICAOF 127.0.0.1 {port}"));
         assert!(reply.is_ok() || reply.is_error("TRYAGAIN"), "{reply:?}");
         reply.is_ok()
     });
+}
+
+/// Follows the server at a port, and waits for the whole copy.
+fn follow(target: &mut Connection, port: u16) {
+    begin(target, port);
     wait_for(target, "master_link_status", "up");
+}
+
+/// Ends following without `FORCE`. A slow machine may not catch up within the time of one command.
+fn switch(target: &mut Connection) {
+    let began = Instant::now();
+    loop {
+        let reply = target.run("REPLICAOF NO ONE");
+        if reply.is_ok() {
+            return;
+        }
+        let may_pass = reply.is_error("") && reply.text().contains("FORCE");
+        assert!(may_pass && began.elapsed() < DEADLINE, "{reply:?}");
+    }
 }
 
 /// Waits until the follower has committed all writes of a connection to the source.
