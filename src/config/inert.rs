@@ -64,7 +64,7 @@ fn checked(kind: &Kind, text: &str) -> Result<String, ValueError> {
 }
 
 /// Returns the words of a text, in the order of the known ones.
-fn keywords(known: &[&str], text: &str) -> Result<String, ValueError> {
+pub(super) fn keywords(known: &[&str], text: &str) -> Result<String, ValueError> {
     let given: Vec<&str> = text.split_ascii_whitespace().collect();
     let is_given = |word: &&&str| given.iter().any(|given| given.eq_ignore_ascii_case(word));
     let is_known = |given: &&str| known.iter().any(|word| given.eq_ignore_ascii_case(word));
@@ -285,6 +285,10 @@ const fn first(words: &[&'static str]) -> &'static str {
 pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
     "min-replicas-to-write" = &["0"], Live, "min-slaves-to-write" =>
         "'write-quorum' says how many replicas hold a write before it is acknowledged";
+    "stream-idmp-duration" = &["100"], Live =>
+        "XCFGSET key IDMP-DURATION seconds sets this for each stream: leave it out";
+    "stream-idmp-maxsize" = &["100"], Live =>
+        "XCFGSET key IDMP-MAXSIZE count sets this for each stream: leave it out";
     "loadmodule" = &[], AtStart =>
         "there are no modules: leave this out. Functions (FUNCTION LOAD) and scripts run inside the server";
     "sentinel" = &[], AtStart =>

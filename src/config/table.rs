@@ -388,8 +388,8 @@ parameters! {
         commandlog_reply_larger_than: i64 = "1048576", integer(-1, i64::MAX), Live;
         /// Number of large replies that COMMANDLOG keeps.
         commandlog_large_reply_max_len: u64 = "128", integer(0, i64::MAX), Live;
-        /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS).
-        cluster_slot_stats_enabled: bool = "no", Kind::Bool, Live;
+        /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS); cpu, net and mem mean yes.
+        cluster_slot_stats_enabled: bool = "no", Kind::Keywords(&["no", "yes", "cpu", "net", "mem"]), Live;
         /// Version of Redis that INFO, HELLO and scripts report. It changes no behaviour.
         redis_version: RedisVersion = "8.2.3", Kind::Version, Live;
         /// Milliseconds after which a script counts as running for too long: other clients get BUSY, and SCRIPT KILL

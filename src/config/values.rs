@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use super::error::ValueError;
+use super::inert::keywords;
 use super::kind::{Kind, parse_memory};
 use crate::lua::RedisVersion;
 use crate::store::events::EventClasses;
@@ -57,8 +58,10 @@ trait IntoWide {
 integer_fields!(u8, u16, u32, u64, i64, usize);
 
 impl Field for bool {
-    fn parse(_kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
-        if text.eq_ignore_ascii_case("yes") {
+    fn parse(kind: &Kind, text: &str, _current: Option<&Self>) -> Result<Self, ValueError> {
+        if let Kind::Keywords(words) = kind {
+            keywords(words, text).map(|said| said != words[0])
+        } else if text.eq_ignore_ascii_case("yes") {
             Ok(true)
         } else if text.eq_ignore_ascii_case("no") {
             Ok(false)

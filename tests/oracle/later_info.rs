@@ -3,7 +3,7 @@
 use crate::common::{Connection, Options, Program, Reply, Server, wait_until};
 use crate::load::{field, number, run_all};
 
-fn info(connection: &mut Connection, name: &str) -> String {
+pub fn info(connection: &mut Connection, name: &str) -> String {
     let text = connection.run("INFO").text();
     let value = (text.lines()).find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     value.unwrap_or_else(|| panic!("no {name}")).to_owned()
@@ -89,6 +89,11 @@ fn fields_count_as_in_redis() {
             let what = format!("{name} of {program:?} is {value}");
             wait_until(&what, || info(&mut c, name) == value.to_string());
         }
+        // The second client still waits for `q` and `r`.
+        run_all(&mut c, "RPUSH p 1");
+        wait_until("two keys are left", || {
+            info(&mut c, "total_blocking_keys") == "2"
+        });
         assert!(info(&mut c, "db0").ends_with(",subexpiry=1"));
         let listener = info(&mut c, "listener0");
         assert!(
@@ -222,4 +227,20 @@ fn every_command_after_7_0_up_to_the_reported_version_is_there() {
     assert!(names.len() > 10);
     names.retain(|name| !known.contains(name));
     assert_eq!(names.iter().map(Reply::text).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn settings_of_redis_8_are_taken_or_name_the_way_on() {
+    let server = Server::subject();
+    let mut c = server.connect();
+    for (given, shown) in [("cpu net", "yes"), ("no", "no"), ("yes", "yes")] {
+        let name = "cluster-slot-stats-enabled";
+        assert!(c.call(&["CONFIG", "SET", name, given]).is_ok(), "{given}");
+        assert_eq!(field(&c.call(&["CONFIG", "GET", name]), name).text(), shown);
+    }
+    for name in ["stream-idmp-duration", "stream-idmp-maxsize"] {
+        assert!(c.call(&["CONFIG", "SET", name, "100"]).is_ok());
+        let refused = c.call(&["CONFIG", "SET", name, "600"]);
+        assert!(refused.text().contains("XCFGSET"), "{refused}");
+    }
 }

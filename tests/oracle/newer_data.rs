@@ -2,6 +2,8 @@
 
 use crate::command_table::compare_rows;
 use crate::common::{Connection, Program, Protocol, Reply, Server, wait_until};
+use crate::later_info::info;
+use crate::load::number;
 use crate::newer_scripts::{PARTITIONS, small_cluster, wait_until_all_lead};
 use crate::runner::{differences_in_cluster, report};
 
@@ -111,25 +113,54 @@ const WHERE_REPLICAS_MERGE: &[&str] = &[
     "valkey/commands",
 ];
 
+/// Another replica may have what is missing here, so a deletion without a condition is recorded all the same.
+fn deletes_what_is_missing(client: &mut Connection) -> Result<(), String> {
+    for (line, is_recorded) in [
+        ("DELEX missing", true),
+        ("DELEX missing IFNE v", false),
+        ("XDELEX once IDS 1 1", true),
+        ("XDELEX once ACKED IDS 1 2", false),
+    ] {
+        let before = info(client, "rdb_changes_since_last_save");
+        let reply = client.run(line);
+        let after = info(client, "rdb_changes_since_last_save");
+        if reply.is_error("") || (after != before) != is_recorded {
+            return Err(format!("{line}: {reply}, changes from {before} to {after}"));
+        }
+    }
+    Ok(())
+}
+
 #[test]
 fn a_cluster_keeps_it_through_a_failover_and_where_replicas_merge() {
-    // Enough hash tags that each node leads some.
     const TAGS: usize = 12;
     let mut cluster = small_cluster();
     let mut client = cluster.client(0);
     let crossing = client.run("MSETEX 2 a 1 b 2 NX");
     assert!(crossing.is_error("CROSSSLOT"), "{crossing}");
     (0..TAGS).for_each(|tag| write(&mut client, tag));
-    cluster.kill(2);
+    let leads_a_tag = |node: &usize| {
+        let fullest = cluster
+            .client(*node)
+            .run("CLUSTER SLOT-STATS ORDERBY key-count LIMIT 1");
+        fullest
+            .items()
+            .iter()
+            .any(|slot| number(&slot.items()[1], "key-count") > 0)
+    };
+    let leader = (0..3).find(leads_a_tag).expect("a leader");
+    cluster.kill(leader);
+    let mut client = cluster.client((leader + 1) % 3);
     for tag in 0..TAGS {
         wait_until("another node leads", || {
             client.run(&format!("SET {{{tag}}}probe 1")).is_ok()
         });
         check(&mut client, tag);
     }
-    cluster.restart(2);
+    cluster.restart(leader);
     cluster.wait_until_settled(3);
     wait_until_all_lead(&cluster);
+    let mut client = cluster.client(0);
     let set = client.run("COTERIE.POLICY SET 0 consistency available");
     assert!(set.integer().is_some(), "{set}");
     let merges = |node| cluster.statistic(node, "merging_partitions") == Some(PARTITIONS);
@@ -144,6 +175,7 @@ fn a_cluster_keeps_it_through_a_failover_and_where_replicas_merge() {
         cluster.kill(node);
         cluster.wait_until_seen_down(node);
     }
+    cluster.eventually(|| deletes_what_is_missing(&mut client));
     let mut found = Vec::new();
     for name in WHERE_REPLICAS_MERGE {
         wait_until("all keys are gone", || client.run("FLUSHDB").is_ok());

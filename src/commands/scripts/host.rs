@@ -10,8 +10,7 @@ use super::declaration::Declared;
 use crate::commands::acl;
 use crate::commands::error::CommandError;
 use crate::commands::following;
-use crate::commands::spec::{Categories, Flags, Handler};
-use crate::commands::streams;
+use crate::commands::spec::{Flags, Handler};
 use crate::commands::table::{self, Command};
 use crate::commands::unit::Unit;
 use crate::lua::functions::FunctionFlags;
@@ -89,14 +88,6 @@ impl<'a, 'u> UnitHost<'a, 'u> {
             return Err(text.into());
         }
         acl::admit_in_script(self.unit.node(), self.unit.session(), command, request)?;
-        if spec.categories.contains(Categories::STREAM)
-            && spec.flags.contains(Flags::BLOCKING)
-            && streams::waits(request)
-        {
-            let name = String::from_utf8_lossy(request.name());
-            let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
-            return Err(text.into());
-        }
         // The script waits for deferred replies in place, so they must not depend on any other event.
         let is_late = matches!(spec.handler, Handler::Deferred(_))
             && !spec.locks.is_all()

@@ -1,5 +1,6 @@
 //! `XREADGROUP`: delivers each entry to one consumer of a group.
 
+use std::collections::BinaryHeap;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use super::change::Change;
 use super::id::id;
 use super::progress::Progress;
 use super::read::Reading;
-use super::release::delivered_again;
+use super::release::{delivered_again, is_held, seen_consumer};
 use super::reply::{write_claimed, write_entry, write_id};
 use super::{no_group, stream};
 use crate::commands::blocking::Patience;
@@ -172,7 +173,7 @@ impl Delivery<'_> {
             call.haste.allow_elements(available)?;
         }
         reply.bulk(key);
-        let known = group.consumer(self.consumer);
+        let known = seen_consumer(group, self.consumer);
         let mut state = known.map(|consumer| consumer.state()).unwrap_or_default();
         state.seen_ms = now_ms;
         let is_new = known.is_none();
@@ -206,15 +207,24 @@ impl Delivery<'_> {
         stream: StreamView<'_>,
         until_ms: Option<u64>,
     ) -> Vec<(StreamId, &'g Pending)> {
-        let all = group.pending().iter().map(|(id, pending)| (*id, pending));
-        let mut idle: Vec<_> = all
-            .filter(|(_, pending)| Some(pending.delivered_ms) <= until_ms)
-            .collect();
-        idle.sort_by_key(|(_, pending)| pending.delivered_ms);
-        let existing = idle
-            .into_iter()
-            .filter(|(id, _)| stream.fields(*id).is_some());
-        existing.take(self.limit).collect()
+        // Once it is full, only a delivery before its latest one gets in, so most entries cost one comparison.
+        let mut oldest = BinaryHeap::new();
+        let mut until_ms = until_ms;
+        for (id, pending) in group.pending() {
+            if Some(pending.delivered_ms) > until_ms || stream.fields(*id).is_none() {
+                continue;
+            }
+            oldest.push((pending.delivered_ms, *id));
+            if oldest.len() > self.limit {
+                oldest.pop();
+            }
+            if oldest.len() == self.limit {
+                until_ms = oldest.peek().and_then(|(ms, _)| ms.checked_sub(1));
+            }
+        }
+        let ids = oldest.into_sorted_vec().into_iter();
+        ids.filter_map(|(_, id)| Some((id, group.pending().get(&id)?)))
+            .collect()
     }
 
     /// Returns the time until an entry may be idle for long enough; `None` without `CLAIM`. No change of the key tells
@@ -305,7 +315,7 @@ impl Delivery<'_> {
             let above = (Bound::Excluded(after), Bound::Unbounded);
             consumer.pending().range(above)
         });
-        for &id in ids.take(self.limit) {
+        for &id in ids.filter(|id| is_held(group, **id)).take(self.limit) {
             count += 1;
             let Some(fields) = stream.fields(id) else {
                 // The entry was deleted: only its id is returned.

@@ -2,6 +2,7 @@
 
 use super::change::Change;
 use super::id::{id, id_or_end};
+use super::release::{is_held, seen_consumer};
 use super::{c_text, integer, no_group_of_key, stream};
 use crate::commands::help::{help, wrong_subcommand};
 use crate::commands::{Call, CommandError, CommandResult, Control};
@@ -159,7 +160,7 @@ pub fn createconsumer(call: &mut Call<'_, '_>) -> CommandResult {
     let Some(group) = existing(call)?.group(name) else {
         return Err(no_group_of_key(key, name));
     };
-    let is_new = group.consumer(consumer).is_none();
+    let is_new = seen_consumer(group, consumer).is_none();
     if is_new {
         let mut change = Change::default();
         let state = ConsumerState {
@@ -181,16 +182,22 @@ pub fn delconsumer(call: &mut Call<'_, '_>) -> CommandResult {
     let Some(group) = existing(call)?.group(name) else {
         return Err(no_group_of_key(key, name));
     };
-    let Some(found) = group.consumer(consumer) else {
+    let Some(found) = seen_consumer(group, consumer) else {
         call.reply.integer(0);
         return Ok(());
     };
     let mut change = Change::default();
-    for id in found.pending() {
+    let mut pending = 0;
+    for id in found.pending().iter().filter(|id| is_held(group, **id)) {
         change.settle(name, *id);
+        pending += 1;
     }
-    let pending = found.pending().len();
-    change.unset(Attribute::Consumer(name, consumer).encode());
+    if pending < found.pending().len() {
+        // Entries that were given back keep their owner, whom clients no longer see.
+        change.consumer(name, consumer, &ConsumerState::default());
+    } else {
+        change.unset(Attribute::Consumer(name, consumer).encode());
+    }
     change.make(call, key)?;
     call.notify(EventClasses::STREAM, "xgroup-delconsumer", key);
     call.reply.integer(pending as i64);

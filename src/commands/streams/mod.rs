@@ -24,7 +24,6 @@ mod upkeep_table;
 mod whole;
 
 pub use group_table::COMMANDS as GROUP_COMMANDS;
-pub use read::waits;
 pub use table::COMMANDS;
 pub use upkeep_table::COMMANDS as UPKEEP_COMMANDS;
 

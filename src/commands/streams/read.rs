@@ -179,22 +179,6 @@ pub fn keys(request: Request<'_>) -> Positions {
     Positions::default()
 }
 
-/// Whether a request may wait (`BLOCK`), which is not allowed in scripts.
-pub fn waits(request: Request<'_>) -> bool {
-    let end = keys(request).range.start;
-    let mut at = 1;
-    while at + 1 < request.len().min(end.max(1)) {
-        let is = |name: &str| request.arg(at).eq_ignore_ascii_case(name.as_bytes());
-        at += match () {
-            () if is("block") => return true,
-            () if is("count") || is("claim") => 2,
-            () if is("group") => 3,
-            () => 1,
-        };
-    }
-    false
-}
-
 /// `XREAD`: returns the entries after the given ids.
 pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
@@ -295,15 +279,5 @@ mod tests {
         assert!(found("XREAD STREAMS a b 0").is_empty());
         assert!(found("XREAD FOO STREAMS a 0").is_empty());
         assert!(found("XREAD COUNT 1 STREAMS").is_empty());
-    }
-
-    #[test]
-    fn only_the_option_block_is_one() {
-        let waits = |line: &str| waits(words(line).request());
-        assert!(waits("XREAD block 0 STREAMS a $"));
-        assert!(waits("XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS a >"));
-        assert!(!waits("XREADGROUP GROUP block c STREAMS a >"));
-        assert!(!waits("XREAD STREAMS block 0"));
-        assert!(!waits("XREAD COUNT 1 STREAMS block 0"));
     }
 }

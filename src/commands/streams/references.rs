@@ -95,6 +95,7 @@ pub fn xackdel(call: &mut Call<'_, '_>) -> CommandResult {
 fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
+    let is_replicated = call.transaction.is_replicated();
     let found = stream(call.transaction, call.database, key)?;
     let (references, ids) = options(request, 2 + usize::from(group.is_some()))?;
     call.reply.array(ids.len());
@@ -116,6 +117,7 @@ fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
     }
     let Deletion {
         settled: mut change,
+        named,
         gone,
         ..
     } = deletion;
@@ -124,7 +126,10 @@ fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
         mark.max_deleted_id = mark.max_deleted_id.max(*last);
         change.mark(&mark);
     }
-    gone.iter().for_each(|id| change.delete(*id));
+    // As with `XDEL`, missing entries are deleted too unless there is a condition: another replica may have them.
+    let deletes_all = is_replicated && group.is_none() && references != References::Respect;
+    let deleted = if deletes_all { &named } else { &gone };
+    deleted.iter().for_each(|id| change.delete(*id));
     change.make(call, key)?;
     if !gone.is_empty() {
         call.notify(EventClasses::STREAM, "xdel", key);

@@ -26,7 +26,21 @@ pub fn is_released(pending: &Pending) -> bool {
 /// Returns the consumers of a group that clients see.
 pub fn consumers(group: &Group) -> impl Iterator<Item = (&[u8], &Consumer)> {
     let all = group.consumers();
-    all.filter(|(name, consumer)| *name != NOBODY || consumer.state().seen_ms > 0)
+    all.filter(|(name, consumer)| is_seen(name, consumer))
+}
+
+/// Returns the consumer with a name, if clients see it.
+pub fn seen_consumer<'g>(group: &'g Group, name: &[u8]) -> Option<&'g Consumer> {
+    group.consumer(name).filter(|found| is_seen(name, found))
+}
+
+fn is_seen(name: &[u8], consumer: &Consumer) -> bool {
+    name != NOBODY || consumer.state().seen_ms > 0
+}
+
+/// Whether an entry is pending in a group, and was not given back.
+pub fn is_held(group: &Group, id: StreamId) -> bool {
+    group.pending().get(&id).is_some_and(|it| !is_released(it))
 }
 
 /// Returns the number of entries of a group that were given back.

@@ -90,6 +90,12 @@ pub fn delex(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, request.arg(1));
     if entry.is_none() || request.len() == 2 {
         let exists = entry.is_some();
+        // As with `DEL`, a missing key is deleted too: another replica may have it already.
+        if !exists && request.len() == 2 && call.transaction.is_replicated() {
+            let key = request.arg(1);
+            call.transaction
+                .apply(call.database, &Effect::Delete { key });
+        }
         return delete_if(call, exists);
     }
     let entry = string_of(entry).map_err(|_| {

@@ -98,6 +98,7 @@ fn what_is_not_there_is_refused_with_another_way() {
         ("rename-command CONFIG secret", "-flushall"),
         ("loadmodule /usr/lib/x.so a b", "FUNCTION LOAD"),
         ("min-replicas-to-write 1", "write-quorum"),
+        ("stream-idmp-duration 600", "XCFGSET"),
         ("sentinel monitor a 192.0.2.1 6379 2", "Sentinel"),
     ] {
         let error = from_file(line).unwrap_err();

@@ -12,7 +12,7 @@ fn samples(kind: &Kind) -> Vec<String> {
         Kind::Memory { min, max } => vec![min.to_string(), max.to_string()],
         Kind::MemoryOrPercent => vec!["1".into(), u64::MAX.to_string(), "0%".into(), "100%".into()],
         Kind::Octal => vec!["1".into(), "777".into()],
-        Kind::Bool => vec!["yes".into(), "no".into()],
+        Kind::Bool | Kind::Keywords(["no", "yes", ..]) => vec!["yes".into(), "no".into()],
         Kind::Keyword(words) | Kind::Keywords(words) => {
             words.iter().map(|word| (*word).to_owned()).collect()
         }
