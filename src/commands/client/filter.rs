@@ -54,7 +54,8 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// Reads filters. `skip_me` holds unless they have `SKIPME`. Of a repeated filter, the last one holds.
+    /// Reads filters. `skip_me` holds unless they have `SKIPME`. Of a repeated filter, the last one holds,
+    /// but every `NOT-ID` spares its clients.
     pub fn parse(
         node: &Node,
         words: impl Iterator<Item = &'a [u8]>,
@@ -70,7 +71,9 @@ impl<'a> Filter<'a> {
                 option => {
                     let (property, has) = condition(node, option, value, &mut words)?;
                     let kind = (std::mem::discriminant(&property), has);
-                    conditions.retain(|(old, has)| (std::mem::discriminant(old), *has) != kind);
+                    if has || !matches!(property, Property::Ids(_)) {
+                        conditions.retain(|(old, has)| (std::mem::discriminant(old), *has) != kind);
+                    }
                     conditions.push((property, has));
                 }
             }
