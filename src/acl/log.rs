@@ -61,8 +61,6 @@ pub type Entry = LogEntry;
 /// One or more denied requests of the same kind.
 #[derive(Clone, Debug)]
 pub struct LogEntry {
-    /// Number of the entry, counting from the start of the server. The log sets it.
-    pub id: u64,
     /// Number of requests.
     pub count: u64,
     /// What was denied.
@@ -73,8 +71,6 @@ pub struct LogEntry {
     pub object: Vec<u8>,
     /// Name of the user, or the name used for a failed login.
     pub username: Vec<u8>,
-    /// Time of the first request, Unix milliseconds.
-    pub created_ms: u64,
     /// Time of the last request, Unix milliseconds.
     pub time_ms: u64,
     /// Description of the client that made the last request, as in `CLIENT LIST`.
@@ -91,32 +87,52 @@ impl LogEntry {
     }
 }
 
+/// An entry, with what it keeps when later requests are merged into it.
+#[derive(Clone)]
+pub(crate) struct Numbered {
+    /// Number of the entry, counting from the start of the server.
+    pub id: u64,
+    /// Time of the first request, Unix milliseconds.
+    pub created_ms: u64,
+    pub entry: LogEntry,
+}
+
 /// Log entries, the latest first.
 #[derive(Default)]
 pub struct Log {
-    entries: VecDeque<LogEntry>,
+    entries: VecDeque<Numbered>,
     next_id: u64,
 }
 
 impl Log {
     /// Adds an entry, or merges it with a similar one. Removes the oldest if there are more than `max`.
     pub fn add(&mut self, mut entry: LogEntry, max: usize) {
-        let like = |old: &LogEntry| old.is_like(&entry);
-        if let Some(index) = self.entries.iter().take(SCANNED).position(like)
+        let like = |old: &Numbered| old.entry.is_like(&entry);
+        let (id, created_ms) = if let Some(index) = self.entries.iter().take(SCANNED).position(like)
             && let Some(old) = self.entries.remove(index)
         {
-            entry.count += old.count;
-            (entry.id, entry.created_ms) = (old.id, old.created_ms);
+            entry.count += old.entry.count;
+            (old.id, old.created_ms)
         } else {
-            entry.id = self.next_id;
             self.next_id += 1;
-        }
-        self.entries.push_front(entry);
+            (self.next_id - 1, entry.time_ms)
+        };
+        self.entries.push_front(Numbered {
+            id,
+            created_ms,
+            entry,
+        });
         self.entries.truncate(max);
     }
 
     /// Returns up to `count` of the latest entries.
     pub fn latest(&self, count: usize) -> Vec<LogEntry> {
+        let latest = self.entries.iter().take(count);
+        latest.map(|it| it.entry.clone()).collect()
+    }
+
+    /// Returns up to `count` of the latest entries, with their numbers.
+    pub(crate) fn latest_numbered(&self, count: usize) -> Vec<Numbered> {
         self.entries.iter().take(count).cloned().collect()
     }
 
@@ -132,8 +148,6 @@ mod tests {
 
     fn entry(object: &str, time_ms: u64) -> LogEntry {
         LogEntry {
-            id: 0,
-            created_ms: time_ms,
             count: 1,
             reason: Reason::Key,
             context: Context::TopLevel,

@@ -3,7 +3,10 @@
 use super::call::Control;
 use super::error::CommandResult;
 use super::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
-use crate::commands::report::{self, Topic, render};
+use crate::commands::report::{self, Section, Topic, render};
+
+/// Title of a section that is no [`Topic`], because other crates may match on all of those.
+const HOT_KEYS: &str = "Hotkeys";
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
@@ -33,23 +36,31 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
 }];
 
 fn info(call: &mut Control<'_, '_>) -> CommandResult {
-    let asked = |topic: &Topic| {
+    let asked = |title: &str, is_default: bool| {
         let mut names = call.request.iter().skip(1).peekable();
         if names.peek().is_none() {
-            return topic.is_default();
+            return is_default;
         }
-        names.any(|name| is_named(*topic, name))
+        names.any(|name| is_named(title, is_default, name))
     };
-    let topics = Topic::ALL.into_iter().filter(asked);
-    let sections: Vec<_> = topics
-        .map(|topic| report::gather(call.node, call.view(), topic))
-        .collect();
+    let mut sections = Vec::new();
+    for topic in Topic::ALL {
+        if asked(topic.title(), topic.is_default()) {
+            sections.push(report::gather(call.node, call.view(), topic));
+        }
+        if topic == Topic::Cpu && asked(HOT_KEYS, true) {
+            sections.push(Section {
+                title: HOT_KEYS,
+                fields: report::hot_keys(call.node),
+            });
+        }
+    }
     call.reply.verbatim("txt", render(&sections).as_bytes());
     Ok(())
 }
 
-/// Returns whether a word of the request selects a topic.
-fn is_named(topic: Topic, name: &[u8]) -> bool {
+/// Returns whether a word of the request selects a section.
+fn is_named(title: &str, is_default: bool, name: &[u8]) -> bool {
     let is = |word: &str| name.eq_ignore_ascii_case(word.as_bytes());
-    is(topic.title()) || is("all") || is("everything") || is("default") && topic.is_default()
+    is(title) || is("all") || is("everything") || is("default") && is_default
 }

@@ -250,13 +250,11 @@ fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context)
     let mut client = describe(session, request, now_ms);
     client.truncate(client.trim_end().len());
     LogEntry {
-        id: 0,
         count: 1,
         reason: Reason::Command,
         context,
         object: Vec::new(),
         username: name.unwrap_or_default(),
-        created_ms: now_ms,
         time_ms: now_ms,
         client,
     }

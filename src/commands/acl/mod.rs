@@ -103,10 +103,11 @@ fn log(call: &mut Control<'_, '_>) -> CommandResult {
         .acl
         .log
         .lock()
-        .latest(usize::try_from(count).unwrap_or(0));
+        .latest_numbered(usize::try_from(count).unwrap_or(0));
     call.reply.array(entries.len());
     let reply = &mut *call.reply;
-    for entry in entries {
+    for numbered in entries {
+        let entry = numbered.entry;
         reply.map(10);
         reply.bulk(b"count");
         reply.integer(entry.count as i64);
@@ -125,8 +126,8 @@ fn log(call: &mut Control<'_, '_>) -> CommandResult {
         reply.bulk(b"client-info");
         reply.bulk(entry.client.as_bytes());
         for (name, value) in [
-            ("entry-id", entry.id),
-            ("timestamp-created", entry.created_ms),
+            ("entry-id", numbered.id),
+            ("timestamp-created", numbered.created_ms),
             ("timestamp-last-updated", entry.time_ms),
         ] {
             reply.bulk(name.as_bytes());

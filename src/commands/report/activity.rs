@@ -120,7 +120,7 @@ fn later(node: &Node, totals: &Totals) -> Vec<Field> {
 }
 
 /// Returns whether `HOTKEYS` counts; nothing if it has no collection.
-pub(super) fn hot_keys(node: &Node) -> Vec<Field> {
+pub(crate) fn hot_keys(node: &Node) -> Vec<Field> {
     let is_active = node.hot_keys.latest().map(|it| Value::flag(it.is_active()));
     let field = is_active.map(|value| Field::new("hotkeys-tracking-active", value));
     field.into_iter().collect()

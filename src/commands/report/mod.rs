@@ -12,6 +12,7 @@ mod server;
 pub mod totals;
 mod value;
 
+pub(crate) use activity::hot_keys;
 pub use clients::Buffers;
 pub use memory::{MemoryFigures, excess, ratio};
 pub use server::mode;
@@ -37,8 +38,6 @@ pub enum Topic {
     Replication,
     /// Processor time.
     Cpu,
-    /// The state of `HOTKEYS`.
-    Hotkeys,
     /// Loaded modules.
     Modules,
     /// Counters of each command.
@@ -55,7 +54,7 @@ pub enum Topic {
 
 impl Topic {
     /// All topics in the order of `INFO`.
-    pub const ALL: [Topic; 14] = [
+    pub const ALL: [Topic; 13] = [
         Topic::Server,
         Topic::Clients,
         Topic::Memory,
@@ -63,7 +62,6 @@ impl Topic {
         Topic::Stats,
         Topic::Replication,
         Topic::Cpu,
-        Topic::Hotkeys,
         Topic::Modules,
         Topic::Commandstats,
         Topic::Errorstats,
@@ -82,7 +80,6 @@ impl Topic {
             Topic::Stats => "Stats",
             Topic::Replication => "Replication",
             Topic::Cpu => "CPU",
-            Topic::Hotkeys => "Hotkeys",
             Topic::Modules => "Modules",
             Topic::Commandstats => "Commandstats",
             Topic::Errorstats => "Errorstats",
@@ -108,7 +105,6 @@ pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
         Topic::Stats => activity::stats(node, data),
         Topic::Replication => server::replication(node),
         Topic::Cpu => process::cpu(),
-        Topic::Hotkeys => activity::hot_keys(node),
         // Modules are not supported.
         Topic::Modules => Vec::new(),
         Topic::Commandstats => commands::counters(node),
