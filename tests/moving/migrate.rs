@@ -1,5 +1,8 @@
 //! `MIGRATE` to a Redis.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
 use crate::churn::run;
 use crate::common::{Connection, Options, Program, Server, free_port};
 
@@ -59,6 +62,70 @@ pub fn moves_keys(source: &mut Connection) {
 fn keys_move_as_from_redis() {
     moves_keys(&mut Server::oracle().connect());
     moves_keys(&mut Server::subject().connect());
+}
+
+/// Moves a key to a target that runs a command on the source before it answers the first `RESTORE`. Returns the reply, and
+/// the names of the commands that the target got.
+fn move_during(source: &Server, line: &str) -> (String, Vec<&'static str>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    let (mut other, line) = (source.connect(), line.to_owned());
+    let target = std::thread::spawn(move || {
+        let (stream, _) = listener.accept().expect("a connection");
+        let mut names = Vec::new();
+        for word in BufReader::new(&stream).split(b'\n').map_while(Result::ok) {
+            let mut known = ["SELECT", "RESTORE", "DEL"].into_iter();
+            if let Some(name) = known.find(|it| it.as_bytes() == word.trim_ascii()) {
+                names.push(name);
+                if names == ["SELECT", "RESTORE"] {
+                    run(&mut other, &[&line]);
+                }
+                (&stream).write_all(b"+OK\r\n").expect("it is sent");
+            }
+        }
+        names
+    });
+    let mut client = source.connect();
+    run(&mut client, &["SET a 1"]);
+    let reply = client.run(&format!("MIGRATE 127.0.0.1 {port} a 0 60000"));
+    assert_eq!(client.run("EXISTS a").integer(), Some(0), "{reply:?}");
+    (reply.text(), target.join().expect("the target ends"))
+}
+
+#[test]
+fn a_key_that_changes_on_its_way_is_sent_again_and_never_taken_back() {
+    let source = Server::subject();
+    let (reply, names) = move_during(&source, "SET a 2");
+    assert_eq!(reply, "OK");
+    assert_eq!(names, ["SELECT", "RESTORE", "RESTORE"]);
+    let (reply, names) = move_during(&source, "DEL a");
+    assert_eq!(reply, "OK");
+    assert_eq!(names, ["SELECT", "RESTORE"]);
+}
+
+#[test]
+fn fields_keep_their_expiry_or_their_hash_stays() {
+    let (source, old) = (Server::subject(), Server::oracle());
+    let new = Server::start(Options::new(Program::Redis8));
+    let client = &mut source.connect();
+    run(
+        client,
+        &[
+            "HSET h a 1 b 2 c 3 d 4",
+            "HEXPIRE h 9000 FIELDS 2 a b",
+            "HEXPIRE h 8000 FIELDS 1 c",
+        ],
+    );
+    let times = |client: &mut Connection| -> Vec<Option<i64>> {
+        let reply = client.run("HPEXPIRETIME h FIELDS 4 a b c d");
+        reply.items().iter().map(|it| it.integer()).collect()
+    };
+    let to = |target: &Server| format!("MIGRATE 127.0.0.1 {} h 0 60000", target.port());
+    let before = times(client);
+    assert!(client.run(&to(&old)).is_error("ERR The target refuses"));
+    assert!(client.run(&to(&new)).is_ok());
+    assert_eq!(times(&mut new.connect()), before);
+    assert_eq!(client.run("EXISTS h").integer(), Some(0));
 }
 
 #[test]

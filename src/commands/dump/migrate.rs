@@ -1,10 +1,11 @@
 //! `MIGRATE`: moves keys to another server. No lock is held meanwhile: a key that changes on its way is sent again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
+use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion, frame};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -22,6 +23,8 @@ const TRIES: usize = 5;
 const LINE_BYTES_MAX: u64 = 1024;
 /// Number of bytes that have to be sent within the time limit.
 const STEP_BYTES: usize = 64 << 10;
+/// Number of fields of a hash that one command names.
+const FIELDS_AT_ONCE: usize = 1024;
 
 const NO_CONNECTION: CommandError =
     CommandError::line("IOERR error or timeout connecting to the client");
@@ -109,6 +112,9 @@ pub fn migrate(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     }))
 }
 
+/// Fields of a hash by the time at which they expire, in Unix milliseconds.
+type Expiring = BTreeMap<i64, Vec<Vec<u8>>>;
+
 struct Migration {
     node: Arc<Node>,
     /// Reads and deletes the keys, wherever they are in a cluster.
@@ -139,22 +145,19 @@ impl Migration {
         for tries in 0..TRIES {
             self.session.end_transaction();
             self.here(&[b"WATCH", key]).await?;
+            // These come first, so that a field which expires in between is not in the value.
+            let expiring = self.expiring_fields(key).await?;
             let dumped = self.here(&[b"DUMP", key]).await?;
             let left = self.here(&[b"PTTL", key]).await?;
-            let left_ms = left.trim_ascii().get(1..).and_then(parse_i64);
-            let value = dumped.splitn(2, |byte| *byte == b'\n').nth(1);
-            let value = value.and_then(|it| it.strip_suffix(b"\r\n"));
-            let (Some(value), Some(left_ms @ -1..)) = (value, left_ms) else {
-                // It was deleted after it was sent.
-                if tries > 0 {
-                    self.there(&[b"DEL", key]).await?;
-                }
-                return Ok(false);
+            let (Some(value), Some(left_ms @ -1..)) = (bulk(&dumped), integer(&left)) else {
+                // If it was sent, the target keeps it: another `MIGRATE` may have deleted it here, and that is the only copy.
+                return Ok(tries > 0);
             };
             let ttl = if left_ms < 0 { 0 } else { left_ms.max(1) }.to_string();
             let restore: [&[u8]; 5] = [b"RESTORE", key, ttl.as_bytes(), value, b"REPLACE"];
             let replaces = self.options.replaces || tries > 0;
             self.there(&restore[..4 + usize::from(replaces)]).await?;
+            self.send_expiry(key, &expiring).await?;
             if self.options.copies {
                 return Ok(true);
             }
@@ -169,6 +172,56 @@ impl Migration {
             key,
             "' keeps changing: it stays here, and the target has an earlier value",
         ))
+    }
+
+    /// Returns the fields of a hash that expire. `DUMP` has no room for their times.
+    async fn expiring_fields(&mut self, key: &[u8]) -> Result<Expiring, CommandError> {
+        let mut expiring = Expiring::new();
+        if self.here(&[b"TYPE", key]).await? != b"+hash\r\n" {
+            return Ok(expiring);
+        }
+        let listed = self.here(&[b"HKEYS", key]).await?;
+        let listed = frame::elements(&listed).unwrap_or_default();
+        let fields: Vec<&[u8]> = listed.into_iter().filter_map(bulk).collect();
+        for some in fields.chunks(FIELDS_AT_ONCE) {
+            let count = some.len().to_string();
+            let head: [&[u8]; 4] = [b"HPEXPIRETIME", key, b"FIELDS", count.as_bytes()];
+            let times = self.here(&[&head[..], some].concat()).await?;
+            for (field, time) in some.iter().zip(frame::elements(&times).unwrap_or_default()) {
+                if let Some(at @ 0..) = integer(time) {
+                    expiring.entry(at).or_default().push(field.to_vec());
+                }
+            }
+        }
+        Ok(expiring)
+    }
+
+    /// Has fields expire on the target.
+    async fn send_expiry(&mut self, key: &[u8], expiring: &Expiring) -> Result<(), CommandError> {
+        for (at, fields) in expiring {
+            for some in fields.chunks(FIELDS_AT_ONCE) {
+                let (at, count) = (at.to_string(), some.len().to_string());
+                let mut words: Vec<&[u8]> = vec![
+                    b"HPEXPIREAT",
+                    key,
+                    at.as_bytes(),
+                    b"FIELDS",
+                    count.as_bytes(),
+                ];
+                words.extend(some.iter().map(Vec::as_slice));
+                match self.there(&words).await {
+                    Err(_) if self.target.is_some() => {
+                        return Err(CommandError::quoting(
+                            "ERR The target refuses HPEXPIREAT: the hash '",
+                            key,
+                            "' stays here, and the fields of the target's copy don't expire",
+                        ));
+                    }
+                    sent => sent?,
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Executes a command on this server. Returns its encoded reply.
@@ -216,7 +269,18 @@ impl Migration {
     }
 }
 
-/// Sends a command whose reply is one line, and reads that.
+/// Returns the bytes of an encoded bulk string; `None` for a null.
+fn bulk(reply: &[u8]) -> Option<&[u8]> {
+    let rest = reply.splitn(2, |byte| *byte == b'\n').nth(1)?;
+    rest.strip_suffix(b"\r\n")
+}
+
+/// Returns the number on the only line of a reply.
+fn integer(line: &[u8]) -> Option<i64> {
+    line.trim_ascii().get(1..).and_then(parse_i64)
+}
+
+/// Sends a command whose reply is one line, or an array with at most a line for each word. Returns the first line.
 async fn exchange(
     target: &mut BufReader<TcpStream>,
     words: &[&[u8]],
@@ -228,9 +292,23 @@ async fn exchange(
         let written = timeout(limit, target.write_all(step)).await;
         written.ok().and_then(Result::ok).ok_or(NOT_WRITTEN)?;
     }
+    let line = read_line(target, limit).await?;
+    if line.starts_with(b"*") {
+        let count = integer(&line).filter(|count| *count <= words.len() as i64);
+        for _ in 0..count.ok_or(NOT_READ)? {
+            read_line(target, limit).await?;
+        }
+    }
+    Ok(line)
+}
+
+async fn read_line(
+    target: &mut BufReader<TcpStream>,
+    limit: Duration,
+) -> Result<Vec<u8>, CommandError> {
     let (mut line, mut reply) = (Vec::new(), target.take(LINE_BYTES_MAX));
     match timeout(limit, reply.read_until(b'\n', &mut line)).await {
-        Ok(Ok(_)) if line.ends_with(b"\r\n") && b"+-:".contains(&line[0]) => Ok(line),
+        Ok(Ok(_)) if line.ends_with(b"\r\n") && b"+-:*".contains(&line[0]) => Ok(line),
         _ => Err(NOT_READ),
     }
 }
