@@ -77,6 +77,7 @@ const KEYLESS: &[&str] = &[
     "COTERIE.NODE",
     "COTERIE.POLICY",
     "COTERIE.TOPOLOGY",
+    "COTERIE.WAITREPLICAS",
     "DBSIZE",
     "DEBUG",
     "DISCARD",

@@ -1,5 +1,7 @@
-//! `WAIT` and `WAITAOF`: wait until a connection's writes are on other nodes or on the disk.
+//! `WAIT` and `WAITAOF`: wait until a connection's writes are on other nodes or on the disk. `COTERIE.WAITREPLICAS`: until
+//! all writes are on Redis replicas.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::call::{Control, Deferred};
 use super::error::CommandError;
 use super::spanning::ask_others;
-use super::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler};
+use super::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
 use crate::node::Node;
@@ -59,7 +61,38 @@ pub static COMMANDS: &[CommandSpec] = &[
         },
         ..CommandSpec::NEW
     },
+    CommandSpec {
+        name: "coterie.waitreplicas",
+        arity: 3,
+        handler: Handler::Deferred(wait_for_redis_replicas),
+        flags: Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::NO_MULTI),
+        secrets: Secrets::None,
+        docs: Docs {
+            summary: "Waits until enough Redis replicas of this node have every write that the cluster has acknowledged.",
+            group: "server",
+            arguments: &[REPLICAS, TIMEOUT],
+            ..Docs::NEW
+        },
+        ..CommandSpec::NEW
+    },
 ];
+
+fn wait_for_redis_replicas(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let wanted = parse_i64(call.request.arg(1)).ok_or(CommandError::NotPositive)?;
+    let wanted = usize::try_from(wanted).map_err(|_| CommandError::NotPositive)?;
+    let deadline = deadline(call, 2)?;
+    let (node, resp) = (call.node.clone(), call.session.origin.resp);
+    Ok(Box::pin(async move {
+        let have = super::feed::wait(&node, wanted, deadline).await;
+        let mut out = Vec::new();
+        let mut reply = ReplyWriter::new(&mut out, resp);
+        match have {
+            Ok(have) => reply.integer(have as i64),
+            Err(error) => reply.error(error.to_line()),
+        }
+        out
+    }))
+}
 
 fn wait(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     // For Redis, a negative number is reached already.
@@ -171,7 +204,7 @@ fn deadline(call: &Control<'_, '_>, index: usize) -> Result<Option<Instant>, Com
 
 /// Waits for the other nodes of a cluster, or for the Redis replicas of a single server. Returns how many have the writes.
 async fn replicas(
-    node: &Node,
+    node: &Arc<Node>,
     offset: LogOffset,
     wanted: usize,
     deadline: Option<Instant>,
@@ -184,7 +217,7 @@ async fn replicas(
     tokio::select! {
         biased;
         have @ 1.. = nodes => have,
-        have = super::feed::wait(node, wanted, deadline) => have,
+        have = super::feed::wait(node, wanted, deadline) => have.unwrap_or(0),
     }
 }
 

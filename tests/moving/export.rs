@@ -24,7 +24,7 @@ fn start_in(folder: &Path, program: Program) -> Server {
 }
 
 /// Exports from a port, and compares a server that has loaded the file with the source. Returns the tool's report.
-pub fn load(port: u16, reader: &str, program: Program, source: &mut Connection) -> String {
+fn load(port: u16, reader: &str, program: Program, source: &mut Connection) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     // A change of leaders ends a copy.
     let mut outputs = (0..5).map(|_| export(port, reader, folder.path()));
@@ -34,6 +34,18 @@ pub fn load(port: u16, reader: &str, program: Program, source: &mut Connection) 
     let server = start_in(folder.path(), program);
     wait_until_equal(source, &mut server.connect(), reader != "7");
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Checks that the file is written, and that the tool warns and fails, when a node with merged databases is away.
+pub fn tells_of_a_node_that_is_away(port: u16, source: &mut Connection) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut outputs = (0..5).map(|_| export(port, "8", folder.path()));
+    let output = outputs.find(|_| folder.path().join("dump.rdb").exists());
+    let output = output.expect("one is whole");
+    let warns = String::from_utf8_lossy(&output.stderr).contains("is away");
+    assert!(warns && !output.status.success(), "{output:?}");
+    let server = start_in(folder.path(), Program::Redis8);
+    wait_until_equal(source, &mut server.connect(), true);
 }
 
 #[test]

@@ -212,6 +212,76 @@ fn a_replica_that_does_not_read_is_dropped() {
 }
 
 #[test]
+fn a_replica_that_acknowledges_nothing_is_not_counted_and_is_dropped() {
+    let master = master();
+    let client = &mut master.connect();
+    let _listener = listen(&master);
+    let mut silent = master.connect();
+    assert!(silent.run("PSYNC ? -1").text().starts_with("FULLRESYNC"));
+    run(client, &["SET a 1"]);
+    for line in ["WAIT 1 100", "COTERIE.WAITREPLICAS 1 100"] {
+        assert_eq!(client.run(line).integer(), Some(0), "{line}");
+    }
+    assert_eq!(info(client, "connected_slaves"), "2");
+    run(client, &["CONFIG SET repl-timeout 1"]);
+    // After `SYNC` no acknowledgements are due.
+    wait_until("one is dropped", || info(client, "connected_slaves") == "1");
+}
+
+#[test]
+fn the_stream_goes_on_while_clients_are_paused() {
+    let master = master();
+    let client = &mut master.connect();
+    let mut listener = listen(&master);
+    run(
+        client,
+        &[
+            "CONFIG SET repl-ping-replica-period 1",
+            "CLIENT PAUSE 9000000 ALL",
+        ],
+    );
+    listener.send(b"REPLCONF ACK 0\r\n").expect("it is sent");
+    for _ in 0..3 {
+        assert_eq!(listener.read().items()[0].text(), "PING");
+    }
+}
+
+/// Writes to two databases. Returns the command that counts the acknowledged keys of each, and their number.
+fn write_keys(writer: &mut Connection, prefix: &str) -> [(String, i64); 2] {
+    [0, 1].map(|database| {
+        run(writer, &[&format!("SELECT {database}")]);
+        let keys: Vec<String> = (0..100).map(|it| format!("{prefix}:{it}")).collect();
+        let writes: Vec<_> = keys.iter().map(|key| vec!["SET", key, "1"]).collect();
+        let replies = writer.pipeline(&writes);
+        let written = keys.iter().zip(replies).filter(|(_, reply)| reply.is_ok());
+        let written: Vec<&str> = written.map(|(key, _)| key.as_str()).collect();
+        (
+            format!("EXISTS none {}", written.join(" ")),
+            written.len() as i64,
+        )
+    })
+}
+
+/// Checks that the replica has all acknowledged writes as soon as the barrier has answered.
+fn check_barrier(replica: &mut Replica, master: &mut Connection, writer: &mut Connection) {
+    let is_checked = |round| {
+        replica.wait_until_up();
+        let id = info(&mut replica.client, "master_replid");
+        let written = write_keys(writer, &format!("cut{round}"));
+        assert_eq!(master.run("COTERIE.WAITREPLICAS 1 0").integer(), Some(1));
+        let counts = [0, 1].map(|database| {
+            replica.client.run(&format!("SELECT {database}"));
+            replica.client.run(&written[database].0).integer()
+        });
+        // With another leader the replica begins anew, and has nothing for a while.
+        let is_same = info(master, "master_replid") == id;
+        assert!(!is_same || counts == written.map(|(_, count)| Some(count)));
+        is_same
+    };
+    assert!((0..30).any(is_checked), "no stream has lasted");
+}
+
+#[test]
 fn only_administrators_may_become_replicas() {
     let master = master();
     let client = &mut master.connect();
@@ -270,9 +340,13 @@ fn a_replica_follows_a_cluster_that_loses_a_node() {
         assert!((0..30).any(is_streamed), "no stream has lasted");
     }
     assert_eq!(client.run("WAIT 2 0").integer(), Some(2));
+    let writer = &mut cluster.client(2);
+    churn.during(|| check_barrier(&mut replica, client, writer));
     cluster.kill(2);
     churn.write(2);
     replica.wait_until_like(client);
-    crate::export::load(cluster.address(1).port(), "8", Program::Redis8, client);
+    let unproven = client.run("COTERIE.WAITREPLICAS 1 0");
+    assert!(unproven.is_error("ERR A node with"), "{unproven:?}");
+    crate::export::tells_of_a_node_that_is_away(cluster.address(1).port(), client);
     crate::migrate::moves_keys(client);
 }

@@ -40,6 +40,7 @@ impl Pieces<'_> {
                     replica = link.replica.client.address,
                     keys = tally.keys,
                     fields_without_their_expiry = tally.dropped_expiries,
+                    partitions_with_a_replica_away = tally.unheard,
                     "made a copy in the format of Redis"
                 );
                 end

@@ -13,6 +13,7 @@ use crate::commands::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::feed::source::{self, Answer, Ask};
+use crate::store::rdb::export::Tally;
 
 /// The command between nodes. Its argument is the number of a feed with an [`Ask`], and its reply an [`Answer`] or a reason.
 pub const FEED: &str = "coterie.feed";
@@ -71,16 +72,35 @@ pub async fn ask(
 
 /// Has every node that leads partitions begin to collect changes, and adds it to `leaders`.
 pub async fn open(node: &Arc<Node>, feed: u64, leaders: &mut Vec<Leader>) -> Result<(), FeedError> {
+    ask_all(node, feed, Ask::Open, leaders).await.map(drop)
+}
+
+/// Has all leaders vouch for their next cut. Returns for how many partitions a replica is away that may have more writes.
+pub async fn vouch(node: &Arc<Node>, feed: u64) -> Result<u64, FeedError> {
+    let mut leaders = Vec::new();
+    let tally = ask_all(node, feed, Ask::Vouch, &mut leaders).await?;
+    Ok(tally.unheard)
+}
+
+/// Asks all nodes, and adds those to `leaders` that answer for partitions. Fails unless each partition has exactly one.
+async fn ask_all(
+    node: &Arc<Node>,
+    feed: u64,
+    asked: Ask,
+    leaders: &mut Vec<Leader>,
+) -> Result<Tally, FeedError> {
     let peers = node.replication().map(|it| it.peers.all().to_vec());
     let others = peers.into_iter().flatten().skip(1);
     let mut nodes = vec![None];
     nodes.extend(others.filter(|peer| peer.is_connected()).map(Some));
     let (mut led, mut failure) = (Vec::new(), FeedError::Leaderless);
+    let mut tally = Tally::default();
     for leader in nodes {
-        match ask(node, &leader, feed, Ask::Open).await {
+        match ask(node, &leader, feed, asked).await {
             Ok(answer) if answer.led.is_empty() => {}
             Ok(answer) => {
                 led.extend(answer.led);
+                tally.add(answer.tally);
                 leaders.push(leader);
             }
             // That matters only if it leads.
@@ -89,7 +109,7 @@ pub async fn open(node: &Arc<Node>, feed: u64, leaders: &mut Vec<Leader>) -> Res
     }
     led.sort_unstable();
     let all = node.engine.store().ids().map(|id| id.0);
-    all.eq(led).then_some(()).ok_or(failure)
+    all.eq(led).then_some(tally).ok_or(failure)
 }
 
 /// Sends a request to all leaders whose answers do not matter: a source that nobody asks ends by itself.

@@ -94,6 +94,7 @@ impl Link {
     }
 
     async fn resume(&self) -> Result<(), FeedError> {
+        self.replica.is_owing.store(true, Relaxed);
         match self.wanted.takes_id {
             true => self.send(format!("+CONTINUE {}\r\n", self.feed.id)).await?,
             false => self.send("+CONTINUE\r\n").await?,
@@ -132,6 +133,9 @@ impl Link {
         if self.wanted.is_copy_only {
             return Ok(());
         }
+        // Replicas from before `PSYNC` acknowledge nothing.
+        let is_owing = is_told || self.wanted.takes_mark;
+        self.replica.is_owing.store(is_owing, Relaxed);
         // A replica looks for the mark only at the end of what it has read, so nothing may follow until it has seen it.
         let mut acknowledged = self.node.feeds.acknowledged.subscribe();
         while self.wanted.takes_mark && self.replica.offset().is_none() {

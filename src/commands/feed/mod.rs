@@ -1,5 +1,6 @@
 //! A node as the master of Redis replicas: `PSYNC`, `SYNC` and `REPLCONF`. See `docs/internals/feeds.md`.
 
+mod barrier;
 mod copy;
 mod leaders;
 mod link;
@@ -8,19 +9,19 @@ pub(super) mod report;
 mod table;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use coterie_protocol::text::parse_i64;
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::mpsc;
 
 use super::session::ReplyMode;
 use super::{CommandError, CommandResult, Control};
-use crate::node::Node;
-use crate::node::feed::{Replica, Wish};
+use crate::node::feed::Replica;
 use crate::store::rdb::export::Format;
 use link::Wanted;
 
+pub(super) use barrier::wait;
 pub use table::COMMANDS;
 
 /// Longest address that a replica may announce, in bytes.
@@ -56,6 +57,11 @@ pub struct Handshake {
 }
 
 impl Handshake {
+    /// Returns whether the connection is a replica that has to be heard from.
+    pub(crate) fn is_owing(&self) -> bool {
+        (self.replica.as_ref()).is_some_and(|it| it.is_owing.load(Relaxed))
+    }
+
     /// Takes in an option of `REPLCONF`.
     fn set(&mut self, name: &[u8], value: &[u8]) -> CommandResult {
         let is = |word: &[u8]| value.eq_ignore_ascii_case(word);
@@ -186,40 +192,4 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     handshake.replica = Some(replica);
     call.session.reply_mode = ReplyMode::Off;
     Ok(())
-}
-
-/// Waits until enough replicas have all writes so far, or until a deadline. Returns how many have them.
-pub(super) async fn wait(node: &Node, wanted: usize, deadline: Option<Instant>) -> usize {
-    let mut changed = node.feeds.acknowledged.subscribe();
-    let mut have = 0;
-    let waiting = async {
-        let mut asked = None;
-        loop {
-            let Some(feed) = node.feeds.current() else {
-                have = 0;
-                if wanted == 0 || changed.changed().await.is_err() {
-                    return;
-                }
-                continue;
-            };
-            if asked.is_none_or(|(number, _)| number != feed.number) {
-                let (answer, answered) = oneshot::channel();
-                // A feed that ends drops its wishes.
-                let _ = feed.wishes.send(Wish::Acknowledgements(answer)).await;
-                asked = Some((feed.number, answered.await.unwrap_or(u64::MAX)));
-            }
-            let offset = asked.map(|(_, offset)| offset);
-            have = (feed.replicas().iter())
-                .filter(|it| it.offset() >= offset)
-                .count();
-            if have >= wanted || changed.changed().await.is_err() {
-                return;
-            }
-        }
-    };
-    match deadline {
-        Some(deadline) => drop(timeout_at(deadline, waiting).await),
-        None => waiting.await,
-    }
-    have
 }

@@ -35,6 +35,8 @@ pub struct Replica {
     pub follows: bool,
     /// Whether it has its copy.
     pub is_online: AtomicBool,
+    /// Whether it has to be heard from: it has been sent its copy, and is of a kind that acknowledges.
+    pub is_owing: AtomicBool,
     /// Offset up to which it has been handed the stream.
     position: AtomicU64,
     /// The offset that it has applied, and when it said so in Unix milliseconds; `None` before it first does.
@@ -55,6 +57,7 @@ impl Replica {
             format,
             follows,
             is_online: AtomicBool::new(false),
+            is_owing: AtomicBool::new(false),
             position: AtomicU64::new(NOWHERE),
             acknowledged: Mutex::new(None),
         }

@@ -52,11 +52,13 @@ pub enum Ask {
     Keys(u64),
     EndCopy(u64),
     Close,
+    /// Makes sure that the next cut has all writes that any node has acknowledged so far.
+    Vouch,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Answer {
-    /// Numbers of the partitions that the node answers for, after [`Ask::Open`].
+    /// Numbers of the partitions that the node answers for, after [`Ask::Open`] and [`Ask::Vouch`].
     pub led: Vec<u16>,
     pub bytes: Vec<u8>,
     pub has_more: bool,
@@ -79,6 +81,8 @@ struct Walk {
     snapshot: Arc<Snapshot>,
     /// Number of the partitions that are done.
     done: AtomicUsize,
+    /// See [`Tally::unheard`].
+    unheard: u64,
 }
 
 impl Drop for Walk {
@@ -117,6 +121,7 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
     match ask {
         Ask::Open => return open(node, feed).await,
         Ask::Cut(copy) => return source()?.cut(&node, copy).await,
+        Ask::Vouch => return source()?.vouch(&node).await,
         Ask::Changes => return Ok(source()?.next_changes()),
         Ask::Keys(copy) => {
             let source = source()?;
@@ -202,6 +207,25 @@ impl Source {
         self.led.iter().map(|(id, _)| store.lock(*id)).collect()
     }
 
+    /// Merges the writes that other replicas have taken, and has a majority confirm that no other node leads meanwhile.
+    async fn vouch(&self, node: &Node) -> Result<Answer, SourceError> {
+        let ids: Vec<PartitionId> = self.led.iter().map(|(id, _)| *id).collect();
+        let mut answer = Answer {
+            led: ids.iter().map(|id| id.0).collect(),
+            ..Answer::default()
+        };
+        if let Some(replication) = clustered(node) {
+            let mut vouched = replication.vouch(&ids).await;
+            if vouched.sure != ids {
+                return Err(SourceError::Uncommitted);
+            }
+            vouched.unheard.sort_unstable();
+            vouched.unheard.dedup();
+            answer.tally.unheard = vouched.unheard.len() as u64;
+        }
+        Ok(answer)
+    }
+
     async fn cut(
         self: Arc<Self>,
         node: &Arc<Node>,
@@ -209,8 +233,9 @@ impl Source {
     ) -> Result<Answer, SourceError> {
         let cut = match copy {
             Some(copy) => {
+                let unheard = self.vouch(node).await?.tally.unheard;
                 let (source, node) = (self.clone(), node.clone());
-                spawn_blocking(move || source.begin_copy(&node, copy)).await??
+                spawn_blocking(move || source.begin_copy(&node, copy, unheard)).await??
             }
             None => self.outlet.cut()?,
         };
@@ -237,7 +262,7 @@ impl Source {
     }
 
     /// Cuts the changes and begins a copy at one moment. Blocks.
-    fn begin_copy(&self, node: &Node, copy: CopyPlan) -> Result<Cut, Broken> {
+    fn begin_copy(&self, node: &Node, copy: CopyPlan, unheard: u64) -> Result<Cut, Broken> {
         let moment = node.moment(&node.config.load());
         let style = Style {
             format: copy.format,
@@ -255,7 +280,11 @@ impl Source {
         }
         drop(guards);
         let done = AtomicUsize::new(0);
-        let walk = Arc::new(Walk { snapshot, done });
+        let walk = Arc::new(Walk {
+            snapshot,
+            done,
+            unheard,
+        });
         self.walks.lock().insert(copy.number, walk);
         Ok(cut)
     }
@@ -287,11 +316,15 @@ impl Source {
             drop(partition);
             std::thread::yield_now();
         }
-        let (bytes, tally) = walk.snapshot.take()?;
+        let (bytes, mut tally) = walk.snapshot.take()?;
+        let has_more = next().is_some();
+        if !has_more {
+            tally.unheard = walk.unheard;
+        }
         Ok(Answer {
             bytes,
             tally,
-            has_more: next().is_some(),
+            has_more,
             ..Answer::default()
         })
     }

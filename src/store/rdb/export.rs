@@ -38,6 +38,8 @@ pub struct Tally {
     pub keys: u64,
     /// Number of fields whose expiry the format has no room for.
     pub dropped_expiries: u64,
+    /// Number of partitions with merged databases of which a replica was away. It may be the only one with a write.
+    pub unheard: u64,
 }
 
 impl Tally {
@@ -45,18 +47,19 @@ impl Tally {
     pub fn add(&mut self, other: Tally) {
         self.keys += other.keys;
         self.dropped_expiries += other.dropped_expiries;
+        self.unheard += other.unheard;
     }
 
     /// Reads the tally from the last bytes of a file; `None` if it has none.
     pub fn read(end: &[u8]) -> Option<Tally> {
         let rest = &end[memchr::memmem::rfind(end, TALLY.as_bytes())? + TALLY.len()..];
         let (&length, rest) = rest.split_first()?;
-        let (keys, dropped) = str::from_utf8(rest.get(..length.into())?)
-            .ok()?
-            .split_once(' ')?;
+        let text = str::from_utf8(rest.get(..length.into())?).ok()?;
+        let mut counts = text.split(' ').map(|count| count.parse::<u64>().ok());
         Some(Tally {
-            keys: keys.parse().ok()?,
-            dropped_expiries: dropped.parse().ok()?,
+            keys: counts.next()??,
+            dropped_expiries: counts.next()??,
+            unheard: counts.next()??,
         })
     }
 }
@@ -191,7 +194,10 @@ impl Envelope {
     /// Returns the last bytes of the file, and its tally.
     pub fn end(mut self) -> (Vec<u8>, Tally) {
         let (mut out, tally) = (Vec::new(), self.tally);
-        let text = format!("{} {}", tally.keys, tally.dropped_expiries);
+        let text = format!(
+            "{} {} {}",
+            tally.keys, tally.dropped_expiries, tally.unheard
+        );
         put_note(TALLY, &text, &mut out);
         out.push(END);
         self.checksum.update(&out);

@@ -11,6 +11,7 @@ use coterie::report::human_bytes;
 use coterie::store::ExportTally;
 
 use crate::client::{Client, ClientError, Target};
+use crate::output::exit_code;
 
 /// Time limit for each read. A node may take long over a large key.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -80,7 +81,13 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
             tally.dropped_expiries
         )?;
     }
-    Ok(ExitCode::SUCCESS)
+    if tally.unheard > 0 {
+        eprintln!(
+            "A replica of {} partitions is away. Databases that stay available lack the writes that only it has.",
+            tally.unheard
+        );
+    }
+    Ok(exit_code(tally.unheard == 0))
 }
 
 /// Writes the file under another name, and renames it. Returns its size and its tally.
