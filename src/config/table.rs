@@ -325,7 +325,7 @@ parameters! {
         /// Use TLS towards the server that is followed. Its certificate must be from an authority of tls-ca-cert-file;
         /// that of tls-cert-file is shown to it, if there is one.
         tls_replication: bool = "no", Kind::Bool, Live;
-        /// Seconds of silence after which the connection to the server that is followed is opened anew.
+        /// Seconds of silence after which the connection to a followed server, or to a replica of Redis, is closed.
         repl_timeout: u32 = "60", integer(1, i32::MAX as i64), Live;
     }
     "Memory" {
