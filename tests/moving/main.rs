@@ -9,6 +9,7 @@ mod export;
 mod file_reader;
 mod first_start;
 mod follow;
+mod guide;
 mod import;
 mod migrate;
 mod replicas;
