@@ -86,6 +86,7 @@ pub use conclude::{conclude, conclude_commits};
 pub use delay::Delay;
 pub use error::{CommandError, CommandResult};
 pub use execute::{Batch, Outcome, execute, execute_prepared};
+pub(crate) use feed::wait_before_stop;
 pub use functions::{
     hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
 };

@@ -237,7 +237,7 @@ parameters! {
         /// A checkpoint starts when the last one is this many seconds old and there were writes since; 0 starts none
         /// for that reason.
         checkpoint_interval: u32 = "0", natural(), Live;
-        /// Seconds that a shutdown waits for writes under way and for replicas.
+        /// Seconds that a shutdown waits until replicas of Redis have all writes.
         shutdown_timeout: u32 = "10", natural(), Live;
     }
     "Cluster" {

@@ -174,6 +174,7 @@ impl Running {
             .map(|phase| *phase);
         tracing::info!("stopping");
         commands::give_notice_of_stop(&self.node).await;
+        commands::wait_before_stop(&self.node).await;
         self.background.shutdown().await;
         self.server.stop().await;
         if let Some(http) = self.http.take() {

@@ -350,3 +350,16 @@ fn a_replica_follows_a_cluster_that_loses_a_node() {
     crate::export::tells_of_a_node_that_is_away(cluster.address(1).port(), client);
     crate::migrate::moves_keys(client);
 }
+
+#[test]
+fn a_node_that_stops_hands_its_last_writes_to_its_replica() {
+    let mut master = master();
+    let mut replica = Replica::of(Program::Oracle, master.port());
+    replica.wait_until_up();
+    let mut client = master.connect();
+    run(&mut client, &["CONFIG SET shutdown-timeout 80"]);
+    let last = format!("{}SHUTDOWN\r\n", "INCR last\r\n".repeat(1000));
+    client.send(last.as_bytes()).expect("it is sent");
+    assert!(master.wait_exit().success());
+    assert_eq!(replica.client.run("GET last").text(), "1000");
+}

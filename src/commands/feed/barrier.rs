@@ -10,9 +10,27 @@ use super::leaders;
 use crate::commands::CommandError;
 use crate::node::Node;
 use crate::node::feed::{Feed, Wish};
+use crate::node::pause::PauseMode;
 
 /// Pause before leaders are asked again that could not vouch for their partitions.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Waits before a stop until the replicas have all writes, for at most `shutdown-timeout`.
+pub async fn wait_before_stop(node: &Arc<Node>) {
+    let wanted = node.feeds.followers().len();
+    if wanted == 0 || node.failure().is_some() {
+        return;
+    }
+    // A member of a cluster must not hold up the writes of other nodes' clients.
+    if node.others().is_none() {
+        node.pause.start(u64::MAX, PauseMode::Writes, node.now_ms());
+    }
+    let limit = Duration::from_secs(node.config.load().shutdown_timeout.into());
+    let have = wait(node, wanted, Some(Instant::now() + limit)).await;
+    if !have.is_ok_and(|have| have >= wanted) {
+        tracing::warn!("a replica has not confirmed the last writes within shutdown-timeout");
+    }
+}
 
 /// Waits until enough replicas have all writes so far, or until a deadline. Returns how many have them.
 pub async fn wait(

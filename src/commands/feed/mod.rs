@@ -22,6 +22,7 @@ use crate::store::rdb::export::Format;
 use link::Wanted;
 
 pub(super) use barrier::wait;
+pub(crate) use barrier::wait_before_stop;
 pub use table::COMMANDS;
 
 /// Longest address that a replica may announce, in bytes.

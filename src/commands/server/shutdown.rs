@@ -19,8 +19,8 @@ enum Order {
     Abort,
 }
 
-/// Stops the server and closes every connection without a reply. `NOW` has no effect, since there are no replicas to
-/// wait for.
+/// Stops the server and closes every connection without a reply. `NOW` has no effect: `shutdown-timeout` alone
+/// decides how long replicas are waited for.
 pub(super) fn shutdown(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let order = parse(call.request)?;
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
