@@ -62,7 +62,7 @@ pub struct Progress {
 pub struct LinkProgress {
     /// The master.
     pub address: Address,
-    /// What the link does.
+    /// The state of the link.
     pub state: LinkState,
     /// Size of the copy, if the master has announced it.
     pub copy_bytes: Option<u64>,
@@ -84,7 +84,7 @@ pub struct LinkProgress {
     pub lineage: Vec<String>,
 }
 
-/// What a link does.
+/// The state of a link.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub enum LinkState {
     /// It has no connection.

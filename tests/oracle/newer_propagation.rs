@@ -1,4 +1,4 @@
-//! What Redis 8 and Valkey write into append-only files, and so send to replicas, makes the same data here.
+//! The commands that Redis 8 and Valkey log, and so send to replicas, make the same data here.
 
 use std::fs;
 

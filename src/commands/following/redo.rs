@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-/// What a reply says about its command (I3).
+/// The outcome of a command, as its reply tells it (I3).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     /// It has taken effect.

@@ -19,7 +19,7 @@ pub(super) enum Trouble {
     Halted,
 }
 
-/// What the runner wants of its links.
+/// The runner's order to its links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wish {
     /// They go on.

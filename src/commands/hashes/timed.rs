@@ -36,7 +36,7 @@ const SETTING: Grammar = Grammar {
     has_conditions: true,
 };
 
-/// What becomes of the expiry of the named fields.
+/// A change to the expiry of the named fields.
 #[derive(Clone, Copy)]
 enum Expiry {
     Keep,
