@@ -131,7 +131,6 @@ fn libraries_reach_nodes_that_were_away() {
 #[test]
 fn both_sides_of_a_cut_come_to_the_same_libraries() {
     let cluster = Cluster::start(Setup::new(3, Link::Network));
-    cluster.wait_until_three_vote();
     let load = |node: usize| {
         let code =
             format!("#!lua name=same\nredis.register_function('f', function() return {node} end)");

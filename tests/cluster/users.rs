@@ -145,7 +145,6 @@ fn concurrent_changes_of_one_user_all_take_effect() {
 #[test]
 fn nodes_that_were_away_catch_up_and_a_minority_changes_nothing() {
     let mut cluster = Cluster::start(setup(3));
-    cluster.wait_until_three_vote();
     change(&cluster, 0, "ACL SETUSER old on >word");
     cluster.kill(2);
     change(&cluster, 0, "ACL DELUSER old");
@@ -174,7 +173,6 @@ fn nodes_that_were_away_catch_up_and_a_minority_changes_nothing() {
 fn a_leader_without_its_majority_leaves_nothing_for_later() {
     // The first node founds the consensus, and leads it.
     let mut cluster = Cluster::start(setup(3));
-    cluster.wait_until_three_vote();
     (1..3).for_each(|node| cluster.kill(node));
     let refused = cluster.client(0).run("ACL SETUSER ghost on >word");
     assert!(refused.is_error("CLUSTERDOWN No majority"), "{refused}");

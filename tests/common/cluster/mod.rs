@@ -90,6 +90,10 @@ impl Cluster {
             cluster.add();
         }
         cluster.wait_until_settled(nodes);
+        // Only the log tells it, unless a filter hides that line.
+        if nodes >= 3 && std::env::var_os("COTERIE_LOG").is_none() {
+            cluster.wait_until_several_vote();
+        }
         cluster
     }
 

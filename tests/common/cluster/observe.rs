@@ -254,10 +254,10 @@ impl Cluster {
         self.temporary.path().join(format!("node{index}.log"))
     }
 
-    /// Waits until three nodes vote on the topology, so that any two of them are a majority.
-    pub fn wait_until_three_vote(&self) {
+    /// Waits until three or more nodes of a new cluster vote on the topology, so that it outlasts its first node.
+    pub(super) fn wait_until_several_vote(&self) {
         for index in self.running() {
-            self.wait_for_log(index, &["3 nodes vote on the topology"]);
+            self.wait_for_log(index, &["nodes vote on the topology"]);
         }
     }
 

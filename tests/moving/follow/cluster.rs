@@ -43,7 +43,6 @@ fn three_nodes_follow_a_redis_and_outlast_the_node_that_runs_the_link() {
     assert_eq!(other.run("GET count").text(), acknowledged);
     assert_same(&mut [&mut from], &mut other);
 
-    cluster.wait_until_three_vote();
     cluster.kill(0);
     let load = Load::on(&source);
     wait_for(&mut other, "master_last_error", "REPLICAOF at another node");
