@@ -23,6 +23,7 @@ mod error;
 mod execute;
 mod expiry;
 mod feed;
+mod flush;
 pub(crate) mod following;
 mod functions;
 mod geo;

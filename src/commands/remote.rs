@@ -367,6 +367,7 @@ fn session_of(node: &Node, client: Arc<Client>, head: &ExecuteHead) -> Session {
     if !head.partitions.is_empty() {
         let count = node.engine.store().layout().count();
         session.request.partitions = Some(spanning::from_bits(&head.partitions, count).into());
+        session.request.spared = spanning::spared_from_bits(&head.partitions, count);
     }
     session
 }

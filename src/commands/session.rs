@@ -17,6 +17,7 @@ pub use crate::node::origin::{Consistency, Origin};
 use crate::node::outstanding::Outstanding;
 use crate::node::pubsub::{Subscriptions, Topic};
 use crate::node::tracking::Tracked;
+use crate::store::Databases;
 use crate::wal::LogOffset;
 
 /// Whether replies are sent (`CLIENT REPLY`).
@@ -92,6 +93,8 @@ pub struct RequestState {
     pub is_relayed: bool,
     /// Partitions that an iteration over all keys is limited to, because other nodes cover the rest.
     pub partitions: Option<Arc<[PartitionId]>>,
+    /// Databases that a `FLUSHALL` leaves alone, because other nodes clear them.
+    pub spared: Databases,
     /// Messages that `EXEC` publishes once another node has executed the rest of the transaction; `None` otherwise.
     pub messages: Option<Vec<Message>>,
     /// Whether the command itself has decided which of its replies are withheld.

@@ -8,31 +8,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{
-    DatabaseId, Epoch, OwnedRequest, PartitionId, ReplyWriter, Request, RespVersion, frame,
+    Epoch, OwnedRequest, PartitionId, ReplyWriter, Request, RespVersion, frame,
 };
 use tokio::task::JoinSet;
 
 use super::acl;
 use super::call::Deferred;
 use super::conclude::WRITE_UNKNOWN;
-use super::error::{CommandError, CommandResult};
-use super::leading::await_commit;
+use super::error::CommandError;
+use super::flush::{self, Pass};
 use super::perform::perform;
-use super::routing::{MOVING, Router, may_execute};
 use super::spec::{CommandSpec, Flags, Parts};
 use super::time_limit::{answer_within, request_bytes, time_limit};
-use super::whole_partitions::WholePartitions;
+use super::whole_partitions::{WholePartitions, needs_leader};
 use crate::cluster::replication::{Operation, Peer, Replication, wire};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::{CallError, Service};
 use crate::commands::session::{Origin, Session};
-use crate::engine::Scope;
 use crate::node::Node;
 use crate::node::cluster_view::own_share;
-use crate::node::outstanding::Outstanding;
-use crate::store::effect::Effect;
-use crate::store::{Databases, Half};
-use crate::wal::NoRoom;
+use crate::store::Databases;
 
 /// Maximum number of attempts to execute a part whose node has failed: its partitions may have no leader for a while.
 const TRIES: usize = 30;
@@ -144,25 +139,10 @@ pub fn parts(
     spec: &CommandSpec,
     request: Request<'_>,
 ) -> Result<Deferred, CommandError> {
-    let (node, origin) = (node.clone(), session.origin.clone());
     if let Parts::Cleared { everything } = spec.parts {
-        check_flush(request)?;
-        let asked = asked_for(&node, session);
-        let request = OwnedRequest::from(request);
-        let here = session.request.partitions.clone();
-        return match here.filter(|_| !session.request.is_relayed) {
-            Some(partitions) => Ok(Box::pin(async move {
-                flush(&node, &origin, &partitions, everything).await
-            })),
-            None => Ok(Box::pin(async move {
-                let replies = everywhere(&node, &origin, asked, request, true).await;
-                match doubt(&replies, origin.resp) {
-                    Some(doubt) => doubt,
-                    None => combine(&replies, origin.resp, |reply, _| reply.ok()),
-                }
-            })),
-        };
+        return flush::begin(node, session, request, everything);
     }
+    let (node, origin) = (node.clone(), session.origin.clone());
     // `step` is the number of arguments for each key, the key included.
     let step = spec.keys.step();
     if !(request.len() - 1).is_multiple_of(step) {
@@ -231,7 +211,7 @@ fn put_in_order(parts: &[(Vec<usize>, Vec<u8>)], resp: RespVersion) -> Vec<u8> {
 }
 
 /// Returns the error for a write that only some of the nodes have executed, or may have. `None` if all have, or none.
-fn doubt(replies: &[Vec<u8>], resp: RespVersion) -> Option<Vec<u8>> {
+pub(super) fn doubt(replies: &[Vec<u8>], resp: RespVersion) -> Option<Vec<u8>> {
     let is_error = |reply: &&Vec<u8>| reply.starts_with(b"-");
     let failed = replies.iter().filter(is_error).count();
     let unknown = replies.iter().any(|reply| reply.starts_with(b"-NOQUORUM"));
@@ -262,14 +242,14 @@ pub fn combine(
     out
 }
 
-/// Executes a request on nodes that together hold its partitions, on each for its share. Returns their replies. What writes is
-/// not sent again if a node does not reply: clients may have written since.
+/// Executes a request on nodes that together hold its partitions, on each for its share. Returns their replies. The `pass`
+/// of a flush is not sent again if a node does not reply: clients may have written since.
 pub async fn everywhere(
     node: &Arc<Node>,
     origin: &Origin,
     asked: Option<Arc<[PartitionId]>>,
     request: OwnedRequest,
-    writes: bool,
+    pass: Option<Arc<Pass>>,
 ) -> Vec<Vec<u8>> {
     let Some(replication) = node.replication() else {
         return Vec::new();
@@ -278,7 +258,7 @@ pub async fn everywhere(
     let mut left: Vec<PartitionId> = asked.map_or_else(all, |asked| asked.to_vec());
     let mut replies = Vec::new();
     for _ in 0..TRIES {
-        let Some(shares) = share_out(node, replication, origin, &left) else {
+        let Some(shares) = share_out(node, replication, origin, pass.clone(), &left) else {
             tokio::time::sleep(RETRY_AFTER).await;
             continue;
         };
@@ -288,6 +268,7 @@ pub async fn everywhere(
                 node.clone(),
                 origin.clone(),
                 request.clone(),
+                pass.clone(),
                 peer,
                 partitions,
             ));
@@ -296,7 +277,7 @@ pub async fn everywhere(
         for (partitions, reply) in tasks.join_all().await {
             match reply {
                 Some(reply) if !reply.starts_with(b"-TRYAGAIN") => replies.push(reply),
-                None if writes => {
+                None if pass.is_some() => {
                     let mut unknown = Vec::new();
                     ReplyWriter::new(&mut unknown, origin.resp).error(WRITE_UNKNOWN);
                     replies.push(unknown);
@@ -326,7 +307,8 @@ pub async fn where_it_is(
     for _ in 0..TRIES {
         let peer = WholePartitions::new(&node, &origin).and_then(|whole| whole.peer(partition));
         if let Some(peer) = peer
-            && let Some(reply) = execute_on(&node, &origin, &request, &peer, asked.as_deref()).await
+            && let Some(reply) =
+                execute_on(&node, &origin, &request, None, &peer, asked.as_deref()).await
             && !reply.starts_with(b"-TRYAGAIN")
         {
             return reply;
@@ -347,9 +329,10 @@ fn share_out(
     node: &Arc<Node>,
     replication: &Replication,
     origin: &Origin,
+    pass: Option<Arc<Pass>>,
     partitions: &[PartitionId],
 ) -> Option<Vec<(Arc<Peer>, Vec<PartitionId>)>> {
-    let whole = WholePartitions::new(node, origin);
+    let whole = WholePartitions::new(node, origin).map(|whole| whole.clearing(pass));
     let own = replication.peers.own();
     let mut shares: BTreeMap<usize, (Arc<Peer>, Vec<PartitionId>)> = BTreeMap::new();
     for &partition in partitions {
@@ -369,10 +352,12 @@ async fn execute_share(
     node: Arc<Node>,
     origin: Origin,
     request: OwnedRequest,
+    pass: Option<Arc<Pass>>,
     peer: Arc<Peer>,
     partitions: Vec<PartitionId>,
 ) -> (Vec<PartitionId>, Option<Vec<u8>>) {
-    let reply = execute_on(&node, &origin, &request, &peer, Some(&partitions)).await;
+    let pass = pass.as_deref();
+    let reply = execute_on(&node, &origin, &request, pass, &peer, Some(&partitions)).await;
     (partitions, reply)
 }
 
@@ -381,11 +366,14 @@ async fn execute_on(
     node: &Arc<Node>,
     origin: &Origin,
     request: &OwnedRequest,
+    pass: Option<&Pass>,
     peer: &Peer,
     partitions: Option<&[PartitionId]>,
 ) -> Option<Vec<u8>> {
     let mut session = Session::of(origin.clone());
+    let spared = pass.map(|pass| pass.spared.clone()).unwrap_or_default();
     if peer.index == 0 {
+        session.request.spared = spared;
         session.request.partitions = partitions.map(Into::into);
         session.origin.forwarded = true;
         return Some(Box::pin(perform(node, &mut session, request)).await);
@@ -394,13 +382,13 @@ async fn execute_on(
     let epoch = replication.map_or(Epoch::default(), |replication| replication.routes().epoch);
     let leads = |partition: &PartitionId| {
         replication.is_some_and(|it| {
-            it.half_of(*partition, origin.database) == Half::Merging
-                || it.is_leader(*partition, peer)
+            !needs_leader(it, *partition, origin.database, pass) || it.is_leader(*partition, peer)
         })
     };
     let partitions_led = partitions.is_none_or(|partitions| partitions.iter().all(leads));
     session.request.is_relayed = !partitions_led && !origin.forwarded;
-    let bits = partitions.map(to_bits).unwrap_or_default();
+    let count = node.engine.store().layout().count();
+    let bits = partitions.map_or_else(Vec::new, |partitions| to_bits(partitions, count, &spared));
     let limit = time_limit(node, request_bytes(request.request()));
     let answer = forward(
         peer,
@@ -415,8 +403,9 @@ async fn execute_on(
     reply.and_then(Result::ok).map(|reply| reply.to_vec())
 }
 
-/// Encodes a set of partitions as a bitmap.
-fn to_bits(partitions: &[PartitionId]) -> Vec<u8> {
+/// Encodes a set of partitions as a bitmap. Databases that a flush spares follow behind the bits of all `count`
+/// partitions, where earlier versions don't look.
+fn to_bits(partitions: &[PartitionId], count: u16, spared: &Databases) -> Vec<u8> {
     let mut bits = Vec::new();
     for partition in partitions {
         let byte = partition.index() / 8;
@@ -424,6 +413,10 @@ fn to_bits(partitions: &[PartitionId]) -> Vec<u8> {
             bits.resize(byte + 1, 0);
         }
         bits[byte] |= 1 << (partition.index() % 8);
+    }
+    if !spared.is_empty() {
+        bits.resize(usize::from(count.div_ceil(8)), 0);
+        spared.encode(&mut bits);
     }
     bits
 }
@@ -439,129 +432,29 @@ pub fn from_bits(bits: &[u8], count: u16) -> Vec<PartitionId> {
         .collect()
 }
 
-/// Checks the arguments of `FLUSHALL [ASYNC|SYNC]` and `FLUSHDB`.
-fn check_flush(request: Request<'_>) -> CommandResult {
-    let is_mode =
-        |word: &[u8]| word.eq_ignore_ascii_case(b"async") || word.eq_ignore_ascii_case(b"sync");
-    match request.len() {
-        1 => Ok(()),
-        2 if is_mode(request.arg(1)) => Ok(()),
-        _ => Err(CommandError::Syntax),
-    }
+/// Decodes the databases that a flush spares, from behind a bitmap of `count` partitions.
+pub fn spared_from_bits(bits: &[u8], count: u16) -> Databases {
+    let behind = bits.get(usize::from(count.div_ceil(8))..);
+    let decoded = behind.and_then(Databases::decode);
+    decoded.map(|(spared, _)| spared).unwrap_or_default()
 }
 
-/// Clears partitions that this node coordinates.
-async fn flush(
-    node: &Arc<Node>,
-    origin: &Origin,
-    partitions: &[PartitionId],
-    everything: bool,
-) -> Vec<u8> {
-    let mut out = Vec::new();
-    let mut outstanding = Outstanding::default();
-    for &partition in partitions {
-        for databases in groups(node, partition, everything, origin.database) {
-            let cleared = clear(node, origin, partition, &databases, &mut outstanding).await;
-            if let Err(error) = cleared {
-                let line = error.to_line();
-                let is_first = outstanding.barrier.is_empty();
-                let line = if is_first { &line } else { WRITE_UNKNOWN };
-                ReplyWriter::new(&mut out, origin.resp).error(line);
-                return out;
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::DatabaseId;
+
+    use super::*;
+
+    /// Earlier versions read the partitions in the same way, and nothing else.
+    #[test]
+    fn spared_databases_do_not_change_which_partitions_are_read() {
+        let some: Databases = [0, 70].into_iter().map(DatabaseId).collect();
+        for count in [1, 8, 9, 256] {
+            for spared in [Databases::default(), some.clone()] {
+                let bits = to_bits(&[PartitionId(0)], count, &spared);
+                assert_eq!(from_bits(&bits, count), [PartitionId(0)]);
+                assert_eq!(spared_from_bits(&bits, count), spared);
             }
         }
     }
-    ReplyWriter::new(&mut out, origin.resp).ok();
-    outstanding.writes.push(0..out.len());
-    super::conclude::conclude(outstanding, node, origin, &mut out).await;
-    out
-}
-
-/// Returns the databases to clear in a partition, in groups that are kept in the same way.
-fn groups(
-    node: &Node,
-    partition: PartitionId,
-    everything: bool,
-    selected: DatabaseId,
-) -> Vec<Databases> {
-    if !everything {
-        return vec![std::iter::once(selected).collect()];
-    }
-    let all = Databases::first(node.engine.store().databases());
-    let (merged, _) = node.engine.modes_in(partition);
-    let groups = [all.without(&merged), merged];
-    groups
-        .into_iter()
-        .filter(|group| !group.is_empty())
-        .collect()
-}
-
-/// Clears databases in a partition that this node coordinates.
-///
-/// # Errors
-/// Too few replicas are there, or another node has to do it. Nothing was done.
-async fn clear(
-    node: &Arc<Node>,
-    origin: &Origin,
-    partition: PartitionId,
-    databases: &Databases,
-    outstanding: &mut Outstanding,
-) -> Result<(), CommandError> {
-    let (Some(replication), Some(first)) = (node.replication(), databases.iter().next()) else {
-        return Ok(());
-    };
-    let mut session = Session::of(origin.clone());
-    session.origin.database = first;
-    let (routes, guard) = replication.enter();
-    let levels = Router {
-        node,
-        replication,
-        routes: &routes,
-        session: &session,
-    }
-    .partition_write(partition)?;
-    let bytes = Effect::encoded_bytes_max(64, 64);
-    while let Err(reason) = node.engine.log().room(bytes) {
-        if reason != NoRoom::Preparing {
-            return Err(CommandError::NoRoom(reason, bytes));
-        }
-        node.engine.log().wait_for_room(bytes).await;
-    }
-    outstanding.hold(&guard);
-    let mut payload = Vec::new();
-    let mut moment = node.moment(&node.config.load());
-    moment.database = first;
-    let scope = Scope::Partition(partition);
-    let mut transaction = node.engine.begin(scope, moment, &mut payload);
-    let here = (partition, levels);
-    let takes_writes = |database| transaction.takes_writes(database);
-    if !may_execute(&transaction, Some(&here), true) || !databases.iter().all(takes_writes) {
-        return Err(MOVING);
-    }
-    for database in databases.iter() {
-        transaction.clear(database);
-    }
-    let Some(offset) = transaction.commit() else {
-        return Ok(());
-    };
-    let synced = databases
-        .iter()
-        .any(|database| node.is_synced(&node.config.load(), database));
-    let (partition, levels) = here;
-    if levels.term.is_some() {
-        let here = (partition, &levels);
-        let record = (Some(offset), None);
-        await_commit(
-            (replication, &replication.routes()),
-            outstanding,
-            here,
-            synced,
-            record,
-        );
-        return Ok(());
-    }
-    for quorum in levels.write {
-        outstanding.barrier.add(quorum.synced(synced), offset);
-    }
-    Ok(())
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::time::Instant;
 
+use super::flush::Pass;
 use super::session::{Consistency, Origin};
 use super::time_limit::time_limit;
 use crate::clock::now_ns;
@@ -25,6 +26,8 @@ pub struct WholePartitions {
     takes_any: bool,
     /// Whether another node has chosen this one.
     is_sent: bool,
+    /// What is cleared; `None` for requests that read.
+    pass: Option<Arc<Pass>>,
 }
 
 impl WholePartitions {
@@ -47,8 +50,14 @@ impl WholePartitions {
             policy,
             database: origin.database,
             is_sent: origin.forwarded,
+            pass: None,
             takes_any: local_reads && read.is_none() || level.of(replicas) <= 1,
         })
+    }
+
+    /// Prepares for a pass of a flush instead, if there is one.
+    pub(super) fn clearing(self, pass: Option<Arc<Pass>>) -> Self {
+        WholePartitions { pass, ..self }
     }
 
     /// Returns whether this node answers for a partition.
@@ -56,7 +65,9 @@ impl WholePartitions {
         let route = self.routes.route(partition);
         if let Some(replication) = self.leaders(partition) {
             let leads = || matches!(replication.leader(partition), Leader::Own(_));
-            return self.takes_any && route.is_local(&self.policy) || leads();
+            // Only the leader writes, whatever is good enough for reads.
+            let takes_any = self.takes_any && self.pass.is_none();
+            return takes_any && route.is_local(&self.policy) || leads();
         }
         route.is_local(&self.policy)
             && (self.takes_any
@@ -89,8 +100,8 @@ impl WholePartitions {
     /// Returns what knows the leader of a partition, if the database has one there: only the leader knows everything.
     fn leaders(&self, partition: PartitionId) -> Option<&Arc<Replication>> {
         let replication = self.node.replication()?;
-        let half = replication.half_of(partition, self.database);
-        (half == Half::Ordered).then_some(replication)
+        needs_leader(replication, partition, self.database, self.pass.as_deref())
+            .then_some(replication)
     }
 
     fn is_behind(&self, partition: PartitionId) -> bool {
@@ -121,5 +132,20 @@ impl WholePartitions {
         }
         let other = self.other(route);
         other.or_else(|| route.first_live(&self.policy).cloned())
+    }
+}
+
+/// Returns whether a request concerns a database with one order in a partition: the selected one, or any of a pass.
+/// Those of a pass can differ while some of them change over.
+pub(super) fn needs_leader(
+    replication: &Replication,
+    partition: PartitionId,
+    selected: DatabaseId,
+    pass: Option<&Pass>,
+) -> bool {
+    let is_ordered = |database| replication.half_of(partition, database) == Half::Ordered;
+    match pass {
+        Some(pass) => pass.cleared.iter().any(is_ordered),
+        None => is_ordered(selected),
     }
 }

@@ -264,3 +264,81 @@ fn the_default_policy_is_that_of_the_first_node_until_it_is_changed() {
         assert_eq!(policy.items()[5].text(), "majority", "{policy}");
     }
 }
+
+fn fill(client: &mut Connection, database: u8) {
+    is_ok(client, &format!("SELECT {database}"));
+    keys().for_each(|key| is_ok(client, &format!("SET {key} value")));
+}
+
+/// Returns how many of the keys a client finds in a database.
+fn found(client: &mut Connection, database: u8) -> usize {
+    is_ok(client, &format!("SELECT {database}"));
+    let exists = |key: &String| client.run(&format!("GET {key}")) != Reply::Null;
+    keys().filter(exists).count()
+}
+
+#[test]
+fn a_flush_goes_to_the_leaders_whatever_the_level_of_reads() {
+    let cluster = Cluster::start(Setup::new(2, Link::Loopback));
+    set_policy(&cluster, "1", "read_quorum one write_quorum all");
+    cluster.wait_until_all_lead();
+    for line in ["READONLY", "COTERIE.CONSISTENCY READ one", "SELECT 1"] {
+        for (node, flush) in ["FLUSHDB", "FLUSHALL"].into_iter().enumerate() {
+            let database = u8::from(line == "SELECT 1");
+            let (mut client, mut other) = (cluster.client(node), cluster.client(node));
+            is_ok(&mut other, "COTERIE.CONSISTENCY READ majority");
+            fill(&mut other, database);
+            is_ok(&mut client, line);
+            is_ok(&mut client, flush);
+            assert_eq!(found(&mut other, database), 0, "{line}, {flush}");
+        }
+    }
+}
+
+#[test]
+fn a_flush_of_everything_clears_databases_of_both_kinds() {
+    let cluster = Cluster::start(Setup::new(2, Link::Loopback));
+    set_policy(&cluster, "0", "consistency available");
+    set_policy(&cluster, "2", "replicas 1 sloppy_quorum yes");
+    cluster.wait_until_all_lead();
+    cluster.wait_until_merging(true);
+    for node in 0..2 {
+        let mut client = cluster.client(node);
+        for selected in 0..3 {
+            (0..3).for_each(|database| fill(&mut client, database));
+            is_ok(&mut client, &format!("SELECT {selected}"));
+            is_ok(&mut client, "FLUSHALL");
+            let left = [0, 1, 2].map(|database| found(&mut client, database));
+            assert_eq!(left, [0; 3], "database {selected} at node {node}");
+        }
+    }
+}
+
+#[test]
+fn a_flush_of_everything_without_a_majority_clears_nothing() {
+    let mut cluster = Cluster::start(Setup::new(2, Link::Loopback));
+    set_policy(&cluster, "0", "consistency available");
+    cluster.wait_until_merging(true);
+    let mut client = cluster.client(0);
+    fill(&mut client, 0);
+    cluster.kill(1);
+    cluster.wait_until_seen_down(1);
+    let reply = client.run("FLUSHALL");
+    assert!(reply.is_error("CLUSTERDOWN"), "{reply}");
+    assert_eq!(found(&mut client, 0), keys().count());
+    is_ok(&mut client, "FLUSHDB");
+    assert_eq!(found(&mut client, 0), 0);
+}
+
+#[test]
+fn a_flush_of_everything_needs_no_leader_if_all_databases_merge() {
+    let mut cluster = Cluster::start(Setup::new(2, Link::Loopback));
+    set_policy(&cluster, "DEFAULT", "consistency available");
+    cluster.wait_until_merging(true);
+    let mut client = cluster.client(0);
+    fill(&mut client, 1);
+    cluster.kill(1);
+    cluster.wait_until_seen_down(1);
+    is_ok(&mut client, "FLUSHALL");
+    assert_eq!(found(&mut client, 1), 0);
+}

@@ -10,6 +10,9 @@
 //! | request | number of arguments `u32`, arguments `bytes` |
 //!
 //! A level is 0 for the database's policy, 254 for a majority, 255 for all, otherwise a number of replicas.
+//!
+//! For `FLUSHALL`, the databases to leave alone may follow within `partitions`, behind the bytes for all partitions of
+//! the cluster: a number of words `u16`, then each word `u64`, a bit for each database. Earlier versions ignore them.
 
 use super::Fields;
 use crate::{Actor, DatabaseId, Epoch, Quorum};

@@ -447,7 +447,7 @@ fn spread(
     let asked = spanning::asked_for(&node, control.session);
     let request = OwnedRequest::from(control.request);
     Ok(Some(async move {
-        spanning::everywhere(&node, &origin, asked, request, false).await
+        spanning::everywhere(&node, &origin, asked, request, None).await
     }))
 }
 
