@@ -2,7 +2,7 @@
 //! scripts and tools work. Settings that ask for an unsupported feature are refused, with an error that names the
 //! alternative.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::error::ValueError;
@@ -12,26 +12,44 @@ use super::parameter::{Alias, Parameter};
 use super::table::LARGEST;
 use super::values::Field as _;
 
-/// Values that differ from the defaults, by the names of their parameters.
-#[derive(Clone, Default, PartialEq)]
-pub(super) struct Inert(BTreeMap<&'static str, String>);
+/// The values of these settings.
+#[derive(Clone, Default)]
+pub(super) struct Inert {
+    /// Values that differ from the defaults, by the names of their parameters.
+    values: BTreeMap<&'static str, String>,
+    /// The parameters that were set, even if to their defaults.
+    given: BTreeSet<&'static str>,
+}
+
+/// Settings with the same values are equal, whether a default was spelled out or not.
+impl PartialEq for Inert {
+    fn eq(&self, other: &Self) -> bool {
+        self.values == other.values
+    }
+}
 
 impl Inert {
     fn get(&self, name: &str) -> Option<String> {
-        self.0.get(name).cloned()
+        self.values.get(name).cloned()
     }
 
     fn set(&mut self, name: &'static str, default: &str, value: String) {
+        self.given.insert(name);
         if value == default {
-            self.0.remove(name);
+            self.values.remove(name);
         } else {
-            self.0.insert(name, value);
+            self.values.insert(name, value);
         }
+    }
+
+    /// Returns whether a parameter was set, even if to its default.
+    pub(super) fn is_given(&self, name: &str) -> bool {
+        self.given.contains(name)
     }
 
     /// Returns the parameters that have other values than their defaults, in alphabetical order.
     pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.0.keys().copied()
+        self.values.keys().copied()
     }
 }
 

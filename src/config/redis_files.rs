@@ -22,6 +22,11 @@ pub fn loads_truncated(config: &Config) -> bool {
     setting(config, "aof-load-truncated") == "yes"
 }
 
+/// Returns whether `appendonly` was set. Its default is `yes` only here, and tells nothing about redis-server.
+pub fn is_appendonly_given(config: &Config) -> bool {
+    config.inert.is_given("appendonly")
+}
+
 /// The data files of redis-server in one directory.
 pub struct Found {
     /// The append-only file, or its manifest.

@@ -84,8 +84,7 @@ fn the_append_only_file_goes_first_unless_it_is_turned_off() {
     run(&mut source.connect(), &["SET only logged"]);
     let folders = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
     folders.iter().for_each(|it| copy(&source.dir(), it.path()));
-    date(&folders[0].path().join("dump.rdb"), 1000);
-    let mut server = Server::start(options().dir(folders[0].path()));
+    let mut server = Server::start(options().dir(folders[0].path()).flag("appendonly", "yes"));
     assert!(server.log_tail().contains("dump.rdb is passed over"));
     assert_same(&source, &mut server.connect());
     server.kill();
@@ -151,11 +150,15 @@ fn an_append_only_file_that_may_be_a_leftover_stops_the_start() {
     fs::write(&snapshot, b"REDIS0004\0\x01k\x01v\xff").expect("a file");
     date(&snapshot, 2000);
     fs::write(&log, "").expect("a file");
-    stops(&beside, &["is empty or older", "appendonly no"]);
+    let with_log = beside.clone().flag("appendonly", "yes");
+    stops(&beside, &["is empty", "appendonly no"]);
+    stops(&with_log, &["is empty", "appendonly no"]);
     fs::write(&log, logged(&["MSET a 1 b 2"])).expect("a file");
-    date(&log, 1000);
-    stops(&beside, &["is empty or older", "dbfilename"]);
-    assert_eq!(keys(&Server::start(beside.flag("dbfilename", ""))), Some(2));
+    for seconds in [3000, 2000, 1000] {
+        date(&log, seconds);
+        stops(&beside, &["unclear", "appendonly yes", "appendonly no"]);
+    }
+    assert_eq!(keys(&Server::start(with_log)), Some(2));
 }
 
 #[test]

@@ -39,11 +39,23 @@ pub enum NotStarted {
     Files(#[from] ImportError),
     /// The append-only file may be a leftover.
     #[error(
-        "{} is empty or older than {}, so it is unclear which has the data of redis-server. If that ran with 'appendonly yes', set 'dbfilename' to \"\" to load the first; otherwise set 'appendonly no' to load the second",
+        "it is unclear whether {} or {} has the data of redis-server. Set 'appendonly' as it was there: 'appendonly yes' loads the first, and 'appendonly no' the second",
         log.display(),
         snapshot.display()
     )]
     Unclear {
+        /// The append-only file, or its manifest.
+        log: PathBuf,
+        /// The RDB file.
+        snapshot: PathBuf,
+    },
+    /// The append-only file would hide the data of an RDB file.
+    #[error(
+        "{} is empty, so {} may have the data of redis-server. Set 'appendonly no' to load that, or 'dbfilename' to \"\" to start empty",
+        log.display(),
+        snapshot.display()
+    )]
+    EmptyLog {
         /// The append-only file, or its manifest.
         log: PathBuf,
         /// The RDB file.
@@ -86,7 +98,7 @@ impl FirstStart {
         }
         let is_wanted = config.import_at_start && config.join.is_empty() && !has_served(path);
         let found = is_wanted.then(|| redis_files::find(config)).flatten();
-        let source = found.map(choose).transpose()?.flatten();
+        let source = found.map(|it| choose(it, config)).transpose()?.flatten();
         if source.is_none() && !mark.exists() {
             return Ok(None);
         }
@@ -126,9 +138,9 @@ impl FirstStart {
     }
 }
 
-/// Takes the append-only file before the RDB file, as redis-server does with `appendonly yes`. That is the default only
-/// here, so the setting does not tell whether the append-only file was still in use.
-fn choose(found: redis_files::Found) -> Result<Option<Source>, NotStarted> {
+/// Takes the append-only file before the RDB file, as redis-server does with `appendonly yes`. Without that setting
+/// nothing tells whether the append-only file was still in use: copying files changes their times.
+fn choose(found: redis_files::Found, config: &Config) -> Result<Option<Source>, NotStarted> {
     let Some(log) = found.log else {
         let source = found.snapshot.map(|path| Source::at(&path)).transpose()?;
         return Ok(source.map(|source| Source {
@@ -138,9 +150,10 @@ fn choose(found: redis_files::Found) -> Result<Option<Source>, NotStarted> {
     };
     let source = Source::at(&log)?;
     if let Some(snapshot) = found.snapshot {
-        let written = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
-        let logged = source.files.iter().filter_map(|(path, _)| written(path));
-        if source.bytes() == 0 || logged.max() < written(&snapshot) {
+        if source.bytes() == 0 {
+            return Err(NotStarted::EmptyLog { log, snapshot });
+        }
+        if !redis_files::is_appendonly_given(config) {
             return Err(NotStarted::Unclear { log, snapshot });
         }
         tracing::warn!(
