@@ -277,7 +277,7 @@ impl Link {
             link.applied_until_ms = time_ms.unwrap_or(link.applied_until_ms);
         });
         if let Some(sample) = reached {
-            self.round.switch.note_reached(self.index, sample.asked);
+            self.round.switch.note_reached(self.index, sample);
         }
     }
 

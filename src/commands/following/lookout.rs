@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::connection::{Answer, Connection};
 use super::shards::Shards;
-use super::trouble::Trouble;
+use super::trouble::{Trouble, shown};
 use crate::config::Address;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
@@ -20,6 +20,7 @@ const MAKER_DIGITS: usize = 16;
 const LINEAGE_MAX: usize = 16;
 
 /// The end of a master's stream at one moment.
+#[derive(Clone)]
 pub(super) struct Sample {
     /// The replication id that the offset belongs to.
     pub(super) id: String,
@@ -30,6 +31,8 @@ pub(super) struct Sample {
     pub(super) asked: Instant,
     /// See [`crate::node::following::LinkProgress::lineage`].
     pub(super) lineage: Vec<String>,
+    /// The address of its own master, if it is a replica whose link is down.
+    pub(super) lost_master: Option<String>,
 }
 
 /// Keeps an eye on one master.
@@ -193,12 +196,19 @@ impl Lookout {
         lineage.iter().try_for_each(|id| self.check_circle(id))?;
         let offset = field("master_repl_offset").and_then(|text| text.parse().ok());
         let time_ms = time.as_deref().and_then(milliseconds);
+        let is_cut_off =
+            field("role") == Some("slave") && field("master_link_status") != Some("up");
+        let lost_master = is_cut_off.then(|| {
+            let [host, port] = ["master_host", "master_port"].map(|it| field(it).unwrap_or("?"));
+            shown(format!("{host}:{port}").as_bytes())
+        });
         Ok(offset.map(|offset| Sample {
             id,
             offset,
             time_ms,
             asked,
             lineage,
+            lost_master,
         }))
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use super::lookout::Sample;
 use super::report::lag_bytes;
 use crate::node::Node;
 use crate::node::following::LinkState;
@@ -16,8 +17,8 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 /// How far the links of one round are known to be.
 #[derive(Default)]
 pub(super) struct Switch {
-    /// For each link, a moment up to which all that its master did is committed here.
-    reached: watch::Sender<Vec<Option<Instant>>>,
+    /// For each link, the latest answer of its master up to whose offset all is committed here.
+    reached: watch::Sender<Vec<Option<Sample>>>,
 }
 
 impl Switch {
@@ -26,24 +27,38 @@ impl Switch {
         self.reached.send_replace(vec![None; links]);
     }
 
-    /// Notes that a link has all that its master did up to a moment.
-    pub(super) fn note_reached(&self, index: usize, moment: Instant) {
+    /// Notes that a link has all that its master did before an answer.
+    pub(super) fn note_reached(&self, index: usize, sample: Sample) {
         self.reached.send_modify(|all| {
             if let Some(reached) = all.get_mut(index) {
-                *reached = Some(moment);
+                *reached = Some(sample);
             }
         });
     }
 
     /// Waits until all is here that the masters did before a moment, or returns the line of the refusal.
     pub(super) async fn catch_up(&self, node: &Node, asked: Instant) -> Result<(), String> {
-        let behind = |all: &[Option<Instant>]| all.iter().position(|it| *it <= Some(asked));
+        let is_behind = |it: &Option<Sample>| it.as_ref().is_none_or(|it| it.asked <= asked);
+        let behind = |all: &[Option<Sample>]| all.iter().position(is_behind);
         let mut reached = self.reached.subscribe();
         let caught_up = reached.wait_for(|all| behind(all).is_none());
         drop(timeout_at(asked + CAUGHT_UP_WITHIN, caught_up).await);
-        let index = behind(&self.reached.borrow());
-        index.map_or(Ok(()), |index| Err(incomplete(&hindrance(node, index))))
+        let all = self.reached.borrow().clone();
+        if let Some(index) = behind(&all) {
+            return Err(incomplete(&hindrance(node, index)));
+        }
+        // The offset of such a source stands still, whatever its own master acknowledges.
+        let lost = all.into_iter().flatten().find_map(|it| it.lost_master);
+        lost.map_or(Ok(()), |master| Err(cut_off(&master)))
     }
+}
+
+/// Returns the line that refuses a switch away from a replica that has lost its master.
+fn cut_off(master: &str) -> String {
+    format!(
+        "ERR The source is a replica whose link to its master {master} is down, so writes may be missing here. Try again \
+         once that link is up, or follow the master. If the master is gone, REPLICAOF NO ONE FORCE keeps what the replica has"
+    )
 }
 
 /// Describes why a link has not caught up.

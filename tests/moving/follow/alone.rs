@@ -203,3 +203,27 @@ fn a_circle_through_a_redis_is_refused_from_either_end() {
     assert!(info(&mut to, "master_last_error").contains("a replica of it"));
     assert_eq!(to.run("GET a").text(), "1");
 }
+
+#[test]
+fn a_source_that_has_lost_its_own_master_allows_no_switch() {
+    let [mut master, replica] = [(); 2].map(|()| Server::start(source(Program::Oracle)));
+    let target = Server::subject();
+    let (mut from, mut to) = both(&replica, &target);
+    follow(&mut from, master.port());
+    follow(&mut to, replica.port());
+    master.kill();
+    wait_for(&mut from, "master_link_status", "down");
+    let words = format!("its master 127.0.0.1:{} is down", master.port());
+    // On a slow machine, lag may be the reason for the refusal.
+    wait_until("the master to be named", || {
+        let reply = to.run("REPLICAOF NO ONE");
+        assert!(
+            reply.is_error("ERR") && reply.text().contains("FORCE"),
+            "{reply:?}"
+        );
+        reply.text().contains(&words)
+    });
+    run_all(&mut from, "REPLICAOF NO ONE\nSET last write");
+    switch(&mut to);
+    assert_eq!(to.run("GET last").text(), "write");
+}
