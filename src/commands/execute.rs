@@ -137,7 +137,10 @@ pub fn execute_prepared(
     let spec = command.spec;
     let flags = transactions::flags(session, spec);
     let may_write = flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE);
-    if let Some(until_ms) = node.pause.holds(may_write, batch.moment.now_ms) {
+    // As in Redis, a pause does not hold up the acknowledgements of replicas: a stop waits for them.
+    if let Some(until_ms) = node.pause.holds(may_write, batch.moment.now_ms)
+        && (may_write || !session.handshake.as_ref().is_some_and(|it| it.is_replica()))
+    {
         return Outcome::Later(Delay::Pause(until_ms));
     }
     if let Err(error) = check_resources(node, session, spec, request, batch) {

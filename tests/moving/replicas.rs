@@ -216,8 +216,7 @@ fn a_replica_that_acknowledges_nothing_is_not_counted_and_is_dropped() {
     let master = master();
     let client = &mut master.connect();
     let _listener = listen(&master);
-    let mut silent = master.connect();
-    assert!(silent.run("PSYNC ? -1").text().starts_with("FULLRESYNC"));
+    let _silent = silent(master.connect());
     run(client, &["SET a 1"]);
     for line in ["WAIT 1 100", "COTERIE.WAITREPLICAS 1 100"] {
         assert_eq!(client.run(line).integer(), Some(0), "{line}");
@@ -226,6 +225,56 @@ fn a_replica_that_acknowledges_nothing_is_not_counted_and_is_dropped() {
     run(client, &["CONFIG SET repl-timeout 1"]);
     // After `SYNC` no acknowledgements are due.
     wait_until("one is dropped", || info(client, "connected_slaves") == "1");
+}
+
+/// Becomes a replica as `redis-cli --replica` does, which acknowledges the end of the copy and nothing else.
+fn listen_without_keys(master: &Server) -> Connection {
+    let mut listener = master.connect();
+    run(&mut listener, &[r#"REPLCONF rdb-filter-only """#]);
+    assert!(
+        listener
+            .run("SYNC")
+            .is_error("ERR Filtered replica requires EOF")
+    );
+    run(&mut listener, &["REPLCONF capa eof"]);
+    listener.send(b"SYNC\r\n").expect("it is sent");
+    let is_whole = |bytes: &[u8]| {
+        let marked = bytes.strip_prefix(b"$EOF:");
+        let parts = marked.and_then(|it| it.split_at_checked(40));
+        parts.is_some_and(|(mark, rest)| rest.ends_with(mark))
+    };
+    assert!(is_whole(&listener.read_bytes_until(is_whole).0));
+    listener.send(b"REPLCONF ACK 0\r\n").expect("it is sent");
+    listener
+}
+
+/// Becomes a replica by `PSYNC` that acknowledges nothing.
+fn silent(mut connection: Connection) -> Connection {
+    let reply = connection.run("PSYNC ? -1");
+    assert!(reply.text().starts_with("FULLRESYNC"), "{reply:?}");
+    connection
+}
+
+/// Reads the stream up to a word. Returns `false` if it ends before.
+fn is_sent(replica: &mut Connection, word: &str) -> bool {
+    let has_word = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(word);
+    has_word(&replica.read_bytes_until(has_word).0)
+}
+
+#[test]
+fn a_tool_that_wants_only_the_stream_gets_it_and_owes_nothing() {
+    let master = master();
+    let client = &mut master.connect();
+    run(client, &["SET old 1"]);
+    let mut listener = listen_without_keys(&master);
+    assert_eq!(client.run("COTERIE.WAITREPLICAS 1 100").integer(), Some(0));
+    run(client, &["CONFIG SET repl-timeout 1"]);
+    // The tool is silent for longer than two replicas in turn are put up with.
+    for _ in 0..2 {
+        assert!(silent(master.connect()).read_bytes_until(|_| false).1);
+    }
+    run(client, &["SET later 1"]);
+    assert!(is_sent(&mut listener, "later"));
 }
 
 #[test]
@@ -362,4 +411,103 @@ fn a_node_that_stops_hands_its_last_writes_to_its_replica() {
     client.send(last.as_bytes()).expect("it is sent");
     assert!(master.wait_exit().success());
     assert_eq!(replica.client.run("GET last").text(), "1000");
+}
+
+#[test]
+fn a_stop_waits_neither_for_listeners_nor_for_replicas_that_leave() {
+    let mut master = master();
+    let mut client = master.connect();
+    run(&mut client, &["CONFIG SET shutdown-timeout 9000"]);
+    let (_listener, mut leaving) = (listen(&master), silent(master.connect()));
+    client.send(b"SHUTDOWN\r\n").expect("it is sent");
+    assert!(is_sent(&mut leaving, "GETACK"));
+    drop(leaving);
+    assert!(master.wait_exit().success());
+}
+
+#[test]
+fn a_stop_takes_in_acknowledgements_while_clients_are_paused() {
+    let mut master = master();
+    let mut replica = Replica::of(Program::Oracle, master.port());
+    replica.wait_until_up();
+    let lines = [
+        "CONFIG SET shutdown-timeout 9000",
+        "SET last write",
+        "CLIENT PAUSE 9000000 ALL",
+    ];
+    run(&mut master.connect(), &lines);
+    assert!(master.terminate().success());
+    assert_eq!(replica.client.run("GET last").text(), "write");
+}
+
+/// Starts three nodes with one partition and a database that merges. Returns them, the leader and another node.
+fn merging_cluster() -> (Cluster, usize, usize) {
+    let setup = Setup::new(3, Link::Loopback).flag("shutdown-timeout", "9000");
+    let cluster = Cluster::start(setup.flag("partitions", "1"));
+    run(
+        &mut cluster.client(0),
+        &["COTERIE.POLICY SET 1 consistency available"],
+    );
+    cluster.wait_until_merging(true);
+    let leader = leader_of(&cluster);
+    (cluster, leader, (leader + 1) % 3)
+}
+
+fn leader_of(cluster: &Cluster) -> usize {
+    let mut leader = None;
+    wait_until("a node leads", || {
+        let leads = |node: &usize| cluster.statistic(*node, "led_partitions") == Some(1);
+        leader = cluster.running().into_iter().find(leads);
+        leader.is_some()
+    });
+    leader.expect("a leader")
+}
+
+/// Attaches a replica that acknowledges nothing, as soon as the node can make a copy.
+fn silent_at(cluster: &Cluster, node: usize) -> Connection {
+    let mut replica = cluster.client(node);
+    wait_until("a copy begins", || {
+        replica = cluster.client(node);
+        replica.run("PSYNC ? -1").text().starts_with("FULLRESYNC")
+    });
+    replica
+}
+
+#[test]
+fn a_stop_waits_for_replicas_while_another_node_is_away() {
+    let (mut cluster, leader, other) = merging_cluster();
+    cluster.kill(other);
+    cluster.wait_until_seen_down(other);
+    let mut replica = silent_at(&cluster, leader);
+    let mut client = cluster.client(leader);
+    client.send(b"SHUTDOWN\r\n").expect("it is sent");
+    // On a busy machine the leader may change, which ends the stream.
+    let is_asked = is_sent(&mut replica, "GETACK");
+    drop(replica);
+    cluster.wait_until_exit(leader);
+    assert!(
+        is_asked
+            || cluster
+                .log(leader)
+                .contains("the stream for Redis replicas has ended")
+    );
+}
+
+#[test]
+fn a_copy_that_is_refused_leaves_the_stream_to_the_others() {
+    let (cluster, ..) = merging_cluster();
+    // On a busy machine the leader may change, or may miss the frozen node before it is asked.
+    let is_shown = |round| {
+        cluster.wait_until_settled(3);
+        let leader = leader_of(&cluster);
+        let (mut replica, other) = (silent_at(&cluster, leader), (leader + 1) % 3);
+        let (mut late, mut writer) = (cluster.client(leader), cluster.client(leader));
+        cluster.stop(other);
+        let is_refused = late.run("PSYNC ? -1").is_error("NOMASTERLINK");
+        cluster.cont(other);
+        // The key of an earlier round would be found in the copy.
+        let key = format!("later:{round}");
+        is_refused && writer.call(&["SET", &key, "1"]).is_ok() && is_sent(&mut replica, &key)
+    };
+    assert!((0..10).any(is_shown), "no stream has outlasted a refusal");
 }

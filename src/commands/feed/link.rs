@@ -38,6 +38,8 @@ pub(super) struct Link {
 impl Drop for Link {
     fn drop(&mut self) {
         self.feed.detach(&self.replica, self.node.now_ms());
+        // A stop may be waiting for this replica.
+        self.node.feeds.acknowledged.send_replace(());
     }
 }
 
@@ -110,8 +112,9 @@ impl Link {
             is_followed: self.replica.follows,
         };
         let Some(begun) = self.begin_copy(copy).await else {
+            let reason = (self.feed.ended()).map_or(FeedError::Unvouched, FeedError::Source);
             // With this code a replica tries again later.
-            let line = format!("-NOMASTERLINK Can't make a copy now: {}\r\n", self.ended());
+            let line = format!("-NOMASTERLINK Can't make a copy now: {reason}\r\n");
             return self.send(line).await;
         };
         let copied = async {
@@ -133,9 +136,7 @@ impl Link {
         if self.wanted.is_copy_only {
             return Ok(());
         }
-        // Replicas from before `PSYNC` acknowledge nothing.
-        let is_owing = is_told || self.wanted.takes_mark;
-        self.replica.is_owing.store(is_owing, Relaxed);
+        (self.replica.is_owing).store(self.replica.acknowledges, Relaxed);
         // A replica looks for the mark only at the end of what it has read, so nothing may follow until it has seen it.
         let mut acknowledged = self.node.feeds.acknowledged.subscribe();
         while self.wanted.takes_mark && self.replica.offset().is_none() {
@@ -147,7 +148,7 @@ impl Link {
         self.stream().await
     }
 
-    /// Has the feed begin a copy; `None` if it has ended.
+    /// Has the feed begin a copy; `None` if it has ended, or refuses the copy.
     async fn begin_copy(&self, copy: CopyPlan) -> Option<Begun> {
         let (answer, begun) = oneshot::channel();
         let wish = Wish::Copy(self.replica.clone(), copy, answer);

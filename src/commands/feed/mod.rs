@@ -39,6 +39,8 @@ enum FeedError {
     Malformed,
     #[error("not all partitions have a leader that this node reaches")]
     Leaderless,
+    #[error("other nodes have not confirmed in time that it would have all writes")]
+    Unvouched,
     #[error("can't keep the copy in the data directory: {0}")]
     Spool(#[from] std::io::Error),
     #[error("the replica has left")]
@@ -58,6 +60,11 @@ pub struct Handshake {
 }
 
 impl Handshake {
+    /// Returns whether the connection has sent `PSYNC` or `SYNC`.
+    pub(super) fn is_replica(&self) -> bool {
+        self.replica.is_some()
+    }
+
     /// Returns whether the connection is a replica that has to be heard from.
     pub(crate) fn is_owing(&self) -> bool {
         (self.replica.as_ref()).is_some_and(|it| it.is_owing.load(Relaxed))
@@ -174,21 +181,18 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
         return Ok(());
     }
     let wanted = handshake.wanted;
-    if wanted.lacks_keys && !wanted.is_copy_only {
+    if wanted.lacks_keys && !wanted.takes_mark && !wanted.is_copy_only {
         return Err(CommandError::err(
-            "Filtered replicas are not allowed, unless they set rdb-only",
+            "Filtered replica requires EOF capability",
         ));
     }
     let peer = client.address.rsplit_once(':').map_or("", |(host, _)| host);
     let host = (handshake.host.take()).unwrap_or_else(|| peer.trim_matches(['[', ']']).to_owned());
     client.details.lock().is_replica = true;
     let address = (host, handshake.port);
-    let replica = Arc::new(Replica::new(
-        client,
-        address,
-        handshake.format,
-        !wanted.is_copy_only,
-    ));
+    let mut replica = Replica::new(client, address, handshake.format, !wanted.is_copy_only);
+    replica.acknowledges = replica.follows && history.is_some();
+    let replica = Arc::new(replica);
     handshake.stream = Some(link::begin(call.node, replica.clone(), wanted, history));
     handshake.replica = Some(replica);
     call.session.reply_mode = ReplyMode::Off;

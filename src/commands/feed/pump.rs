@@ -81,7 +81,13 @@ impl Pump {
                 taken.push(wish);
                 next = copy.is_none().then(|| wishes.try_recv().ok()).flatten();
             }
-            self.fetch(copy).await?;
+            let is_copy_refused = self.fetch(copy).await?;
+            if let Some(copy) = copy.filter(|_| is_copy_refused) {
+                // Other leaders may have begun their parts.
+                let end = Ask::EndCopy(copy.number);
+                leaders::tell(&self.node, &self.leaders, self.feed.number, end).await;
+                taken.retain(|wish| !matches!(wish, Wish::Copy(..)));
+            }
             pause = if self.writer.is_empty() {
                 IDLE_PAUSE
             } else {
@@ -101,11 +107,14 @@ impl Pump {
         self.feed.end_if_unused(since_ms)
     }
 
-    /// Writes all changes so far, and begins a copy where they end.
-    async fn fetch(&mut self, copy: Option<CopyPlan>) -> Result<(), FeedError> {
+    /// Writes all changes so far, and begins a copy where they end. Returns whether a leader has refused the copy.
+    async fn fetch(&mut self, copy: Option<CopyPlan>) -> Result<bool, FeedError> {
         let (node, number) = (&self.node, self.feed.number);
+        let mut is_copy_refused = false;
         for leader in &self.leaders {
-            let mut answer = leaders::ask(node, leader, number, Ask::Cut(copy)).await?;
+            let cut = Ask::Cut(copy.filter(|_| !is_copy_refused));
+            let mut answer = leaders::ask(node, leader, number, cut).await?;
+            is_copy_refused |= answer.is_copy_refused;
             let mut changes = answer.bytes;
             while answer.has_more {
                 answer = leaders::ask(node, leader, number, Ask::Changes).await?;
@@ -125,7 +134,7 @@ impl Pump {
             self.writer.command(&[b"PING"]);
             self.pinged = Instant::now();
         }
-        Ok(())
+        Ok(is_copy_refused)
     }
 
     /// Hands what was written to the replicas.

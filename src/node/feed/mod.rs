@@ -33,6 +33,8 @@ pub struct Replica {
     pub format: Format,
     /// Whether it wants the stream, and not only a copy.
     pub follows: bool,
+    /// Whether it tells how far it has come. A tool that has sent `SYNC` knows no offsets.
+    pub acknowledges: bool,
     /// Whether it has its copy.
     pub is_online: AtomicBool,
     /// Whether it has to be heard from: it has been sent its copy, and is of a kind that acknowledges.
@@ -56,6 +58,7 @@ impl Replica {
             port,
             format,
             follows,
+            acknowledges: follows,
             is_online: AtomicBool::new(false),
             is_owing: AtomicBool::new(false),
             position: AtomicU64::new(NOWHERE),
@@ -71,7 +74,7 @@ impl Replica {
 
 /// A request to the task that fills a feed. Each is answered when the stream has all writes that were acknowledged before.
 pub enum Wish {
-    /// Begins a copy at the end of the stream.
+    /// Begins a copy at the end of the stream. It is dropped if a source can't vouch for the copy.
     Copy(Arc<Replica>, CopyPlan, oneshot::Sender<Begun>),
     /// Asks the replicas how far they are. The answer is the end of the stream.
     Acknowledgements(oneshot::Sender<u64>),
@@ -196,7 +199,7 @@ pub struct Feeds {
     /// Random; the end of the present feed's id, or of the next one's.
     unique: Mutex<u128>,
     pub sources: Sources,
-    /// Changes when a replica acknowledges an offset.
+    /// Changes when a replica acknowledges an offset, or leaves.
     pub acknowledged: watch::Sender<()>,
     /// Numbers of full copies, of replicas that went on from the backlog, and of those that wanted to and could not.
     pub syncs: [AtomicU64; 3],

@@ -63,6 +63,8 @@ pub struct Answer {
     pub bytes: Vec<u8>,
     pub has_more: bool,
     pub tally: Tally,
+    /// Whether a cut has not begun its copy, as the node could not vouch for it.
+    pub is_copy_refused: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -231,9 +233,13 @@ impl Source {
         node: &Arc<Node>,
         copy: Option<CopyPlan>,
     ) -> Result<Answer, SourceError> {
-        let cut = match copy {
-            Some(copy) => {
-                let unheard = self.vouch(node).await?.tally.unheard;
+        // The stream needs no vouching, so it goes on for the other replicas if that fails.
+        let vouched = match copy {
+            Some(copy) => (self.vouch(node).await.ok()).map(|it| (copy, it.tally.unheard)),
+            None => None,
+        };
+        let cut = match vouched {
+            Some((copy, unheard)) => {
                 let (source, node) = (self.clone(), node.clone());
                 spawn_blocking(move || source.begin_copy(&node, copy, unheard)).await??
             }
@@ -253,12 +259,15 @@ impl Source {
                 return Err(SourceError::Uncommitted);
             }
         }
-        if copy.is_some() || !cut.commands.is_empty() {
+        if vouched.is_some() || !cut.commands.is_empty() {
             let log = node.engine.log();
             log.wait_until_acknowledged(log.appended()).await;
         }
         *self.unread.lock() = cut.commands.into();
-        Ok(self.next_changes())
+        Ok(Answer {
+            is_copy_refused: copy.is_some() && vouched.is_none(),
+            ..self.next_changes()
+        })
     }
 
     /// Cuts the changes and begins a copy at one moment. Blocks.

@@ -24,24 +24,13 @@ impl<S: Stream> Connection<S> {
                 filled = self.fill() => {
                     filled?;
                     silent_since = None;
-                    self.execute_unless_paused().await?;
+                    self.execute_input().await?;
                 }
-                _ = looks.tick() => {
-                    self.check_silence(&mut silent_since)?;
-                    self.execute_unless_paused().await?;
-                }
+                _ = looks.tick() => self.check_silence(&mut silent_since)?,
                 bytes = stream.recv() => self.send_whole(&bytes.ok_or(End::Closed)?).await?,
             }
         }
         Err(End::Closed)
-    }
-
-    /// Leaves the input for later during `CLIENT PAUSE ALL`: to wait for its end would hold up the stream.
-    async fn execute_unless_paused(&mut self) -> Result<(), End> {
-        match self.node.pause.holds(false, self.node.now_ms()) {
-            Some(_) => Ok(()),
-            None => self.execute_input().await,
-        }
     }
 
     /// Returns `repl-timeout`.
