@@ -2,6 +2,9 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[allow(dead_code, reason = "these tests only read the page's data")]
+#[path = "../http/site.rs"]
+mod site;
 
 mod churn;
 mod compare;

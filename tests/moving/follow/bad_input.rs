@@ -150,6 +150,31 @@ fn a_part_of_a_copy_never_looks_whole() {
 }
 
 #[test]
+fn the_page_has_the_progress_of_the_copy_and_the_lag() {
+    let (target, site) = crate::site::server(&[]);
+    let following = || site.json("/api/cluster")["following"].clone();
+    let shows = |is_up: bool, words: &str| {
+        crate::common::wait_until(words, || {
+            let state = following();
+            state["isUp"] == is_up && state["text"].as_str().is_some_and(|it| it.contains(words))
+        });
+    };
+    assert!(following().is_null());
+    let source = MadeUp::followed_by(&mut target.connect());
+    let mut link = source.copy(FILE.len(), &FILE[..16]);
+    shows(
+        false,
+        &format!("copying, 1 keys and 16B of {}B", FILE.len()),
+    );
+    // A transaction is applied only when it is whole.
+    link.write_all(&[&FILE[16..], b"MULTI\r\n"].concat())
+        .unwrap();
+    shows(true, ": 7B and at most");
+    link.write_all(b"EXEC\r\n").unwrap();
+    shows(true, ": 0B and at most");
+}
+
+#[test]
 fn an_unfit_copy_stops_with_its_place() {
     let target = Server::subject();
     let mut to = target.connect();
