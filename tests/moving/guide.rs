@@ -17,6 +17,7 @@ fn the_guide_leads_over_and_back() {
     let programs = Path::new(ctl.get_program()).parent().expect("a folder");
     let path = std::env::var("PATH").unwrap_or_default();
     let ports = [("6379", &redis), ("7001", &follower), ("7002", &loaded)];
+    let mut held = redis.connect();
     for block in GUIDE.split("```sh\n").skip(1) {
         let (lines, _) = block.split_once("```").expect("its end");
         // Word by word: a free port may contain the digits of another.
@@ -34,7 +35,16 @@ fn the_guide_leads_over_and_back() {
             .output()
             .expect("a shell");
         assert!(output.status.success(), "{lines}{output:?}");
+        if lines.contains("CLIENT PAUSE") {
+            held.send(b"SET held 1\r\n").expect("it is sent");
+            crate::common::wait_until("the write is held", || {
+                let clients = redis.connect().run("INFO clients").text();
+                clients.contains("blocked_clients:1")
+            });
+        }
     }
+    // Redis must not acknowledge a write that its copy from Coterie erases.
+    assert!(held.read().is_error("READONLY"));
     assert!(folder.path().join("back.rdb").exists());
     assert_eq!(loaded.connect().run("LLEN list").integer(), Some(3));
     assert_eq!(follower.connect().run("RPUSH list d").integer(), Some(4));
