@@ -30,9 +30,9 @@ pub fn answer(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
         let answer = source::answer(node, feed, ask).await;
-        let encoded = postcard::to_stdvec(&answer.map_err(|error| error.to_string()));
+        let encoded = encode(answer.map_err(|error| error.to_string()));
         let mut out = Vec::new();
-        ReplyWriter::new(&mut out, resp).bulk(&encoded.unwrap_or_default());
+        ReplyWriter::new(&mut out, resp).bulk(&encoded);
         out
     }))
 }
@@ -65,9 +65,21 @@ pub async fn ask(
     let reply = reply.ok_or(FeedError::Silent)?;
     let bulk = reply.strip_prefix(b"$").ok_or(FeedError::Malformed)?;
     let body = bulk.splitn(2, |byte| *byte == b'\n').nth(1);
-    let answer: Result<Answer, String> =
-        postcard::from_bytes(body.unwrap_or_default()).map_err(|_| FeedError::Malformed)?;
-    answer.map_err(FeedError::Source)
+    decode(body.unwrap_or_default())
+}
+
+fn encode(answer: Result<Answer, String>) -> Vec<u8> {
+    let is_copy_refused = answer.as_ref().is_ok_and(|it| it.is_copy_refused);
+    postcard::to_stdvec(&(answer, is_copy_refused)).unwrap_or_default()
+}
+
+fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
+    let (answer, rest): (Result<Answer, String>, _) =
+        postcard::take_from_bytes(bytes).map_err(|_| FeedError::Malformed)?;
+    Ok(Answer {
+        is_copy_refused: rest.first() == Some(&1),
+        ..answer.map_err(FeedError::Source)?
+    })
 }
 
 /// Has every node that leads partitions begin to collect changes, and adds it to `leaders`.
@@ -116,5 +128,23 @@ async fn ask_all(
 pub async fn tell(node: &Arc<Node>, leaders: &[Leader], feed: u64, told: Ask) {
     for leader in leaders {
         let _ = ask(node, leader, feed, told).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_are_understood_with_and_without_the_refusal_of_a_copy() {
+        for is_copy_refused in [false, true] {
+            let encoded = encode(Ok(Answer {
+                is_copy_refused,
+                ..Answer::default()
+            }));
+            assert_eq!(decode(&encoded).unwrap().is_copy_refused, is_copy_refused);
+            let earlier = [&encoded[..encoded.len() - 1], b"\r\n"].concat();
+            assert!(!decode(&earlier).unwrap().is_copy_refused);
+        }
     }
 }

@@ -63,7 +63,9 @@ pub struct Answer {
     pub bytes: Vec<u8>,
     pub has_more: bool,
     pub tally: Tally,
-    /// Whether a cut has not begun its copy, as the node could not vouch for it.
+    /// Whether a cut has not begun its copy, as the node could not vouch for it. It is sent behind the rest, since
+    /// earlier versions neither send nor expect it.
+    #[serde(skip)]
     pub is_copy_refused: bool,
 }
 
