@@ -84,7 +84,8 @@ fn the_append_only_file_goes_first_unless_it_is_turned_off() {
     run(&mut source.connect(), &["SET only logged"]);
     let folders = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
     folders.iter().for_each(|it| copy(&source.dir(), it.path()));
-    let mut server = Server::start(options().dir(folders[0].path()).flag("appendonly", "yes"));
+    date(&folders[0].path().join("dump.rdb"), 1000);
+    let mut server = Server::start(options().dir(folders[0].path()));
     assert!(server.log_tail().contains("dump.rdb is passed over"));
     assert_same(&source, &mut server.connect());
     server.kill();
@@ -154,10 +155,8 @@ fn an_append_only_file_that_may_be_a_leftover_stops_the_start() {
     stops(&beside, &["is empty", "appendonly no"]);
     stops(&with_log, &["is empty", "appendonly no"]);
     fs::write(&log, logged(&["MSET a 1 b 2"])).expect("a file");
-    for seconds in [3000, 2000, 1000] {
-        date(&log, seconds);
-        stops(&beside, &["unclear", "appendonly yes", "appendonly no"]);
-    }
+    date(&log, 1000);
+    stops(&beside, &["unclear", "appendonly yes", "appendonly no"]);
     assert_eq!(keys(&Server::start(with_log)), Some(2));
 }
 

@@ -39,23 +39,11 @@ pub enum NotStarted {
     Files(#[from] ImportError),
     /// The append-only file may be a leftover.
     #[error(
-        "it is unclear whether {} or {} has the data of redis-server. Set 'appendonly' as it was there: 'appendonly yes' loads the first, and 'appendonly no' the second",
+        "{} is empty or older than {}, so it is unclear which has the data of redis-server. 'appendonly no' loads the second; 'appendonly yes' loads the first unless it is empty, and 'dbfilename' set to \"\" in any case",
         log.display(),
         snapshot.display()
     )]
     Unclear {
-        /// The append-only file, or its manifest.
-        log: PathBuf,
-        /// The RDB file.
-        snapshot: PathBuf,
-    },
-    /// The append-only file would hide the data of an RDB file.
-    #[error(
-        "{} is empty, so {} may have the data of redis-server. Set 'appendonly no' to load that, or 'dbfilename' to \"\" to start empty",
-        log.display(),
-        snapshot.display()
-    )]
-    EmptyLog {
         /// The append-only file, or its manifest.
         log: PathBuf,
         /// The RDB file.
@@ -139,7 +127,7 @@ impl FirstStart {
 }
 
 /// Takes the append-only file before the RDB file, as redis-server does with `appendonly yes`. Without that setting
-/// nothing tells whether the append-only file was still in use: copying files changes their times.
+/// only the times of the files tell whether the append-only file was still in use.
 fn choose(found: redis_files::Found, config: &Config) -> Result<Option<Source>, NotStarted> {
     let Some(log) = found.log else {
         let source = found.snapshot.map(|path| Source::at(&path)).transpose()?;
@@ -150,10 +138,10 @@ fn choose(found: redis_files::Found, config: &Config) -> Result<Option<Source>, 
     };
     let source = Source::at(&log)?;
     if let Some(snapshot) = found.snapshot {
-        if source.bytes() == 0 {
-            return Err(NotStarted::EmptyLog { log, snapshot });
-        }
-        if !redis_files::is_appendonly_given(config) {
+        let written = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+        let logged = source.files.iter().filter_map(|(path, _)| written(path));
+        let is_older = logged.max() < written(&snapshot);
+        if source.bytes() == 0 || is_older && !redis_files::is_appendonly_given(config) {
             return Err(NotStarted::Unclear { log, snapshot });
         }
         tracing::warn!(
