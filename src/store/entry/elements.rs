@@ -4,7 +4,7 @@ use super::{Entry, Parts, Tail};
 use crate::store::blocks::{BlockView, Blocks};
 use crate::store::collection::{
     Bounds, Collection, Form, HashView, ListView, SetView, Small, SmallMut, SortedSetView,
-    StreamView, can_be_small,
+    StreamView, can_be_small, packed,
 };
 use crate::store::effect::{Effect, Kind, StringEncoding};
 
@@ -69,6 +69,19 @@ impl Entry {
     /// memory account.
     pub(in crate::store) fn set_element(&mut self, element: &[u8], value: &[u8], seed: u64) {
         self.set_until(element, value, None, seed);
+    }
+
+    /// The same for any number of elements.
+    pub(in crate::store) fn set_elements<'a>(
+        &mut self,
+        pairs: impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone,
+        seed: u64,
+    ) {
+        let new = self.small().filter(|small| small.len() == 0);
+        match new.and_then(|small| packed(small.kind(), pairs.clone())) {
+            Some(bytes) => self.splice_packed(0..self.inline().len(), &bytes),
+            None => pairs.for_each(|(name, value)| self.set_element(name, value, seed)),
+        }
     }
 
     /// Sets a hash field that expires at `at`. Only for databases that are not replicated.

@@ -151,7 +151,7 @@ impl Partition {
         if !is_done {
             self.add_to(database, key, kind, (last, access), |entry| {
                 let before = entry.element_count();
-                (pairs.clone()).for_each(|(name, value)| entry.set_element(name, value, seed));
+                entry.set_elements(pairs.clone(), seed);
                 added = entry.element_count() - before;
             });
         }

@@ -18,12 +18,14 @@ mod records;
 mod saved;
 #[cfg(test)]
 mod tests;
+mod whole;
 
 pub use self::edit::SmallMut;
 pub use self::record::Record;
 use self::record::Shape;
 use self::records::Records;
 pub use self::saved::SavedField;
+pub use self::whole::packed;
 use super::{Collection, Extent};
 use crate::store::blocks::BlockView;
 use crate::store::effect::Kind;

@@ -1,0 +1,153 @@
+//! Packs a new collection at once, which spares a search, three moves and an allocation for each element.
+
+use coterie_protocol::text::parse_i64;
+use smallvec::SmallVec;
+
+use super::record::{self, Buffer, Shape, width_of};
+use super::records::tag_of;
+use super::{COPIED_BYTES_MAX, HAS_TEXT, LEN_MAX, fits};
+use crate::store::blocks::{Block, name_of};
+use crate::store::collection::{Extent, Score};
+use crate::store::effect::Kind;
+
+/// An element with its value.
+type Pair<'a> = (&'a [u8], &'a [u8]);
+
+/// Returns the bytes that setting these elements one by one would result in. `None` if they exceed the limits, or don't come
+/// each once and in the order in which they are stored.
+pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<Buffer> {
+    let pairs: SmallVec<[Pair<'a>; 16]> = pairs.take(LEN_MAX + 1).collect();
+    let (first, _) = pairs.first().filter(|_| pairs.len() <= LEN_MAX)?;
+    if kind == Kind::List {
+        return list(&pairs);
+    }
+    let mut extent = Extent {
+        peak_len: pairs.len() as u32,
+        ..Extent::default()
+    };
+    (pairs.iter()).for_each(|(name, value)| extent.note(kind, name, value));
+    let is_plain = kind == Kind::Set && pairs.iter().all(|(_, value)| value.is_empty());
+    let shape = match kind {
+        _ if !fits(kind, extent) => return None,
+        Kind::Hash => Shape::Fields,
+        Kind::SortedSet if are_ranked(&pairs) => Shape::Scored,
+        Kind::Set if is_plain && !extent.has_text => Shape::Integers,
+        // Integers before the first text would have been sorted.
+        Kind::Set if is_plain && parse_i64(first).is_none() => Shape::Members,
+        _ => return None,
+    };
+    let flags = kind as u8 | if extent.has_text { HAS_TEXT } else { 0 };
+    let [low, high] = (pairs.len() as u16).to_le_bytes();
+    let mut out = Buffer::from_slice(&[flags, extent.longest_bytes as u8, low, high, low, high]);
+    match shape {
+        Shape::Integers => put_integers(&pairs, &mut out)?,
+        _ => put_records(shape, &pairs, &mut out)?,
+    }
+    Some(out)
+}
+
+/// Whether all values are scores, and the members are in their order.
+fn are_ranked(pairs: &[Pair<'_>]) -> bool {
+    let is_score = |(_, value): &Pair<'_>| Score::encode(Score::decode(value)) == *value;
+    let ranks = pairs
+        .iter()
+        .map(|(name, value)| (Score::decode(value), name));
+    pairs.iter().all(is_score) && ranks.is_sorted()
+}
+
+fn put_integers(pairs: &[Pair<'_>], out: &mut Buffer) -> Option<()> {
+    let numbers = pairs.iter().map(|(name, _)| parse_i64(name));
+    let numbers: SmallVec<[i64; 16]> = numbers.collect::<Option<_>>()?;
+    let width = numbers.iter().copied().map(width_of).max()?;
+    for number in &numbers {
+        out.extend_from_slice(&number.to_be_bytes()[8 - width..]);
+    }
+    numbers.is_sorted_by(|one, next| one < next).then_some(())
+}
+
+fn put_records(shape: Shape, pairs: &[Pair<'_>], out: &mut Buffer) -> Option<()> {
+    let (mut sizes, mut tags) = ([0; LEN_MAX], [0; LEN_MAX]);
+    for (index, (name, value)) in pairs.iter().enumerate() {
+        let (start, tag) = (out.len(), tag_of(name));
+        let mut earlier = tags.iter().zip(&pairs[..index]);
+        if earlier.any(|(other, pair)| *other == tag && pair.0 == *name) {
+            return None;
+        }
+        record::encode(shape, (name, value, None), out);
+        (sizes[index], tags[index]) = ((out.len() - start) as u8, tag);
+    }
+    out.extend_from_slice(&sizes[..pairs.len()]);
+    out.extend_from_slice(&tags[..pairs.len()]);
+    Some(())
+}
+
+fn list(pairs: &[Pair<'_>]) -> Option<Buffer> {
+    let bytes: usize = pairs.iter().map(|(_, value)| value.len()).sum();
+    // With room for heads and gaps, no step on the way exceeds the limit.
+    if bytes > COPIED_BYTES_MAX / 2 {
+        return None;
+    }
+    let mut block = Block::copy_of(&Block::new(Kind::List).view(), bytes + 2 * pairs.len());
+    for (position, value) in pairs {
+        block.set(name_of(Kind::List, position)?, value);
+    }
+    Some(block.view().encoded(&[Kind::List as u8]).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::effect::StringEncoding;
+    use crate::store::{Entry, Parts};
+
+    fn pair(kind: Kind, (name, value): (i16, u8)) -> (Vec<u8>, Vec<u8>) {
+        let text = match name {
+            ..-3 => vec![b'n'; (-name * 14) as usize],
+            _ => (i32::from(name) * 100).to_string().into_bytes(),
+        };
+        match kind {
+            Kind::List => (vec![0x80, 0, 0, 0, 0, 0, 0, name as u8, 0, 1], text),
+            Kind::Set => (text, Vec::new()),
+            Kind::SortedSet => (text, Score::encode(f64::from(value) / 2.0).to_vec()),
+            _ => (text, vec![b'1'; usize::from(value) * 22]),
+        }
+    }
+
+    /// Goes through all collections of two elements, the limit in tests.
+    #[test]
+    fn the_bytes_are_those_of_one_element_after_the_other() {
+        let elements =
+            Vec::from_iter((-5..4).flat_map(|name| (0..4).map(move |value| (name, value))));
+        let parts = Parts {
+            key: b"key",
+            value: &[],
+            encoding: StringEncoding::Raw,
+            expire_at: None,
+            version: Default::default(),
+            actor: Default::default(),
+            access: 0,
+        };
+        for kind in [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List] {
+            let mut compared = 0;
+            for (one, other) in elements
+                .iter()
+                .flat_map(|one| elements.iter().map(move |other| (one, other)))
+            {
+                let pairs = [pair(kind, *one), pair(kind, *other)];
+                let pairs = pairs.iter().map(|(name, value)| (&name[..], &value[..]));
+                let Some(at_once) = packed(kind, pairs.clone()) else {
+                    continue;
+                };
+                let mut entry = Entry::with_nothing(&parts, kind, 7);
+                pairs.for_each(|(name, value)| entry.set_element(name, value, 7));
+                assert_eq!(
+                    entry.small().map(|it| it.0),
+                    Some(&at_once[..]),
+                    "{kind:?} {one:?} {other:?}"
+                );
+                compared += 1;
+            }
+            assert!(compared > 300, "{kind:?}: {compared}");
+        }
+    }
+}
