@@ -39,9 +39,11 @@ pub fn expand(compressed: &[u8], length: usize) -> Option<Vec<u8>> {
             if out.len() + count > length {
                 return None;
             }
-            // The copy may overlap its own output.
-            for index in start..start + count {
-                out.push(out[index]);
+            // The copy may overlap its own output, which then repeats.
+            let end = out.len() + count;
+            while out.len() < end {
+                let part = (end - out.len()).min(out.len() - start);
+                out.extend_from_within(start..start + part);
             }
         }
         if out.len() > length {
