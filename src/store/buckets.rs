@@ -80,6 +80,11 @@ impl<T> Buckets<T> {
         }
     }
 
+    /// Returns the number of elements that tables of this total size have room for.
+    pub fn capacity_of(bytes: usize) -> usize {
+        bytes / size_of::<Bucket<T>>() * IN_TWO_BUCKETS / 2
+    }
+
     pub fn len(&self) -> usize {
         self.length
     }

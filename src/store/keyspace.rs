@@ -141,6 +141,11 @@ impl Keyspace {
         self.note_times(hash, Times::default(), times);
     }
 
+    /// Makes room for this many keys in all; see `Table::reserve`.
+    pub(super) fn reserve(&mut self, keys: usize) {
+        self.entries.reserve(keys);
+    }
+
     /// Removes an entry and returns it.
     pub fn remove(&mut self, key: &[u8], hash: u64) -> Option<Entry> {
         let entry = self.entries.remove(hash, |entry| entry.key() == key)?;

@@ -21,6 +21,9 @@ const SPLIT_ABOVE: usize = 352;
 /// Two sibling segments with fewer elements in total are merged.
 const MERGE_BELOW: usize = 100;
 
+/// Highest average number of elements in reserved segments: hardly any of them then has to split.
+const RESERVED_MAX: usize = 300;
+
 /// Deepest directory; beyond it segments just grow. 2^20 segments hold 370 million elements.
 const DEPTH_MAX: u32 = 20;
 
@@ -179,6 +182,38 @@ impl<T: Hashed> Table<T> {
             .elements
             .insert(hash, element, |e| e.hash_with(seed));
         self.slot_bytes = self.slot_bytes + segment.allocated_bytes() - before;
+    }
+
+    /// Makes room for this many elements in all, if that is more than twice as many as there is room for. Hashes each
+    /// element once, where growth by insertions does so about five times. Takes time in proportion to the new size.
+    pub fn reserve(&mut self, capacity: usize) {
+        if capacity / 2 <= Buckets::<T>::capacity_of(self.slot_bytes) {
+            return;
+        }
+        let count = capacity.div_ceil(RESERVED_MAX).next_power_of_two();
+        let depth = count.ilog2().min(DEPTH_MAX);
+        let segment = |prefix| Segment {
+            elements: Buckets::with_capacity(capacity >> depth),
+            depth,
+            prefix,
+        };
+        let segments: Vec<_> = (0..1 << depth).map(segment).collect();
+        let reserved = Table {
+            directory: (0..1 << depth).collect(),
+            depth,
+            slot_bytes: segments.iter().map(Segment::allocated_bytes).sum(),
+            segments,
+            length: 0,
+            ..*self
+        };
+        for segment in std::mem::replace(self, reserved).segments {
+            segment.elements.iter().for_each(T::prefetch_name);
+            for element in segment.elements.into_elements() {
+                self.insert(element.hash_with(self.seed), element);
+            }
+        }
+        self.measure_index();
+        self.check();
     }
 
     /// Removes an element and returns it. `is_it` must hold for none with another hash.
@@ -459,6 +494,24 @@ mod tests {
             "{} segments",
             table.segments.len()
         );
+    }
+
+    #[test]
+    fn reserved_room_is_filled_with_little_growth_and_keeps_cursors_valid() {
+        let mut table = Table::new(1);
+        (0..1000).for_each(|n| insert(&mut table, n));
+        let mut seen = Vec::new();
+        let cursor = table.scan(0, 400, |e| seen.push(e.0)).unwrap();
+        table.reserve(8000);
+        assert_eq!(table.scan(cursor, usize::MAX, |e| seen.push(e.0)), None);
+        seen.sort_unstable();
+        assert!(seen.into_iter().eq(0..1000));
+        let (segments, bytes) = (table.segments.len(), table.allocated_bytes());
+        (1000..8000).for_each(|n| insert(&mut table, n));
+        assert_eq!((table.len(), table.segments.len()), (8000, segments));
+        assert!(table.allocated_bytes() < bytes / 10 * 11);
+        (0..8000).for_each(|n| remove(&mut table, n));
+        assert_eq!(table.segments.len(), 1);
     }
 
     proptest! {

@@ -33,6 +33,11 @@ impl Transaction<'_> {
             || !self.is_replicated() && self.engine.peers_read_bulk.load(Ordering::Relaxed)
     }
 
+    /// Prepares the locked partitions for new keys; see `Partition::expect_keys`.
+    pub(crate) fn expect_keys(&mut self, database: DatabaseId, coming: usize, announced: usize) {
+        (self.guards.iter_mut()).for_each(|guard| guard.expect_keys(database, coming, announced));
+    }
+
     /// Applies a change to a key.
     #[inline]
     pub fn apply(&mut self, database: DatabaseId, effect: &Effect<'_>) {
@@ -69,16 +74,21 @@ impl Transaction<'_> {
     /// Like [`Transaction::apply_all`]. Returns how many [`Effect::ElementSet`]s have added an element; 0 where replicas
     /// merge.
     pub(crate) fn apply_counting(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
+        debug_assert!(
+            self.undo.is_some() || self.payload.is_empty(),
+            "one change per single-key transaction"
+        );
+        self.apply_another(database, effects)
+    }
+
+    /// The same for one of several changes that are each complete by themselves, so that none has to be rolled back.
+    pub(crate) fn apply_another(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
         let Some(key) = effects.first().and_then(Effect::key) else {
             debug_assert!(false, "use apply_everywhere");
             return 0;
         };
         debug_assert!(effects.iter().all(|effect| effect.key() == Some(key)));
         let index = self.guard(key);
-        debug_assert!(
-            self.undo.is_some() || self.payload.is_empty(),
-            "one change per single-key transaction"
-        );
         self.is_whole_aside = false;
         let is_new = !self.wanted.is_nothing() && self.note_effects(index, database, key);
         let mut added = 0;

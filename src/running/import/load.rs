@@ -9,10 +9,9 @@ use tokio::runtime::Runtime;
 
 use super::report::shown;
 use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snapshot};
-use crate::commands::loading::{KeyLoader, LONG_AGO_MS, NotLoaded, Replay};
+use crate::commands::loading::{KeyLoader, LONG_AGO_MS, NotLoaded, Replay, count_from_now};
 use crate::node::Node;
 use crate::store::rdb::file::Item;
-use crate::store::{PREFETCH_KEYS, Prefetch};
 use crate::wal::NoRoom;
 
 /// Most threads that store keys. They share the end of the log.
@@ -78,8 +77,7 @@ pub fn load(
         return Err(ImportError::Unsupported(load.report.unsupported()));
     }
     if load.report.commands > 0 {
-        let counted = KeyLoader::new(node, LONG_AGO_MS).count_from_now();
-        counted.map_err(ImportError::storage)?;
+        count_from_now(node).map_err(ImportError::storage)?;
     }
     Ok(load.report)
 }
@@ -175,39 +173,29 @@ fn store_share(
 ) -> Result<(Report, Vec<Vec<u8>>), ImportError> {
     let mut loader = KeyLoader::new(node, now_ms);
     let (mut report, mut libraries) = (Report::default(), Vec::new());
+    let failed = |error| match error {
+        NotLoaded::Damaged(error) => snapshot.damaged(error),
+        NotLoaded::Databases { used, configured } => ImportError::Databases { used, configured },
+        other => ImportError::storage(other),
+    };
     snapshot.read(|items| {
-        for items in items.chunks(PREFETCH_KEYS) {
-            prefetch(node, items);
-            for item in items {
-                match item {
-                    Item::Key(key) => match loader.put(database_of(node, key.database)?, key) {
-                        Ok(is_stored) => report.expired += u64::from(!is_stored),
-                        Err(NotLoaded::Damaged(error)) => return Err(snapshot.damaged(error)),
-                        Err(NotLoaded::NoRoom(error)) => return Err(ImportError::storage(error)),
-                    },
-                    Item::Library(code) => libraries.push(code.to_vec()),
-                    other => report.note(other),
-                }
+        let keys = loader.sort(items).map_err(failed)?;
+        let stored = keys.groups().try_for_each(|group| loader.put_all(group));
+        stored.map_err(failed)?;
+        for item in items {
+            match item {
+                Item::Key(_) => {}
+                Item::Library(code) => libraries.push(code.to_vec()),
+                other => report.note(other),
             }
         }
         if let Some(Item::Key(key)) = items.last() {
             progress(key.offset);
         }
-        Ok(())
+        Ok::<(), ImportError>(())
     })?;
+    report.expired = loader.expired;
     Ok((report, libraries))
-}
-
-fn prefetch(node: &Node, items: &[Item<'_>]) {
-    let mut prefetch = Prefetch::new(node.engine.store());
-    for item in items {
-        if let Item::Key(key) = item
-            && let Ok(database) = database_of(node, key.database)
-        {
-            prefetch.add(database, &key.name, None);
-        }
-    }
-    prefetch.finish();
 }
 
 fn database_of(node: &Node, used: u64) -> Result<DatabaseId, ImportError> {

@@ -52,7 +52,7 @@ impl Report {
     }
 
     /// Adds what another thread has found in an RDB file.
-    pub(super) fn add(&mut self, other: Report) {
+    pub fn add(&mut self, other: Report) {
         self.expired += other.expired;
         self.modules.extend(other.modules);
         for (kind, (count, example)) in other.left_out {

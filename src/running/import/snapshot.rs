@@ -9,7 +9,7 @@ use crate::lock::{Mutex, place};
 use crate::store::rdb::file::{FileError, FileReader, Item};
 
 /// Number of bytes that are read at once. They stay in the processor's cache until their keys are stored.
-pub(super) const PIECE_BYTES: usize = 128 << 10;
+pub(super) const PIECE_BYTES: usize = 256 << 10;
 
 /// An RDB file that is being read.
 pub struct Snapshot {
@@ -95,8 +95,10 @@ impl Snapshot {
             let mut piece = (&reading.file).take(PIECE_BYTES as u64);
             let read = piece.read_to_end(&mut bytes);
             let read = read.map_err(ImportError::at(&self.path))?;
-            let (used, items) =
-                split(&mut reading.reader, &bytes).map_err(|it| self.damaged(it))?;
+            let (used, items) = reading
+                .reader
+                .read_all(&bytes)
+                .map_err(|it| self.damaged(it))?;
             if used == 0 && read == 0 {
                 return Err(self.damaged(reading.reader.truncated(&bytes)).into());
             }
@@ -110,21 +112,4 @@ impl Snapshot {
             take(&items)?;
         }
     }
-}
-
-/// Returns the number of bytes in whole records, and their items.
-fn split<'a>(
-    reader: &mut FileReader,
-    bytes: &'a [u8],
-) -> Result<(usize, Vec<Item<'a>>), FileError> {
-    let (mut used, mut items) = (0, Vec::new());
-    while !matches!(items.last(), Some(Item::End)) {
-        let (length, item) = reader.read(&bytes[used..])?;
-        used += length;
-        match item {
-            Some(item) => items.push(item),
-            None => break,
-        }
-    }
-    Ok((used, items))
 }

@@ -286,6 +286,20 @@ impl Partition {
         }
     }
 
+    /// Prepares a database for keys that are `coming` now, of about `announced` in the end. Its table grows in a few large
+    /// steps, but never by more than keys have arrived for: the announcement may be wrong.
+    pub(crate) fn expect_keys(&mut self, database: DatabaseId, coming: usize, announced: usize) {
+        const STEP: usize = 8;
+        self.make_keyspace(database);
+        self.change(database, |keyspace, _| {
+            let mut keys = announced;
+            while keys > STEP * (keyspace.len() + coming) {
+                keys /= STEP;
+            }
+            keyspace.reserve(keys);
+        });
+    }
+
     /// Discards what [`Partition::take_keyspace`] has removed.
     pub fn discard_keyspace(&mut self, keyspace: Box<Keyspace>) {
         self.garbage.push(Garbage::Keyspace(keyspace));

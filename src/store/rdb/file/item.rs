@@ -51,6 +51,8 @@ pub struct Key<'a> {
     pub frequency: Option<u8>,
     /// Offset of its record in the file.
     pub offset: u64,
+    /// Number of keys that the file announces for its database, rightly or not; 0 if it does not.
+    pub(crate) announced: u64,
     pub(super) kind: u8,
     pub(super) dialect: Dialect,
     pub(super) encoded: &'a [u8],

@@ -6,6 +6,7 @@
 mod error;
 mod item;
 mod layout;
+mod piece;
 mod walk;
 
 use crc::{Digest, Table};
@@ -18,6 +19,7 @@ use walk::{Stop, Walk};
 
 pub use error::{FileError, Problem};
 pub use item::{Item, Key};
+pub use piece::Piece;
 
 const HEADER_BYTES: usize = 9;
 const REDIS_VERSION_MAX: u16 = 14;
@@ -46,6 +48,8 @@ pub struct FileReader {
     offset: u64,
     checksum: Digest<'static, u64, Table<16>>,
     database: u64,
+    /// Number of keys that the file announces for that database.
+    announced: u64,
     hints: Hints,
     walk: Walk,
     has_ended: bool,
@@ -59,6 +63,7 @@ impl Default for FileReader {
             offset: 0,
             checksum: CHECKSUM.digest(),
             database: 0,
+            announced: 0,
             hints: Hints::default(),
             walk: Walk::default(),
             has_ended: false,
@@ -97,6 +102,23 @@ impl FileReader {
                 }
             }
         }
+    }
+
+    /// Reads all whole records. Returns the number of their bytes, and their items.
+    pub(crate) fn read_all<'a>(
+        &mut self,
+        bytes: &'a [u8],
+    ) -> Result<(usize, Vec<Item<'a>>), FileError> {
+        let (mut used, mut items) = (0, Vec::new());
+        while !matches!(items.last(), Some(Item::End)) {
+            let (length, item) = self.read(&bytes[used..])?;
+            used += length;
+            match item {
+                Some(item) => items.push(item),
+                None => break,
+            }
+        }
+        Ok((used, items))
     }
 
     /// Returns the error for a file that has no more bytes than the `unused` ones, although its end has not been read.
@@ -156,7 +178,8 @@ impl FileReader {
     fn item<'a>(&mut self, first: u8, mut body: Reader<'a>) -> Read<Option<Item<'a>>> {
         let expiry = |ms: i64| Some(ms.max(1) as u64);
         match first {
-            opcodes::SELECT => self.database = body.number()?,
+            opcodes::SELECT => (self.database, self.announced) = (body.number()?, 0),
+            opcodes::SIZES => self.announced = body.number()?,
             opcodes::IDLE => self.hints.idle_seconds = Some(body.number()?),
             opcodes::FREQUENCY => self.hints.frequency = Some(body.byte()?),
             opcodes::EXPIRY_MS => {
@@ -179,7 +202,7 @@ impl FileReader {
                 let class = u64::from(u32::from_le_bytes(body.array()?));
                 return Ok(Some(Item::ModuleData(module_name(class << 32, 4))));
             }
-            opcodes::METADATA_OR_IMPORT | opcodes::SLOT_INFO | opcodes::SIZES => {}
+            opcodes::METADATA_OR_IMPORT | opcodes::SLOT_INFO => {}
             kind => return self.key(kind, body),
         }
         Ok(None)
@@ -210,6 +233,7 @@ impl FileReader {
             idle_seconds: hints.idle_seconds,
             frequency: hints.frequency,
             offset: self.offset,
+            announced: self.announced,
             kind,
             dialect: self.dialect,
             encoded: body.rest(),
