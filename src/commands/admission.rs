@@ -18,6 +18,10 @@ use crate::node::cluster_view::REMOVED;
 use crate::store::effect::Effect;
 use crate::wal::NoRoom;
 
+/// Refusal of a command that needs memory when nothing can be evicted.
+pub(super) const OUT_OF_MEMORY: CommandError =
+    CommandError::line("OOM command not allowed when used memory > 'maxmemory'.");
+
 /// Checks whether the session may execute a command now. Looks only at the session and the node's state, not at data.
 pub(super) fn admit(
     node: &Node,
@@ -85,9 +89,7 @@ pub(super) fn check_resources(
                 || scripts::calls_for_memory(node, spec, request)
         };
         if evicted.is_err() && needs_memory() {
-            return Err(CommandError::line(
-                "OOM command not allowed when used memory > 'maxmemory'.",
-            ));
+            return Err(OUT_OF_MEMORY);
         }
     }
     if session.origin.forwarded && is_for_next_leader(node, session, spec, request) {

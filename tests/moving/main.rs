@@ -15,5 +15,6 @@ mod follow;
 mod guide;
 mod import;
 mod migrate;
+mod pieces;
 mod replicas;
 mod specimen;

@@ -26,13 +26,15 @@ const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
 const IN_USE: &str = "TRYAGAIN A checkpoint is under way";
 
 const HELP: &[&str] = &[
-    "These subcommands are for `coterie-ctl backup` and `coterie-ctl restore`.",
+    "These subcommands are for `coterie-ctl backup`, `restore` and `import`.",
     "BASE <partition>",
     "    Prepare a copy of a partition, which the log from the returned offset on completes.",
     "CUT",
     "    Return an offset of the log, and the partitions whose acknowledged writes are all before it.",
     "DIGEST <partition>",
     "    Return a time in the near future, and a checksum of the keys that a partition has then.",
+    "LOAD <file>",
+    "    Store the keys of a small RDB file, in place of any with the same names. Only on a single server.",
     "LOG <from> <until> <partitions>",
     "    Prepare the next changes between two offsets. <partitions> has a 0 or 1 for each partition.",
     "    The log is kept from there on while the connection lasts, up to hint-log-size.",
@@ -201,7 +203,7 @@ fn sum_up(node: &Node, id: PartitionId, time_ms: u64) -> (u64, Checksum) {
     (keys, total)
 }
 
-fn clustered(node: &Node) -> Option<&Arc<Replication>> {
+pub(super) fn clustered(node: &Node) -> Option<&Arc<Replication>> {
     node.replication().filter(|it| it.is_clustered())
 }
 
@@ -219,7 +221,7 @@ fn led(node: &Node) -> Vec<PartitionId> {
 }
 
 /// Whether the node is a single server, and not a member that replicates nothing yet or any more.
-fn is_alone(node: &Node) -> bool {
+pub(super) fn is_alone(node: &Node) -> bool {
     !node.is_removed() && ClusterView::of(node).topology.members.len() <= 1
 }
 

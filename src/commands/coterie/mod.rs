@@ -2,6 +2,7 @@
 
 mod backup;
 mod consistency;
+mod load;
 mod node;
 mod policy;
 mod reading;

@@ -178,6 +178,17 @@ const BACKUP: &[CommandSpec] = &[
         "Returns a checksum of a partition that this node leads.",
         &[PARTITION],
     ),
+    CommandSpec {
+        secrets: Secrets::From(2),
+        ..command(
+            "coterie.backup|load",
+            3,
+            Handler::Deferred(super::load::load),
+            BACKS_UP.union(Flags::WRITE).union(Flags::DENYOOM),
+            "Stores the keys of a small RDB file in a single server.",
+            &[Argument::new("file", "string")],
+        )
+    },
 ];
 
 const NODE: &[CommandSpec] = &[

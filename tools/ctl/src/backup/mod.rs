@@ -5,7 +5,7 @@ pub mod destination;
 mod error;
 mod files;
 mod generation;
-mod leaders;
+pub mod leaders;
 mod make;
 pub mod nodes;
 mod report;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::thread;
 
 use coterie::engine::backup::UNFINISHED_RESTORE;
 use coterie::node::Node;
@@ -16,11 +17,15 @@ use coterie::store::{Entry, Kind};
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::Failure;
+use super::pieces::Server;
 use crate::backup::destination::{Destination, Dumped};
+use crate::client::Target;
 use crate::cluster::progress::Progress;
 
 /// Stands for the expiry of a key or field that has none.
 const NEVER: u64 = u64::MAX;
+/// Most threads that share a file.
+const THREADS_MAX: usize = 4;
 
 pub struct Contents {
     keys: Keys,
@@ -75,23 +80,45 @@ impl Contents {
     fn check(path: &Path, bytes: u64, configured: u32) -> Result<(Contents, u64), Failure> {
         let snapshot = Arc::new(Snapshot::open(path)?);
         let mut contents = Contents::of(Keys::File(snapshot.clone(), bytes));
-        let mut progress = Bytes(Progress::of("MiB checked"), bytes);
-        snapshot.read(|items| {
-            for item in items {
-                match item {
-                    Item::Key(key) => {
-                        let value = key.value().map_err(|error| snapshot.damaged(error))?;
-                        refuse_mark(database_of(key, configured)?, &key.name)?;
-                        contents.count(key.expires_at_ms, end_of_value(&value));
-                    }
-                    Item::Library(code) => contents.libraries.push(code.to_vec()),
-                    other => contents.report.note(other),
-                }
-            }
-            progress.show(snapshot.offset());
-            Ok::<(), Failure>(())
+        let shares = side_by_side("MiB checked", bytes, |show| {
+            let mut share = Contents::of(Keys::File(snapshot.clone(), bytes));
+            snapshot.read(|items| {
+                (items.iter()).try_for_each(|item| share.note(item, &snapshot, configured))?;
+                show(items);
+                Ok::<(), Failure>(())
+            })?;
+            Ok(share)
         })?;
+        for share in shares {
+            contents.libraries.extend(share.libraries);
+            contents.report.add(share.report);
+            for (second, count) in share.ends {
+                *contents.ends.entry(second).or_default() += count;
+            }
+        }
         Ok((contents, snapshot.offset()))
+    }
+
+    fn note(
+        &mut self,
+        item: &Item<'_>,
+        snapshot: &Snapshot,
+        configured: u32,
+    ) -> Result<(), Failure> {
+        match item {
+            Item::Key(key) => {
+                let value = key.string().is_none().then(|| key.value()).transpose();
+                let value = value.map_err(|error| snapshot.damaged(error))?;
+                refuse_mark(database_of(key, configured)?, &key.name)?;
+                self.count(
+                    key.expires_at_ms,
+                    value.as_ref().map_or(NEVER, end_of_value),
+                );
+            }
+            Item::Library(code) => self.libraries.push(code.to_vec()),
+            other => self.report.note(other),
+        }
+        Ok(())
     }
 
     fn replay(source: &Source, databases: u32, accepted: Accepted) -> Result<Contents, Failure> {
@@ -132,6 +159,26 @@ impl Contents {
         later.map(|(_, count)| count).sum()
     }
 
+    /// Sends an RDB file in pieces, if the target takes them. Returns that server.
+    pub fn write_in_pieces(&self, target: &Target) -> Result<Option<Server>, Failure> {
+        let Keys::File(snapshot, bytes) = &self.keys else {
+            return Ok(None);
+        };
+        let Some(server) = Server::find(target)? else {
+            return Ok(None);
+        };
+        snapshot.rewind()?;
+        side_by_side("MiB written", *bytes, |show| {
+            let mut server = Server::connect(target)?;
+            snapshot.read(|items| {
+                server.send(items)?;
+                show(items);
+                Ok(())
+            })
+        })?;
+        Ok(Some(server))
+    }
+
     /// Adds all keys to the target, which drops those that have expired by its clock.
     pub fn write(&self, destination: &mut Destination) -> Result<(), Failure> {
         match &self.keys {
@@ -164,6 +211,31 @@ impl Contents {
             }
         }
     }
+}
+
+/// Has several threads share the work on a file of this size. Each tells which items it has done.
+fn side_by_side<T: Send>(
+    unit: &'static str,
+    bytes: u64,
+    work: impl Fn(&mut dyn FnMut(&[Item<'_>])) -> Result<T, Failure> + Sync,
+) -> Result<Vec<T>, Failure> {
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let mut progress = Bytes(Progress::of(unit), bytes);
+    let shares = thread::scope(|scope| {
+        // One more than there are cores, since each waits for its turn at the file, or for the server.
+        let others = (0..threads.min(THREADS_MAX - 1)).map(|_| scope.spawn(|| work(&mut |_| {})));
+        let others = Vec::from_iter(others);
+        let own = work(&mut |items| {
+            if let Some(Item::Key(key)) = items.last() {
+                progress.show(key.offset);
+            }
+        });
+        let others = others.into_iter().map(|thread| thread.join());
+        let others = others.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        std::iter::once(own).chain(others).collect::<Result<_, _>>()
+    })?;
+    progress.show(bytes);
+    Ok(shares)
 }
 
 fn visit(

@@ -3,6 +3,7 @@
 
 mod contents;
 mod failure;
+mod pieces;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -75,7 +76,7 @@ fn import(arguments: &Arguments) -> Result<(Contents, u64), Failure> {
         eprintln!("Going on with an import that was not finished.");
     }
     destination.begin(&mark)?;
-    let keys = fill(&mut destination, &mut contents, arguments.skip);
+    let keys = fill(&mut destination, &mut contents, arguments);
     Ok((contents, keys.map_err(|it| Failure::GivenUp(it.into()))?))
 }
 
@@ -93,27 +94,43 @@ fn mark_of(source: &Source) -> String {
 fn fill(
     destination: &mut Destination,
     contents: &mut Contents,
-    skip: bool,
+    arguments: &Arguments,
 ) -> Result<u64, Failure> {
     for code in std::mem::take(&mut contents.libraries) {
         match destination.load_library(&code) {
             Ok(()) => contents.libraries.push(code),
-            Err(error @ BackupError::Library { .. }) if skip => eprintln!("Left out: {error}"),
+            Err(error @ BackupError::Library { .. }) if arguments.skip => {
+                eprintln!("Left out: {error}")
+            }
             Err(error) => return Err(error.into()),
         }
     }
-    contents.write(destination)?;
-    destination.flush()?;
-    let (mut found, mut time_ms) = (0, 0);
-    for id in destination.layout().iter() {
-        let part = destination.look_at(id)?;
-        found += part.keys;
-        time_ms = part.time_ms.max(time_ms);
-    }
+    let (found, time_ms) = match contents.write_in_pieces(&arguments.question.target)? {
+        // One key is the mark.
+        Some(mut server) => server
+            .count()
+            .map(|(keys, at)| (keys.saturating_sub(1), at))?,
+        None => {
+            contents.write(destination)?;
+            destination.flush()?;
+            count(destination)?
+        }
+    };
     let expected = contents.keys_after(time_ms);
     if found < expected {
         return Err(Failure::Missing { found, expected });
     }
     destination.finish()?;
     Ok(found)
+}
+
+/// Returns the number of keys in all partitions, and the latest time at which they were counted.
+fn count(destination: &mut Destination) -> Result<(u64, u64), BackupError> {
+    let (mut found, mut time_ms) = (0, 0);
+    for id in destination.layout().iter() {
+        let part = destination.look_at(id)?;
+        found += part.keys;
+        time_ms = part.time_ms.max(time_ms);
+    }
+    Ok((found, time_ms))
 }

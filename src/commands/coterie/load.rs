@@ -1,0 +1,81 @@
+//! `COTERIE.BACKUP LOAD`: a single server stores the keys of a small RDB file, as fast as at a first start.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::ReplyWriter;
+
+use super::backup::{clustered, is_alone};
+use crate::cluster::replication::Local;
+use crate::commands::admission::OUT_OF_MEMORY;
+use crate::commands::loading::{KeyLoader, NotLoaded};
+use crate::commands::{CommandError, CommandResult, Control, Deferred};
+use crate::node::Node;
+use crate::store::rdb::file::{FileReader, Item};
+
+/// Number of bytes whose items are in memory at once.
+const WINDOW_BYTES: usize = 1 << 20;
+
+pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    // The keys are no arguments, so no rule would be applied to them.
+    let account = call.session.origin.user.as_ref();
+    if account.is_some_and(|account| !account.is_unrestricted()) {
+        return Err(CommandError::line(
+            "NOPERM Only a user without restrictions may load a file",
+        ));
+    }
+    if clustered(call.node).is_some() || !is_alone(call.node) {
+        return Err(CommandError::err(NotLoaded::Clustered));
+    }
+    let (node, file) = (call.node.clone(), call.request.arg(2).to_vec());
+    let resp = call.session.origin.resp;
+    Ok(Box::pin(async move {
+        let for_thread = node.clone();
+        let stored = tokio::task::spawn_blocking(move || store(&for_thread, &file)).await;
+        let (log, is_synced) = (node.engine.log(), node.has_synced(&node.config.load()));
+        let stored_until = Some(log.appended());
+        let safe = Local {
+            stored: stored_until,
+            synced: stored_until.filter(|_| is_synced),
+        };
+        safe.reached(log).await;
+        let mut out = Vec::new();
+        let mut reply = ReplyWriter::new(&mut out, resp);
+        match stored.map_err(CommandError::err).flatten() {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error(error.to_line()),
+        }
+        out
+    }))
+}
+
+/// Stores the keys of a file, and passes over its other items. After an error, some keys may be stored.
+fn store(node: &Node, file: &[u8]) -> CommandResult {
+    let (mut reader, mut loader) = (FileReader::default(), KeyLoader::new(node, node.now_ms()));
+    let damaged = |error| CommandError::err(NotLoaded::Damaged(error));
+    let (mut start, mut end) = (0, 0);
+    while end < file.len() {
+        end = file.len().min(end + WINDOW_BYTES);
+        let (used, items) = reader.read_all(&file[start..end]).map_err(damaged)?;
+        start += used;
+        for group in loader.sort(&items).map_err(CommandError::err)?.groups() {
+            make_room(node)?;
+            loader.put_all(group).map_err(CommandError::err)?;
+            (node.statistics.changes).fetch_add(group.len() as u64, Relaxed);
+        }
+        if items.last() == Some(&Item::End) {
+            return Ok(());
+        }
+    }
+    Err(damaged(reader.truncated(&file[start..])))
+}
+
+/// Evicts keys until memory is below `maxmemory`.
+fn make_room(node: &Node) -> CommandResult {
+    let config = node.config.load();
+    let Some(settings) = node.eviction(&config) else {
+        return Ok(());
+    };
+    let evict = || node.evict(&settings, node.moment(&config));
+    while evict().map_err(|_| OUT_OF_MEMORY)? > 0 {}
+    Ok(())
+}
