@@ -43,7 +43,7 @@ struct Args {
     /// A further argument for Coterie (repeat as needed).
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     coterie_arg: Vec<OsString>,
-    /// Run only this case (repeat as needed; --list shows the names; a final * stands for any ending).
+    /// Run only this case (repeat as needed; --list shows the names; one * stands for any text).
     #[arg(long = "case", value_name = "NAME")]
     cases: Vec<String>,
     /// List the cases and exit.

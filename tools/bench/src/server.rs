@@ -145,10 +145,26 @@ impl Launcher {
 
     /// Starts a server with a role on an empty directory, and waits until it answers.
     pub fn start_as(&self, contender: Contender, role: Role) -> Result<Server> {
-        let dir = tempfile::Builder::new()
+        self.start_on(contender, role, self.new_directory()?)
+    }
+
+    /// Starts a single server on a directory with nothing but an RDB file. Returns the time until it answers, too.
+    pub fn start_beside(&self, contender: Contender, file: &Path) -> Result<(Server, Duration)> {
+        let dir = self.new_directory()?;
+        fs::hard_link(file, dir.path().join("dump.rdb")).context(format!("linking {file:?}"))?;
+        let began = Instant::now();
+        let server = self.start_on(contender, Role::Alone, dir)?;
+        Ok((server, began.elapsed()))
+    }
+
+    fn new_directory(&self) -> Result<TempDir> {
+        tempfile::Builder::new()
             .prefix("coterie-bench-")
             .tempdir_in(&self.data)
-            .context(format!("making a directory in {:?}", self.data))?;
+            .context(format!("making a directory in {:?}", self.data))
+    }
+
+    fn start_on(&self, contender: Contender, role: Role, dir: TempDir) -> Result<Server> {
         let (process, port) = self.start_in(contender, role, dir.path())?;
         Ok(Server {
             process,
@@ -326,6 +342,10 @@ impl Server {
 
     pub fn product(&self) -> Product {
         self.contender.product
+    }
+
+    pub fn directory(&self) -> &Path {
+        self.dir.path()
     }
 
     pub fn control(&self) -> Result<Control> {

@@ -61,6 +61,7 @@ fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
         "stall-ltrim",
         "restart-log",
         "restart-checkpoint",
+        "rdb-start-mixed",
         "checkpoint",
     ];
     for case in cases {

@@ -3,6 +3,7 @@
 mod checkpoint;
 mod cluster;
 mod commands;
+mod import;
 mod load;
 mod memory;
 mod restart;
@@ -94,10 +95,14 @@ impl Entry {
         }
     }
 
-    /// Whether a name is that of the case, or its beginning followed by `*`.
+    /// Whether a name is that of the case. One `*` in it stands for any text.
     fn is_named(&self, name: &str) -> bool {
-        name.strip_suffix('*')
-            .map_or(self.name == name, |start| self.name.starts_with(start))
+        match name.split_once('*') {
+            Some((start, end)) => {
+                (self.name.strip_prefix(start)).is_some_and(|it| it.ends_with(end))
+            }
+            None => self.name == name,
+        }
     }
 
     /// Runs all rounds. Each round measures all contenders, one after the other.
@@ -162,6 +167,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(memory::entries());
     cases.extend(sizes::entries());
     cases.extend(restart::entries());
+    cases.extend(import::entries());
     cases.extend(checkpoint::entries());
     cases.extend(stalls::entries());
     cases.extend(cluster::entries());
