@@ -232,7 +232,8 @@ parameters! {
         /// Size of one segment file of the log; on a small disk, a 32nd of that if it is less.
         log_segment_size: u64 = "64mb", memory(MEGABYTE, GIGABYTE), AtStart;
         /// A checkpoint starts when the log since the last one is larger than this, or the disk has no more space for
-        /// it than the checkpoint needs; 0 starts none for these reasons.
+        /// it than the checkpoint needs; 0 starts none for these reasons. From 256mb on, the log must also be larger than
+        /// the last checkpoint, if one was made since the start.
         checkpoint_log_size: u64 = "256mb", memory(0, LARGEST), Live;
         /// A checkpoint starts when the last one is this many seconds old and there were writes since; 0 starts none
         /// for that reason.

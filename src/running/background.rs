@@ -257,7 +257,7 @@ fn is_checkpoint_due(node: &Node) -> bool {
     let config = node.config.load();
     let status = node.engine.checkpoints().status();
     let grown = node.engine.log_growth();
-    let by_size = config.checkpoint_log_size > 0 && grown >= config.checkpoint_log_size;
+    let by_size = is_too_long(grown, config.checkpoint_log_size, status.last_bytes);
     let scheduled = node.checkpoint_scheduled.load(Relaxed);
     let age_ms = node.now_ms().saturating_sub(status.last_ms);
     let by_age = config.checkpoint_interval > 0
@@ -266,6 +266,14 @@ fn is_checkpoint_due(node: &Node) -> bool {
     // Checked last, because it asks the file system.
     let by_space = || config.checkpoint_log_size > 0 && node.engine.is_short_of_space();
     !status.running && (by_size || by_age || scheduled || by_space())
+}
+
+/// Returns whether the log has grown enough for a checkpoint. From the default limit on, it must also be as large as the last
+/// checkpoint: otherwise the cost of each write would grow with the size of all data.
+fn is_too_long(grown: u64, limit: u64, last_checkpoint: Option<u64>) -> bool {
+    const DEFAULT_LIMIT: u64 = 256 << 20;
+    let least = last_checkpoint.filter(|_| limit >= DEFAULT_LIMIT);
+    limit > 0 && grown >= limit.max(least.unwrap_or(0))
 }
 
 /// Interval at which the part of the log that absent replicas still need is determined.
@@ -300,5 +308,21 @@ pub async fn retain_log(node: Arc<Node>, replication: Arc<Replication>) {
             }
         }
         tokio::time::sleep(RETENTION_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn large_data_is_not_written_again_after_little_log() {
+        let (limit, large) = (Config::default().checkpoint_log_size, Some(10 << 30));
+        assert!(is_too_long(limit, limit, None) && is_too_long(limit, limit, Some(1000)));
+        assert!(!is_too_long(limit - 1, limit, Some(1000)));
+        assert!(!is_too_long(9 << 30, limit, large) && is_too_long(10 << 30, limit, large));
+        assert!(is_too_long(1 << 20, 1 << 20, large), "a low limit holds");
+        assert!(!is_too_long(u64::MAX, 0, large));
     }
 }
