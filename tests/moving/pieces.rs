@@ -5,7 +5,7 @@ use std::fs;
 use crate::common::{
     Cluster, Connection, Link, Options, Program, Reply, Server, Setup, wait_until,
 };
-use crate::specimen::{assert_same, assert_says, ctl, filled, import, options, run, saved};
+use crate::specimen::{assert_says, ctl, filled, import, options, run, saved};
 
 /// A file with a list of one element.
 const LIST: &[u8] = b"REDIS0004\x01\x04list\x01\x01a\xff";
@@ -24,7 +24,7 @@ fn with_many_keys() -> Server {
     let source = Server::start(Options::new(Program::Oracle).flag("rdbcompression", "no"));
     let script = "for i = 1, 3000 do
         redis.call('SELECT', i % 2)
-        redis.call('SET', 'text:' .. i, string.rep('x', i % 1000 == 0 and 1500000 or 100), 'EX', 99999)
+        redis.call('SET', 'text:' .. i, string.rep('x', i % 1000 == 0 and 1040000 or 100), 'EX', 99999)
         redis.call('HSET', 'hash:' .. i, 'name', 'n' .. i, 'visits', i, i, '')
         redis.call('RPUSH', '{list}' .. i, i, 'text', -i)
         redis.call('SADD', 'set:' .. i, i, -i, i % 3 == 0 and 'text' or 70000)
@@ -43,7 +43,8 @@ fn keys_of_many_pieces_are_all_there_after_a_kill() {
             .flag("log-segment-size", "1mb")
             .flag("partitions", "4")
     };
-    let imported = Server::start(small_log());
+    // The largest values only just fit a request.
+    let imported = Server::start(small_log().flag("proto-max-bulk-len", "1mb"));
     assert_says(import(&file, &[], imported.port()), 0, &["15000 keys"]);
     assert!(!has_called(&mut imported.connect(), "restore"));
     let folder = tempfile::tempdir().expect("a folder");
@@ -106,24 +107,52 @@ fn clients_and_replicas_notice_a_piece_as_they_do_other_writes() {
     assert_eq!(client.run("TTL text").integer(), Some(-1));
     assert_eq!(client.run("SCARD text").integer(), Some(2));
     run(&mut client, &["COTERIE.WAITREPLICAS 1 0"]);
-    assert_same(&replica, &mut client);
+    let mut replica = replica.connect();
+    for line in ["SCARD text", "TTL text", "GET k", "DBSIZE"] {
+        assert_eq!(replica.run(line), client.run(line), "{line}");
+    }
+}
+
+#[test]
+fn a_pause_of_writes_stops_a_piece_that_is_under_way() {
+    let target = Server::start(options().flag("threads", "2"));
+    let (mut loading, mut client) = (target.connect(), target.connect());
+    let mut file = b"REDIS0004".to_vec();
+    for number in 0..500_000u32 {
+        file.extend([&[0, 4][..], &number.to_be_bytes(), &[0]].concat());
+    }
+    file.push(0xff);
+    let loaded = std::thread::spawn(move || load(&mut loading, &file));
+    wait_until("a key is stored", || {
+        client.run("DBSIZE").integer() > Some(0)
+    });
+    run(&mut client, &["CLIENT PAUSE 1000000 WRITE"]);
+    let paused_at = client.run("DBSIZE").integer().expect("a number");
+    let reply = loaded.join().expect("a reply");
+    // One group of keys may have begun before the pause.
+    assert!(client.run("DBSIZE").integer() <= Some(paused_at + 32));
+    assert!(reply.is_ok() || reply.is_error("TRYAGAIN"), "{reply}");
 }
 
 #[test]
 fn bad_pieces_are_refused_and_announced_keys_take_no_memory() {
     let target = Server::start(options());
     let mut client = target.connect();
-    let bad: [(&[u8], &str); 5] = [
+    let bad: [(&[u8], &str); 6] = [
         (b"", "cut off"),
         (b"no file at all", "not an RDB file"),
         (&LIST[..LIST.len() - 1], "cut off"),
         (b"REDIS0004\x02\x01s\x02\x01a\x01a\xff", "key \"s\""),
         (b"REDIS0004\xfe\x3f\0\x01k\x01v\xff", "database 63"),
+        (
+            b"REDIS0004\x07\x01m\x81\0\0\0\0\0\0\0\0\0\xff",
+            "unsupported type",
+        ),
     ];
     for (file, words) in bad {
         let reply = load(&mut client, file);
         assert!(
-            reply.is_error("ERR") && reply.to_string().contains(words),
+            reply.is_error("ERR") && reply.text().contains(words),
             "{reply}"
         );
     }

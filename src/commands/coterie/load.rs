@@ -14,6 +14,8 @@ use crate::store::rdb::file::{FileReader, Item};
 
 /// Number of bytes whose items are in memory at once.
 const WINDOW_BYTES: usize = 1 << 20;
+/// End of each error that comes after the work has begun.
+const PARTLY: &[u8] = b" (some of its keys may have been stored)";
 
 pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     // The keys are no arguments, so no rule would be applied to them.
@@ -42,13 +44,13 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         let mut reply = ReplyWriter::new(&mut out, resp);
         match stored.map_err(CommandError::err).flatten() {
             Ok(()) => reply.ok(),
-            Err(error) => reply.error(error.to_line()),
+            Err(error) => reply.error([&error.to_line(), PARTLY].concat()),
         }
         out
     }))
 }
 
-/// Stores the keys of a file, and passes over its other items. After an error, some keys may be stored.
+/// Stores the keys of a file, and passes over its libraries.
 fn store(node: &Node, file: &[u8]) -> CommandResult {
     let (mut reader, mut loader) = (FileReader::default(), KeyLoader::new(node, node.now_ms()));
     let damaged = |error| CommandError::err(NotLoaded::Damaged(error));
@@ -57,7 +59,16 @@ fn store(node: &Node, file: &[u8]) -> CommandResult {
         end = file.len().min(end + WINDOW_BYTES);
         let (used, items) = reader.read_all(&file[start..end]).map_err(damaged)?;
         start += used;
+        if items
+            .iter()
+            .any(|item| matches!(item, Item::Foreign { .. }))
+        {
+            return Err(CommandError::err(
+                "the file has a key of an unsupported type",
+            ));
+        }
         for group in loader.sort(&items).map_err(CommandError::err)?.groups() {
+            check_writable(node)?;
             make_room(node)?;
             loader.put_all(group).map_err(CommandError::err)?;
             (node.statistics.changes).fetch_add(group.len() as u64, Relaxed);
@@ -67,6 +78,19 @@ fn store(node: &Node, file: &[u8]) -> CommandResult {
         }
     }
     Err(damaged(reader.truncated(&file[start..])))
+}
+
+/// Refuses further keys if writes have been stopped since the command began.
+fn check_writable(node: &Node) -> CommandResult {
+    if node.following.is_on() {
+        return Err(CommandError::line(
+            "READONLY The server has begun to follow another",
+        ));
+    }
+    match node.pause.holds(true, node.now_ms()) {
+        Some(_) => Err(CommandError::line("TRYAGAIN Writes are paused")),
+        None => Ok(()),
+    }
 }
 
 /// Evicts keys until memory is below `maxmemory`.

@@ -4,6 +4,9 @@ use super::super::{Dialect, put_number};
 use super::layout::opcodes;
 use super::{Key, REDIS_VERSION_MAX, VALKEY_VERSION_MAX};
 
+/// Size that only a piece with a single key exceeds: half of the lowest `proto-max-bulk-len`.
+const BYTES_MAX: usize = 512 << 10;
+
 /// A file that is being written. All its keys must come from one other file.
 #[derive(Default)]
 pub struct Piece {
@@ -12,6 +15,11 @@ pub struct Piece {
 }
 
 impl Piece {
+    /// Returns whether a key should be added, and not begin another piece.
+    pub fn has_room_for(&self, key: &Key<'_>) -> bool {
+        self.bytes.is_empty() || self.bytes.len() + key.name.len() + key.encoded.len() <= BYTES_MAX
+    }
+
     /// Adds a key, with its expiry and its hints for eviction.
     pub fn add(&mut self, key: &Key<'_>) {
         self.begin(key.dialect);

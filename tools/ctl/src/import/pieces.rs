@@ -31,9 +31,16 @@ impl Server {
         let mut piece = Piece::default();
         for item in items {
             if let Item::Key(key) = item {
+                if !piece.has_room_for(key) {
+                    self.load(std::mem::take(&mut piece))?;
+                }
                 piece.add(key);
             }
         }
+        self.load(piece)
+    }
+
+    fn load(&mut self, piece: Piece) -> Result<(), BackupError> {
         let file = piece.finish();
         let load = |client: &mut Client| call(client, &[b"COTERIE.BACKUP", b"LOAD", &file]);
         self.0.at(PartitionId(0), load).map(drop)
