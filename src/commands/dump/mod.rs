@@ -160,13 +160,14 @@ pub(super) fn kept(value: rdb::Value, now_ms: u64, actor: Actor) -> Option<Value
             Value::String(value, encoding)
         }
         rdb::Value::List(values) => {
-            let texts: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
-            let changes = insert_changes(None, 0, &texts, actor);
-            let elements = changes.into_iter().filter_map(|change| match change {
-                ListChange::Set(position, value) => {
-                    Some((position.as_bytes().to_vec(), value.into_owned(), None))
-                }
-                ListChange::Delete(_) => None,
+            // Positions do not depend on values, so those need not be copied.
+            let changes = insert_changes(None, 0, &vec![&[][..]; values.len()], actor);
+            let elements = changes.into_iter().zip(values).map(|(change, value)| {
+                let position = match change {
+                    ListChange::Set(position, _) => position.as_bytes().to_vec(),
+                    ListChange::Delete(_) => unreachable!("a new list has nothing to delete"),
+                };
+                (position, value, None)
             });
             Value::Collection(Kind::List, elements.collect(), Vec::new())
         }

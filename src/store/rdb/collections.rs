@@ -16,7 +16,7 @@ use crate::store::effect::Kind;
 const FIRST_OWN: u8 = 22;
 /// Expiry that Valkey writes for fields without one.
 const FOR_EVER: i64 = -1;
-/// Number of elements up to which comparing all pairs is faster than hashing.
+/// Number of elements that most collections stay within. Up to it, comparing all pairs is faster than hashing.
 const FEW: usize = 12;
 /// List node that is a single value.
 const PLAIN: u64 = 1;
@@ -97,7 +97,7 @@ fn list(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
         kinds::LIST_ZIPLIST => 1,
         _ => reader.count()?,
     };
-    let mut values = Vec::new();
+    let mut values = Vec::with_capacity(FEW);
     let mut add = |reader: &mut Reader<'_>, value: Cow<'_, [u8]>| {
         reader.charge_element(value.len())?;
         values.push(value.into_owned());
@@ -129,11 +129,19 @@ fn list(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
 }
 
 /// Elements read so far.
-#[derive(Default)]
 struct Elements {
     all: super::Elements,
     /// An element whose value has not been read yet.
     half: Option<Vec<u8>>,
+}
+
+impl Default for Elements {
+    fn default() -> Self {
+        Elements {
+            all: Vec::with_capacity(FEW),
+            half: None,
+        }
+    }
 }
 
 impl Elements {
