@@ -19,6 +19,7 @@ pub(crate) mod pause;
 pub(crate) mod processor;
 pub mod pubsub;
 pub mod rates;
+mod shutdowns;
 pub(crate) mod slowlog;
 pub mod statistics;
 pub mod tracking;
@@ -49,6 +50,7 @@ use latency::LatencyMonitor;
 use monitor::Monitors;
 use pause::Pause;
 use pubsub::{PubSub, Remote};
+pub use shutdowns::Shutdowns;
 use slowlog::SlowLog;
 use statistics::Statistics;
 use tracking::Tracking;
@@ -63,40 +65,6 @@ pub enum Phase {
         /// Whether a checkpoint is made first.
         checkpoint: bool,
     },
-}
-
-/// Shutdowns that wait for a checkpoint and can still be cancelled.
-#[derive(Default)]
-pub struct Shutdowns {
-    waiting: AtomicUsize,
-    aborted: watch::Sender<u64>,
-}
-
-impl Shutdowns {
-    /// Waits for a condition that a shutdown needs. Returns `None` if the shutdown is cancelled first.
-    pub async fn wait_for<T>(&self, condition: impl Future<Output = T>) -> Option<T> {
-        /// Also counts down when the waiting future is dropped.
-        struct Waiting<'a>(&'a AtomicUsize);
-        impl Drop for Waiting<'_> {
-            fn drop(&mut self) {
-                self.0.fetch_sub(1, Ordering::Relaxed);
-            }
-        }
-        let mut aborted = self.aborted.subscribe();
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waiting = Waiting(&self.waiting);
-        tokio::select! {
-            result = condition => Some(result),
-            _ = aborted.changed() => None,
-        }
-    }
-
-    /// Cancels all waiting shutdowns. Returns whether there were any.
-    pub fn abort(&self) -> bool {
-        let any = self.waiting.load(Ordering::Relaxed) > 0;
-        self.aborted.send_modify(|count| *count += 1);
-        any
-    }
 }
 
 /// A node's place in a cluster.

@@ -1,5 +1,6 @@
 //! One connection: reads requests, executes them in batches, sends their replies in order.
 
+mod aside;
 mod replica;
 
 use std::future::{Future, poll_fn};
@@ -10,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Scanner};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
@@ -21,8 +22,8 @@ use super::turns::{Wakeup, after_others};
 use super::window::Window;
 use crate::commands::session::{ReplyMode, Session};
 use crate::commands::{
-    Batch, Delay, Haste, Outcome, Pending, append_reply, conclude, conclude_commits, execute,
-    execute_prepared, run_aside,
+    Batch, Delay, Haste, Outcome, Pending, append_reply, conclude, conclude_commits,
+    execute_prepared,
 };
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
@@ -319,41 +320,6 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Executes the request at the start of the input on another thread.
-    async fn execute_aside(&mut self, needs: Option<Needs>, bytes: usize) -> Result<(), End> {
-        // A value may keep the buffer, unless most of that would be wasted.
-        let request = self.input.split_to(bytes).freeze();
-        let keepable = if bytes >= self.input_held / 8 * 7 {
-            request.clone()
-        } else {
-            Bytes::new()
-        };
-        if self.input.is_empty() {
-            self.give_back();
-        }
-        loop {
-            let (request, lent) = (request.clone(), (&mut self.session, &mut self.output.bytes));
-            self.incomplete = true;
-            lent.0.origin.client.details.lock().is_busy = true;
-            let outcome = run_aside(
-                &self.node,
-                lent,
-                (needs.clone(), keepable.clone()),
-                move |node, session, out| execute_alone(node, session, &request, out),
-            );
-            let outcome = outcome.await.map_err(io::Error::other)?;
-            self.incomplete = false;
-            self.session.origin.client.details.lock().is_busy = false;
-            self.show_buffers();
-            let is_done = !matches!(outcome, Outcome::Later(_));
-            self.flush().await?;
-            self.resume(outcome).await?;
-            if is_done {
-                return Ok(());
-            }
-        }
-    }
-
     /// Waits until a request can be executed or answered.
     async fn resume(&mut self, outcome: Outcome) -> Result<(), End> {
         self.session.set_blocked(true);
@@ -595,31 +561,6 @@ impl<S: Stream> Connection<S> {
         }
         Ok(())
     }
-}
-
-/// Executes a request that was scanned before, as a batch of its own.
-fn execute_alone(
-    node: &Arc<Node>,
-    session: &mut Session,
-    bytes: &[u8],
-    out: &mut Vec<u8>,
-) -> Outcome {
-    if session.origin.client.is_killed() {
-        return Outcome::Replied;
-    }
-    let (mut scanner, mut batch) = (Scanner::new(), Batch::begin(node));
-    let scanned = scanner.scan(
-        bytes,
-        &Limits {
-            bulk_bytes: usize::MAX,
-            ..Limits::default()
-        },
-    );
-    assert_eq!(scanned, Ok(Some(bytes.len())));
-    let outcome = execute(node, session, scanner.request(bytes), out, &mut batch);
-    batch.tally.flush(&node.statistics);
-    session.publish(node.now_ms());
-    outcome
 }
 
 /// Why a batch of requests ended.
