@@ -56,9 +56,10 @@ impl From<io::Error> for End {
 
 /// A connection and all its state.
 pub struct Connection<S> {
-    stream: S,
     node: Arc<Node>,
     session: Session,
+    /// Dropped after the session, so that a client who sees the connection close finds its subscriptions gone.
+    stream: S,
     scanner: Scanner,
     input: BytesMut,
     /// Upper bound of the input buffer's memory, in bytes. The buffer's capacity does not count the part that was
