@@ -26,7 +26,7 @@ pub struct WholePartitions {
     takes_any: bool,
     /// Whether another node has chosen this one.
     is_sent: bool,
-    /// What is cleared; `None` for requests that read.
+    /// The pass of a flush; `None` for requests that read.
     pass: Option<Arc<Pass>>,
 }
 
