@@ -31,6 +31,31 @@ pub fn threads_cpu(pid: u32) -> Duration {
     Duration::from_nanos(total)
 }
 
+/// A reading of the CPU time that a process has used.
+#[derive(Clone, Copy)]
+pub struct CpuTime {
+    living: Duration,
+    all: Duration,
+}
+
+impl CpuTime {
+    pub fn of(pid: u32) -> Self {
+        CpuTime {
+            living: threads_cpu(pid),
+            all: process_cpu(pid),
+        }
+    }
+
+    /// Returns the time used since an earlier reading. The exact count lacks threads that have ended, such as that of a
+    /// checkpoint; the coarse one is taken if it shows that.
+    pub fn since(self, earlier: Self) -> Duration {
+        let exact = self.living.checked_sub(earlier.living);
+        let coarse = self.all.saturating_sub(earlier.all);
+        let is_whole = |exact: &Duration| coarse <= *exact + ticks_to_time(2);
+        exact.filter(is_whole).unwrap_or(coarse)
+    }
+}
+
 /// Returns the CPU time of a process, including ended threads and the children it has waited for,
 /// to about 10 ms (`/proc/PID/stat`).
 pub fn process_cpu(pid: u32) -> Duration {
@@ -228,6 +253,18 @@ pub fn machine_facts() -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_time_of_a_thread_that_has_ended_still_counts() {
+        let reading = |living, all| CpuTime {
+            living: Duration::from_millis(living),
+            all: Duration::from_millis(all),
+        };
+        let since = |later: CpuTime| later.since(reading(900, 1000)).as_millis();
+        assert_eq!(since(reading(1403, 1500)), 503);
+        assert_eq!(since(reading(1100, 1500)), 500);
+        assert_eq!(since(reading(700, 1500)), 500);
+    }
 
     #[test]
     fn this_process_has_used_time_and_memory() {

@@ -11,7 +11,7 @@ use crate::{
     error::{Error, Result},
     generator::{Generator, Pacing, Until},
     listeners::Listeners,
-    proc::{Others, threads_cpu},
+    proc::{CpuTime, Others},
     report::{Metric, OTHER_CPU, Sample, compared, hint},
     server::{Contender, Durability, Product, Server, free_port, is_worth_another_port},
     tls::Tls,
@@ -225,7 +225,7 @@ impl Case for Load {
         };
 
         let others = Others::watch([server.pid()]);
-        let cpu = || (threads_cpu(server.pid()), threads_cpu(std::process::id()));
+        let cpu = || (CpuTime::of(server.pid()), CpuTime::of(std::process::id()));
         let before = cpu();
         let tally = match commands.is_finite {
             true => generator.run(
@@ -247,8 +247,8 @@ impl Case for Load {
             }
         }
 
-        let server_cpu = (after.0 - before.0).as_secs_f64();
-        let own_cpu = (after.1 - before.1).as_secs_f64();
+        let server_cpu = after.0.since(before.0).as_secs_f64();
+        let own_cpu = after.1.since(before.1).as_secs_f64();
         Ok(vec![
             tally.per_second(),
             tally.milliseconds_at(0.5),
