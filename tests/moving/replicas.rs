@@ -109,6 +109,31 @@ fn replicas_of_each_kind_get_every_change_of_a_node() {
 }
 
 #[test]
+fn replicas_get_the_marks_of_streams_that_their_xsetid_refuses() {
+    let master = master();
+    let client = &mut master.connect();
+    let programs = [Program::Oracle, Program::Redis8, Program::Valkey];
+    let mut replicas = programs.map(|program| Replica::of(program, master.port()));
+    replicas.iter_mut().for_each(Replica::wait_until_up);
+    let lowered = ["XADD x 9-5 f v", "XDEL x 9-5", "XSETID x 9-1"];
+    let steps: [&[&str]; 7] = [
+        // The last ID is below a deleted one, which Redis 7.0 allows, but not in one command.
+        &lowered,
+        &["XADD x 9-2 f v", "XADD x 9-3 f v", "XDEL x 9-2"],
+        &["XSETID x 9-3 MAXDELETEDID 1-1"],
+        &["DEL x", "XADD x 9-5 f v", "XDEL x 9-5"],
+        &["XSETID x 9-1 MAXDELETEDID 1-1"],
+        &["DEL x"],
+        &[&["MULTI"], &lowered[..], &["XADD x 9-2 f v", "EXEC"]].concat(),
+    ];
+    for step in steps {
+        run(client, step);
+        (replicas.iter_mut()).for_each(|it| it.wait_until_like(client));
+    }
+    assert_eq!(info(client, "sync_full"), "3");
+}
+
+#[test]
 fn a_replica_goes_on_from_the_backlog_and_wait_counts_it() {
     let master = master();
     let client = &mut master.connect();

@@ -2,7 +2,9 @@
 
 use super::{About, digits};
 use crate::store::effect::Effect;
-use crate::store::{Attribute, GroupState, PendingState, StreamId, StreamView, decode_fields};
+use crate::store::{
+    Attribute, GroupState, PendingState, StreamId, StreamMark, StreamView, decode_fields,
+};
 
 fn text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.sequence).into_bytes()
@@ -50,8 +52,15 @@ fn add(
 
 fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -> Option<()> {
     match Attribute::decode(name)? {
-        // It comes before the entry that it counts, which Redis would then refuse.
-        Attribute::Mark => out.mark(stream.last_id()),
+        Attribute::Mark => {
+            let (old, new) = (stream.mark(), StreamMark::decode(value)?);
+            // From 7.2 on, Redis refuses a last ID below one that it has deleted.
+            if new.last_id < old.last_id || new.max_deleted_id < old.max_deleted_id {
+                return None;
+            }
+            // It comes before the entry that it counts, which Redis would then refuse.
+            out.mark(stream.last_id());
+        }
         Attribute::Group(group) => {
             let state = GroupState::decode(value)?;
             let read = state.entries_read.map_or_else(|| digits(-1), digits);
@@ -105,6 +114,9 @@ fn unset(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8]) -> Option<()>
 
 pub(super) fn tell_mark(out: &mut About<'_>, stream: StreamView<'_>) {
     let mark = stream.mark();
+    if mark.last_id < mark.max_deleted_id || mark.entries_added < stream.len() as u64 {
+        return out.restate();
+    }
     let (added, deleted) = (digits(mark.entries_added), text(mark.max_deleted_id));
     let last = text(mark.last_id);
     out.say(
