@@ -9,7 +9,7 @@ use crate::{
     control::{Control, PATIENCE, POLL},
     error::{Error, Result},
     interrupt,
-    proc::threads_cpu,
+    proc::CpuTime,
     server::{Contender, Launcher, Product, Role, Server},
     sockets::{Traffic, dialled_traffic},
     workload::{key_name, value},
@@ -79,9 +79,12 @@ impl Group {
         self.servers.iter().map(share).collect()
     }
 
-    /// Processor time of all servers.
-    pub fn cpu(&self) -> Duration {
-        self.servers.iter().map(|s| threads_cpu(s.pid())).sum()
+    /// Begins to count processor time. The function returns that of all servers since.
+    pub fn count_cpu(&self) -> impl Fn() -> Duration + use<> {
+        let start = |pid| (pid, CpuTime::of(pid));
+        let starts: Vec<_> = self.pids().into_iter().map(start).collect();
+        let used = |(pid, start): &(u32, CpuTime)| CpuTime::of(*pid).since(*start);
+        move || starts.iter().map(used).sum()
     }
 
     /// Returns the TCP traffic between the servers so far; `None` if it can't be measured.

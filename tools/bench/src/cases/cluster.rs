@@ -292,19 +292,15 @@ impl Case for Cluster {
         group.settle(VALUE)?;
 
         let others = Others::watch(group.pids());
-        let before = (group.cpu(), group.traffic());
+        let (cpu, before) = (group.count_cpu(), group.traffic());
         let tally = generator.run(&mut *workload, pacing, Until::Elapsed(seconds))?;
         let rest = generator.drain()?;
         group.settle(VALUE)?;
-        let after = (group.cpu(), group.traffic());
+        let (cpu, after) = (cpu().as_secs_f64(), group.traffic());
         let other_percent = others.percent();
 
         let operations = (tally.operations + rest.operations) as f64;
-        let cpu = (after.0 - before.0).as_secs_f64();
-        let traffic = before
-            .1
-            .zip(after.1)
-            .map(|(before, after)| after.since(before));
+        let traffic = before.zip(after).map(|(before, after)| after.since(before));
         let per_operation = |bytes: fn(Traffic) -> u64| {
             traffic.map_or(f64::NAN, |traffic| bytes(traffic) as f64 / operations)
         };

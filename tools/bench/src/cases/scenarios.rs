@@ -185,10 +185,10 @@ impl Case for Scenario {
         generator.drain()?;
 
         let others = Others::watch(group.pids());
-        let before = group.cpu();
+        let cpu = group.count_cpu();
         let mut tally = generator.run(&mut workload, PACING, Until::Elapsed(seconds))?;
         tally.merge(&generator.drain()?);
-        let cpu = group.cpu().saturating_sub(before).as_secs_f64();
+        let cpu = cpu().as_secs_f64();
         Ok(vec![
             tally.per_second(),
             tally.milliseconds_at(0.5),
