@@ -1,7 +1,7 @@
 //! Moves commands that take long to other threads, so that the clients of a worker don't wait for them.
 //!
 //! A handler tells how much work it has found before it does any. If that is too much for a worker, the request is
-//! executed afresh *aside*. Meanwhile, requests that need its partitions wait without blocking their threads.
+//! executed afresh *aside*. Meanwhile, requests that need what it has locked wait without blocking their threads.
 
 use std::sync::Arc;
 
@@ -9,8 +9,10 @@ use bytes::Bytes;
 use coterie_protocol::Request;
 use tokio::task::JoinError;
 
+use super::beside::Held;
 use super::delay::Delay;
 use super::error::{CommandError, CommandResult};
+use super::execute::Batch;
 use super::session::Session;
 use super::spec::{CommandSpec, Flags, Handler};
 use super::time_limit::request_bytes;
@@ -106,13 +108,15 @@ pub(super) fn needs(
     Needs::Some(partitions)
 }
 
-/// Returns how a request keeps out of the way of long commands, or why it is one by its size alone.
+/// Returns how a request keeps out of the way of long commands, or why it is one by its size alone. If it may get along
+/// with those that it meets, notes them in the batch instead.
 #[inline]
 pub(super) fn delay(
     node: &Node,
     session: &mut Session,
     spec: &CommandSpec,
     request: Request<'_>,
+    batch: &mut Batch,
 ) -> Option<Delay> {
     let is_large = request.len() > ELEMENTS_MAX
         || spec.flags.contains(Flags::WRITE)
@@ -134,14 +138,14 @@ pub(super) fn delay(
         session.request.log_waits += 1;
         return Some(Delay::Append);
     }
-    let end = node.long_commands.holding(&needs)?;
-    // One long command after the other would starve it. Aside, it has its place at the lock.
-    Some(
-        match std::mem::replace(&mut session.request.has_given_way, true) {
-            false => Delay::Behind(end),
-            true => Delay::Aside(None),
-        },
-    )
+    let met = Held::of(node, &needs)?;
+    let names_its_keys = matches!(spec.handler, Handler::Data(_) | Handler::Script(_))
+        || transactions::is_exec(spec);
+    if !names_its_keys || matches!(needs, Needs::All) || batch.routes.is_some() {
+        return Some(met.wait(session));
+    }
+    batch.held = Some(Box::new(met));
+    None
 }
 
 /// Lends a session and its replies to another thread. `request` is for [`Haste::Aside`].

@@ -9,6 +9,7 @@ use coterie_protocol::{Epoch, OwnedRequest, PartitionId, ReplyWriter, Request, R
 
 use super::admission::{admit, check_resources};
 use super::aside;
+use super::beside::Held;
 use super::blocking;
 use super::call::Deferred;
 use super::delay::Delay;
@@ -58,6 +59,8 @@ pub struct Batch {
     pub(super) began_ns: u64,
     /// Partition of the current request's only key, if that is known.
     pub(super) partition: Option<PartitionId>,
+    /// The long commands in the current request's partitions, beside which it is executed.
+    pub(super) held: Option<Box<Held>>,
 }
 
 impl Batch {
@@ -75,6 +78,7 @@ impl Batch {
             seen: Vec::new(),
             unsure: None,
             partition: None,
+            held: None,
         }
     }
 
@@ -165,7 +169,7 @@ pub fn execute_prepared(
         Ok(Routed::Later(delay)) => return Outcome::Later(delay),
         Err(error) => return reject(node, session, Some(command), &error, out),
     };
-    if let Some(delay) = aside::delay(node, session, spec, request) {
+    if let Some(delay) = aside::delay(node, session, spec, request, batch) {
         return Outcome::Later(delay);
     }
     if let Some(tracked) = &session.tracking
@@ -183,6 +187,11 @@ pub fn execute_prepared(
         unsent_bytes: start,
     };
     let result = run(opening, spec, request, out);
+    if let Some(held) = batch.held.take().filter(|held| held.is_in_the_way()) {
+        debug_assert!(matches!(result, Err(CommandError::TakesLong)));
+        out.truncate(start);
+        return Outcome::Later(held.wait(session));
+    }
     match result {
         Ok(None) => {}
         Ok(Some(reply)) => {

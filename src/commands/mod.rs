@@ -4,6 +4,7 @@ mod acl;
 mod admission;
 pub(crate) mod agreement;
 mod aside;
+mod beside;
 mod bitmaps;
 mod blocking;
 mod call;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use coterie_protocol::{PartitionId, ReplyWriter, Request};
 
+use super::aside::Haste;
+use super::beside::make_way;
 use super::blocking::{self, Patience, Placed};
 use super::call::{Call, Control, Deferred};
 use super::error::{CommandError, CommandResult};
@@ -99,6 +101,7 @@ fn run_script(
     let began = opening.batch.ticks;
     let mut reach = Reach {
         keys: spec.keys.of(request).collect(),
+        is_open: true,
         ..Reach::default()
     };
     loop {
@@ -185,7 +188,18 @@ pub(super) fn run_data(
     moment.touch = !session.origin.no_touch;
     moment.client = session.origin.client.id;
     moment.database = database;
-    let mut transaction = node.engine.begin(scope, moment, &mut session.payload);
+    let named = || -> Option<Vec<_>> {
+        (!spec.locks.covers_everything(request)).then(|| spec.keys.of(request).collect())
+    };
+    let beside = match &mut batch.held {
+        Some(held) => held.lock(node, &session.haste, named().as_deref())?,
+        None => None,
+    };
+    let payload = &mut session.payload;
+    let mut transaction = node.engine.begin_beside(scope, beside, moment, payload);
+    if let Haste::Aside(_) = session.haste {
+        make_way(node, &mut transaction, named().as_deref());
+    }
     if !may_execute(
         &transaction,
         data.here,

@@ -9,6 +9,7 @@ use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, Request};
 
 use super::admission::record_bytes;
 use super::aside::Haste;
+use super::beside::make_way;
 use super::blocking::Patience;
 use super::call::{Call, Control, Deferred};
 use super::error::CommandError;
@@ -69,6 +70,8 @@ pub struct Reach<'k> {
     pub keys: Vec<&'k [u8]>,
     /// Whether all partitions must be locked.
     pub everything: bool,
+    /// Whether other keys of their partitions may be used, too.
+    pub is_open: bool,
     /// Upper bound of what its changes add to the log in bytes, as far as the arguments tell.
     pub bytes: usize,
 }
@@ -81,6 +84,7 @@ impl<'k> Reach<'k> {
         let is_open =
             matches!(spec.handler, Handler::Script(_)) || spec.locks.covers_everything(request);
         self.everything |= spec.locks.is_all() || is_open && !is_clustered;
+        self.is_open |= is_open;
         self.keys.extend(spec.keys.of(request));
         self.bytes += later_bytes(spec, request);
     }
@@ -143,7 +147,13 @@ impl<'u> Unit<'u> {
         let mut moment = batch.moment;
         moment.client = session.origin.client.id;
         moment.database = session.origin.database;
-        let transaction = node.engine.begin(scope, moment, payload);
+        let named = (!reach.everything).then_some(&reach.keys[..]);
+        let beside = (batch.held.as_mut()).map(|held| held.lock(node, &session.haste, named));
+        let beside = beside.transpose()?.flatten();
+        let mut transaction = node.engine.begin_beside(scope, beside, moment, payload);
+        if let Haste::Aside(_) = session.haste {
+            make_way(node, &mut transaction, named.filter(|_| !reach.is_open));
+        }
         if !may_execute(&transaction, here, true) {
             return Err(not_led(&session.origin));
         }

@@ -44,6 +44,7 @@ pub use ordered::{FOLLOWED, Piece, START, StartBody};
 pub use past::{JOINED, NotJoined};
 pub use recovery::{RecoveryError, RecoverySummary};
 pub use replicated::{COORDINATED, FORGET, RECEIVED, effects_of};
+pub(crate) use transaction::Beside;
 pub use transaction::{Scope, Transaction};
 pub use waited_keys::{PlaceId, Serving, WaitedKeys};
 pub use watch::{Notice, Wanted, Watch, Watcher};
@@ -167,7 +168,19 @@ impl Engine {
         moment: Moment,
         payload: &'a mut Vec<u8>,
     ) -> Transaction<'a> {
-        Transaction::begin(self, scope, moment, payload)
+        Transaction::begin(self, scope, None, moment, payload)
+    }
+
+    /// The same with the locks of [`Engine::lock_beside`], if there are any.
+    #[inline]
+    pub(crate) fn begin_beside<'a>(
+        &'a self,
+        scope: Scope<'_, '_>,
+        beside: Option<Beside<'a>>,
+        moment: Moment,
+        payload: &'a mut Vec<u8>,
+    ) -> Transaction<'a> {
+        Transaction::begin(self, scope, beside, moment, payload)
     }
 
     /// Syncs and closes the log. Nothing may change afterwards.

@@ -23,12 +23,18 @@ pub enum Needs {
 }
 
 impl Needs {
+    fn contains(&self, id: PartitionId) -> bool {
+        match self {
+            Needs::Some(own) => own.binary_search(&id).is_ok(),
+            Needs::All => true,
+        }
+    }
+
     fn overlaps(&self, other: &Needs) -> bool {
         match (self, other) {
-            (Needs::Some(own), Needs::Some(others)) => {
-                own.iter().any(|id| others.binary_search(id).is_ok())
+            (Needs::Some(some), any) | (any, Needs::Some(some)) => {
+                some.iter().any(|id| any.contains(*id))
             }
-            (Needs::Some(some), Needs::All) | (Needs::All, Needs::Some(some)) => !some.is_empty(),
             (Needs::All, Needs::All) => true,
         }
     }
@@ -36,7 +42,7 @@ impl Needs {
 
 /// See the module.
 pub struct LongCommands {
-    running: Mutex<Vec<(Needs, End)>>,
+    running: Mutex<Vec<(Needs, watch::Sender<bool>)>>,
     is_any: AtomicBool,
     threads: Arc<Semaphore>,
 }
@@ -51,11 +57,16 @@ impl Default for LongCommands {
     }
 }
 
-/// The end of a long command.
+/// The end of a long command; or, if it has no locks yet, the moment at which it has them and may have narrowed them.
 #[derive(Clone)]
-pub struct End(watch::Receiver<()>);
+pub struct End(watch::Receiver<bool>);
 
 impl End {
+    /// Returns whether it is the command's end.
+    pub(crate) fn is_final(&self) -> bool {
+        *self.0.borrow()
+    }
+
     /// Waits for it.
     pub async fn reached(mut self) {
         let _ = self.0.changed().await;
@@ -65,7 +76,7 @@ impl End {
 /// A long command, until this is dropped.
 pub struct Running {
     all: Arc<LongCommands>,
-    end: watch::Sender<()>,
+    end: watch::Sender<bool>,
 }
 
 impl LongCommands {
@@ -86,9 +97,9 @@ impl LongCommands {
 
     /// Notes that one begins.
     pub fn begin(self: &Arc<Self>, needs: Needs) -> Running {
-        let (end, ended) = watch::channel(());
+        let end = watch::Sender::new(false);
         let mut running = self.running.lock();
-        running.push((needs, End(ended)));
+        running.push((needs, end.clone()));
         self.is_any.store(true, Ordering::Relaxed);
         Running {
             all: self.clone(),
@@ -102,14 +113,29 @@ impl LongCommands {
         running
             .iter()
             .rfind(|(held, _)| needs.overlaps(held))
-            .map(|(_, end)| end.clone())
+            .map(|(_, end)| End(end.subscribe()))
+    }
+
+    /// Returns those of some partitions that any holds.
+    pub(crate) fn held_of(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
+        let running = self.running.lock();
+        let is_held = |id: &PartitionId| running.iter().any(|(held, _)| held.contains(*id));
+        partitions.iter().copied().filter(is_held).collect()
+    }
+
+    /// Notes that one has locked these partitions. Requests that have come before try again.
+    pub(crate) fn locked(&self, needs: &Needs) {
+        let running = self.running.lock();
+        for (_, end) in running.iter().filter(|(held, _)| needs.overlaps(held)) {
+            end.send_if_modified(|is_final| !std::mem::replace(is_final, true));
+        }
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let (mut running, own) = (self.all.running.lock(), self.end.subscribe());
-        running.retain(|(_, end)| !end.0.same_channel(&own));
+        let mut running = self.all.running.lock();
+        running.retain(|(_, end)| !end.same_channel(&self.end));
         self.all
             .is_any
             .store(!running.is_empty(), Ordering::Relaxed);

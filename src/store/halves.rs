@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::databases::Databases;
+use super::narrowing::Part;
 use super::partition::{Garbage, Partition};
 use crate::order::{PartitionCopy, Term};
 
@@ -29,6 +30,8 @@ pub(super) struct Halves {
     /// Those of them that are about to change over, or have just done so, and take no writes. That is over when a later term
     /// than this one begins.
     closed: (Term, Databases),
+    /// The keys that are here.
+    pub part: Part,
 }
 
 impl Halves {
@@ -38,6 +41,7 @@ impl Halves {
             merging: None,
             merged: Databases::default(),
             closed: Default::default(),
+            part: Part::Whole,
         }
     }
 

@@ -27,6 +27,7 @@ mod merge;
 #[cfg(test)]
 mod merge_tests;
 mod metadata;
+mod narrowing;
 mod operations;
 mod partition;
 mod past;
@@ -87,6 +88,7 @@ pub enum Merged {
 /// All partitions of a node, each behind its own lock.
 pub struct Store {
     partitions: Box<[Padded]>,
+    rests: Box<[narrowing::LazyRest]>,
     layout: Partitions,
     databases: u32,
     /// The partitions' seed, for hashing a key before its partition is locked.
@@ -168,6 +170,8 @@ pub struct PartitionGuard<'a> {
     departed: &'a Departed,
     /// Memory in bytes and next expiry, as of locking.
     before: (usize, u64),
+    /// Where the other keys are, if the lock is narrowed to some.
+    rest: Option<&'a narrowing::Rest>,
 }
 
 impl Store {
@@ -179,6 +183,7 @@ impl Store {
             .collect();
         Store {
             partitions,
+            rests: layout.iter().map(|_| Default::default()).collect(),
             layout,
             databases,
             seed: AtomicU64::new(seed),
@@ -229,7 +234,15 @@ impl Store {
     /// order.
     #[inline]
     pub fn lock(&self, id: PartitionId) -> PartitionGuard<'_> {
-        let mut halves = self.partitions[usize::from(id.0)].0.lock_nth(id.0);
+        self.guard(id, self.partitions[usize::from(id.0)].0.lock_nth(id.0))
+    }
+
+    #[inline]
+    fn guard<'a>(
+        &'a self,
+        id: PartitionId,
+        mut halves: MutexGuard<'a, Halves>,
+    ) -> PartitionGuard<'a> {
         let is_wanted = self.departed.is_wanted();
         for half in halves.all_mut() {
             half.notes_departed = is_wanted;
@@ -245,6 +258,7 @@ impl Store {
             due: &self.due[usize::from(id.0)],
             departed: &self.departed,
             before,
+            rest: None,
         }
     }
 
@@ -475,6 +489,9 @@ impl std::ops::DerefMut for PartitionGuard<'_> {
 
 impl Drop for PartitionGuard<'_> {
     fn drop(&mut self) {
+        if let Some(rest) = self.rest {
+            self.widen(rest);
+        }
         if self.halves.all().any(Partition::is_tapped) {
             self.drain_tap();
         }

@@ -9,6 +9,8 @@ use coterie_protocol::{Epoch, Request};
 use super::Patience;
 use crate::cluster::replication::Peer;
 use crate::commands::admission::check_resources;
+use crate::commands::aside::needs;
+use crate::commands::beside::Held;
 use crate::commands::delay::Delay;
 use crate::commands::dispatch::{Routed, route, subject_of};
 use crate::commands::error::CommandError;
@@ -109,7 +111,12 @@ fn try_once(
         here: here.as_ref(),
         patience,
     };
-    match run_data(node, session, &data, out, batch)? {
+    if node.long_commands.is_any() && batch.routes.is_none() {
+        batch.held = Held::of(node, &needs(node, session, spec, request)).map(Box::new);
+    }
+    let ran = run_data(node, session, &data, out, batch);
+    batch.held = None;
+    match ran? {
         Ran::Replied => {}
         Ran::Nothing => {
             out.truncate(start);

@@ -3,6 +3,7 @@
 mod change;
 mod lookup;
 mod merge;
+mod narrowing;
 mod notices;
 mod record;
 
@@ -14,6 +15,7 @@ use super::watch::{Notice, Wanted};
 use super::{Engine, Moment};
 use crate::store::{Half, Partition, PartitionGuard, Store, View};
 use crate::wal::LogOffset;
+pub(crate) use narrowing::Beside;
 use record::Undo;
 
 /// Which partitions a transaction locks.
@@ -36,6 +38,8 @@ pub enum Scope<'i, 'k> {
 pub struct Transaction<'a> {
     engine: &'a Engine,
     guards: SmallVec<[PartitionGuard<'a>; 1]>,
+    /// Whether some of them may lack keys, which another transaction has.
+    is_narrow: bool,
     moment: Moment,
     /// Version of the record and its first effect; zero until the first change.
     version: Version,
@@ -73,17 +77,19 @@ impl<'a> Transaction<'a> {
     pub(super) fn begin(
         engine: &'a Engine,
         scope: Scope<'_, '_>,
+        beside: Option<Beside<'a>>,
         moment: Moment,
         payload: &'a mut Vec<u8>,
     ) -> Self {
         payload.clear();
         let undo = matches!(scope, Scope::Keys(_)).then(Vec::new);
-        let store = &engine.store;
-        let mut guards = match scope {
-            Scope::Key(key) => SmallVec::from_buf([store.lock(store.partition_of(key))]),
-            Scope::Partition(id) => SmallVec::from_buf([store.lock(id)]),
-            Scope::Keys(keys) => lock_all(store, &mut keys.map(|key| store.partition_of(key))),
-            Scope::All => lock_all(store, &mut store.ids()),
+        let (store, is_narrow) = (&engine.store, beside.is_some());
+        let mut guards = match (beside, scope) {
+            (Some(Beside(guards)), _) => guards.into(),
+            (_, Scope::Key(key)) => SmallVec::from_buf([store.lock(store.partition_of(key))]),
+            (_, Scope::Partition(id)) => SmallVec::from_buf([store.lock(id)]),
+            (_, Scope::Keys(keys)) => lock_all(store, &mut keys.map(|key| store.partition_of(key))),
+            (_, Scope::All) => lock_all(store, &mut store.ids()),
         };
         // How a database is kept is only certain once its partition is locked.
         let mut actor = None;
@@ -106,6 +112,7 @@ impl<'a> Transaction<'a> {
         Transaction {
             engine,
             guards,
+            is_narrow,
             moment,
             version: Version::ZERO,
             next: Version::ZERO,
@@ -146,17 +153,16 @@ impl<'a> Transaction<'a> {
         self.counts_lookups = false;
     }
 
-    /// Returns whether the partition of a key is locked.
+    /// Returns whether a key is locked.
     pub fn covers(&self, key: &[u8]) -> bool {
         let id = self.engine.store.partition_of(key);
-        self.guards
-            .binary_search_by_key(&id, |guard| guard.id())
-            .is_ok()
+        let found = self.guards.binary_search_by_key(&id, |guard| guard.id());
+        found.is_ok_and(|index| !self.guards[index].lacks(key))
     }
 
-    /// Returns whether every partition is locked.
+    /// Returns whether every partition is locked as a whole.
     pub fn covers_everything(&self) -> bool {
-        self.guards.len() == usize::from(self.engine.store.layout().count())
+        !self.is_narrow && self.guards.len() == usize::from(self.engine.store.layout().count())
     }
 
     /// Returns the time that all commands see, in Unix milliseconds.
@@ -175,17 +181,12 @@ impl<'a> Transaction<'a> {
     }
 
     fn guard(&self, key: &[u8]) -> usize {
+        debug_assert!(self.covers(key), "a key that is not locked");
         if self.guards.len() == 1 {
-            debug_assert_eq!(
-                self.guards[0].id(),
-                self.engine.store.partition_of(key),
-                "key of an unlocked partition"
-            );
             return 0;
         }
         let id = self.engine.store.partition_of(key);
         let found = self.guards.binary_search_by_key(&id, |guard| guard.id());
-        debug_assert!(found.is_ok(), "key of an unlocked partition");
         found.unwrap_or(0)
     }
 

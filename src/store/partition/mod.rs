@@ -4,6 +4,7 @@ mod apply;
 mod due;
 mod lapse;
 mod ordered;
+mod parts;
 mod tapped;
 mod undo;
 mod walked;

@@ -1,0 +1,52 @@
+//! Moves some keys into a partition of their own, and back.
+
+use super::Partition;
+
+impl Partition {
+    /// Moves these keys of all databases into a new partition, which goes on from this one's version.
+    pub(in crate::store) fn split_off(&mut self, keys: &[&[u8]]) -> Partition {
+        debug_assert!(!self.is_replicated() && !self.is_ordered() && !self.is_tapped());
+        let mut part = Partition {
+            clock: self.clock,
+            notes_departed: self.notes_departed,
+            gone: self.gone.as_ref().map(|_| Vec::new()),
+            births: self.births.clone(),
+            ..Partition::new(self.id, self.seed)
+        };
+        let hashed: Vec<_> = keys.iter().map(|key| (*key, self.hash(key))).collect();
+        for database in self.databases() {
+            let taken = self.change(database, |keyspace, _| {
+                let entries = hashed.iter().map(|(key, hash)| keyspace.remove(key, *hash));
+                entries.flatten().collect::<Vec<_>>()
+            });
+            if let Some(entries) = taken.filter(|entries| !entries.is_empty()) {
+                part.put_entries(database, entries);
+            }
+        }
+        part
+    }
+
+    /// Takes back a part, with all that has happened in it. Its keys must not have been created here since.
+    pub(in crate::store) fn join(&mut self, mut part: Partition) {
+        for database in part.databases() {
+            if let Some(keyspace) = part.take_keyspace(database) {
+                self.put_entries(database, keyspace.into_entries().collect());
+            }
+        }
+        // A counter only has to differ from what it was before a creation in either part.
+        for (own, other) in self.births.iter_mut().zip(*part.births) {
+            if other.wrapping_sub(*own).cast_signed() > 0 {
+                *own = other;
+            }
+        }
+        self.clock.observe(part.version());
+        self.is_time_untold |= part.is_time_untold;
+        self.expired += part.expired;
+        self.expired_fields += part.expired_fields;
+        self.departed.append(&mut part.departed);
+        self.garbage.append(&mut part.garbage);
+        if let (Some(own), Some(other)) = (&mut self.gone, &mut part.gone) {
+            own.append(other);
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Requests go on beside a long command in its own partition, unless they need its keys.
+
+use std::time::Duration;
+
+use crate::common::{Connection, Options, Program, Server, wait_until};
+
+const ELEMENTS: i64 = 1_000_000;
+const SORT: &str = "SORT {a}list ALPHA STORE {a}sorted";
+
+/// Starts a server with one worker and a long list; `None` if the subject is a Redis, which does stall.
+fn with_long_list() -> Option<Server> {
+    let options = Options::new(Program::Subject).coterie_flag("threads", "1");
+    let server = Program::Subject
+        .is_coterie()
+        .then(|| Server::start(options))?;
+    let mut words = vec!["RPUSH".to_owned(), "{a}list".to_owned()];
+    words.extend((0..ELEMENTS).map(|n| (n * 7919 % ELEMENTS).to_string()));
+    assert_eq!(server.connect().call(&words).integer(), Some(ELEMENTS));
+    Some(server)
+}
+
+fn send(client: &mut Connection, request: &str) {
+    client.send(format!("{request}\r\n").as_bytes()).unwrap();
+}
+
+/// Sends a long request, and repeats some work with the number of its round until that is answered. Returns the rounds.
+fn during(long: &mut Connection, request: &str, mut work: impl FnMut(i64)) -> i64 {
+    send(long, request);
+    let mut rounds = 0;
+    while long.read_within(Duration::from_millis(1)).is_none() {
+        rounds += 1;
+        work(rounds);
+    }
+    assert!(rounds > 10, "{rounds}");
+    rounds
+}
+
+#[test]
+fn other_keys_of_the_partition_are_read_and_written_and_survive_a_kill() {
+    let Some(mut server) = with_long_list() else {
+        return;
+    };
+    let [mut long, mut other, mut worker] = [(); 3].map(|()| server.connect());
+    assert_eq!(long.run("EXPIRE {a}list 9000").integer(), Some(1));
+    let rounds = during(&mut long, SORT, |round| {
+        assert_eq!(other.run("INCR {a}n").integer(), Some(3 * round - 2));
+        let script = r#"EVAL "return redis.call('INCR', KEYS[1])" 1 {a}n"#;
+        assert_eq!(other.run(script).integer(), Some(3 * round - 1));
+        for request in ["MULTI", "INCR {a}n", "MSET {a}m 1 b 2 c 3"] {
+            other.run(request);
+        }
+        assert_eq!(other.run("EXEC").items()[0].integer(), Some(3 * round));
+        send(&mut worker, "BRPOP b:jobs {a}jobs 0");
+        assert_eq!(other.run("LPUSH {a}jobs job").integer(), Some(1));
+        assert_eq!(worker.read().items()[1].text(), "job");
+    });
+    let digest = other.run("DEBUG DIGEST");
+    server.kill();
+    server.restart();
+    let mut client = server.connect();
+    assert_eq!(client.run("GET {a}n").text(), (3 * rounds).to_string());
+    assert_eq!(client.run("LLEN {a}sorted").integer(), Some(ELEMENTS));
+    assert!(client.run("TTL {a}list").integer() > Some(0));
+    assert_eq!(client.run("DEBUG DIGEST"), digest);
+}
+
+#[test]
+fn requests_that_need_the_keys_of_a_long_transaction_see_all_of_it() {
+    let Some(server) = with_long_list() else {
+        return;
+    };
+    let [mut long, mut other, mut watcher] = [(); 3].map(|()| server.connect());
+    let undeclared = r#"EVAL "return redis.call('LLEN', '{a}list')" 1 {a}n"#;
+    let requests = [
+        ("LLEN {a}list", ELEMENTS),
+        ("EXISTS {a}n {a}list b", 2),
+        (undeclared, ELEMENTS),
+        (r#"EVAL "return #redis.call('KEYS', '{a}list')" 1 {a}n"#, 1),
+    ];
+    let mut waiting = requests.map(|_| server.connect());
+    assert!(watcher.run("WATCH {a}sorted").is_ok());
+    for request in ["MULTI", SORT, "DEL {a}sorted"] {
+        long.run(request);
+    }
+    during(&mut long, "EXEC", |round| {
+        assert_eq!(other.run("INCR {a}n").integer(), Some(round));
+        for (client, (request, _)) in waiting.iter_mut().zip(requests).filter(|_| round == 5) {
+            send(client, request);
+        }
+    });
+    for (client, (request, expected)) in waiting.iter_mut().zip(requests) {
+        assert_eq!(client.read().integer(), Some(expected), "{request}");
+    }
+    assert!(watcher.run("MULTI").is_ok());
+    assert!(
+        watcher.run("EXEC").kind() == "null",
+        "the key was created in between"
+    );
+}
+
+#[test]
+fn a_checkpoint_has_both_parts_of_the_partition_and_memory_is_accounted() {
+    let Some(mut server) = with_long_list() else {
+        return;
+    };
+    let [mut long, mut other, mut saver] = [(); 3].map(|()| server.connect());
+    during(&mut long, SORT, |round| {
+        assert!(other.run(&format!("SET {{a}}{round} value")).is_ok());
+        if round == 5 {
+            send(&mut saver, "SAVE");
+        }
+    });
+    assert!(saver.read().is_ok());
+    let digest = other.run("DEBUG DIGEST");
+    server.kill();
+    server.restart();
+    let [mut long, mut other] = [(); 2].map(|()| server.connect());
+    assert_eq!(other.run("DEBUG DIGEST"), digest);
+    during(&mut long, SORT, |round| {
+        other.run(&format!("DEL {{a}}{round}"));
+        other.run("APPEND {a}text some-more-bytes");
+    });
+    assert!(other.run("FLUSHALL").is_ok());
+    wait_until("no memory is in use", || {
+        (other.run("INFO memory").text()).contains("used_memory_dataset:0\r\n")
+    });
+}
