@@ -141,6 +141,17 @@ impl Call<'_, '_> {
     /// Edits a string in place. If the data is replicated, reserves log room first, because the whole value is logged.
     #[inline]
     pub fn edit(&mut self, effect: &Effect<'_>) -> CommandResult {
+        self.allow_edit(effect)?;
+        if self.transaction.is_replicated() {
+            self.reserve(std::slice::from_ref(effect), 0)?;
+        }
+        self.transaction.apply(self.database, effect);
+        Ok(())
+    }
+
+    /// Asks whether an edit of a string may be made on this thread.
+    #[inline]
+    pub(super) fn allow_edit(&self, effect: &Effect<'_>) -> CommandResult {
         if let Effect::Splice { key, offset, bytes } | Effect::PutPadded { key, offset, bytes } =
             *effect
             && let end = offset as usize + bytes.len()
@@ -159,10 +170,6 @@ impl Call<'_, '_> {
             // The string has to move, or gets many zeros.
             return Err(long);
         }
-        if self.transaction.is_replicated() {
-            self.reserve(std::slice::from_ref(effect), 0)?;
-        }
-        self.transaction.apply(self.database, effect);
         Ok(())
     }
 }

@@ -406,6 +406,7 @@ fn execute(call: &mut Call<'_, '_>, operations: &[Operation]) -> CommandResult {
             }
         })
         .collect();
+    call.allow_edit(&effects[0])?;
     call.reserve(&effects, 0)?;
     call.transaction.apply_all(call.database, &effects);
     call.notify(EventClasses::STRING, "setbit", key);

@@ -262,6 +262,8 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
         ..Terms::new(now_ms, min_idle_ms)
     };
     let (stream, group) = group(call.transaction, call.database, key, name)?;
+    let attempts = count.saturating_mul(ATTEMPTS);
+    (call.haste).allow_elements(attempts.min(group.pending().len()))?;
     let is_new = group.consumer(consumer).is_none();
     let mut walk = Walk {
         name,

@@ -138,7 +138,10 @@ fn existing<'t>(call: &'t mut Call<'_, '_>) -> Result<StreamView<'t>, CommandErr
 /// `XGROUP DESTROY`: removes a group with its consumers and pending entries.
 pub fn destroy(call: &mut Call<'_, '_>) -> CommandResult {
     let (key, name) = (call.request.arg(2), call.request.arg(3));
-    let attributes = existing(call)?.group(name).map(|g| g.attributes(name));
+    let haste = call.haste;
+    let group = existing(call)?.group(name);
+    haste.allow_elements(group.map_or(0, |it| it.pending().len()))?;
+    let attributes = group.map(|it| it.attributes(name));
     let was_there = attributes.is_some();
     let mut change = Change::default();
     for attribute in attributes.into_iter().flatten() {
@@ -179,6 +182,7 @@ pub fn createconsumer(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn delconsumer(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let (key, name, consumer) = (request.arg(2), request.arg(3), request.arg(4));
+    let haste = call.haste;
     let Some(group) = existing(call)?.group(name) else {
         return Err(no_group_of_key(key, name));
     };
@@ -186,6 +190,7 @@ pub fn delconsumer(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     };
+    haste.allow_elements(found.pending().len())?;
     let mut change = Change::default();
     let mut pending = 0;
     for id in found.pending().iter().filter(|id| is_held(group, **id)) {

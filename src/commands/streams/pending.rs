@@ -9,7 +9,7 @@ use super::id::{between, first_of_range, id, last_of_range};
 use super::release::{consumers, is_released};
 use super::reply::write_id;
 use super::{group, integer, stream};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::commands::{Call, CommandError, CommandResult, Haste};
 use crate::store::{Group, StreamId};
 
 /// `XACK`: acknowledges entries, which are then no longer pending.
@@ -78,14 +78,9 @@ pub fn xpending(call: &mut Call<'_, '_>) -> CommandResult {
         request.arg(1),
         request.arg(2),
     )?;
-    call.haste.allow_elements(
-        filter
-            .as_ref()
-            .map_or(0, |it| it.count.min(group.pending().len())),
-    )?;
     match filter {
         None => summarize(group, call.reply),
-        Some(filter) => list(group, &filter, now_ms, call.reply),
+        Some(filter) => list(group, &filter, (now_ms, call.haste), call.reply)?,
     }
     Ok(())
 }
@@ -117,7 +112,13 @@ fn summarize(group: &Group, reply: &mut ReplyWriter<'_>) {
     reply.end_array(mark, count);
 }
 
-fn list(group: &Group, filter: &Filter<'_>, now_ms: u64, reply: &mut ReplyWriter<'_>) {
+fn list(
+    group: &Group,
+    filter: &Filter<'_>,
+    (now_ms, haste): (u64, &Haste),
+    reply: &mut ReplyWriter<'_>,
+) -> CommandResult {
+    haste.allow_elements(filter.count.min(group.pending().len()))?;
     let mark = reply.begin_array();
     let mut count = 0;
     let ids: Box<dyn Iterator<Item = &StreamId>> = match filter.consumer {
@@ -139,8 +140,15 @@ fn list(group: &Group, filter: &Filter<'_>, now_ms: u64, reply: &mut ReplyWriter
         (id, pending, idle_ms)
     });
     let is_idle = |idle_ms: i64| filter.min_idle_ms == 0 || idle_ms >= filter.min_idle_ms;
-    let pending = pending.filter(|(_, pending, idle_ms)| is_idle(*idle_ms) || is_released(pending));
-    for (id, pending, idle_ms) in pending.take(filter.count) {
+    for (seen, (id, pending, idle_ms)) in pending.enumerate() {
+        if count == filter.count {
+            break;
+        }
+        // How many entries are not idle enough only turns out here.
+        haste.allow_elements(seen)?;
+        if !is_idle(idle_ms) && !is_released(pending) {
+            continue;
+        }
         reply.array(4);
         write_id(reply, id);
         reply.bulk(pending.consumer());
@@ -153,4 +161,5 @@ fn list(group: &Group, filter: &Filter<'_>, now_ms: u64, reply: &mut ReplyWriter
         count += 1;
     }
     reply.end_array(mark, count);
+    Ok(())
 }
