@@ -18,7 +18,7 @@ use super::spec::{CommandSpec, Flags, Handler};
 use super::time_limit::request_bytes;
 use super::transactions;
 use crate::node::Node;
-use crate::node::long_commands::Needs;
+use crate::node::long_commands::{Needs, Running};
 
 /// A worker goes through this many elements, or bytes, in about a millisecond.
 const ELEMENTS_MAX: usize = 16 * 1024;
@@ -84,12 +84,11 @@ pub(super) fn needs(
     spec: &CommandSpec,
     request: Request<'_>,
 ) -> Needs {
-    let queued = session
-        .queue
-        .iter()
-        .filter(|_| transactions::is_exec(spec))
-        .flat_map(|queue| &queue.commands);
-    let mut partitions = Vec::new();
+    let is_exec = transactions::is_exec(spec);
+    let queued = (session.queue.iter().filter(|_| is_exec)).flat_map(|queue| &queue.commands);
+    let watched = session.watched.iter().filter(|_| is_exec);
+    let mut partitions =
+        Vec::from_iter(watched.map(|it| node.engine.store().partition_of(&it.key)));
     for (spec, request) in queued
         .map(|it| (it.spec(), it.request()))
         .chain([(spec, request)])
@@ -139,8 +138,10 @@ pub(super) fn delay(
         return Some(Delay::Append);
     }
     let met = Held::of(node, &needs)?;
-    let names_its_keys = matches!(spec.handler, Handler::Data(_) | Handler::Script(_))
-        || transactions::is_exec(spec);
+    let names_its_keys = matches!(
+        spec.handler,
+        Handler::Data(_) | Handler::Script(_) | Handler::Unit(_)
+    );
     if !names_its_keys || matches!(needs, Needs::All) || batch.routes.is_some() {
         return Some(met.wait(session));
     }
@@ -174,6 +175,7 @@ pub async fn run_aside<R: Send + 'static>(
     // Other runtimes use their pools of threads for more urgent work, too.
     let gives_way = crate::wakeups::is_worker();
     let done = tokio::task::spawn_blocking(move || {
+        running.iter().for_each(Running::enter);
         let _held = (running, thread);
         if gives_way {
             crate::wal::priority::give_way();

@@ -6,7 +6,7 @@ use super::aside::Haste;
 use super::delay::Delay;
 use super::error::CommandError;
 use super::session::Session;
-use crate::engine::{Beside, Transaction};
+use crate::engine::{Beside, Obstacle, Transaction};
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
 
@@ -15,7 +15,7 @@ pub(super) struct Held {
     /// The request's partitions that they hold.
     partitions: Vec<PartitionId>,
     end: End,
-    /// Whether the request has turned out to need what they have.
+    /// Whether the request has turned out to need what they have, and must wait.
     is_in_the_way: bool,
 }
 
@@ -39,11 +39,11 @@ impl Held {
         self.is_in_the_way
     }
 
-    /// Locks keys without waiting for the long commands; `None` stands for all keys. If that is impossible, returns `None`
-    /// to a caller that may block its thread.
+    /// Locks keys without waiting for the long commands; `None` stands for all keys. Returns `None` if the caller has to
+    /// lock as usual: it serves a blocked client, perhaps for the very command that is ending.
     ///
     /// # Errors
-    /// `TakesLong` for any other caller, which has to wait with [`Held::wait`].
+    /// `TakesLong` if the request has to wait.
     #[cold]
     pub fn lock<'n>(
         &mut self,
@@ -51,12 +51,23 @@ impl Held {
         haste: &Haste,
         keys: Option<&[&[u8]]>,
     ) -> Result<Option<Beside<'n>>, CommandError> {
-        let beside = keys.and_then(|keys| node.engine.lock_beside(keys, &self.partitions));
-        self.is_in_the_way = beside.is_none();
-        match (beside, haste) {
-            (None, Haste::Shared) => Err(CommandError::TakesLong),
-            (beside, _) => Ok(beside),
+        let keys = keys.ok_or(Obstacle::Partition);
+        match (
+            keys.and_then(|keys| node.engine.lock_beside(keys, &self.partitions)),
+            haste,
+        ) {
+            (Ok(beside), _) => Ok(Some(beside)),
+            (Err(Obstacle::Partition), Haste::None) => Ok(None),
+            (Err(_), _) => {
+                self.is_in_the_way = true;
+                Err(CommandError::TakesLong)
+            }
         }
+    }
+
+    /// Returns how a request waits for them that can't move to another thread.
+    pub fn wait_here(self) -> Delay {
+        Delay::Behind(self.end)
     }
 
     /// Returns how the request waits for them.
@@ -66,7 +77,7 @@ impl Held {
             return Delay::Aside(None);
         }
         session.request.has_given_way = self.end.is_final();
-        Delay::Behind(self.end)
+        self.wait_here()
     }
 }
 
@@ -76,6 +87,5 @@ pub(super) fn make_way(node: &Node, transaction: &mut Transaction<'_>, keys: Opt
     if let Some(keys) = keys {
         transaction.narrow(keys);
     }
-    let locked = transaction.partitions().map(|guard| guard.id()).collect();
-    node.long_commands.locked(&Needs::Some(locked));
+    node.long_commands.locked();
 }

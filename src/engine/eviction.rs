@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::lock::{Mutex, place};
 use coterie_protocol::{DatabaseId, PartitionId};
 
-use super::{Engine, Moment, Scope};
+use super::{Beside, Engine, Moment, Scope};
 use crate::config::MaxmemoryPolicy;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{Half, Keyspace, Partition, PartitionGuard};
+use crate::store::{Half, Keyspace, Partition, PartitionGuard, Store};
 
 /// Number of candidates remembered between evictions.
 const POOL_MAX: usize = 16;
@@ -71,6 +71,9 @@ pub struct EvictionSettings {
 /// Memory is above its limit, and no key can be evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutOfMemory;
+
+/// A way to lock a partition.
+type Lock = fn(&Store, PartitionId) -> PartitionGuard<'_>;
 
 struct Candidate {
     coldness: u64,
@@ -134,7 +137,10 @@ impl Engine {
         let mut tries = 0;
         while self.is_over(settings) && tries < EVICTIONS_PER_CALL {
             tries += 1;
-            let Some(candidate) = self.next_candidate(settings, &moment) else {
+            // The keys of long commands come last, since they have to be waited for.
+            let locks: [Lock; 2] = [Store::lock_available, Store::lock];
+            let next = |lock| self.next_candidate(settings, &moment, lock);
+            let Some(candidate) = locks.into_iter().find_map(next) else {
                 return if evicted == 0 {
                     Err(OutOfMemory)
                 } else {
@@ -154,7 +160,9 @@ impl Engine {
                 database: candidate.database,
                 ..moment
             };
-            let mut transaction = self.begin(Scope::Key(&candidate.key), quiet, &mut payload);
+            let beside = self.store.lock_rest_with(&candidate.key).map(Beside::from);
+            let scope = Scope::Key(&candidate.key);
+            let mut transaction = self.begin_beside(scope, beside, quiet, &mut payload);
             let found = transaction.peek(candidate.database, &candidate.key);
             // The key may have lost its expiry since it was sampled, or the policy may have changed.
             let may_go = found.is_some_and(|entry| {
@@ -179,17 +187,23 @@ impl Engine {
         Ok(evicted)
     }
 
-    fn next_candidate(&self, settings: &EvictionSettings, moment: &Moment) -> Option<Candidate> {
+    fn next_candidate(
+        &self,
+        settings: &EvictionSettings,
+        moment: &Moment,
+        lock: Lock,
+    ) -> Option<Candidate> {
         let mut pool = self.eviction.coldest.lock();
         if settings.policy.is_random() {
             pool.clear();
         }
         for _ in 0..BARREN_SAMPLES_MAX {
-            if !self.sample(settings, moment, &mut pool) && pool.is_empty() {
+            if !self.sample(settings, moment, lock, &mut pool) && pool.is_empty() {
                 return None;
             }
             while let Some(candidate) = pool.pop() {
-                let partition = self.store.lock_for(candidate.partition, candidate.database);
+                let mut partition = lock(&self.store, candidate.partition);
+                partition.show(partition.half_of(candidate.database));
                 let there = partition
                     .version_of(candidate.database, &candidate.key)
                     .is_some();
@@ -208,6 +222,7 @@ impl Engine {
         &self,
         settings: &EvictionSettings,
         moment: &Moment,
+        lock: Lock,
         pool: &mut Vec<Candidate>,
     ) -> bool {
         let volatile_only = settings.policy.volatile_only();
@@ -216,7 +231,7 @@ impl Engine {
         let start = rand::random_range(0..partitions);
         for step in 0..partitions {
             let id = PartitionId((start + step) % partitions);
-            let mut partition = self.store.lock(id);
+            let mut partition = lock(&self.store, id);
             // Of two halves with keys, either may be the next.
             let mut halves = [Half::Ordered, Half::Merging];
             if rand::random() {

@@ -26,7 +26,7 @@ impl ExpiryCycle {
         for _ in 0..partitions {
             let id = PartitionId(self.partition);
             while spent < budget && engine.store.due_at(id) < now_ms {
-                let mut partition = engine.store.lock(id);
+                let mut partition = engine.store.lock_available(id);
                 let mut is_over = true;
                 if partition.due_at() < now_ms {
                     let now_ms = match partition.is_ordered() {

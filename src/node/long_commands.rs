@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, ThreadId};
 
 use coterie_protocol::PartitionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -42,9 +43,17 @@ impl Needs {
 
 /// See the module.
 pub struct LongCommands {
-    running: Mutex<Vec<(Needs, watch::Sender<bool>)>>,
+    running: Mutex<Vec<Holder>>,
     is_any: AtomicBool,
     threads: Arc<Semaphore>,
+}
+
+struct Holder {
+    needs: Needs,
+    /// Tells whether it has its locks. Closed at its end.
+    progress: watch::Sender<bool>,
+    /// Where it is executed, once it has begun.
+    thread: Option<ThreadId>,
 }
 
 impl Default for LongCommands {
@@ -99,7 +108,11 @@ impl LongCommands {
     pub fn begin(self: &Arc<Self>, needs: Needs) -> Running {
         let end = watch::Sender::new(false);
         let mut running = self.running.lock();
-        running.push((needs, end.clone()));
+        running.push(Holder {
+            needs,
+            progress: end.clone(),
+            thread: None,
+        });
         self.is_any.store(true, Ordering::Relaxed);
         Running {
             all: self.clone(),
@@ -110,24 +123,35 @@ impl LongCommands {
     /// Returns the end of the latest one that holds any of these partitions.
     pub fn holding(&self, needs: &Needs) -> Option<End> {
         let running = self.running.lock();
-        running
-            .iter()
-            .rfind(|(held, _)| needs.overlaps(held))
-            .map(|(_, end)| End(end.subscribe()))
+        let latest = running.iter().rfind(|it| needs.overlaps(&it.needs))?;
+        Some(End(latest.progress.subscribe()))
     }
 
     /// Returns those of some partitions that any holds.
     pub(crate) fn held_of(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
         let running = self.running.lock();
-        let is_held = |id: &PartitionId| running.iter().any(|(held, _)| held.contains(*id));
+        let is_held = |id: &PartitionId| running.iter().any(|it| it.needs.contains(*id));
         partitions.iter().copied().filter(is_held).collect()
     }
 
-    /// Notes that one has locked these partitions. Requests that have come before try again.
-    pub(crate) fn locked(&self, needs: &Needs) {
-        let running = self.running.lock();
-        for (_, end) in running.iter().filter(|(held, _)| needs.overlaps(held)) {
-            end.send_if_modified(|is_final| !std::mem::replace(is_final, true));
+    /// Notes that the one on this thread, if any, has its locks. Requests that have come before try again.
+    pub(crate) fn locked(&self) {
+        let (running, here) = (self.running.lock(), Some(thread::current().id()));
+        if let Some(own) = running.iter().find(|it| it.thread == here) {
+            (own.progress).send_if_modified(|is_locked| !std::mem::replace(is_locked, true));
+        }
+    }
+}
+
+impl Running {
+    /// Notes that this thread executes it.
+    pub(crate) fn enter(&self) {
+        let mut running = self.all.running.lock();
+        if let Some(own) = running
+            .iter_mut()
+            .find(|it| it.progress.same_channel(&self.end))
+        {
+            own.thread = Some(thread::current().id());
         }
     }
 }
@@ -135,7 +159,7 @@ impl LongCommands {
 impl Drop for Running {
     fn drop(&mut self) {
         let mut running = self.all.running.lock();
-        running.retain(|(_, end)| !end.same_channel(&self.end));
+        running.retain(|it| !it.progress.same_channel(&self.end));
         self.all
             .is_any
             .store(!running.is_empty(), Ordering::Relaxed);

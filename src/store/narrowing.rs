@@ -1,10 +1,11 @@
 //! Narrows the lock of a partition to some keys, so that commands on its other keys can go on meanwhile.
 //!
 //! The holder keeps the partition's lock, behind which only its own keys are left. The *rest* moves behind a second lock,
-//! which only commands that name their keys ask for. So whatever looks at a partition as a whole waits as ever, and never sees
-//! it in two parts.
+//! which is for work on single keys. Whatever needs the partition as a whole waits at the first lock, and never sees it in
+//! two parts.
 
 use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
 
 use coterie_protocol::PartitionId;
 use coterie_protocol::slot::SLOTS;
@@ -59,6 +60,16 @@ impl Store {
         let rest = self.rests[id.index()].get()?.lock_nth(rank(id));
         (rest.part != Part::Whole).then(|| self.guard(id, rest))
     }
+
+    /// Locks a partition, or only its rest if that spares the wait for a long command. For work on keys at random.
+    pub(crate) fn lock_available(&self, id: PartitionId) -> PartitionGuard<'_> {
+        self.lock_rest(id).unwrap_or_else(|| self.lock(id))
+    }
+
+    /// Locks the rest of a key's partition if there is one with the key.
+    pub(crate) fn lock_rest_with(&self, key: &[u8]) -> Option<PartitionGuard<'_>> {
+        (self.lock_rest(self.partition_of(key))).filter(|rest| !rest.lacks(key))
+    }
 }
 
 impl PartitionGuard<'_> {
@@ -81,5 +92,8 @@ impl PartitionGuard<'_> {
         (rest.part, self.halves.part) = (Part::Whole, Part::Whole);
         let part = std::mem::replace(rest.get_mut(Half::Ordered), Partition::new(id, 0));
         self.join(part);
+        // Expiry in the rest has published a time that leaves out the holder's keys.
+        self.before.1 = self.due_at();
+        self.due.store(self.before.1, Ordering::Relaxed);
     }
 }

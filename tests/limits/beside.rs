@@ -46,7 +46,7 @@ fn other_keys_of_the_partition_are_read_and_written_and_survive_a_kill() {
         assert_eq!(other.run("INCR {a}n").integer(), Some(3 * round - 2));
         let script = r#"EVAL "return redis.call('INCR', KEYS[1])" 1 {a}n"#;
         assert_eq!(other.run(script).integer(), Some(3 * round - 1));
-        for request in ["MULTI", "INCR {a}n", "MSET {a}m 1 b 2 c 3"] {
+        for request in ["WATCH {a}n", "MULTI", "INCR {a}n", "MSET {a}m 1 b 2 c 3"] {
             other.run(request);
         }
         assert_eq!(other.run("EXEC").items()[0].integer(), Some(3 * round));
@@ -124,4 +124,82 @@ fn a_checkpoint_has_both_parts_of_the_partition_and_memory_is_accounted() {
     wait_until("no memory is in use", || {
         (other.run("INFO memory").text()).contains("used_memory_dataset:0\r\n")
     });
+}
+
+#[test]
+fn clients_that_also_need_a_key_of_the_long_command_hold_up_no_others() {
+    let Some(server) = with_long_list() else {
+        return;
+    };
+    let [mut long, mut other, mut mover, mut watcher] = [(); 4].map(|()| server.connect());
+    send(&mut mover, "BLMOVE {a}jobs {a}list LEFT LEFT 0");
+    wait_until("it is blocked", || {
+        (other.run("INFO clients").text()).contains("blocked_clients:1\r\n")
+    });
+    for request in ["WATCH {a}list", "MULTI", "INCR b"] {
+        watcher.run(request);
+    }
+    during(&mut long, SORT, |round| {
+        assert_eq!(other.run("INCR {a}n").integer(), Some(round));
+        if round == 5 {
+            assert_eq!(other.run("LPUSH {a}jobs job").integer(), Some(1));
+            send(&mut watcher, "EXEC");
+        }
+    });
+    assert_eq!(mover.read().text(), "job");
+    assert!(!watcher.read().is_error(""));
+    assert_eq!(other.run("LLEN {a}sorted").integer(), Some(ELEMENTS));
+    assert_eq!(other.run("LLEN {a}list").integer(), Some(ELEMENTS + 1));
+}
+
+#[test]
+fn keys_expire_beside_a_long_command_and_its_own_after_it() {
+    let Some(server) = with_long_list() else {
+        return;
+    };
+    let [mut long, mut other, mut listener] = [(); 3].map(|()| server.connect());
+    assert!(
+        other
+            .run("CONFIG SET notify-keyspace-events Ex hz 500")
+            .is_ok()
+    );
+    listener.run("PSUBSCRIBE __keyevent@0__:*");
+    let mut next_event = || listener.read().items()[3].text();
+    for request in ["MULTI", "SORT {a}list ALPHA LIMIT 0 1", "SET {a}own 1 PX 1"] {
+        long.run(request);
+    }
+    during(&mut long, "EXEC", |_| {
+        assert!(other.run("SET {a}brief 1 PX 1").is_ok());
+        let key = next_event();
+        // Its own key can only expire in the last round.
+        assert!(key == "{a}brief" || key == "{a}own" && next_event() == "{a}brief");
+    });
+    wait_until("its own key has expired without a lookup", || {
+        other.run("DBSIZE").integer() == Some(1)
+    });
+}
+
+#[test]
+fn work_on_many_pending_entries_holds_up_no_others() {
+    let Some(server) = with_long_list() else {
+        return;
+    };
+    let [mut long, mut other] = [(); 2].map(|()| server.connect());
+    let fill = r#"EVAL "for i = 1, 400000 do redis.call('XADD', KEYS[1], i, 'f', i) end" 1 {a}x"#;
+    for request in [
+        fill,
+        "XGROUP CREATE {a}x g 0",
+        "XREADGROUP GROUP g c STREAMS {a}x >",
+    ] {
+        assert!(!long.run(request).is_error(""), "{request}");
+    }
+    for request in [
+        "XAUTOCLAIM {a}x g d 0 0 COUNT 200000 JUSTID",
+        "XGROUP DELCONSUMER {a}x g d",
+        "XGROUP DESTROY {a}x g",
+    ] {
+        during(&mut long, request, |_| {
+            assert!(other.run("SET {a}n 1").is_ok())
+        });
+    }
 }

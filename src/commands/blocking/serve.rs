@@ -69,9 +69,8 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
 
 fn kind_of(node: &Node, database: DatabaseId, key: &[u8]) -> Option<Kind> {
     let store = node.engine.store();
-    let id = store.partition_of(key);
-    let rest = store.lock_rest(id).filter(|rest| !rest.lacks(key));
-    let partition = rest.unwrap_or_else(|| store.lock_for(id, database));
+    let whole = || store.lock_for(store.partition_of(key), database);
+    let partition = store.lock_rest_with(key).unwrap_or_else(whole);
     let entry = partition.find(database, key, node.now_ms());
     entry.map(Entry::kind)
 }

@@ -145,8 +145,18 @@ fn watch(
     }
     let database = session.origin.database;
     let mut keys = request.iter().skip(1);
-    let scope = Scope::Keys(&mut keys);
-    let mut transaction = node.engine.begin(scope, batch.moment, &mut session.payload);
+    let beside = match &mut batch.held {
+        Some(held) => held.lock(
+            node,
+            &session.haste,
+            Some(&Vec::from_iter(request.iter().skip(1))),
+        )?,
+        None => None,
+    };
+    let (scope, payload) = (Scope::Keys(&mut keys), &mut session.payload);
+    let mut transaction = node
+        .engine
+        .begin_beside(scope, beside, batch.moment, payload);
     for key in request.iter().skip(1) {
         let is_it = |watched: &Watched| watched.database == database && watched.key == key;
         if !session.watched.iter().any(is_it) {

@@ -1,7 +1,7 @@
 //! Lets a long transaction lock only its keys, and others use the rest of its partitions.
 //!
 //! The long one takes place when it begins, but its record comes after theirs, which have later versions. They share no
-//! key, and no checkpoint can begin in between, so the order of these records does not matter to a recovery.
+//! key, and no checkpoint can read the partition in between, so the order of these records does not matter to a recovery.
 
 use coterie_protocol::PartitionId;
 
@@ -14,6 +14,19 @@ const KEYS_MAX: usize = 1024;
 
 /// Locks in ascending order of their partitions, of which some are the rest beside a long transaction.
 pub(crate) struct Beside<'a>(pub(super) Vec<PartitionGuard<'a>>);
+
+impl<'a> From<PartitionGuard<'a>> for Beside<'a> {
+    fn from(only: PartitionGuard<'a>) -> Self {
+        Beside(vec![only])
+    }
+}
+
+/// What a long transaction has that another one needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    Partition,
+    Key,
+}
 
 impl Transaction<'_> {
     /// Narrows the locks to these keys where that is possible, before any change. No other key may be used afterwards.
@@ -34,9 +47,12 @@ impl Transaction<'_> {
 }
 
 impl Engine {
-    /// Locks the partitions of some keys; of those that long transactions hold, only the rest. Returns `None` if one of these
-    /// has not narrowed its lock, or has one of the keys.
-    pub(crate) fn lock_beside(&self, keys: &[&[u8]], held: &[PartitionId]) -> Option<Beside<'_>> {
+    /// Locks the partitions of some keys; of those that long transactions hold, only the rest.
+    pub(crate) fn lock_beside(
+        &self,
+        keys: &[&[u8]],
+        held: &[PartitionId],
+    ) -> Result<Beside<'_>, Obstacle> {
         let keys = keys.iter().map(|key| (self.store.partition_of(key), *key));
         let mut keys: Vec<_> = keys.collect();
         keys.sort_by_cached_key(|(id, _)| (held.contains(id), *id));
@@ -44,15 +60,100 @@ impl Engine {
         for own in keys.chunk_by(|one, next| one.0 == next.0) {
             let id = own[0].0;
             let guard = match held.contains(&id) {
-                true => self.store.lock_rest(id)?,
+                true => self.store.lock_rest(id).ok_or(Obstacle::Partition)?,
                 false => self.store.lock(id),
             };
             if own.iter().any(|(_, key)| guard.lacks(key)) {
-                return None;
+                return Err(Obstacle::Key);
             }
             guards.push(guard);
         }
         guards.sort_by_key(|guard| guard.id());
-        Some(Beside(guards))
+        Ok(Beside(guards))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use coterie_protocol::DatabaseId;
+
+    use super::*;
+    use crate::config::MaxmemoryPolicy;
+    use crate::engine::recovery_tests::{moment, open, wait_for_room};
+    use crate::engine::{EvictionPolicy, EvictionSettings, ExpiryCycle, Scope};
+    use crate::store::effect::{Effect, StringEncoding};
+
+    const NOW_MS: u64 = 1_700_000_000_000;
+    const DATABASE: DatabaseId = DatabaseId::DEFAULT;
+
+    fn put(engine: &Engine, key: &[u8], bytes: usize, expire_at: Option<u64>) {
+        wait_for_room(engine, bytes + 100);
+        let (value, mut payload) = (&vec![0; bytes][..], Vec::new());
+        let mut transaction = engine.begin(Scope::Key(key), moment(NOW_MS), &mut payload);
+        let encoding = StringEncoding::Raw;
+        let put = Effect::Put {
+            key,
+            value,
+            encoding,
+            expire_at,
+        };
+        transaction.apply(DATABASE, &put);
+        transaction.commit();
+    }
+
+    /// Does some work on another thread, which must end while only this key is locked.
+    fn beside(engine: &Engine, key: &[u8], work: impl FnOnce() + Send) {
+        std::thread::scope(|scope| {
+            let (mut payload, (done, is_done)) = (Vec::new(), mpsc::channel());
+            let mut long = engine.begin(Scope::Key(key), moment(NOW_MS), &mut payload);
+            long.narrow(&[key]);
+            scope.spawn(move || {
+                work();
+                done.send(())
+            });
+            assert_eq!(is_done.recv_timeout(Duration::from_secs(60)), Ok(()));
+        });
+    }
+
+    fn has(engine: &Engine, key: &[u8]) -> bool {
+        let partition = engine.store.lock(engine.store.partition_of(key));
+        partition.version_of(DATABASE, key).is_some()
+    }
+
+    #[test]
+    fn other_keys_expire_at_once_and_its_own_afterwards() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path());
+        let expire = || _ = ExpiryCycle::default().step(&engine, 100, NOW_MS + 9);
+        put(&engine, b"{a}own", 1, Some(NOW_MS + 1));
+        put(&engine, b"{a}other", 1, Some(NOW_MS + 1));
+        beside(&engine, b"{a}own", expire);
+        assert!(has(&engine, b"{a}own") && !has(&engine, b"{a}other"));
+        expire();
+        assert!(!has(&engine, b"{a}own"));
+    }
+
+    #[test]
+    fn other_keys_are_evicted_without_a_wait_for_its_own() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path());
+        let evict = |limit_bytes| {
+            let policy = EvictionPolicy::of(MaxmemoryPolicy::AllkeysRandom);
+            let settings = EvictionSettings {
+                limit_bytes,
+                policy,
+                samples: 5,
+            };
+            assert_eq!(engine.evict(&settings, moment(NOW_MS)), Ok(1));
+        };
+        put(&engine, b"{a}own", 10_000, None);
+        put(&engine, b"{a}other", 10_000, None);
+        beside(&engine, b"{a}own", || evict(15_000));
+        assert!(has(&engine, b"{a}own") && !has(&engine, b"{a}other"));
+        evict(5000);
+        assert!(!has(&engine, b"{a}own"));
     }
 }

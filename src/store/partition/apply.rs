@@ -13,8 +13,8 @@ use crate::store::keyspace::Keyspace;
 
 impl Partition {
     /// Applies a change. The same effects in the same order result in the same state on any node. Versions
-    /// increase, except when the log is replayed over a checkpoint that already has later changes of other
-    /// keys.
+    /// increase for each key. Other keys may have later ones in a replay: from a checkpoint, or from requests
+    /// that went on beside a long command.
     pub fn apply(
         &mut self,
         database: DatabaseId,
