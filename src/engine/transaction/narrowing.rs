@@ -21,7 +21,7 @@ impl<'a> From<PartitionGuard<'a>> for Beside<'a> {
     }
 }
 
-/// What a long transaction has that another one needs.
+/// Reason why keys can't be locked beside a long transaction: it has a whole partition, or one of them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     Partition,
