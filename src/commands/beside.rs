@@ -6,7 +6,7 @@ use super::aside::Haste;
 use super::delay::Delay;
 use super::error::CommandError;
 use super::session::Session;
-use crate::engine::{Beside, Obstacle, Transaction};
+use crate::engine::{Beside, Transaction};
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
 
@@ -39,11 +39,11 @@ impl Held {
         self.is_in_the_way
     }
 
-    /// Locks keys without waiting for the long commands; `None` stands for all keys. Returns `None` if the caller has to
-    /// lock as usual: it serves a blocked client, perhaps for the very command that is ending.
+    /// Locks keys without waiting for the long commands; `None` stands for all keys. If that is impossible, returns `None`
+    /// to a caller that serves a blocked client: it locks as usual, so that no other request comes in between.
     ///
     /// # Errors
-    /// `TakesLong` if the request has to wait.
+    /// `TakesLong` if a client's request has to wait.
     #[cold]
     pub fn lock<'n>(
         &mut self,
@@ -51,23 +51,21 @@ impl Held {
         haste: &Haste,
         keys: Option<&[&[u8]]>,
     ) -> Result<Option<Beside<'n>>, CommandError> {
-        let keys = keys.ok_or(Obstacle::Partition);
-        match (
-            keys.and_then(|keys| node.engine.lock_beside(keys, &self.partitions)),
-            haste,
-        ) {
-            (Ok(beside), _) => Ok(Some(beside)),
-            (Err(Obstacle::Partition), Haste::None) => Ok(None),
-            (Err(_), _) => {
-                self.is_in_the_way = true;
-                Err(CommandError::TakesLong)
-            }
+        let beside = keys.and_then(|keys| node.engine.lock_beside(keys, &self.partitions));
+        if !matches!(haste, Haste::Shared) {
+            return Ok(beside);
         }
-    }
-
-    /// Returns how a request waits for them that can't move to another thread.
-    pub fn wait_here(self) -> Delay {
-        Delay::Behind(self.end)
+        // A change of such a key would have this thread serve a client, who may need a key of the long command.
+        let is_waited_for = |key: &&[u8]| {
+            self.partitions
+                .contains(&node.engine.store().partition_of(key))
+                && node.engine.waited_keys().is_waited_for(key)
+        };
+        if beside.is_none() || keys.into_iter().flatten().any(is_waited_for) {
+            self.is_in_the_way = true;
+            return Err(CommandError::TakesLong);
+        }
+        Ok(beside)
     }
 
     /// Returns how the request waits for them.
@@ -77,7 +75,7 @@ impl Held {
             return Delay::Aside(None);
         }
         session.request.has_given_way = self.end.is_final();
-        self.wait_here()
+        Delay::Behind(self.end)
     }
 }
 

@@ -44,7 +44,7 @@ pub use ordered::{FOLLOWED, Piece, START, StartBody};
 pub use past::{JOINED, NotJoined};
 pub use recovery::{RecoveryError, RecoverySummary};
 pub use replicated::{COORDINATED, FORGET, RECEIVED, effects_of};
-pub(crate) use transaction::{Beside, Obstacle};
+pub(crate) use transaction::Beside;
 pub use transaction::{Scope, Transaction};
 pub use waited_keys::{PlaceId, Serving, WaitedKeys};
 pub use watch::{Notice, Wanted, Watch, Watcher};

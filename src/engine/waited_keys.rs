@@ -168,6 +168,12 @@ impl WaitedKeys {
         }
     }
 
+    /// Returns whether a client waits for this key in any database.
+    pub(crate) fn is_waited_for(&self, key: &[u8]) -> bool {
+        let tables = self.tables.lock();
+        tables.queues.values().any(|keys| keys.contains_key(key))
+    }
+
     /// Returns the next place after `after` in the queue of a key and a kind of value.
     pub fn next(
         &self,

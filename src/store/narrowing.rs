@@ -1,7 +1,7 @@
 //! Narrows the lock of a partition to some keys, so that commands on its other keys can go on meanwhile.
 //!
 //! The holder keeps the partition's lock, behind which only its own keys are left. The *rest* moves behind a second lock,
-//! which is for work on single keys. Whatever needs the partition as a whole waits at the first lock, and never sees it in
+//! which is for work on other keys. Whatever needs the partition as a whole waits at the first lock, and never sees it in
 //! two parts.
 
 use std::sync::OnceLock;
@@ -61,7 +61,7 @@ impl Store {
         (rest.part != Part::Whole).then(|| self.guard(id, rest))
     }
 
-    /// Locks a partition, or only its rest if that spares the wait for a long command. For work on keys at random.
+    /// Locks a partition, or only its rest if that spares the wait for a long command. For expiry and eviction.
     pub(crate) fn lock_available(&self, id: PartitionId) -> PartitionGuard<'_> {
         self.lock_rest(id).unwrap_or_else(|| self.lock(id))
     }

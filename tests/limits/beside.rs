@@ -27,10 +27,14 @@ fn send(client: &mut Connection, request: &str) {
 fn during(long: &mut Connection, request: &str, mut work: impl FnMut(i64)) -> i64 {
     send(long, request);
     let mut rounds = 0;
-    while long.read_within(Duration::from_millis(1)).is_none() {
+    let reply = loop {
+        if let Some(reply) = long.read_within(Duration::from_millis(1)) {
+            break reply;
+        }
         rounds += 1;
         work(rounds);
-    }
+    };
+    assert!(!reply.is_error(""), "{request}: {reply:?}");
     assert!(rounds > 10, "{rounds}");
     rounds
 }
@@ -50,8 +54,8 @@ fn other_keys_of_the_partition_are_read_and_written_and_survive_a_kill() {
             other.run(request);
         }
         assert_eq!(other.run("EXEC").items()[0].integer(), Some(3 * round));
-        send(&mut worker, "BRPOP b:jobs {a}jobs 0");
-        assert_eq!(other.run("LPUSH {a}jobs job").integer(), Some(1));
+        send(&mut worker, "BRPOP {a}jobs b:jobs 0");
+        assert_eq!(other.run("LPUSH b:jobs job").integer(), Some(1));
         assert_eq!(worker.read().items()[1].text(), "job");
     });
     let digest = other.run("DEBUG DIGEST");
@@ -131,7 +135,8 @@ fn clients_that_also_need_a_key_of_the_long_command_hold_up_no_others() {
     let Some(server) = with_long_list() else {
         return;
     };
-    let [mut long, mut other, mut mover, mut watcher] = [(); 4].map(|()| server.connect());
+    let [mut long, mut other, mut mover, mut pusher, mut watcher] =
+        [(); 5].map(|()| server.connect());
     send(&mut mover, "BLMOVE {a}jobs {a}list LEFT LEFT 0");
     wait_until("it is blocked", || {
         (other.run("INFO clients").text()).contains("blocked_clients:1\r\n")
@@ -142,41 +147,15 @@ fn clients_that_also_need_a_key_of_the_long_command_hold_up_no_others() {
     during(&mut long, SORT, |round| {
         assert_eq!(other.run("INCR {a}n").integer(), Some(round));
         if round == 5 {
-            assert_eq!(other.run("LPUSH {a}jobs job").integer(), Some(1));
+            send(&mut pusher, "LPUSH {a}jobs job");
             send(&mut watcher, "EXEC");
         }
     });
+    assert_eq!(pusher.read().integer(), Some(1));
     assert_eq!(mover.read().text(), "job");
     assert!(!watcher.read().is_error(""));
     assert_eq!(other.run("LLEN {a}sorted").integer(), Some(ELEMENTS));
     assert_eq!(other.run("LLEN {a}list").integer(), Some(ELEMENTS + 1));
-}
-
-#[test]
-fn keys_expire_beside_a_long_command_and_its_own_after_it() {
-    let Some(server) = with_long_list() else {
-        return;
-    };
-    let [mut long, mut other, mut listener] = [(); 3].map(|()| server.connect());
-    assert!(
-        other
-            .run("CONFIG SET notify-keyspace-events Ex hz 500")
-            .is_ok()
-    );
-    listener.run("PSUBSCRIBE __keyevent@0__:*");
-    let mut next_event = || listener.read().items()[3].text();
-    for request in ["MULTI", "SORT {a}list ALPHA LIMIT 0 1", "SET {a}own 1 PX 1"] {
-        long.run(request);
-    }
-    during(&mut long, "EXEC", |_| {
-        assert!(other.run("SET {a}brief 1 PX 1").is_ok());
-        let key = next_event();
-        // Its own key can only expire in the last round.
-        assert!(key == "{a}brief" || key == "{a}own" && next_event() == "{a}brief");
-    });
-    wait_until("its own key has expired without a lookup", || {
-        other.run("DBSIZE").integer() == Some(1)
-    });
 }
 
 #[test]

@@ -115,9 +115,7 @@ fn try_once(
         batch.held = Held::of(node, &needs(node, session, spec, request)).map(Box::new);
     }
     let ran = run_data(node, session, &data, out, batch);
-    if let Some(held) = batch.held.take().filter(|held| held.is_in_the_way()) {
-        return Ok(Err(held.wait_here()));
-    }
+    batch.held = None;
     match ran? {
         Ran::Replied => {}
         Ran::Nothing => {

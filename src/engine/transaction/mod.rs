@@ -15,7 +15,7 @@ use super::watch::{Notice, Wanted};
 use super::{Engine, Moment};
 use crate::store::{Half, Partition, PartitionGuard, Store, View};
 use crate::wal::LogOffset;
-pub(crate) use narrowing::{Beside, Obstacle};
+pub(crate) use narrowing::Beside;
 use record::Undo;
 
 /// Which partitions a transaction locks.

@@ -21,13 +21,6 @@ impl<'a> From<PartitionGuard<'a>> for Beside<'a> {
     }
 }
 
-/// Reason why keys can't be locked beside a long transaction: it has a whole partition, or one of them.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Obstacle {
-    Partition,
-    Key,
-}
-
 impl Transaction<'_> {
     /// Narrows the locks to these keys where that is possible, before any change. No other key may be used afterwards.
     pub(crate) fn narrow(&mut self, keys: &[&[u8]]) {
@@ -47,12 +40,9 @@ impl Transaction<'_> {
 }
 
 impl Engine {
-    /// Locks the partitions of some keys; of those that long transactions hold, only the rest.
-    pub(crate) fn lock_beside(
-        &self,
-        keys: &[&[u8]],
-        held: &[PartitionId],
-    ) -> Result<Beside<'_>, Obstacle> {
+    /// Locks the partitions of some keys; of those that long transactions hold, only the rest. Returns `None` if one of these
+    /// has not narrowed its lock, or has one of the keys.
+    pub(crate) fn lock_beside(&self, keys: &[&[u8]], held: &[PartitionId]) -> Option<Beside<'_>> {
         let keys = keys.iter().map(|key| (self.store.partition_of(key), *key));
         let mut keys: Vec<_> = keys.collect();
         keys.sort_by_cached_key(|(id, _)| (held.contains(id), *id));
@@ -60,16 +50,16 @@ impl Engine {
         for own in keys.chunk_by(|one, next| one.0 == next.0) {
             let id = own[0].0;
             let guard = match held.contains(&id) {
-                true => self.store.lock_rest(id).ok_or(Obstacle::Partition)?,
+                true => self.store.lock_rest(id)?,
                 false => self.store.lock(id),
             };
             if own.iter().any(|(_, key)| guard.lacks(key)) {
-                return Err(Obstacle::Key);
+                return None;
             }
             guards.push(guard);
         }
         guards.sort_by_key(|guard| guard.id());
-        Ok(Beside(guards))
+        Some(Beside(guards))
     }
 }
 

@@ -54,7 +54,7 @@ fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -
     match Attribute::decode(name)? {
         Attribute::Mark => {
             let (old, new) = (stream.mark(), StreamMark::decode(value)?);
-            // From 7.2 on, Redis refuses a last ID below one that it has deleted.
+            // Newer servers refuse a last ID below one that they have deleted, which only a lowered mark can lead to.
             if new.last_id < old.last_id || new.max_deleted_id < old.max_deleted_id {
                 return None;
             }
