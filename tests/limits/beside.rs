@@ -165,13 +165,17 @@ fn work_on_many_pending_entries_holds_up_no_others() {
     };
     let [mut long, mut other] = [(); 2].map(|()| server.connect());
     let fill = r#"EVAL "for i = 1, 400000 do redis.call('XADD', KEYS[1], i, 'f', i) end" 1 {a}x"#;
-    for request in [
-        fill,
-        "XGROUP CREATE {a}x g 0",
-        "XREADGROUP GROUP g c STREAMS {a}x >",
-    ] {
-        assert!(!long.run(request).is_error(""), "{request}");
-    }
+    assert!(!long.run(fill).is_error(""));
+    assert!(long.run("XGROUP CREATE {a}x g 0").is_ok());
+    // Its reply would take this client longer than all else.
+    send(
+        &mut long,
+        "CLIENT REPLY SKIP\r\nXREADGROUP GROUP g c STREAMS {a}x >",
+    );
+    assert_eq!(
+        long.run("XPENDING {a}x g").items()[0].integer(),
+        Some(400_000)
+    );
     for request in [
         "XAUTOCLAIM {a}x g d 0 0 COUNT 200000 JUSTID",
         "XGROUP DELCONSUMER {a}x g d",
