@@ -260,15 +260,12 @@ fn spikes_and_slow_commands_are_remembered() {
     assert_eq!(event[0], Reply::Bulk("command".into()));
     assert!(matches!(event[3], Reply::Integer(50..)));
     let log = connection.run("SLOWLOG GET");
-    let Reply::Array(entries) = &log else {
-        panic!("no list")
-    };
-    let Reply::Array(entry) = entries.last().expect("an entry") else {
-        panic!("no entry")
-    };
-    assert!(matches!(entry[2], Reply::Integer(50_000..)));
     let words = ["DEBUG", "SLEEP", "0.05"].map(|word| Reply::Bulk(word.into()));
-    assert_eq!(entry[3], Reply::Array(words.to_vec()));
+    let mut entries = log.items().into_iter().map(|entry| entry.items());
+    // A pause of the machine makes any other command slow, too.
+    let entry = entries.find(|entry| entry[3].items() == words);
+    let entry = entry.expect("the sleep");
+    assert!(matches!(entry[2], Reply::Integer(50_000..)));
     assert_eq!(entry[5], Reply::Bulk("snail".into()));
     assert!(
         connection

@@ -242,8 +242,10 @@ fn data_of_redis_is_brought_over() {
             .join("\n")
             .replace("/var/lib/redis", &data.display().to_string())
             .replace("/etc/redis/redis.conf", &conf.display().to_string())
+            // In two steps: a port may contain the digits of the other.
+            .replace("6379", "{new}")
             .replace("7777", &old.port().to_string())
-            .replace("6379", &new.port().to_string());
+            .replace("{new}", &new.port().to_string());
         let output = Command::new("sh")
             .args(["-euc", &script])
             .current_dir(directory.path())

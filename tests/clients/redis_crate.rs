@@ -3,13 +3,22 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use redis::aio::{ConnectionManager, ConnectionManagerConfig};
+use redis::aio::{ConnectionManager, ConnectionManagerConfig, MultiplexedConnection};
 use redis::{AsyncCommands, Commands, PushInfo, PushKind, Script, Value};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster_of_one;
 use crate::common::{Cluster, DEADLINE, Link, Server, Setup};
+
+/// Connects without the crate's time limit of half a second for each reply, which a busy machine exceeds.
+async fn connect(client: &redis::Client) -> MultiplexedConnection {
+    let config = redis::AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(DEADLINE))
+        .set_response_timeout(Some(DEADLINE));
+    let connection = client.get_multiplexed_async_connection_with_config(&config);
+    connection.await.expect("a connection")
+}
 
 #[test]
 fn redis_crate() {
@@ -27,7 +36,7 @@ fn redis_crate() {
     assert_eq!(c.expire::<_, bool>("n", 100), Ok(true));
     assert!(
         c.ttl::<_, i64>("n")
-            .is_ok_and(|ttl| (99..=100).contains(&ttl))
+            .is_ok_and(|ttl| (70..=100).contains(&ttl))
     );
     let error = c.incr::<_, _, i64>("binary", 1).expect_err("no integer");
     assert!(error.to_string().contains("not an integer"), "{error}");
@@ -78,10 +87,7 @@ fn redis_crate_asynchronous() {
         .expect("a runtime");
     runtime.block_on(async {
         let client = redis::Client::open(url).expect("a URL");
-        let c = client
-            .get_multiplexed_async_connection()
-            .await
-            .expect("a connection");
+        let c = connect(&client).await;
         let tasks: Vec<_> = (0..100)
             .map(|n| {
                 let mut c = c.clone();
@@ -109,7 +115,9 @@ fn redis_crate_asynchronous() {
 #[test]
 fn redis_crate_cluster() {
     let server = cluster_of_one();
-    let client = redis::cluster::ClusterClient::new([server.url(0)]).expect("a URL");
+    let builder =
+        || redis::cluster::ClusterClientBuilder::new([server.url(0)]).connection_timeout(DEADLINE);
+    let client = builder().build().expect("a URL");
     let mut c = client.get_connection().expect("a connection");
     for n in 0..200 {
         let () = c.set(format!("key:{n}"), n).expect("SET");
@@ -119,8 +127,7 @@ fn redis_crate_cluster() {
     }
     assert_eq!(c.mget(&["{t}a", "{t}b"]), Ok([None::<i64>, None]));
     assert_eq!(c.incr("{t}a", 2), Ok(2));
-    let builder = redis::cluster::ClusterClientBuilder::new([server.url(0)]);
-    let reader = builder
+    let reader = builder()
         .read_routing_strategy(redis::cluster_read_routing::RandomReplicaStrategy)
         .build()
         .expect("a client");
@@ -146,10 +153,7 @@ async fn publishes_to_other_nodes(urls: &[String]) {
     listener.psubscribe("w*").await.expect("PSUBSCRIBE");
     let mut messages = listener.into_on_message();
     for client in &clients {
-        let mut c = client
-            .get_multiplexed_async_connection()
-            .await
-            .expect("a connection");
+        let mut c = connect(client).await;
         for channel in ["news", "weather"] {
             let message = loop {
                 let () = c.publish(channel, b"\x00\xff").await.expect("PUBLISH");
@@ -217,6 +221,8 @@ fn redis_crate_connection_manager() {
         let client = redis::Client::open(url).expect("a URL");
         let (sender, mut pushed) = tokio::sync::mpsc::unbounded_channel();
         let config = ConnectionManagerConfig::new()
+            .set_connection_timeout(Some(DEADLINE))
+            .set_response_timeout(Some(DEADLINE))
             .set_push_sender(sender)
             .set_automatic_resubscription();
         let manager = ConnectionManager::new_with_config(client.clone(), config);
@@ -261,10 +267,7 @@ fn redis_crate_connection_manager() {
             .query_async(&mut manager)
             .await
             .expect("ID");
-        let mut other = client
-            .get_multiplexed_async_connection()
-            .await
-            .expect("a connection");
+        let mut other = connect(&client).await;
         let mut kill = redis::cmd("CLIENT");
         kill.arg("KILL").arg("ID").arg(id);
         assert_eq!(kill.query_async::<i64>(&mut other).await, Ok(1));

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use crate::cluster_of_one;
-use crate::common::{Cluster, Link, Reply, Server, Setup, encode_command};
+use crate::common::{Cluster, Link, Reply, Server, Setup, encode_command, wait_until};
 use crate::packages::run;
 
 #[test]
@@ -181,7 +181,13 @@ fn redis_cli_pipe_scan_and_reports() {
 #[test]
 fn redis_cli_stat() {
     let server = Server::subject();
-    redis_cli(&server, &["MSET", "a", "1", "b", "2"], b"");
+    let mut own = server.connect();
+    assert!(own.run("MSET a 1 b 2").is_ok());
+    wait_until("earlier clients have left", || {
+        own.run("INFO clients")
+            .text()
+            .contains("connected_clients:1\r")
+    });
     let mut child = Command::new("redis-cli")
         .args(["-p", &server.port().to_string(), "--stat", "-i", "0.1"])
         .stdout(Stdio::piped())
@@ -202,7 +208,7 @@ fn redis_cli_stat() {
     let words: Vec<_> = lines[3].split_whitespace().collect();
     assert_eq!(words[0], "2", "{lines:?}");
     assert!(words[1].ends_with(['K', 'M']), "{lines:?}");
-    assert_eq!(&words[2..4], ["1", "0"], "{lines:?}");
+    assert_eq!(&words[2..4], ["2", "0"], "{lines:?}");
 }
 
 /// Tests of redis-benchmark, with the beginning of the output of each in upper case.

@@ -1,6 +1,7 @@
 //! Memory and log that replicas take, and how they share a limit of memory.
 
 use crate::common::{Cluster, Connection, Link, Setup};
+use crate::spared::despite_pauses;
 
 fn figure(client: &mut Connection, name: &str) -> u64 {
     let info = client.run("INFO").text();
@@ -22,28 +23,31 @@ fn for_each(client: &mut Connection, numbers: std::ops::Range<usize>, line: &str
 
 #[test]
 fn collections_take_the_memory_that_they_take_on_a_single_node() {
-    let lines = [
-        "HSET hash:@ a 1 b 2 c 3 d 4 e 5",
-        "SADD set:@ 1 2 3 4 5",
-        "RPUSH list:@ a b c d e",
-        "ZADD sorted:@ 1 a 2 b 3 c 4 d 5 e",
-        "XADD stream:@ 1-1 field value",
-        "HSET large field:@ value",
-    ];
-    let [single, replica] = [1, 3].map(|nodes| {
-        let cluster = Cluster::start(Setup::new(nodes, Link::Loopback).flag("partitions", "256"));
-        let mut client = cluster.client(0);
-        lines.map(|line| {
-            let before = figure(&mut client, "used_memory_dataset");
-            for_each(&mut client, 0..2000, line);
-            cluster.wait_until_replicas_agree(nodes);
-            figure(&mut client, "used_memory_dataset") - before
-        })
+    despite_pauses(|| {
+        let lines = [
+            "HSET hash:@ a 1 b 2 c 3 d 4 e 5",
+            "SADD set:@ 1 2 3 4 5",
+            "RPUSH list:@ a b c d e",
+            "ZADD sorted:@ 1 a 2 b 3 c 4 d 5 e",
+            "XADD stream:@ 1-1 field value",
+            "HSET large field:@ value",
+        ];
+        let [single, replica] = [1, 3].map(|nodes| {
+            let cluster =
+                Cluster::start(Setup::new(nodes, Link::Loopback).flag("partitions", "256"));
+            let mut client = cluster.client(0);
+            lines.map(|line| {
+                let before = figure(&mut client, "used_memory_dataset");
+                for_each(&mut client, 0..2000, line);
+                cluster.wait_until_replicas_agree(nodes);
+                figure(&mut client, "used_memory_dataset") - before
+            })
+        });
+        for ((line, single), replica) in lines.iter().zip(single).zip(replica) {
+            println!("{line}: {replica} bytes on a replica, {single} alone");
+            assert!(single > 0 && replica * 100 <= single * 115);
+        }
     });
-    for ((line, single), replica) in lines.iter().zip(single).zip(replica) {
-        println!("{line}: {replica} bytes on a replica, {single} alone");
-        assert!(single > 0 && replica * 100 <= single * 115);
-    }
 }
 
 #[test]
@@ -67,24 +71,28 @@ fn an_edit_of_a_large_string_sends_only_the_change() {
 
 #[test]
 fn all_leaders_evict_for_the_node_with_the_least_memory() {
-    let setup = Setup::new(3, Link::Loopback).flag("maxmemory-policy", "allkeys-lru");
-    let setup = (0..3).fold(setup, |setup, node| {
-        setup.node_flag(node, "maxmemory", if node == 0 { "24mb" } else { "1gb" })
+    despite_pauses(|| {
+        let setup = Setup::new(3, Link::Loopback).flag("maxmemory-policy", "allkeys-lru");
+        let setup = (0..3).fold(setup, |setup, node| {
+            setup.node_flag(node, "maxmemory", if node == 0 { "24mb" } else { "1gb" })
+        });
+        let cluster = Cluster::start(setup);
+        cluster.wait_until_all_lead();
+        let mut client = cluster.client(0);
+        let line = format!("SET key:@ {}", "x".repeat(4000));
+        for batch in 0..400 {
+            // A node that was held up evicts nothing until it leads again.
+            cluster.wait_until_all_lead();
+            for_each(&mut client, batch * 25..(batch + 1) * 25, &line);
+        }
+        let evicted = [0, 1, 2].map(|node| figure(&mut cluster.client(node), "evicted_keys"));
+        let all: u64 = evicted.iter().sum();
+        assert!(
+            all > 4000 && evicted.iter().all(|own| *own > all / 5),
+            "{evicted:?}"
+        );
+        cluster.wait_until_replicas_agree(3);
     });
-    let cluster = Cluster::start(setup);
-    cluster.wait_until_all_lead();
-    let mut client = cluster.client(0);
-    let line = format!("SET key:@ {}", "x".repeat(4000));
-    for batch in 0..400 {
-        for_each(&mut client, batch * 25..(batch + 1) * 25, &line);
-    }
-    let evicted = [0, 1, 2].map(|node| figure(&mut cluster.client(node), "evicted_keys"));
-    let all: u64 = evicted.iter().sum();
-    assert!(
-        all > 4000 && evicted.iter().all(|own| *own > all / 5),
-        "{evicted:?}"
-    );
-    cluster.wait_until_replicas_agree(3);
 }
 
 #[test]

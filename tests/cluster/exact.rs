@@ -287,11 +287,26 @@ fn stay_exact(link: Link, faults: &[fn(&mut Cluster)]) {
     }
     std::thread::sleep(FAULT);
     cluster.wait_until_settled(cluster.len());
+    cluster.eventually(|| {
+        let least = seen.lock().unwrap().least_done();
+        let is_enough = least > 50 || clients.iter().any(|client| client.is_finished());
+        is_enough
+            .then_some(())
+            .ok_or(format!("only {least} are done"))
+    });
     stop.store(true, Ordering::SeqCst);
     clients
         .into_iter()
         .for_each(|client| client.join().expect("no panic"));
     judge(&cluster, &seen.lock().unwrap());
+}
+
+impl Seen {
+    /// Returns how often the rarest kind of work was done.
+    fn least_done(&self) -> usize {
+        let least = self.increments.len().min(self.held.len());
+        least.min(self.transfers).min(self.popped.len())
+    }
 }
 
 fn judge(cluster: &Cluster, seen: &Seen) {
@@ -304,8 +319,7 @@ fn judge(cluster: &Cluster, seen: &Seen) {
         seen.popped.len(),
         seen.open_pops
     );
-    let least = seen.increments.len().min(seen.held.len());
-    assert!(least.min(seen.transfers).min(seen.popped.len()) > 50);
+    assert!(seen.least_done() > 50);
     assert_eq!(counter_violation(&seen.increments), None);
     assert!(
         !is_held_twice(&seen.held),

@@ -2,6 +2,7 @@
 //! node's death.
 
 use crate::common::{Cluster, Link, Reply, Setup};
+use crate::spared::despite_pauses;
 
 /// Number of hashes, enough for each node to be the first replica of some.
 const KEYS: usize = 12;
@@ -13,36 +14,38 @@ const LATE: i64 = 9_999_999_999_999;
 
 #[test]
 fn fields_that_expired_stay_gone() {
-    let mut cluster = Cluster::start(Setup::new(NODES, Link::Loopback));
-    give_times(&cluster);
-    let all: Vec<usize> = (0..NODES).collect();
-    check(&cluster, &all);
-    cluster.kill(VICTIM);
-    cluster.wait_until_seen_down(VICTIM);
-    let others: Vec<usize> = all.iter().copied().filter(|node| *node != VICTIM).collect();
-    check(&cluster, &others);
-    // The other nodes write the field again, without an expiry.
-    let mut client = cluster.client(others[0]);
-    for key in 0..KEYS {
-        let reply = client.run(&format!("HSET fields:{key} again {key}"));
-        assert_eq!(reply, Reply::Integer(1));
-    }
-    cluster.restart(VICTIM);
-    cluster.wait_until_settled(NODES);
-    cluster.wait_until_replicas_agree(NODES);
-    for &node in &all {
-        let mut client = cluster.client(node);
+    despite_pauses(|| {
+        let mut cluster = Cluster::start(Setup::new(NODES, Link::Loopback));
+        give_times(&cluster);
+        let all: Vec<usize> = (0..NODES).collect();
+        check(&cluster, &all);
+        cluster.kill(VICTIM);
+        cluster.wait_until_seen_down(VICTIM);
+        let others: Vec<usize> = all.iter().copied().filter(|node| *node != VICTIM).collect();
+        check(&cluster, &others);
+        // The other nodes write the field again, without an expiry.
+        let mut client = cluster.client(others[0]);
         for key in 0..KEYS {
-            let reply = client.run(&format!("HPTTL fields:{key} FIELDS 2 again soon"));
-            assert_eq!(numbers(&reply), [-1, -2], "fields:{key}");
+            let reply = client.run(&format!("HSET fields:{key} again {key}"));
+            assert_eq!(reply, Reply::Integer(1));
         }
-    }
-    let mut client = cluster.client(VICTIM);
-    for key in 0..KEYS {
-        let removed = client.run(&format!("HDEL fields:{key} again"));
-        assert_eq!(removed, Reply::Integer(1));
-    }
-    check(&cluster, &all);
+        cluster.restart(VICTIM);
+        cluster.wait_until_settled(NODES);
+        cluster.wait_until_replicas_agree(NODES);
+        for &node in &all {
+            let mut client = cluster.client(node);
+            for key in 0..KEYS {
+                let reply = client.run(&format!("HPTTL fields:{key} FIELDS 2 again soon"));
+                assert_eq!(numbers(&reply), [-1, -2], "fields:{key}");
+            }
+        }
+        let mut client = cluster.client(VICTIM);
+        for key in 0..KEYS {
+            let removed = client.run(&format!("HDEL fields:{key} again"));
+            assert_eq!(removed, Reply::Integer(1));
+        }
+        check(&cluster, &all);
+    });
 }
 
 /// Creates the hashes and sets expiries, each step at another node than the one before.

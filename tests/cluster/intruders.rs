@@ -222,6 +222,8 @@ impl Guarded {
     fn start() -> Guarded {
         let setup = Setup::new(2, Link::Loopback)
             .flag("cluster-secret", "ours")
+            // A newcomer reads its clock before it connects, and the machine may pause in between.
+            .flag("max-drift-ms", "30000")
             .flag("partitions", "16");
         let cluster = Cluster::start(setup);
         let mut client = cluster.client(0);

@@ -1,6 +1,7 @@
 //! Policies of databases, and the guarantees that they change.
 
 use crate::common::{Cluster, Connection, Link, Path, Reply, Setup};
+use crate::spared::{despite_pauses, wait_for_one_replica};
 
 /// Returns enough keys for every node to be the first replica of some.
 fn keys() -> impl Iterator<Item = String> {
@@ -118,7 +119,7 @@ fn without_hints_anti_entropy_brings_what_a_node_missed() {
         is_ok(&mut client, &format!("SET {key} after"));
     }
     assert_eq!(client.run("DEL key:0"), Reply::Integer(1));
-    assert_eq!(client.run("WAIT 2 100"), Reply::Integer(1));
+    wait_for_one_replica(&cluster, &mut client);
     // The segments of these writes aren't kept for the dead node.
     let value = "x".repeat(64 * 1024);
     for n in 0..500 {
@@ -205,26 +206,28 @@ fn syncs(cluster: &Cluster) -> Vec<u64> {
 
 #[test]
 fn a_durable_database_is_on_every_disk_that_counts() {
-    // The servers don't sync by default.
-    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("durability", "os"));
-    set_policy(&cluster, "1", "durability always write_quorum all");
-    let (mut plain, mut durable) = (in_database(&cluster, 0, 0), in_database(&cluster, 0, 1));
-    is_ok(&mut plain, "COTERIE.CONSISTENCY WRITE all");
-    let before = syncs(&cluster);
-    for key in keys() {
-        is_ok(&mut plain, &format!("SET {key} value"));
-    }
-    let between = syncs(&cluster);
-    for (node, (before, after)) in before.iter().zip(&between).enumerate() {
-        assert!(after - before < 20, "node {node}: {before} to {after}");
-    }
-    for key in keys() {
-        is_ok(&mut durable, &format!("SET {key} value"));
-    }
-    // The writes were sequential, so no two of them shared a sync.
-    for (node, (before, after)) in between.iter().zip(syncs(&cluster)).enumerate() {
-        assert!(after - before >= 100, "node {node}: {before} to {after}");
-    }
+    despite_pauses(|| {
+        // The servers don't sync by default.
+        let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("durability", "os"));
+        set_policy(&cluster, "1", "durability always write_quorum all");
+        let (mut plain, mut durable) = (in_database(&cluster, 0, 0), in_database(&cluster, 0, 1));
+        is_ok(&mut plain, "COTERIE.CONSISTENCY WRITE all");
+        let before = syncs(&cluster);
+        for key in keys() {
+            is_ok(&mut plain, &format!("SET {key} value"));
+        }
+        let between = syncs(&cluster);
+        for (node, (before, after)) in before.iter().zip(&between).enumerate() {
+            assert!(after - before < 20, "node {node}: {before} to {after}");
+        }
+        for key in keys() {
+            is_ok(&mut durable, &format!("SET {key} value"));
+        }
+        // The writes were sequential, so no two of them shared a sync.
+        for (node, (before, after)) in between.iter().zip(syncs(&cluster)).enumerate() {
+            assert!(after - before >= 100, "node {node}: {before} to {after}");
+        }
+    });
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::common::{Cluster, Connection, Door, Link, Path, Reply, Setup, seed};
+use crate::common::{Cluster, Connection, Door, Link, Path, Reply, Setup, seed, wait_until};
 
 const KEYS: usize = 6;
 /// Number of clients of each node.
@@ -286,7 +286,11 @@ fn every_history_is_linearizable(
         let mut client = cluster.client(node);
         for key in 0..KEYS {
             let start = Instant::now();
-            let reply = client.run(&format!("GET register:{key}"));
+            let mut reply = Reply::Null;
+            wait_until("a leader answers", || {
+                reply = client.run(&format!("GET register:{key}"));
+                !reply.is_error("")
+            });
             history.push(Operation {
                 node,
                 key,

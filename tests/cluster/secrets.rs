@@ -9,6 +9,7 @@ use coterie_client::{Client, Commands, Error, Options};
 use coterie_protocol::internal::Reason;
 
 use crate::common::{Cluster, DEADLINE, Link, Setup, wait_until};
+use crate::spared::expect_spared;
 
 const KEYS: usize = 16;
 const OLD: &str = "the old secret\nof two lines";
@@ -47,6 +48,11 @@ fn wait_for_reading(cluster: &Cluster, node: usize, times: usize) {
 
 #[test]
 fn the_secret_is_changed_under_a_writing_client() {
+    expect_spared("a new secret", change_the_secret);
+}
+
+/// Returns the errors of a client that writes meanwhile.
+fn change_the_secret() -> Vec<String> {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, node: usize| -> PathBuf { folder.path().join(format!("{name}{node}")) };
     let mut setup = Setup::new(3, Link::Loopback).flag("partitions", "4");
@@ -69,13 +75,13 @@ fn the_secret_is_changed_under_a_writing_client() {
             client.run(&format!("SET key:{number} v")).is_ok()
         });
     }
-    thread::scope(|scope| {
-        let _stop = Stop(&stops);
-        scope.spawn(|| {
-            for number in (0..).take_while(|_| !stops.load(Relaxed)) {
-                let reply = client.run(&format!("SET key:{} v", number % KEYS));
-                assert!(reply.is_ok(), "{reply}");
-            }
+    let errors = thread::scope(|scope| {
+        let stop = Stop(&stops);
+        let writer = scope.spawn(|| {
+            let numbers = (0..).take_while(|_| !stops.load(Relaxed));
+            let replies = numbers.map(|n| client.run(&format!("SET key:{} v", n % KEYS)));
+            let errors = replies.filter(|reply| !reply.is_ok());
+            errors.map(|error| error.to_string()).collect()
         });
         (0..3).for_each(|node| fs::write(file("second", node), NEW).unwrap());
         (0..3).for_each(|node| wait_for_reading(&cluster, node, 1));
@@ -89,6 +95,8 @@ fn the_secret_is_changed_under_a_writing_client() {
         }
         (0..3).for_each(|node| fs::remove_file(file("second", node)).unwrap());
         (0..3).for_each(|node| wait_for_reading(&cluster, node, 3));
+        drop(stop);
+        writer.join().expect("no panic")
     });
     fs::write(file("first", 0), "").unwrap();
     cluster.wait_for_log(0, &["stay as they were", "is empty"]);
@@ -110,4 +118,5 @@ fn the_secret_is_changed_under_a_writing_client() {
     cluster.kill(2);
     cluster.restart(2);
     cluster.wait_until_settled(3);
+    errors
 }

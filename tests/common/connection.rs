@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use super::pauses;
 use super::quoting::{encode_command, split_line};
 use super::reply::Reply;
 use super::wait::DEADLINE;
@@ -148,6 +149,7 @@ impl Connection {
     /// # Errors
     /// The server hung up, or doesn't read.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        pauses::take_error();
         self.stream.write_all(bytes)
     }
 
@@ -166,6 +168,7 @@ impl Connection {
                 let found =
                     Reply::decode(self.protocol, &self.received).map_err(io::Error::other)?;
                 if let Some((reply, length)) = found {
+                    pauses::note(&reply);
                     return Ok((reply, self.received.drain(..length).collect()));
                 }
             }

@@ -10,6 +10,7 @@ mod cluster;
 mod connection;
 mod internal;
 mod newer;
+pub mod pauses;
 mod quoting;
 mod reply;
 mod resp3;

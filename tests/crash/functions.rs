@@ -1,5 +1,6 @@
 //! SIGKILL while function libraries are loaded: every acknowledged one is there after the restart.
 
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -15,7 +16,11 @@ type Answers = [i64; LIBRARIES];
 
 /// Loads one library after another, each with a function that returns a larger number, until the server is gone.
 /// Returns the last number that was sent.
-fn load_until_killed(mut client: Connection, acknowledged: &mut Answers) -> i64 {
+fn load_until_killed(
+    mut client: Connection,
+    acknowledged: &mut Answers,
+    done: &mpsc::Sender<()>,
+) -> i64 {
     let mut number = acknowledged.iter().copied().max().unwrap_or(0);
     loop {
         number += 1;
@@ -28,6 +33,7 @@ fn load_until_killed(mut client: Connection, acknowledged: &mut Answers) -> i64 
             Ok(_) => acknowledged[library] = number,
             Err(_) => return number,
         }
+        let _ = done.send(());
     }
 }
 
@@ -38,11 +44,13 @@ fn loaded_libraries_survive_kills() {
     let mut answers = Answers::default();
     for _ in 0..KILLS {
         let client = server.connect();
+        let (done, loads) = mpsc::channel();
         let loading = thread::spawn(move || {
             let mut acknowledged = answers;
-            let under_way = load_until_killed(client, &mut acknowledged);
+            let under_way = load_until_killed(client, &mut acknowledged, &done);
             (acknowledged, under_way)
         });
+        loads.recv().expect("a library is loaded");
         thread::sleep(Duration::from_millis(rand::rng().random_range(5..150)));
         server.kill();
         let (acknowledged, under_way) = loading.join().expect("who loads");

@@ -1,6 +1,7 @@
 //! SIGKILL while streams are written to and read in a group: acknowledged additions and `XACK`s survive it.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -40,11 +41,16 @@ fn kill_again_and_again(durability: &'static str) {
     let mut progress = Progress::default();
     for kill in 1..=KILLS {
         let mut clients = (server.connect(), server.connect());
+        let (done, rounds) = mpsc::channel();
         let worker = thread::spawn(move || {
             let mut made = Progress::default();
-            while work(&mut clients.0, &mut clients.1, &mut made).is_some() {}
+            while work(&mut clients.0, &mut clients.1, &mut made).is_some() {
+                let _ = done.send(());
+            }
             made
         });
+        // However slow the disk is, there is something to lose.
+        assert_eq!(rounds.iter().take(2).count(), 2, "the worker has ended");
         thread::sleep(Duration::from_millis(rng.random_range(5..120)));
         if rng.random_bool(0.5) {
             server.connect().run("BGSAVE");

@@ -1,5 +1,6 @@
 //! SIGKILL in the middle of transactions: each one takes effect as a whole, or not at all.
 
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -106,12 +107,18 @@ fn write_until_killed(
     rng: &mut StdRng,
 ) -> [Progress; CONNECTIONS] {
     let mut index = 0;
+    let (done, acknowledged) = mpsc::channel();
     let writers = progress.map(|progress| {
         let client = connect(server, index);
         index += 1;
         let rng = StdRng::seed_from_u64(rng.random());
-        thread::spawn(move || write_until_hung_up(client, progress, rng))
+        let done = done.clone();
+        thread::spawn(move || write_until_hung_up(client, progress, rng, &done))
     });
+    drop(done);
+    // However slow the disk is, there is something to lose.
+    let first = acknowledged.iter().take(CONNECTIONS + 1);
+    assert_eq!(first.count(), CONNECTIONS + 1, "the writers have ended");
     thread::sleep(Duration::from_millis(rng.random_range(1..80)));
     if rng.random_bool(0.5) {
         // Refused if a checkpoint is already under way.
@@ -126,6 +133,7 @@ fn write_until_hung_up(
     mut client: Connection,
     mut progress: Progress,
     mut rng: StdRng,
+    done: &mpsc::Sender<()>,
 ) -> Progress {
     loop {
         let commands = transaction(progress.sent + 1, &mut rng);
@@ -148,6 +156,7 @@ fn write_until_hung_up(
             assert!(is_good, "{command:?}: {reply}");
         }
         progress.acknowledged = progress.sent;
+        let _ = done.send(());
         if hung_up {
             return progress;
         }

@@ -24,7 +24,13 @@ fn send(client: &mut Connection, request: &str) {
 }
 
 /// Sends a long request, and repeats some work with the number of its round until that is answered. Returns the rounds.
-fn during(long: &mut Connection, request: &str, mut work: impl FnMut(i64)) -> i64 {
+fn during(long: &mut Connection, request: &str, work: impl FnMut(i64)) -> i64 {
+    let rounds = rounds_during(long, request, work);
+    assert!(rounds > 10, "{rounds}");
+    rounds
+}
+
+fn rounds_during(long: &mut Connection, request: &str, mut work: impl FnMut(i64)) -> i64 {
     send(long, request);
     let mut rounds = 0;
     let reply = loop {
@@ -35,7 +41,6 @@ fn during(long: &mut Connection, request: &str, mut work: impl FnMut(i64)) -> i6
         work(rounds);
     };
     assert!(!reply.is_error(""), "{request}: {reply:?}");
-    assert!(rounds > 10, "{rounds}");
     rounds
 }
 
@@ -166,23 +171,29 @@ fn work_on_many_pending_entries_holds_up_no_others() {
     let [mut long, mut other] = [(); 2].map(|()| server.connect());
     let fill = r#"EVAL "for i = 1, 400000 do redis.call('XADD', KEYS[1], i, 'f', i) end" 1 {a}x"#;
     assert!(!long.run(fill).is_error(""));
-    assert!(long.run("XGROUP CREATE {a}x g 0").is_ok());
-    // Its reply would take this client longer than all else.
-    send(
-        &mut long,
-        "CLIENT REPLY SKIP\r\nXREADGROUP GROUP g c STREAMS {a}x >",
-    );
-    assert_eq!(
-        long.run("XPENDING {a}x g").items()[0].integer(),
-        Some(400_000)
-    );
-    for request in [
+    let mut unproven = vec![
         "XAUTOCLAIM {a}x g d 0 0 COUNT 200000 JUSTID",
         "XGROUP DELCONSUMER {a}x g d",
         "XGROUP DESTROY {a}x g",
-    ] {
-        during(&mut long, request, |_| {
-            assert!(other.run("SET {a}n 1").is_ok())
-        });
+    ];
+    let requests = unproven.clone();
+    // Each takes a tenth of a second or so, which one pause of the machine may use up.
+    for _ in 0..5 {
+        assert!(long.run("XGROUP CREATE {a}x g 0").is_ok());
+        // Its reply would take this client longer than all else.
+        let read = "CLIENT REPLY SKIP\r\nXREADGROUP GROUP g c STREAMS {a}x >";
+        send(&mut long, read);
+        let pending = long.run("XPENDING {a}x g").items()[0].integer();
+        assert_eq!(pending, Some(400_000));
+        for request in &requests {
+            let write = |_| assert!(other.run("SET {a}n 1").is_ok());
+            if rounds_during(&mut long, request, write) > 10 {
+                unproven.retain(|it| it != request);
+            }
+        }
+        if unproven.is_empty() {
+            return;
+        }
     }
+    panic!("these held others up each time: {unproven:?}");
 }

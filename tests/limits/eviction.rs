@@ -115,7 +115,10 @@ fn noeviction() {
     assert_eq!(refusal, Some(Reply::Error(OUT_OF_MEMORY.into())));
     assert_eq!(info(&mut filled.client, "evicted_keys"), 0);
     assert_eq!(filled.count("kept", 0..KEPT), KEPT);
+    // The overhead of the process varies by more than the last value took.
+    let lower = format!("CONFIG SET maxmemory {}", filled.maxmemory - MEGABYTE / 2);
     let c = &mut filled.client;
+    assert!(c.run(&lower).is_ok());
     for line in [
         "APPEND kept:0 y",
         "INCR n",

@@ -210,8 +210,10 @@ fn idle_time_and_frequency_follow_access() {
     wait_until("the key is idle for a second", || {
         c.run("OBJECT IDLETIME k").integer() >= Some(1)
     });
-    c.run("GET k");
-    assert_eq!(c.run("OBJECT IDLETIME k").integer(), Some(0));
+    wait_until("a read ends the idle time", || {
+        c.run("GET k");
+        c.run("OBJECT IDLETIME k").integer() == Some(0)
+    });
     assert!(c.run("CONFIG SET maxmemory-policy allkeys-lfu").is_ok());
     c.run("SET f v");
     let first = c.run("OBJECT FREQ f").integer();

@@ -70,6 +70,21 @@ fn keys_and_scan_of_everything() {
     }
 }
 
+/// Runs a request that removes data, and waits until a thread that serves no client has freed it down to `bytes`.
+///
+/// Round trips of others prove nothing here: the request is too short for any to be sure to fit in.
+fn frees_in_the_background(c: &mut Connection, request: &str, bytes: u64) {
+    let before = info(c, "lazyfreed_objects");
+    assert!(!c.run(request).is_error(""), "{request}");
+    wait_until("the memory is free", || info(c, "used_memory") < bytes);
+    // A Redis frees a string at once.
+    if Program::Subject.is_coterie() {
+        wait_until("it counts as freed lazily", || {
+            info(c, "lazyfreed_objects") > before && info(c, "lazyfree_pending_objects") == 0
+        });
+    }
+}
+
 #[test]
 fn flushall_and_large_deletes() {
     let server = Server::subject();
@@ -77,14 +92,8 @@ fn flushall_and_large_deletes() {
     let empty = info(&mut c, "used_memory");
     fill(&mut c);
     let full = info(&mut c, "used_memory");
-    let trips = round_trips_during(&server, || {
-        assert!(c.run("FLUSHALL ASYNC").is_ok());
-        wait_until("the memory is free", || {
-            info(&mut c, "used_memory") < empty + (full - empty) / 10
-        });
-    });
-    assert!(trips > 0, "nobody else was served");
-    assert!(c.run("DBSIZE").integer() <= Some(1));
+    frees_in_the_background(&mut c, "FLUSHALL ASYNC", empty + (full - empty) / 10);
+    assert_eq!(c.run("DBSIZE").integer(), Some(0));
 
     assert_eq!(
         c.run("SETRANGE big 100000000 x").integer(),
@@ -92,13 +101,7 @@ fn flushall_and_large_deletes() {
     );
     let large = info(&mut c, "used_memory");
     assert!(large > 100_000_000);
-    let trips = round_trips_during(&server, || {
-        assert_eq!(c.run("UNLINK big").integer(), Some(1));
-        wait_until("the memory is free", || {
-            info(&mut c, "used_memory") < large - 90_000_000
-        });
-    });
-    assert!(trips > 0, "nobody else was served");
+    frees_in_the_background(&mut c, "UNLINK big", large - 90_000_000);
 }
 
 #[test]

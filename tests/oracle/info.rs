@@ -164,11 +164,11 @@ fn values_are_true() {
 
     let before = number(&mut c, "memory", "used_memory");
     // Not by SET: the query buffer of a large argument counts as well.
-    c.run("SETRANGE big 3999999 x");
+    c.run("SETRANGE big 15999999 x");
     let after = number(&mut c, "memory", "used_memory");
-    // The figure is that of the whole process, which may free buffers meanwhile.
+    // The figure is that of the whole process, which may free buffers meanwhile: the log has one of 1 MiB at first.
     assert!(
-        (3_500_000..8_000_000).contains(&(after - before)),
+        (14_000_000..32_000_000).contains(&(after - before)),
         "used_memory {before} then {after}"
     );
     assert!(number(&mut c, "memory", "used_memory_peak") >= after);

@@ -120,6 +120,9 @@ fn fuzz_mutated_frames() {
         if foreign.iter().any(|name| contains(&bytes, name)) {
             return Err(TestCaseError::reject("a command that only Redis has"));
         }
+        if contains(&bytes, b"xadd") && contains(&bytes, b"$1\r\n*") {
+            return Err(TestCaseError::reject("an id from the clock"));
+        }
         if !is_steady(&bytes) {
             return Err(TestCaseError::reject("a command whose replies differ"));
         }

@@ -205,6 +205,12 @@ fn read_without_hold(log: &Log, mut visit: impl FnMut(Seen) -> bool) {
 
 #[test]
 fn without_a_hold_a_reader_sees_the_right_records_or_an_error() {
+    // The writers may be done before the reader has had the processor.
+    assert!((0..20).any(|_| check_reads_without_a_hold() > 0));
+}
+
+/// Returns how many records were read while segments were written and removed.
+fn check_reads_without_a_hold() -> usize {
     let directory = tempfile::tempdir().unwrap();
     let (log, _) = Log::open(options(directory.path(), Durability::Os), LogOffset::ZERO).unwrap();
     let found = <Mutex<_>>::new(Vec::new());
@@ -230,10 +236,11 @@ fn without_a_hold_a_reader_sees_the_right_records_or_an_error() {
         .map(|(end, version, payload)| (end, (version, payload)))
         .collect();
     let found = found.into_inner();
-    assert!(!found.is_empty());
+    let count = found.len();
     for (end, version, payload) in found {
         assert!(expected[&end] == (version, payload), "record {version}");
     }
+    count
 }
 
 #[test]

@@ -104,11 +104,18 @@ await promoted.promote();
 await never.changeDelay(2_000_000);
 assert.equal(await promoted.waitUntilFinished(events, 20_000), "promoted");
 const delays = { late: 150, sooner: 50 };
-const delayed = await queue.addBulk(Object.entries(delays).map(([name, delay]) => ({ name, data: {}, opts: { delay } })));
+const delayed = await queue.addBulk(Object.keys(delays).map((name) => ({ name, data: {}, opts: { delay: 1_000_000 } })));
+// The sooner one is due first, however long each request takes.
+const due = {};
+for (const job of [...delayed].reverse()) {
+  due[job.name] = Date.now() + delays[job.name];
+  await job.changeDelay(delays[job.name]);
+}
 for (const job of delayed) {
   assert.equal(await job.waitUntilFinished(events, 20_000), job.name);
   const { at } = executed.find(({ id }) => id === job.id);
-  assert.ok(at >= job.timestamp + delays[job.name], `${job.name} began ${at - job.timestamp} ms after it was added`);
+  assert.ok(at >= due[job.name], `${job.name} began ${due[job.name] - at} ms early`);
+  await eventually("its event", () => seen.includes(`active ${job.id}`));
 }
 // Checks the order in the server's events: workers may hear of two jobs in another order.
 const [late, sooner] = delayed.map(({ id }) => seen.indexOf(`active ${id}`));
@@ -159,9 +166,10 @@ const times = [];
 const limiter = { max: 2, duration: 60 };
 const slow = new Worker("limited", async () => times.push(Date.now()), { ...options(1), limiter, drainDelay: 1 });
 closing.push(limited, slow);
+const offered = Date.now();
 await limited.addBulk(Array.from({ length: 6 }, (_, n) => ({ name: `job ${n}`, data: {} })));
 await eventually("all six", () => times.length === 6);
-assert.ok(times[5] - times[0] >= 100, JSON.stringify(times));
+assert.ok(times[5] - offered >= 100, JSON.stringify([offered, times]));
 
 // A worker dies with its job: another one finds that nobody holds the job's lock, and takes the job.
 const stalling = new Queue("stalling", options(0));

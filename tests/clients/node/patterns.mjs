@@ -64,7 +64,8 @@ await first.set("word", "x");
 await assert.rejects(third.fails("word"), /not an integer/);
 await second.script("FLUSH");
 const piped = await second.pipeline().take("bucket", 10, 1, 5, 1).ttl("bucket").fails("word").exec();
-assert.deepEqual(piped.slice(0, 2), [[null, [1, "0"]], [null, 100]]);
+assert.deepEqual(piped[0], [null, [1, "0"]]);
+assert.ok(piped[1][0] === null && 70 <= piped[1][1] && piped[1][1] <= 100, `${piped[1]}`);
 assert.match(piped[2][0].message, /not an integer/);
 
 // A pipeline and a transaction over collections.

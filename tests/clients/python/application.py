@@ -98,6 +98,7 @@ equal([key.decode() if isinstance(key, bytes) else key for key in keys], ["a", "
 seconds, microseconds = client.time()
 assert seconds > 1_600_000_000 and 0 <= microseconds < 1_000_000
 assert client.memory_usage("m:1") > 0
+client.config_set("slowlog-log-slower-than", -1)
 client.slowlog_reset()
 equal(client.slowlog_len(), 0)
 fails_with("unknown command", lambda: client.execute_command("NOSUCH", "a"))

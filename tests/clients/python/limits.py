@@ -68,7 +68,9 @@ def try_redlock():
     assert all(server.pttl("lock") > 30_000 for server in servers)
     equal(other.extend(60_000), False)
     equal(one.release(), count)
-    assert other.acquire(30) and not one.extend(1000)
+    # Taking it may last longer than it is valid.
+    eventually("a short lock", lambda: other.acquire(30))
+    assert not one.extend(1000)
     eventually("the lock's end", lambda: one.acquire(30_000))
     equal(other.extend(1000), False)
     assert one.release() > count // 2

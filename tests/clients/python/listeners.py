@@ -85,10 +85,9 @@ for start in (0, 10_000):
 
 # Keyspace events.
 client.config_set("notify-keyspace-events", "KEA")
-events = client.pubsub(ignore_subscribe_messages=True)
+events = client.pubsub()
 events.psubscribe(f"__keyspace@{database}__:session:*")
-while events.get_message(timeout=0.1) is not None:
-    pass
+equal(next_message(events)["type"], "psubscribe")
 client.set("session:1", "x", px=20)
 told = []
 deadline = time.monotonic() + 20

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 use crate::common::connection::{Connection, Protocol};
@@ -418,6 +418,9 @@ impl Cluster {
     /// Freezes a node (SIGSTOP): it doesn't answer, but its connections stay open.
     pub fn stop(&self, index: usize) {
         self.signal(index, Signal::STOP);
+        // Its threads run on until the one that takes the signal has stopped them.
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(self.pid(index)), options).expect("it is our child");
     }
 
     /// Resumes a frozen node (SIGCONT).
