@@ -20,7 +20,7 @@
 //! | R11 | A copy that may lack what it acknowledged gives no promise that counts. | [`PartitionCopy::set_short`], [`choose`] |
 //! | R12 | While a partition moves, majorities of both sets of replicas are needed. | [`Sets`] |
 //!
-//! `model.rs` checks all but the leases in every order of events, within bounds, and in long random runs; and that it finds what
+//! `model` checks all but the leases in every order of events, within bounds, and in long random runs; and that it finds what
 //! goes wrong when one of them is broken.
 
 mod choice;

@@ -1,0 +1,219 @@
+//! Checks the model in every order of events, within bounds, and in long random runs.
+
+use std::collections::{HashSet, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::{Action, Fault, Message, Partition, World};
+
+/// Visits every state within the bounds, in order of the number of steps. Returns how many there are, and one in which
+/// something goes wrong.
+fn search(model: &Partition, first: World) -> (usize, Option<World>) {
+    let hashed = RandomState::new();
+    let mut seen = HashSet::from([hashed.hash_one(&first)]);
+    let mut next = VecDeque::from([first]);
+    let mut actions = Vec::new();
+    while let Some(world) = next.pop_front() {
+        if !model.is_right(&world) {
+            return (seen.len(), Some(world));
+        }
+        actions.clear();
+        model.all(&world, &mut actions);
+        for action in &actions {
+            if let Some(world) = model.next(&world, action)
+                && seen.insert(hashed.hash_one(&world))
+            {
+                next.push_back(world);
+            }
+        }
+    }
+    (seen.len(), None)
+}
+
+const BOUNDS: Partition = Partition {
+    fault: Fault::None,
+    leases: true,
+    writes: 1,
+    takeovers: 2,
+    restarts: 0,
+    losses: 0,
+};
+
+/// Runs at random for some steps. Returns the steps if something goes wrong.
+fn run_at_random(model: &Partition, seed: u64, steps: usize) -> Result<World, Vec<Action>> {
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut world = Partition::first();
+    let mut taken = Vec::new();
+    let mut actions = Vec::new();
+    for _ in 0..steps {
+        actions.clear();
+        model.all(&world, &mut actions);
+        let rare = random.random_range(0..8) > 0;
+        actions.retain(|action| {
+            !rare
+                || !matches!(
+                    action,
+                    Action::Campaign(_) | Action::Restart(_) | Action::PowerLoss(_)
+                )
+        });
+        let Some(action) = actions.choose(&mut random) else {
+            continue;
+        };
+        if let Some(next) = model.next(&world, action) {
+            world = next;
+            taken.push(action.clone());
+            if !model.is_right(&world) {
+                return Err(taken);
+            }
+        }
+    }
+    Ok(world)
+}
+
+fn lines(steps: &[Action]) -> String {
+    let lines = steps.iter().map(|step| format!("  {step:?}\n"));
+    lines.collect()
+}
+
+fn deep(fault: Fault) -> Partition {
+    Partition {
+        fault,
+        leases: true,
+        writes: 20,
+        takeovers: 12,
+        restarts: 6,
+        losses: 4,
+    }
+}
+
+#[test]
+fn nothing_goes_wrong_in_long_runs() {
+    let mut told = 0;
+    for seed in 0..2000 {
+        match run_at_random(&deep(Fault::None), seed, 400) {
+            Ok(world) => told += world.told.len(),
+            Err(steps) => panic!("seed {seed}:\n{}", lines(&steps)),
+        }
+    }
+    assert!(told > 2000, "too little happens: {told}");
+}
+
+/// A world that has come about step by step.
+struct Scene {
+    model: Partition,
+    world: World,
+}
+
+impl Scene {
+    fn new(fault: Fault) -> Self {
+        let model = Partition {
+            fault,
+            leases: fault == Fault::IgnoreLease,
+            writes: 3,
+            takeovers: 0,
+            restarts: 0,
+            losses: u8::from(matches!(fault, Fault::ForgetPromise | Fault::CountShort)),
+        };
+        Scene {
+            model,
+            world: Partition::first(),
+        }
+    }
+
+    fn step(mut self, action: Action) -> Self {
+        let next = self.model.next(&self.world, &action);
+        self.world = next.unwrap_or_else(|| panic!("{action:?} has no effect"));
+        self
+    }
+
+    /// Has a node lead, with the promise of another.
+    fn elect(mut self, node: usize, by: usize) -> Self {
+        self = self.step(Action::Campaign(node));
+        let term = self.world.nodes[node].copy.promised();
+        self = self.step(Action::Deliver(by, Message::Prepare { term, from: node }));
+        let mut network = self.world.network.iter();
+        let promise = network
+            .find(|message| matches!(message, Message::Promise { term: of, .. } if *of == term));
+        let promise = promise.expect("a promise").clone();
+        self.step(Action::Deliver(node, promise))
+    }
+
+    /// Has a node follow another to the end of its log, which the other hears of.
+    fn follow(mut self, node: usize, leader: usize) -> Self {
+        while self.world.nodes[node].followed[leader] < self.world.nodes[leader].log.len() {
+            self = self.step(Action::Follow(node, leader));
+        }
+        match self.world.nodes[node].copy.is_in_step() {
+            true => self.step(Action::Acknowledge(leader, node)),
+            false => self,
+        }
+    }
+
+    /// Whether something can go wrong from here on, with so many more takeovers and writes.
+    fn can_fail(self, takeovers: u8, writes: u8) -> bool {
+        let model = Partition {
+            takeovers: self.world.takeovers + takeovers,
+            writes: self.world.writes + writes,
+            ..self.model
+        };
+        let (states, wrong) = search(&model, self.world);
+        println!("{:?}: {states} states", model.fault);
+        wrong.is_some()
+    }
+}
+
+/// Each of these leads to a loss within a few steps, and only if the rule is broken.
+#[test]
+fn every_broken_rule_is_noticed() {
+    type Play = fn(Scene) -> Scene;
+    let cases: [(Fault, Play, u8, u8); 7] = [
+        (Fault::AnyCopy, |scene| scene.elect(0, 1), 1, 1),
+        // A change that only the leader has is read, and gone with it.
+        (
+            Fault::NoStart,
+            |scene| scene.elect(0, 1).step(Action::Write(0)),
+            2,
+            0,
+        ),
+        (
+            Fault::CountApart,
+            |scene| scene.elect(0, 1).step(Action::Write(0)).elect(1, 2),
+            1,
+            1,
+        ),
+        (
+            Fault::ForgetPromise,
+            |scene| scene.elect(0, 1).step(Action::Write(0)).follow(1, 0),
+            1,
+            1,
+        ),
+        // The second has what was told and a change more, and is filled by the third when that one goes.
+        (
+            Fault::CountFilling,
+            |scene| {
+                let scene = scene.elect(1, 2).step(Action::Write(1)).follow(2, 1);
+                let scene = scene.step(Action::Write(1)).elect(2, 0).follow(1, 2);
+                scene.step(Action::Fill(2, 1))
+            },
+            1,
+            0,
+        ),
+        (Fault::CountShort, |scene| scene.elect(0, 1), 1, 1),
+        (Fault::IgnoreLease, |scene| scene.elect(0, 1), 1, 1),
+    ];
+    for (fault, play, takeovers, writes) in cases {
+        let can_fail = |fault| play(Scene::new(fault)).can_fail(takeovers, writes);
+        assert!(can_fail(fault), "{fault:?} is not noticed");
+    }
+}
+
+#[test]
+fn nothing_goes_wrong_within_bounds() {
+    let (states, wrong) = search(&BOUNDS, Partition::first());
+    println!("{states} states");
+    assert!(states > 10_000, "too little happens: {states} states");
+    assert!(wrong.is_none(), "{wrong:#?}");
+}
