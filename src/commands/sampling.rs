@@ -1,18 +1,15 @@
 //! Random elements of a collection (`HRANDFIELD`, `SRANDMEMBER`, `SPOP`, `ZRANDMEMBER`).
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
+use hashbrown::HashSet;
 
 use super::{CommandError, CommandResult};
 use crate::store::{HashView, Score, SetView, SortedSetView};
 
-/// Largest collection that is listed to make draws uniform. A larger one is sampled if
-/// listing it would take longer than the draws.
-const LISTED_MAX: usize = 512;
-/// A large collection is sampled if it has more than this many times the requested elements.
+/// A collection is sampled if it has more than this many times the requested elements. Otherwise it is listed.
 const SAMPLED_SHARE: usize = 3;
 
 /// Minimum length of an element in a reply, in bytes: that of an empty bulk string.
@@ -25,8 +22,6 @@ pub type Pair<'h> = (Cow<'h, [u8]>, Cow<'h, [u8]>);
 pub trait Sampled<'h>: Copy {
     /// Returns the number of elements.
     fn len(self) -> usize;
-    /// Returns whether [`Sampled::near`] gives all elements the same chance.
-    fn is_uniform(self) -> bool;
     /// Returns all elements.
     fn list(self) -> Vec<Pair<'h>>;
     /// Returns an element near a random point.
@@ -36,10 +31,6 @@ pub trait Sampled<'h>: Copy {
 impl<'h> Sampled<'h> for HashView<'h> {
     fn len(self) -> usize {
         self.len()
-    }
-
-    fn is_uniform(self) -> bool {
-        self.is_packed()
     }
 
     fn list(self) -> Vec<Pair<'h>> {
@@ -60,10 +51,6 @@ impl<'h> Sampled<'h> for SetView<'h> {
         self.len()
     }
 
-    fn is_uniform(self) -> bool {
-        self.is_packed()
-    }
-
     fn list(self) -> Vec<Pair<'h>> {
         self.members()
             .map(|member| (member.into(), Cow::default()))
@@ -82,10 +69,6 @@ impl<'h> Sampled<'h> for SetView<'h> {
 impl<'h> Sampled<'h> for SortedSetView<'h> {
     fn len(self) -> usize {
         self.len()
-    }
-
-    fn is_uniform(self) -> bool {
-        self.is_packed()
     }
 
     fn list(self) -> Vec<Pair<'h>> {
@@ -116,9 +99,7 @@ pub enum Urn<'h, E> {
 impl<'h, E: Sampled<'h>> Urn<'h, E> {
     /// Prepares for drawing about `count` elements.
     pub fn new(elements: E, count: usize) -> Self {
-        if elements.len() <= LISTED_MAX && !elements.is_uniform()
-            || elements.len() / SAMPLED_SHARE <= count
-        {
+        if elements.len() / SAMPLED_SHARE <= count {
             Urn::Listed(elements.list())
         } else {
             Urn::Sampled(elements)

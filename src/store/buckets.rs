@@ -58,6 +58,12 @@ impl<T> Bucket<T> {
         }
     }
 
+    /// Number of elements: each tag has its high bit set.
+    fn len(&self) -> usize {
+        let high = u64::from_le_bytes([0x80; 8]) >> 8;
+        (u64::from_le_bytes(self.head) & high).count_ones() as usize
+    }
+
     fn elements(&self) -> impl Iterator<Item = &T> {
         self.slots.iter().flatten()
     }
@@ -197,10 +203,21 @@ impl<T> Buckets<T> {
         self.all.iter().flat_map(Bucket::elements)
     }
 
+    /// Returns the element at an index of [`Buckets::iter`].
+    pub fn nth(&self, mut index: usize) -> Option<&T> {
+        for bucket in &self.all {
+            match index.checked_sub(bucket.len()) {
+                Some(rest) => index = rest,
+                None => return bucket.elements().nth(index),
+            }
+        }
+        None
+    }
+
     /// Iterates over all elements, beginning at a random one. The table must not be empty.
     pub fn iter_from(&self, random: usize) -> impl Iterator<Item = &T> {
         let first = random % self.all.len();
-        let within = random / self.all.len() % self.all[first].elements().count().max(1);
+        let within = random / self.all.len() % self.all[first].len().max(1);
         let buckets = self.all[first..].iter().chain(&self.all[..=first]);
         buckets
             .flat_map(Bucket::elements)

@@ -256,7 +256,7 @@ impl Keyspace {
         self.lapsing.correct_first(time_of);
     }
 
-    /// Visits entries in order of position; see `Table::scan`.
+    /// Visits the next entries from a position on; see `Table::scan`.
     pub fn scan(&self, from: u64, count: usize, visit: impl FnMut(&Entry)) -> Option<u64> {
         self.entries.scan(from, count, visit)
     }

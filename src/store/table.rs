@@ -226,7 +226,7 @@ impl<T: Hashed> Table<T> {
         Some(element)
     }
 
-    /// Visits elements in order of position, beginning at `from`. Stops after `count` elements, but never between
+    /// Visits the next elements from a position on, in any order. Stops after `count` elements, but never between
     /// elements with the same position. Returns the position to continue at; `None` at the end.
     pub fn scan(&self, from: u64, count: usize, mut visit: impl FnMut(&T)) -> Option<u64> {
         let mut from = from;
@@ -243,10 +243,9 @@ impl<T: Hashed> Table<T> {
                 }
                 continue;
             }
-            due.sort_unstable_by_key(|(at, _)| *at);
-            let last = due[left.max(1) - 1].0;
+            let (_, &mut (last, _), _) = due.select_nth_unstable_by_key(left.max(1) - 1, |it| it.0);
             due.iter()
-                .take_while(|(at, _)| *at <= last)
+                .filter(|(at, _)| *at <= last)
                 .for_each(|(_, element)| visit(element));
             from = last + 1;
             break;
@@ -279,11 +278,13 @@ impl<T: Hashed> Table<T> {
     fn due(&self, from: u64) -> (Vec<(u64, &T)>, u64) {
         let slot = from >> (POSITION_BITS - self.depth);
         let segment = &self.segments[self.directory[slot as usize] as usize];
-        let due = segment
-            .prefetched()
-            .map(|element| (position(element.hash_with(self.seed)), element))
-            .filter(|(at, _)| *at >= from)
-            .collect();
+        let mut due = Vec::with_capacity(segment.elements.len());
+        segment.prefetched().for_each(|element| {
+            let at = position(element.hash_with(self.seed));
+            if at >= from {
+                due.push((at, element));
+            }
+        });
         (due, (segment.prefix + 1) << (POSITION_BITS - segment.depth))
     }
 
@@ -307,6 +308,17 @@ impl<T: Hashed> Table<T> {
             .iter_from((random >> 32) as usize)
             .take(count)
             .for_each(&mut visit);
+    }
+
+    /// Returns the element at an index of [`Table::iter`]. Walks over the segments, and over the buckets of one.
+    pub(super) fn nth(&self, mut index: usize) -> Option<&T> {
+        for Segment { elements, .. } in &self.segments {
+            match index.checked_sub(elements.len()) {
+                Some(rest) => index = rest,
+                None => return elements.nth(index),
+            }
+        }
+        None
     }
 
     /// Iterates over all elements, in no particular order.
@@ -551,6 +563,7 @@ mod tests {
             table.sample(random, 5, |e| sampled.push(e.0));
             prop_assert!(!sampled.is_empty() && sampled.len() <= 5);
             prop_assert!(sampled.iter().all(|n| numbers.contains(n)));
+            prop_assert!((0..=numbers.len()).filter_map(|index| table.nth(index)).eq(table.iter()));
         }
     }
 }

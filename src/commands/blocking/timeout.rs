@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coterie_protocol::text::parse_i64;
 use rustc_apfloat::ieee::X87DoubleExtended;
 use rustc_apfloat::{Float, Round, Status};
 
@@ -12,6 +13,10 @@ use crate::commands::{CommandError, long_double};
 /// # Errors
 /// The text is not a number, or it is negative. Like Redis, numbers that are too large count as negative.
 pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
+    // The usual timeouts are whole seconds, and exact without arithmetic in software.
+    if let Some(seconds) = parse_i64(text).and_then(|number| u32::try_from(number).ok()) {
+        return Ok((seconds > 0).then(|| Duration::from_secs(seconds.into())));
+    }
     let seconds = long_double::parse(text).ok_or(CommandError::line(
         "ERR timeout is not a float or out of range",
     ))?;
@@ -42,6 +47,7 @@ mod tests {
         assert_eq!(read("-0.0001"), Ok(None));
         assert_eq!(read("0.00001"), milliseconds(1));
         assert_eq!(read("1.0001"), milliseconds(1001));
+        assert_eq!(read("5"), milliseconds(5000));
         assert_eq!(read("1e3"), milliseconds(1_000_000));
         let negative = Err("ERR timeout is negative".to_owned());
         assert_eq!(read("-1"), negative);

@@ -3,10 +3,9 @@
 //! An expired field is missing for every command, and `HLEN` does not count it. A change of a field's expiry writes the
 //! field again with its value: in a cluster, the last write of either wins.
 
-use std::collections::HashMap;
-
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use hashbrown::HashMap;
 
 use super::{hash, hash_of};
 use crate::commands::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UNIX_SECONDS};

@@ -1,6 +1,6 @@
 //! Commands on several or all fields.
 
-use std::collections::HashSet;
+use hashbrown::HashSet;
 
 use super::{hash, hash_of, set_fields};
 use crate::commands::{Call, CommandError, CommandResult};

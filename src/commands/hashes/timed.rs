@@ -1,9 +1,8 @@
 //! Reading or setting fields together with their expiry: `HGETEX`, `HSETEX`, `HGETDEL`.
 
-use std::collections::{HashMap, HashSet};
-
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use hashbrown::{HashMap, HashSet};
 
 use super::expiry::{Change, NOT_POSITIVE, change_fields, fields, resolve};
 use super::{hash, hash_of};

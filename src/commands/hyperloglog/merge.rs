@@ -21,15 +21,12 @@ pub fn pfmerge(call: &mut Call<'_, '_>) -> CommandResult {
     let key = request.arg(1);
     let mut sketch = copy_of(call.transaction.find(call.database, key))?.unwrap_or_default();
     if is_dense {
-        sketch.make_dense().map_err(corrupted)?;
-    }
-    // Registers are raised one after the other, because the sparse encoding depends on the order.
-    for (index, value) in registers
-        .iter()
-        .enumerate()
-        .filter(|(_, value)| **value > 0)
-    {
-        sketch.raise(index, *value, sparse_max).map_err(corrupted)?;
+        sketch.set_dense(&registers);
+    } else {
+        // Registers are raised one after the other, because the sparse encoding depends on the order.
+        for (index, value) in registers.iter().enumerate().filter(|(_, it)| **it > 0) {
+            sketch.raise(index, *value, sparse_max).map_err(corrupted)?;
+        }
     }
     sketch.invalidate();
     keep(call, key, sketch.bytes())?;

@@ -14,7 +14,10 @@ use super::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;
-use crate::store::hyperloglog::{Corrupted, Sketch, encoding};
+use crate::store::hyperloglog::{Corrupted, Sketch, encoding, is_dense_with};
+
+/// Numbers of bytes that are compared at once, to close in on where two sketches differ.
+const STRIDES: [usize; 4] = [512, 64, 8, 1];
 
 /// Returns the error for a sketch with malformed registers.
 fn corrupted(_: Corrupted) -> CommandError {
@@ -47,7 +50,14 @@ pub fn pfadd(call: &mut Call<'_, '_>) -> CommandResult {
     let sparse_max = sparse_max(call);
     let request = call.request;
     let key = request.arg(1);
-    let found = copy_of(call.transaction.get(call.database, key))?;
+    let entry = sketch_of(call.transaction.get(call.database, key))?;
+    // Most additions to a large sketch change nothing, and need no copy of it. `keep` sees to the encoding.
+    let is_kept = |entry: &Entry| entry.encoding() == StringEncoding::Raw;
+    if entry.is_some_and(|it| is_kept(it) && is_dense_with(it.value(), request.iter().skip(2))) {
+        call.reply.integer(0);
+        return Ok(());
+    }
+    let found = copy_of(entry)?;
     let mut is_changed = found.is_none();
     let mut sketch = found.unwrap_or_default();
     for element in request.iter().skip(2) {
@@ -68,9 +78,8 @@ pub fn pfadd(call: &mut Call<'_, '_>) -> CommandResult {
 fn keep(call: &mut Call<'_, '_>, key: &[u8], sketch: &[u8]) -> CommandResult {
     let is_replicated = call.transaction.is_replicated();
     let entry = call.transaction.find(call.database, key);
-    let old = entry.map(|entry| entry.value().to_vec());
     let encoding = StringEncoding::Raw;
-    let effect = match (entry, &old) {
+    let effect = match (entry, entry.map(Entry::value)) {
         // An unchanged sketch is written too if it does not yet count as edited in place, which `OBJECT ENCODING` shows
         // (`raw`).
         (Some(entry), Some(old)) if old == sketch => {
@@ -113,11 +122,39 @@ fn keep(call: &mut Call<'_, '_>, key: &[u8], sketch: &[u8]) -> CommandResult {
 /// Returns the offset and the bytes of the part in which `new` differs from `old`, which must not be longer.
 fn difference<'s>(old: &[u8], new: &'s [u8]) -> (usize, &'s [u8]) {
     debug_assert!(old.len() <= new.len());
-    let start = old.iter().zip(new).take_while(|(a, b)| a == b).count();
-    let mut end = new.len();
+    let (mut start, mut end) = (0, new.len());
+    for size in STRIDES {
+        start += same_bytes(old[start..].chunks(size).zip(new[start..].chunks(size)));
+    }
     if old.len() == new.len() {
-        let same = old[start..].iter().rev().zip(new[start..].iter().rev());
-        end -= same.take_while(|(a, b)| a == b).count();
+        for size in STRIDES {
+            let (old, new) = (&old[start..end], &new[start..end]);
+            end -= same_bytes(old.rchunks(size).zip(new.rchunks(size)));
+        }
     }
     (start, &new[start..end])
+}
+
+/// Returns the length of the pieces before the first pair that differs.
+fn same_bytes<'s>(pairs: impl Iterator<Item = (&'s [u8], &'s [u8])>) -> usize {
+    let same = pairs.take_while(|(one, other)| one == other);
+    same.map(|(one, _)| one.len()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_difference_is_as_short_as_it_can_be() {
+        let old = [0; 2 * STRIDES[0] + 5];
+        for first in 0..old.len() {
+            for last in (first..old.len()).step_by(37) {
+                let mut new = old;
+                (new[first], new[last]) = (1, 1);
+                assert_eq!(difference(&old, &new), (first, &new[first..=last]));
+            }
+            assert_eq!(difference(&old[..first], &old), (first, &old[first..]));
+        }
+    }
 }

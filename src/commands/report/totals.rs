@@ -9,8 +9,8 @@ use crate::node::Node;
 use crate::node::cluster_view::own_share;
 use crate::store::{Keyspace, Partition, View};
 
-/// Number of keys sampled in each partition to estimate the mean time until expiry.
-const TTL_SAMPLES: usize = 4;
+/// Number of keys sampled to estimate the mean time until expiry. Each partition gives at least one.
+const TTL_SAMPLES: usize = 64;
 
 /// Totals of one database.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,7 +37,7 @@ impl DatabaseTotals {
         (self.ttl_sum_ms / u128::from(self.volatile.max(1))) as u64
     }
 
-    fn add(&mut self, keyspace: &Keyspace, now_ms: u64) {
+    fn add(&mut self, keyspace: &Keyspace, count: usize, now_ms: u64) {
         self.keys += keyspace.len() as u64;
         self.volatile += keyspace.volatile_len() as u64;
         self.lapsing += keyspace.lapsing_len() as u64;
@@ -47,7 +47,7 @@ impl DatabaseTotals {
             return;
         }
         let (mut samples, mut left_ms, mut stale) = (0, 0, 0);
-        keyspace.sample(rand::random(), TTL_SAMPLES, true, |entry| {
+        keyspace.sample(rand::random(), count, true, |entry| {
             samples += 1;
             let at = entry.expire_at().unwrap_or(now_ms);
             left_ms += u128::from(at.saturating_sub(now_ms));
@@ -76,19 +76,25 @@ pub struct Totals {
 impl Totals {
     /// Adds up all partitions, one after the other.
     pub fn gather(node: &Node, data: &dyn View, now_ms: u64) -> Self {
-        Totals::of(node.engine.store().ids(), data, now_ms)
+        Totals::of(node, node.engine.store().ids(), data, now_ms)
     }
 
     /// Adds up these partitions, one after the other.
-    fn of(partitions: impl Iterator<Item = PartitionId>, data: &dyn View, now_ms: u64) -> Self {
+    fn of(
+        node: &Node,
+        partitions: impl Iterator<Item = PartitionId>,
+        data: &dyn View,
+        now_ms: u64,
+    ) -> Self {
+        let samples = TTL_SAMPLES.div_ceil(node.engine.store().layout().count().into());
         let mut totals = Totals::default();
         for id in partitions {
-            data.look_at_all(id, &mut |partition| totals.add(partition, now_ms));
+            data.look_at_all(id, &mut |partition| totals.add(partition, samples, now_ms));
         }
         totals
     }
 
-    fn add(&mut self, partition: &Partition, now_ms: u64) {
+    fn add(&mut self, partition: &Partition, samples: usize, now_ms: u64) {
         self.expired += partition.expired();
         self.expired_fields += partition.expired_fields();
         self.tombstones += partition.tombstones() as u64;
@@ -97,7 +103,7 @@ impl Totals {
                 && !keyspace.is_empty()
             {
                 let sums = self.databases.entry(database).or_default();
-                sums.add(keyspace, now_ms);
+                sums.add(keyspace, samples, now_ms);
             }
         }
     }
@@ -129,7 +135,7 @@ impl Totals {
 pub(super) fn keyspace(node: &Node, data: &dyn View) -> Vec<Field> {
     let now_ms = node.now_ms();
     let totals = match own_share(node) {
-        Some(share) => Totals::of(share.iter().copied(), data, now_ms),
+        Some(share) => Totals::of(node, share.iter().copied(), data, now_ms),
         None => Totals::gather(node, data, now_ms),
     };
     let field = |(number, database): (&DatabaseId, &DatabaseTotals)| {

@@ -1,9 +1,8 @@
 //! Intersections, unions and differences of sets.
 
-use std::collections::HashSet;
-
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use hashbrown::HashSet;
 
 use super::added;
 use crate::commands::aside::BULK_BYTES;

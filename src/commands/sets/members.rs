@@ -1,7 +1,6 @@
 //! Commands on members: `SADD`, `SREM`, `SISMEMBER`, `SSCAN` and similar ones.
 
-use std::collections::HashSet;
-
+use hashbrown::HashSet;
 use smallvec::SmallVec;
 
 use super::{added, change, removed, set};

@@ -1,9 +1,8 @@
 //! Adding members and changing scores: `ZADD`, `ZINCRBY`.
 
-use std::collections::HashMap;
-
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_f64;
+use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 use super::{Packing, change, scored, sorted_set};

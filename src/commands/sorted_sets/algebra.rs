@@ -1,10 +1,10 @@
 //! Unions, intersections and differences of sorted sets and sets.
 
-use std::collections::HashMap;
 use std::ops::Range;
 
 use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
+use hashbrown::HashMap;
 
 use super::{Form, Scored, borrowed, replace};
 use crate::commands::spec::Positions;

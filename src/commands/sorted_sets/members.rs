@@ -1,8 +1,7 @@
 //! Commands on members: scores, ranks, removal and `ZSCAN`.
 
-use std::collections::HashSet;
-
 use coterie_protocol::text::format_double;
+use hashbrown::HashSet;
 
 use super::{change, removed, sorted_set};
 use crate::commands::scan::{element_cursor, elements};

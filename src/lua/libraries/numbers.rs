@@ -12,6 +12,11 @@ pub(super) fn format_general(number: f64, precision: usize, out: &mut Vec<u8>) {
         };
         return out.extend_from_slice(zero);
     }
+    // Most are whole, and short enough to be written as they are.
+    let whole = number as i64;
+    if whole as f64 == number && (whole.unsigned_abs().ilog10() as usize) < precision.min(15) {
+        return out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes());
+    }
     let scientific = format!("{:.*e}", precision - 1, number);
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);

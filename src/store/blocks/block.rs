@@ -1,9 +1,7 @@
 //! A block that owns its bytes, and its changes.
 
-use smallvec::SmallVec;
-
-use super::view::{BlockView, Cursor, put_gap};
-use super::{coded, fields, name_of, step, varint};
+use super::view::BlockView;
+use super::{coded, fields, name_of, step};
 use crate::store::containers::{buffer_bytes, give_back, reserve_to_class, splice};
 use crate::store::effect::Kind;
 use crate::store::size_class::size_class;
@@ -186,53 +184,12 @@ impl Block {
 
     /// Replaces the elements from one name to another with nothing, or with one that has the first name.
     fn replace(&mut self, first: u128, last: u128, value: Option<&[u8]>) {
-        let view = self.view();
-        let (before, after) = (
-            view.before(first),
-            last.checked_add(1).and_then(|name| view.seek(name)),
-        );
-        let ends = |it: &Cursor| (it.index + 1, it.head.end, it.value.end);
-        let starts = |it: &Cursor| (it.index, it.head.start, it.value.start);
-        let from = before.as_ref().map_or((0, 0, 0), ends);
-        let to = after
-            .as_ref()
-            .map_or((view.len, view.heads.len(), view.values.len()), starts);
-        let (values_at, heads_at) = (view.shared.len(), view.shared.len() + view.values.len());
-
-        let (before, after) = (before.map(|it| it.name), after.map(|it| it.name));
-        let new = value.map(|_| first);
-        let mut heads = SmallVec::<[u8; 64]>::new();
-        if let Some(value) = value {
-            self.link(before, new, &mut heads);
-            varint::put(&mut heads, (value.len() as u128) << 1);
-        }
-        self.link(new.or(before), after, &mut heads);
-
-        if before.is_none() {
-            self.first = new.or(after).unwrap_or(0);
-        }
-        if after.is_none() {
-            self.last = new.or(before).unwrap_or(0);
-        }
-        self.len = self.len + u16::from(new.is_some()) - (to.0 - from.0) as u16;
-        self.head_bytes = self.head_bytes + heads.len() as u16 - (to.1 - from.1) as u16;
-        splice(&mut self.bytes, heads_at + from.1..heads_at + to.1, &heads);
-        splice(
-            &mut self.bytes,
-            values_at + from.2..values_at + to.2,
-            value.unwrap_or_default(),
-        );
+        let edit = self.view().edit(first, last, value);
+        (self.first, self.last, self.len) = (edit.first, edit.last, edit.len as u16);
+        self.head_bytes = edit.head_bytes as u16;
+        splice(&mut self.bytes, edit.old_heads, &edit.heads);
+        splice(&mut self.bytes, edit.old_values, value.unwrap_or_default());
         give_back(&mut self.bytes);
-    }
-
-    /// Appends the gap between two neighbours, if they exist and need one.
-    #[inline]
-    fn link(&self, from: Option<u128>, to: Option<u128>, out: &mut impl Extend<u8>) {
-        if let (Some(from), Some(to)) = (from, to)
-            && to - from != step(self.kind)
-        {
-            put_gap(out, from, to);
-        }
     }
 
     /// Adds the elements of the following block.

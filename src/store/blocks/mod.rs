@@ -9,6 +9,7 @@
 //! The *name* of an element is its position in a list or its ID in a stream, as a number of the same order.
 
 mod block;
+mod edit;
 mod fields;
 mod integers;
 mod items;

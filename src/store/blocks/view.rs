@@ -58,6 +58,23 @@ pub fn put_gap(out: &mut impl Extend<u8>, from: u128, to: u128) {
     varint::put(out, u128::from((from ^ to) as u64) << 1 | 1);
 }
 
+/// Appends the fields before the shared names. `parts` has the lengths of those and of the heads.
+#[inline]
+pub fn put_header(
+    out: &mut impl Extend<u8>,
+    kind: Kind,
+    len: usize,
+    [first, last]: [u128; 2],
+    parts: [usize; 2],
+) {
+    varint::put(out, len as u128);
+    if len > 0 {
+        out.extend(first.to_be_bytes().into_iter().take(name_bytes(kind)));
+        put_gap(out, first, last);
+        (parts.into_iter()).for_each(|bytes| varint::put(out, bytes as u128));
+    }
+}
+
 /// The name after a gap.
 fn above(name: u128, upper: u128, lower: u128) -> u128 {
     name.wrapping_add(upper >> 1 << 64) ^ u128::from((lower >> 1) as u64)
@@ -130,14 +147,11 @@ impl<'a> BlockView<'a> {
 
     /// Appends the encoded block.
     fn encode(&self, out: &mut Vec<u8>) {
-        varint::put(out, self.len as u128);
+        let parts = [self.shared.len(), self.heads.len()];
+        put_header(out, self.kind, self.len, [self.first, self.last], parts);
         if self.len == 0 {
             return;
         }
-        out.extend_from_slice(&self.first.to_be_bytes()[..name_bytes(self.kind)]);
-        put_gap(out, self.first, self.last);
-        varint::put(out, self.shared.len() as u128);
-        varint::put(out, self.heads.len() as u128);
         for part in [self.shared, self.values, self.heads] {
             out.extend_from_slice(part);
         }

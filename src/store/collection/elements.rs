@@ -14,6 +14,9 @@ use crate::store::entry::Entry;
 use crate::store::size_class::size_class;
 use crate::store::table::{Table, position};
 
+/// Largest table in which all elements have the same chance in a sample. It takes a walk over the buckets.
+const UNIFORM_MAX: usize = 512;
+
 /// Container of a collection's entries, chosen by kind.
 pub enum Elements {
     /// For hashes and sets.
@@ -238,7 +241,7 @@ impl Elements {
             .chain(sequence.into_iter().flatten())
     }
 
-    /// Visits elements in order of their position in the hash table; see `Table::scan`. Does nothing for a
+    /// Visits the next elements from a position in the hash table on; see `Table::scan`. Does nothing for a
     /// sequence.
     pub fn scan(&self, from: u64, count: usize, visit: impl FnMut(&Entry)) -> Option<u64> {
         match self {
@@ -282,6 +285,11 @@ impl Elements {
     /// Visits elements near a random one; see `Table::sample`. Does nothing for a sequence.
     pub fn sample(&self, random: u64, count: usize, visit: impl FnMut(&Entry)) {
         match self {
+            Elements::Table(table) if table.len() <= UNIFORM_MAX => {
+                let first = random as usize % table.len().max(1);
+                let indices = (first..table.len()).chain(0..first).take(count);
+                indices.filter_map(|index| table.nth(index)).for_each(visit);
+            }
             Elements::Table(table) => table.sample(random, count, visit),
             Elements::Sorted(sorted) => sorted.sample(random, count, visit),
             Elements::Sequence(_) | Elements::Blocks(_) => {}

@@ -74,7 +74,7 @@ impl<'a> Form<'a> {
             .chain(object.map(|(name, value)| (name.into(), value.into())))
     }
 
-    /// Visits elements in order of their position in the hash table; see `Table::scan`. A packed collection is
+    /// Visits the next elements from a position in the hash table on; see `Table::scan`. A packed collection is
     /// visited in one step.
     pub fn scan(
         self,

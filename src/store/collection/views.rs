@@ -52,11 +52,6 @@ macro_rules! common {
             self.0.len() == 0
         }
 
-        /// Whether the collection is packed. Its samples are then uniform.
-        pub(crate) fn is_packed(self) -> bool {
-            self.0.small().is_some()
-        }
-
         /// Highest number of elements since the collection was created or loaded.
         pub fn peak_len(self) -> usize {
             self.0.extent().peak_len as usize
@@ -94,7 +89,7 @@ impl<'a> HashView<'a> {
         self.0.iter()
     }
 
-    /// Visits fields in order of their position in the hash table, starting at a cursor (0 at first), until at
+    /// Visits the next fields in any order, starting at a cursor (0 at first), until at
     /// least `count` and all at the last position were visited. Returns the next cursor; `None` at the end. A
     /// field that exists during a whole scan is visited exactly once.
     pub fn scan(self, cursor: u64, count: usize, visit: impl FnMut(&[u8], &[u8])) -> Option<u64> {

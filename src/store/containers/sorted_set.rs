@@ -277,7 +277,7 @@ impl<E: Scored> SortedSet<E> {
         }
     }
 
-    /// Visits elements in order of their hash, starting at a position (0 at first), until at least `count` and
+    /// Visits the next elements by their hash, starting at a position (0 at first), until at least `count` and
     /// all at the last position were visited. Returns the next position, or `None` at the end. An element that
     /// stays in the set during a whole scan is visited exactly once.
     pub fn scan(&self, from: u64, count: usize, mut visit: impl FnMut(&E)) -> Option<u64> {

@@ -97,8 +97,10 @@ pub fn runs(string: &[u8]) -> impl Iterator<Item = Run> {
 pub fn merge_into(string: &[u8], registers: &mut Registers) -> Result<(), Corrupted> {
     match encoding(string).ok_or(Corrupted)? {
         Encoding::Dense => {
-            for (index, register) in registers.iter_mut().enumerate() {
-                *register = (*register).max(dense_register(&string[HEADER..], index));
+            let (triples, _) = string[HEADER..].as_chunks::<3>();
+            for (four, [a, b, c]) in registers.as_chunks_mut::<4>().0.iter_mut().zip(triples) {
+                let values = [*a, a >> 6 | b << 2, b >> 4 | c << 4, c >> 2];
+                *four = std::array::from_fn(|at| four[at].max(values[at] & 0x3f));
             }
             Ok(())
         }
@@ -133,6 +135,21 @@ pub fn registers_of(string: &[u8]) -> Result<Box<Registers>, Corrupted> {
 /// Returns the registers of an empty sketch.
 pub fn no_registers() -> Box<Registers> {
     Box::new([0; REGISTERS])
+}
+
+/// Returns the index of an element's register, and the value that the element raises it to.
+fn register_for(element: &[u8]) -> (usize, u8) {
+    let hash = hash::murmur(element);
+    // A sentinel bit above the hash limits the run of zeros.
+    let rest = hash >> REGISTER_BITS | 1 << (u64::BITS - REGISTER_BITS);
+    (hash as usize % REGISTERS, rest.trailing_zeros() as u8 + 1)
+}
+
+/// Returns whether a string is a dense sketch that none of these elements would change.
+pub(crate) fn is_dense_with<'e>(string: &[u8], elements: impl Iterator<Item = &'e [u8]>) -> bool {
+    let mut registers = elements.map(register_for);
+    encoding(string) == Some(Encoding::Dense)
+        && registers.all(|(index, value)| value <= dense_register(&string[HEADER..], index))
 }
 
 fn dense_register(dense: &[u8], index: usize) -> u8 {
@@ -203,11 +220,8 @@ impl Sketch {
     /// Adds an element; returns whether a register was raised. A sparse sketch that would become longer than
     /// `sparse_max` bytes becomes dense.
     pub fn add(&mut self, element: &[u8], sparse_max: usize) -> Result<bool, Corrupted> {
-        let hash = hash::murmur(element);
-        let index = hash as usize % REGISTERS;
-        // A sentinel bit above the hash limits the run of zeros.
-        let rest = hash >> REGISTER_BITS | 1 << (u64::BITS - REGISTER_BITS);
-        self.raise(index, rest.trailing_zeros() as u8 + 1, sparse_max)
+        let (index, value) = register_for(element);
+        self.raise(index, value, sparse_max)
     }
 
     /// Raises a register to a value; returns whether it was lower.
@@ -234,12 +248,15 @@ impl Sketch {
     /// Converts the registers to the dense encoding. The cached estimate stays as it is.
     pub fn make_dense(&mut self) -> Result<(), Corrupted> {
         if self.encoding() == Encoding::Sparse {
-            let registers = registers_of(&self.0)?;
-            let mut bytes = std::mem::take(&mut self.0);
-            bytes.truncate(HEADER);
-            self.0 = dense(bytes, &registers);
+            self.set_dense(&*registers_of(&self.0)?);
         }
         Ok(())
+    }
+
+    /// Replaces all registers, which become dense. The cached estimate stays as it is.
+    pub(crate) fn set_dense(&mut self, registers: &Registers) {
+        self.0.truncate(HEADER);
+        self.0 = dense(std::mem::take(&mut self.0), registers);
     }
 
     /// Marks the cached estimate as stale.
@@ -252,8 +269,9 @@ impl Sketch {
 fn dense(mut header: Vec<u8>, registers: &Registers) -> Vec<u8> {
     header[ENCODING_AT] = 0;
     header.resize(DENSE_BYTES, 0);
-    for (index, register) in registers.iter().enumerate() {
-        set_dense_register(&mut header[HEADER..], index, *register);
+    let (triples, _) = header[HEADER..].as_chunks_mut::<3>();
+    for (triple, [a, b, c, d]) in triples.iter_mut().zip(registers.as_chunks::<4>().0) {
+        *triple = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
     }
     header
 }

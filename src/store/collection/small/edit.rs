@@ -8,7 +8,7 @@ use coterie_protocol::text::parse_i64;
 use super::record::{self, Buffer, RECORD_BYTES_MAX, Record, Shape, integer_of, width_of};
 use super::records::tag_of;
 use super::{COPIED_BYTES_MAX, EXPIRES, HAS_TEXT, HEADER_BYTES, LEN_AT, LEN_MAX, Small, fits};
-use crate::store::blocks::{Block, BlockView, name_of};
+use crate::store::blocks::{BlockView, coded, name_of};
 use crate::store::collection::{Bounds, Collection, Extent, Score};
 use crate::store::effect::Kind;
 use crate::store::entry::Entry;
@@ -219,11 +219,8 @@ impl SmallMut<'_> {
     pub fn remove_range(&mut self, bounds: Bounds<'_>) {
         let small = self.view();
         match (bounds, small.block()) {
-            (Bounds::Names(first, last), Some(block)) => {
-                let mut block = Block::copy_of(&block, 0);
-                block.remove(first, last);
-                // No limit applies: a gap may be longer than the element whose place it takes.
-                self.replace_list(block.view());
+            (Bounds::Names(first, last), Some(_)) if first <= last => {
+                self.edit_list(first, last, None);
             }
             (Bounds::Members(first, last), _) if small.kind() == Kind::SortedSet => {
                 let start = small
@@ -243,25 +240,40 @@ impl SmallMut<'_> {
         else {
             return false;
         };
-        let copy = self
-            .view()
-            .block()
-            .map(|block| Block::copy_of(&block, value.len() + 2));
-        let mut block = copy.unwrap_or_else(|| Block::new(Kind::List));
-        block.set(name, value);
-        self.set_list(block.view())
+        self.edit_list(name, name, Some(coded(value).as_deref().unwrap_or(value)))
+    }
+
+    /// Replaces the elements of a list from one name to another with nothing, or with a value as it is stored. Returns `false`,
+    /// and changes nothing, if that value would exceed the limits.
+    fn edit_list(&mut self, first: u128, last: u128, value: Option<&[u8]>) -> bool {
+        let small = self.view();
+        let block = small.block().unwrap_or(BlockView::empty(Kind::List));
+        let (edit, new) = (block.edit(first, last, value), value.unwrap_or_default());
+        let gone = edit.old_values.len() + edit.old_heads.len();
+        let bytes = block.bytes() + new.len() + edit.heads.len() - gone;
+        // No limit applies to a removal: a gap may be longer than the element whose place it takes.
+        if value.is_some() && !is_short_list(edit.len, bytes) {
+            return false;
+        }
+        let (body_at, header) = (small.0.len() - block.bytes(), edit.header());
+        let placed = |range: Range<usize>| body_at + range.start..body_at + range.end;
+        self.0.splice_packed(placed(edit.old_heads), &edit.heads);
+        self.0.splice_packed(placed(edit.old_values), new);
+        self.0.splice_packed(1..body_at, &header);
+        true
     }
 
     fn set_list(&mut self, block: BlockView<'_>) -> bool {
-        let fits = block.len() <= LEN_MAX && block.bytes() <= COPIED_BYTES_MAX;
+        let fits = is_short_list(block.len(), block.bytes());
         if fits {
-            self.replace_list(block);
+            let end = self.view().end();
+            self.0.splice_packed(1..end, &block.encoded(&[]));
         }
         fits
     }
+}
 
-    fn replace_list(&mut self, block: BlockView<'_>) {
-        let end = self.view().end();
-        self.0.splice_packed(1..end, &block.encoded(&[]));
-    }
+/// Whether a list of this many elements and bytes is within the limits.
+fn is_short_list(len: usize, bytes: usize) -> bool {
+    len <= LEN_MAX && bytes <= COPIED_BYTES_MAX
 }

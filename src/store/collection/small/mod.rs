@@ -36,7 +36,7 @@ const LEN_MAX: usize = if cfg!(test) { 2 } else { 128 };
 const LONG_LEN_MAX: usize = if cfg!(test) { 2 } else { 512 };
 /// Maximum length of an element or value, in bytes. Not for lists, which are not searched.
 const ELEMENT_BYTES_MAX: usize = 64;
-/// Most bytes that are copied as a whole for a change: of a list, or to undo the change of a hash.
+/// Most bytes that a change moves in a list, or that are copied to undo the change of a hash.
 const COPIED_BYTES_MAX: usize = 8 << 10;
 
 const HEADER_BYTES: usize = 6;

@@ -1,0 +1,103 @@
+//! Works out which bytes of a block a change replaces, for blocks wherever they lie.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::view::{BlockView, Cursor, put_gap, put_header};
+use super::{step, varint};
+use crate::store::effect::Kind;
+
+/// A few varints.
+type Bytes = SmallVec<[u8; 64]>;
+
+/// A change of a block. Its ranges count from the start of the shared names.
+pub struct Edit {
+    kind: Kind,
+    shared_bytes: usize,
+    /// Number of elements afterwards.
+    pub len: usize,
+    pub(super) first: u128,
+    pub(super) last: u128,
+    pub(super) head_bytes: usize,
+    /// The values that give way to the new one, if there is one.
+    pub old_values: Range<usize>,
+    /// The heads and gaps that give way to `heads`. They lie behind the values, so they are replaced first.
+    pub old_heads: Range<usize>,
+    /// The new heads and gaps.
+    pub heads: Bytes,
+}
+
+impl Edit {
+    /// Returns the encoded fields before the shared names, as they are afterwards.
+    #[inline]
+    pub fn header(&self) -> Bytes {
+        let (mut header, parts) = (Bytes::new(), [self.shared_bytes, self.head_bytes]);
+        put_header(
+            &mut header,
+            self.kind,
+            self.len,
+            [self.first, self.last],
+            parts,
+        );
+        header
+    }
+}
+
+impl BlockView<'_> {
+    /// A block without elements.
+    pub(in crate::store) fn empty(kind: Kind) -> Self {
+        BlockView {
+            kind,
+            len: 0,
+            first: 0,
+            last: 0,
+            shared: &[],
+            values: &[],
+            heads: &[],
+        }
+    }
+
+    /// Plans to replace the elements from one name to another with nothing, or with one that has the first name.
+    #[inline]
+    pub(in crate::store) fn edit(&self, first: u128, last: u128, value: Option<&[u8]>) -> Edit {
+        let before = self.before(first);
+        let after = last.checked_add(1).and_then(|name| self.seek(name));
+        let ends = |it: &Cursor| (it.index + 1, it.head.end, it.value.end);
+        let starts = |it: &Cursor| (it.index, it.head.start, it.value.start);
+        let from = before.as_ref().map_or((0, 0, 0), ends);
+        let all = (self.len, self.heads.len(), self.values.len());
+        let to = after.as_ref().map_or(all, starts);
+        let (values_at, heads_at) = (self.shared.len(), self.shared.len() + self.values.len());
+
+        let (before, after) = (before.map(|it| it.name), after.map(|it| it.name));
+        let new = value.map(|_| first);
+        let mut heads = Bytes::new();
+        if let Some(value) = value {
+            self.link(before, new, &mut heads);
+            varint::put(&mut heads, (value.len() as u128) << 1);
+        }
+        self.link(new.or(before), after, &mut heads);
+        Edit {
+            kind: self.kind,
+            shared_bytes: self.shared.len(),
+            len: self.len + usize::from(new.is_some()) - (to.0 - from.0),
+            first: before.map_or(new.or(after).unwrap_or(0), |_| self.first),
+            last: after.map_or(new.or(before).unwrap_or(0), |_| self.last),
+            head_bytes: self.heads.len() + heads.len() - (to.1 - from.1),
+            old_values: values_at + from.2..values_at + to.2,
+            old_heads: heads_at + from.1..heads_at + to.1,
+            heads,
+        }
+    }
+
+    /// Appends the gap between two neighbours, if they exist and need one.
+    #[inline]
+    fn link(&self, from: Option<u128>, to: Option<u128>, out: &mut Bytes) {
+        if let (Some(from), Some(to)) = (from, to)
+            && to - from != step(self.kind)
+        {
+            put_gap(out, from, to);
+        }
+    }
+}
