@@ -28,6 +28,7 @@ mod buffer;
 mod edit;
 mod elements;
 mod raw;
+mod saved;
 #[cfg(test)]
 mod tests;
 
@@ -41,6 +42,7 @@ use self::raw::{
     ACCESS_AT, ACTOR, BARE, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, KEY_LENGTH_AT,
     METADATA, OBJECT, PACKED, VALUED, VERSION_AT, WIDE, allocate, allocation_bytes,
 };
+pub(super) use self::saved::SavedText;
 use super::collection::{Collection, Small};
 use super::metadata::Metadata;
 use super::prefetch::{ENTRY_LINES, prefetch_line};

@@ -5,7 +5,8 @@ use coterie_protocol::{DatabaseId, Stamp, Version};
 use super::{Partition, discard};
 use crate::store::collection::{Bounds, Collection, Extent, SavedField, Trims};
 use crate::store::effect::{Effect, Kind};
-use crate::store::entry::Entry;
+use crate::store::entry::{Entry, SavedText};
+use crate::store::metadata::Expiry;
 use crate::store::register::Register;
 
 /// Number of elements in blocks that take about as long to save one by one as a clone of all takes to change.
@@ -19,6 +20,7 @@ enum Before {
     Key(KeyBefore, u32),
     Elements(Box<ElementsBefore>),
     Field(Box<SavedField>),
+    Text(Box<SavedText>),
 }
 
 /// State of a whole key.
@@ -28,7 +30,7 @@ pub(in crate::store) struct KeyBefore {
     pub remembered: Option<Entry>,
 }
 
-/// State of some elements or attributes of a collection.
+/// State of some elements or attributes of a collection, and of its key.
 pub(in crate::store) struct ElementsBefore {
     are_attributes: bool,
     registers: Vec<(Vec<u8>, Register)>,
@@ -41,6 +43,9 @@ pub(in crate::store) struct ElementsBefore {
     pub access: u32,
     /// The latest write and the type that it gave the key, in a replicated partition.
     pub kind: Option<(Stamp, Kind)>,
+    /// The latest change of the key's expiry, in a replicated partition.
+    pub expiry: Option<Expiry>,
+    expire_at: Option<u64>,
 }
 
 impl ElementsBefore {
@@ -70,6 +75,7 @@ impl ElementsBefore {
             }
             Effect::StreamTrim { .. } => (Kind::Stream, registers_in_range(collection, effect)?),
             Effect::RangeDelete { kind, .. } => (kind, registers_in_range(collection, effect)?),
+            Effect::ExpireAt { .. } => (collection.kind(), Vec::new()),
             _ => return None,
         };
         let takes = matches!(
@@ -102,6 +108,8 @@ impl ElementsBefore {
             kind: written
                 .filter(|(stamp, _)| *stamp > Stamp::ZERO)
                 .max(metadata),
+            expiry: entry.metadata().and_then(|metadata| metadata.expiry),
+            expire_at: entry.expire_at(),
         })
     }
 
@@ -139,8 +147,8 @@ impl Aside {
 }
 
 impl Partition {
-    /// Saves the state of a key before a change with this version. Of a collection, only the registers of the
-    /// affected elements are saved if possible. Otherwise this is a copy of the entry; or the entry itself,
+    /// Saves the state of a key before a change with this version. Of a collection or a long string, only the
+    /// affected part is saved if possible. Otherwise this is a copy of the entry; or the entry itself,
     /// which is then removed, if the change does not need it and copying would take long. In a replicated
     /// partition it is always a copy.
     pub fn set_aside(
@@ -158,13 +166,19 @@ impl Partition {
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         // The change will also remove expired fields, and possibly the key with them.
         let now_ms = self.time_of(version);
+        // After an expiry in the past, the next lookup removes the key.
+        let ends = matches!(*effect, Effect::ExpireAt { at: Some(at), .. } if at < now_ms);
         let found_unexpired =
-            found.filter(|entry| !entry.is_expired(now_ms) && !entry.has_lapsed(now_ms));
+            found.filter(|entry| !ends && !entry.is_expired(now_ms) && !entry.has_lapsed(now_ms));
         if let Some(before) = found_unexpired.and_then(|entry| ElementsBefore::of(entry, effect)) {
             return Aside(Before::Elements(Box::new(before)));
         }
         if let Some(before) = found_unexpired.and_then(|entry| SavedField::of(entry, effect)) {
             return Aside(Before::Field(Box::new(before)));
+        }
+        let found_plain = found_unexpired.filter(|_| !self.is_replicated());
+        if let Some(before) = found_plain.and_then(|entry| SavedText::of(entry, effect)) {
+            return Aside(Before::Text(Box::new(before)));
         }
         let beside = self.replica.as_ref().and_then(|r| r.get(database));
         let remembered = beside.and_then(|beside| beside.remembered.find(key, hash));
@@ -220,6 +234,11 @@ impl Partition {
                     keyspace.update(key, hash, |entry| before.put_back(entry, seed))
                 });
             }
+            Before::Text(before) => {
+                self.change(database, |keyspace, _| {
+                    keyspace.update(key, hash, |entry| before.put_back(entry))
+                });
+            }
             Before::Elements(before) if is_replicated => {
                 self.undo_merged_elements(database, key, *before);
             }
@@ -229,6 +248,7 @@ impl Partition {
                         if let Some(collection) = entry.collection_mut() {
                             before.put_back(collection);
                         }
+                        entry.set_expire_at(before.expire_at);
                         entry.set_version(before.stamp.version);
                         entry.set_access(before.access);
                     })
@@ -247,3 +267,6 @@ impl Partition {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

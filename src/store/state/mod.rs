@@ -388,12 +388,13 @@ impl KeyState {
         self.access = clock.touched(self.access);
     }
 
-    /// Undoes changes of elements.
+    /// Undoes changes of elements, or of the expiry of their key.
     pub fn put_back(&mut self, mut before: ElementsBefore) {
         if let Some(collection) = &mut self.collection {
             before.put_back(collection);
         }
         (self.kind, self.highest, self.access) = (before.kind, before.stamp, before.access);
+        self.expiry = before.expiry;
     }
 
     /// Removes everything that can have no effect any more.
