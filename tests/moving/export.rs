@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::churn::{Churn, LIBRARY, info, run, wait_until_equal};
-use crate::common::{Cluster, Connection, Options, Program, Server, wait_until};
+use crate::common::{Cluster, Connection, Link, Options, Program, Server, Setup, wait_until};
 
 fn export(port: u16, reader: &str, folder: &Path) -> Output {
     let mut command = Cluster::ctl_command();
@@ -170,4 +170,49 @@ fn an_export_that_breaks_off_leaves_the_old_file() {
         std::fs::read(folder.path().join("dump.rdb")).expect("a file"),
         b"old"
     );
+}
+
+/// Returns text that an RDB file can't compress.
+fn noise(length: usize) -> String {
+    let mut state = 1_u64;
+    let next = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005);
+        char::from(b'!' + ((state >> 32) % 94) as u8)
+    };
+    std::iter::repeat_with(next).take(length).collect()
+}
+
+#[test]
+fn a_key_above_the_size_of_a_message_is_copied_from_another_node() {
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", "16");
+    let cluster = Cluster::start(setup.flag("write-timeout-ms", "20000"));
+    cluster.wait_until_all_lead();
+    let client = &mut cluster.client(0);
+    // Several leaders have keys that take more than one piece, so that they would mix.
+    let (part, counts) = (noise(1_100_000), [63, 1, 1, 1, 1, 1, 1, 1, 1]);
+    for (key, count) in counts.into_iter().enumerate() {
+        for index in (0..count).rev() {
+            let (key, offset) = (key.to_string(), (index * part.len()).to_string());
+            let words = ["SETRANGE", &key, &offset, &part];
+            wait_until("it is written", || !client.call(&words).is_error(""));
+        }
+    }
+    // At least one of two nodes does not lead the largest key.
+    for node in [0, 1] {
+        let folder = tempfile::tempdir().expect("a folder");
+        // A change of leaders ends a copy.
+        let mut outputs = Vec::new();
+        let is_whole = (0..5).any(|_| {
+            cluster.wait_until_all_lead();
+            outputs.push(export(cluster.address(node).port(), "7", folder.path()));
+            outputs.last().is_some_and(|output| output.status.success())
+        });
+        assert!(is_whole, "{outputs:?}");
+        let server = start_in(folder.path(), Program::Oracle);
+        let mut loaded = server.connect();
+        for (key, count) in counts.into_iter().enumerate() {
+            let end = loaded.run(&format!("GETRANGE {key} {} -1", (count - 1) * part.len()));
+            assert!(end.text() == part, "the end of {key} differs");
+        }
+    }
 }

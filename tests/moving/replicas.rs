@@ -201,6 +201,7 @@ fn the_stream_has_changes_and_not_whole_values() {
             "MULTI, XGROUP CREATECONSUMER x g c, XCLAIM x g c 0 2-0, XGROUP SETID x g 2-0, EXEC",
         ),
         ("XACK x g 2-0", "XACK x g 2-0"),
+        ("XADD x IDMP producer message * f v", "XADD x"),
         ("INCR n", "SET n 1"),
         ("PEXPIRE n 50", "PEXPIREAT n, DEL n"),
         ("CONFIG SET repl-ping-replica-period 1", "PING"),
@@ -217,6 +218,45 @@ fn the_stream_has_changes_and_not_whole_values() {
             expected.remove(found.unwrap_or_else(|| panic!("{line} has sent {words:?}")));
         }
     }
+}
+
+#[test]
+fn scattered_removals_have_a_replica_search_its_list_once() {
+    let master = master();
+    let client = &mut master.connect();
+    let mut replica = Replica::of(Program::Oracle, master.port());
+    replica.wait_until_up();
+    let push = |key: &str, rounds: usize| {
+        let values: String = (0..rounds).map(|it| format!(" {it} a b b")).collect();
+        format!("RPUSH {key}{values} end")
+    };
+    run(client, &[&push("l", 50), &push("m", 50), &push("n", 9000)]);
+    let both = ["LREM m 9 a", "LREM m -9 a", "LREM m 0 25", "LREM l 0 25"];
+    let steps: [(&[&str], &str); 5] = [
+        (&["LREM l 0 a"], "cmdstat_lrem:calls=1,"),
+        (&["LREM l -70 b"], "cmdstat_lrem:calls=1,"),
+        // A removal between earlier ones, and one from another list, begin anew.
+        (
+            &[&["MULTI"], &both[..], &["EXEC"]].concat(),
+            "cmdstat_lrem:calls=3,",
+        ),
+        // Near both ends, two searches are shorter than one.
+        (
+            &["MULTI", "LREM n 1 a", "LREM n -1 a", "EXEC"],
+            "cmdstat_lrem:calls=2,",
+        ),
+        (&["LREM n 0 b"], "cmdstat_restore:calls=1,"),
+    ];
+    for (step, calls) in steps {
+        assert_eq!(client.run("WAIT 1 0").integer(), Some(1));
+        run(&mut replica.client, &["CONFIG RESETSTAT"]);
+        run(client, step);
+        assert_eq!(client.run("WAIT 1 0").integer(), Some(1));
+        let counted = replica.client.run("INFO commandstats").text();
+        assert!(counted.contains(calls), "{step:?}: {counted}");
+        replica.wait_until_like(client);
+    }
+    assert_eq!(info(client, "sync_full"), "1");
 }
 
 #[test]

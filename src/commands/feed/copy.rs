@@ -46,9 +46,13 @@ impl Pieces<'_> {
                 end
             }));
         };
-        let ask = Ask::Keys(self.copy.number);
+        let ask = Ask::Piece(self.copy.number);
         let answer = leaders::ask(&link.node, &leader, link.feed.number, ask).await?;
-        self.leaders.extend(answer.has_more.then_some(leader));
+        match answer.is_split {
+            // The keys of another leader must not come between the parts of a key.
+            true => self.leaders.push_front(leader),
+            false => self.leaders.extend(answer.has_more.then_some(leader)),
+        }
         (self.envelope.iter_mut()).for_each(|it| it.add(&answer.bytes, answer.tally));
         Ok(Some(answer.bytes))
     }

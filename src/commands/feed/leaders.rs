@@ -25,8 +25,7 @@ pub type Leader = Option<Arc<Peer>>;
 
 /// Answers another node.
 pub fn answer(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let (feed, ask) =
-        postcard::from_bytes(call.request.arg(1)).map_err(|_| CommandError::Syntax)?;
+    let (feed, ask) = decode_ask(call.request.arg(1)).map_err(|_| CommandError::Syntax)?;
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
         let answer = source::answer(node, feed, ask).await;
@@ -49,7 +48,7 @@ pub async fn ask(
         return answer.map_err(|error| FeedError::Source(error.to_string()));
     };
     let reply = {
-        let encoded = postcard::to_stdvec(&(feed, ask)).map_err(|_| FeedError::Malformed)?;
+        let encoded = encode_ask(feed, ask).map_err(|_| FeedError::Malformed)?;
         let request = OwnedRequest::new(&[FEED.as_bytes(), &encoded]);
         let nobody = Client::new(0, String::new(), String::new(), true, -1, 0);
         let session = Session::of(Origin::new(nobody.into()));
@@ -68,9 +67,24 @@ pub async fn ask(
     decode(body.unwrap_or_default())
 }
 
+fn encode_ask(feed: u64, ask: Ask) -> postcard::Result<Vec<u8>> {
+    match ask {
+        Ask::Piece(copy) => postcard::to_stdvec(&(feed, Ask::Keys(copy), true)),
+        _ => postcard::to_stdvec(&(feed, ask)),
+    }
+}
+
+fn decode_ask(bytes: &[u8]) -> postcard::Result<(u64, Ask)> {
+    Ok(match postcard::take_from_bytes(bytes)? {
+        ((feed, Ask::Keys(copy)), [1, ..]) => (feed, Ask::Piece(copy)),
+        (asked, _) => asked,
+    })
+}
+
 fn encode(answer: Result<Answer, String>) -> Vec<u8> {
     let is_copy_refused = answer.as_ref().is_ok_and(|it| it.is_copy_refused);
-    postcard::to_stdvec(&(answer, is_copy_refused)).unwrap_or_default()
+    let is_split = answer.as_ref().is_ok_and(|it| it.is_split);
+    postcard::to_stdvec(&(answer, is_copy_refused, is_split)).unwrap_or_default()
 }
 
 fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
@@ -78,6 +92,7 @@ fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
         postcard::take_from_bytes(bytes).map_err(|_| FeedError::Malformed)?;
     Ok(Answer {
         is_copy_refused: rest.first() == Some(&1),
+        is_split: rest.get(1) == Some(&1),
         ..answer.map_err(FeedError::Source)?
     })
 }
@@ -143,8 +158,28 @@ mod tests {
                 ..Answer::default()
             }));
             assert_eq!(decode(&encoded).unwrap().is_copy_refused, is_copy_refused);
-            let earlier = [&encoded[..encoded.len() - 1], b"\r\n"].concat();
+            let earlier = [&encoded[..encoded.len() - 2], b"\r\n"].concat();
             assert!(!decode(&earlier).unwrap().is_copy_refused);
+        }
+    }
+
+    #[test]
+    fn keys_are_split_only_between_nodes_that_both_know_of_it() {
+        let asked = encode_ask(7, Ask::Piece(9)).unwrap();
+        assert!(matches!(decode_ask(&asked), Ok((7, Ask::Piece(9)))));
+        // Earlier versions decode and encode a request like this.
+        let understood: (u64, Ask) = postcard::from_bytes(&asked).unwrap();
+        let earlier = postcard::to_stdvec(&understood).unwrap();
+        assert!(matches!(decode_ask(&earlier), Ok((7, Ask::Keys(9)))));
+
+        let encoded = encode(Ok(Answer {
+            is_split: true,
+            ..Answer::default()
+        }));
+        assert!(decode(&encoded).unwrap().is_split);
+        for flags in [1, 2] {
+            let earlier = [&encoded[..encoded.len() - flags], b"\r\n"].concat();
+            assert!(!decode(&earlier).unwrap().is_split);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A connection to a source: TCP or TLS, logged in, with a limit on its silence.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +10,17 @@ use coterie_protocol::{ReplyWriter, RespVersion, frame};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::trouble::{Trouble, shown};
 use crate::config::{Address, Config};
+use crate::node::Node;
 use crate::tls::tool_side;
 
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
+/// Interval at which a wait notices that its limit has changed.
+const RECHECK_EVERY: Duration = Duration::from_secs(1);
 /// Room for one read.
 const READ_BYTES: usize = 256 << 10;
 /// Size of the largest reply to a question.
@@ -28,12 +32,44 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Socket for S {}
 /// The text of a reply, or the line of an error.
 pub(super) type Answer = Result<String, String>;
 
+/// How long a source may be silent.
+pub(super) enum Patience {
+    Fixed(Duration),
+    /// The present `repl-timeout` of a node, so that `CONFIG SET` reaches a copy that is under way.
+    Configured(Arc<Node>),
+}
+
+impl Patience {
+    pub(super) fn limit(&self) -> Duration {
+        match self {
+            Patience::Fixed(limit) => *limit,
+            Patience::Configured(node) => {
+                Duration::from_secs(node.config.load().repl_timeout.into())
+            }
+        }
+    }
+
+    /// Waits for some work; `None` if that takes too long.
+    async fn wait_for<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let (began, mut work) = (Instant::now(), pin!(work));
+        let mut left = self.limit();
+        loop {
+            if let Ok(done) = timeout(left.min(RECHECK_EVERY), &mut work).await {
+                return Some(done);
+            }
+            left = self.limit().saturating_sub(began.elapsed());
+            if left.is_zero() {
+                return None;
+            }
+        }
+    }
+}
+
 /// A connection to a source.
 pub(super) struct Connection {
     /// Bytes that were received and not used yet.
     pub(super) input: BytesMut,
-    /// How long the source may be silent.
-    pub(super) patience: Duration,
+    pub(super) patience: Patience,
     socket: Box<dyn Socket>,
     address: Address,
 }
@@ -46,7 +82,7 @@ impl Connection {
         let failed = |error| Trouble::Broken(format!("can't connect to {address}: {error}"));
         let mut connection = Connection {
             input: BytesMut::new(),
-            patience: CONNECTED_WITHIN,
+            patience: Patience::Fixed(CONNECTED_WITHIN),
             socket: socket.map_err(failed)?,
             address: address.clone(),
         };
@@ -92,10 +128,10 @@ impl Connection {
             socket.write_all(&out).await?;
             socket.flush().await
         };
-        match timeout(self.patience, write).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
-            Err(_) => Err(self.broken("does not read")),
+        match self.patience.wait_for(write).await {
+            Some(Ok(())) => Ok(()),
+            Some(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
+            None => Err(self.broken("does not read")),
         }
     }
 
@@ -119,17 +155,18 @@ impl Connection {
     pub(super) async fn fill(&mut self) -> Result<(), Trouble> {
         self.input.reserve(READ_BYTES);
         let mut room = bytes::BufMut::limit(&mut self.input, READ_BYTES);
-        match timeout(self.patience, self.socket.read_buf(&mut room)).await {
-            Ok(Ok(0)) => Err(self.broken("has closed the connection")),
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
-            Err(_) => Err(self.silent()),
+        let read = self.socket.read_buf(&mut room);
+        match self.patience.wait_for(read).await {
+            Some(Ok(0)) => Err(self.broken("has closed the connection")),
+            Some(Ok(_)) => Ok(()),
+            Some(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
+            None => Err(self.silent()),
         }
     }
 
     /// Returns the failure of a source that has sent nothing for too long.
     pub(super) fn silent(&self) -> Trouble {
-        self.broken(format_args!("was silent for {:?}", self.patience))
+        self.broken(format_args!("was silent for {:?}", self.patience.limit()))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::apply::{Applier, check_ordered};
-use super::connection::Connection;
+use super::connection::{Connection, Patience};
 use super::copy::FullCopy;
 use super::lookout::{Lookout, Sample};
 use super::runner::Round;
@@ -93,7 +93,7 @@ impl Link {
         ] {
             let _ = connection.ask(&["REPLCONF", option[0], option[1]]).await?;
         }
-        connection.patience = Duration::from_secs(node.config.load().repl_timeout.into());
+        connection.patience = Patience::Configured(node.clone());
         self.tell(|link| link.address = address);
         if from.is_none() {
             self.tell(|link| link.state = LinkState::Copying);
@@ -211,7 +211,7 @@ impl Link {
             };
             if has_more {
                 heard = Instant::now();
-            } else if heard.elapsed() > connection.patience {
+            } else if heard.elapsed() > connection.patience.limit() {
                 return Err(connection.silent());
             }
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coterie_protocol::Slot;
 use tokio::time::Instant;
 
-use super::connection::{Answer, Connection};
+use super::connection::{Answer, Connection, Patience};
 use super::shards::Shards;
 use super::trouble::{Trouble, shown};
 use crate::config::Address;
@@ -78,7 +78,7 @@ impl Lookout {
             Some(connection) => connection,
             None => Connection::open(self.node.config.load_full(), &self.address).await?,
         };
-        connection.patience = ANSWERED_WITHIN;
+        connection.patience = Patience::Fixed(ANSWERED_WITHIN);
         let answer = connection.ask(words).await?;
         if let Err(line) = &answer
             && ["NOAUTH", "LOADING", "BUSY", "DENIED"]

@@ -22,7 +22,7 @@ use crate::store::PartitionGuard;
 use crate::store::rdb::export::{Format, Style, Tally};
 use crate::store::tap::{Broken, Cut, Outlet, Snapshot};
 
-/// Size of the pieces in which changes and keys are fetched, unless a key is larger.
+/// Size of the pieces in which changes and keys are fetched.
 const PIECE_BYTES: usize = 512 << 10;
 /// Time that changes have to be committed in.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(10);
@@ -48,12 +48,16 @@ pub enum Ask {
     Cut(Option<CopyPlan>),
     /// Returns the next piece of them.
     Changes,
-    /// Returns the next piece of a copy.
+    /// Returns the next keys of a copy, whole.
     Keys(u64),
     EndCopy(u64),
     Close,
     /// Makes sure that the next cut has all writes that any node has acknowledged so far.
     Vouch,
+    /// Returns the next piece of a copy, which may end inside a key. It is sent as [`Ask::Keys`] with a flag behind it,
+    /// which earlier versions ignore.
+    #[serde(skip)]
+    Piece(u64),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -67,6 +71,10 @@ pub struct Answer {
     /// earlier versions neither send nor expect it.
     #[serde(skip)]
     pub is_copy_refused: bool,
+    /// Whether a piece may end inside a key, so that the next one must come from the same node. It is sent behind the
+    /// rest, too.
+    #[serde(skip)]
+    pub is_split: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +95,8 @@ struct Walk {
     done: AtomicUsize,
     /// See [`Tally::unheard`].
     unheard: u64,
+    /// The rest of the keys that were last taken from the snapshot.
+    unsent: Mutex<Bytes>,
 }
 
 impl Drop for Walk {
@@ -129,7 +139,11 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
         Ask::Changes => return Ok(source()?.next_changes()),
         Ask::Keys(copy) => {
             let source = source()?;
-            return spawn_blocking(move || source.next_keys(&node, copy)).await?;
+            return spawn_blocking(move || source.next_keys(&node, &*source.walk(copy)?)).await?;
+        }
+        Ask::Piece(copy) => {
+            let source = source()?;
+            return spawn_blocking(move || source.next_piece(&node, &*source.walk(copy)?)).await?;
         }
         Ask::EndCopy(copy) => drop(source()?.walks.lock().remove(&copy)),
         Ask::Close => drop(node.feeds.sources.0.lock().remove(&feed)),
@@ -295,6 +309,7 @@ impl Source {
             snapshot,
             done,
             unheard,
+            unsent: Mutex::default(),
         });
         self.walks.lock().insert(copy.number, walk);
         Ok(cut)
@@ -314,10 +329,34 @@ impl Source {
         }
     }
 
-    /// Walks on until there is a piece of a copy. Blocks.
-    fn next_keys(&self, node: &Node, copy: u64) -> Result<Answer, SourceError> {
-        let walk = self.walks.lock().get(&copy).cloned();
-        let walk = walk.ok_or(Broken::Closed)?;
+    fn walk(&self, copy: u64) -> Result<Arc<Walk>, Broken> {
+        self.walks.lock().get(&copy).cloned().ok_or(Broken::Closed)
+    }
+
+    /// Returns a piece of a copy that fits into a message, however large the keys are. Blocks.
+    fn next_piece(&self, node: &Node, walk: &Walk) -> Result<Answer, SourceError> {
+        let mut unsent = std::mem::take(&mut *walk.unsent.lock());
+        let mut tally = Tally::default();
+        if unsent.is_empty() {
+            let keys = self.next_keys(node, walk)?;
+            (unsent, tally) = (keys.bytes.into(), keys.tally);
+        }
+        // A walk stops a little beyond the size of a piece, which is not worth another request.
+        let is_split = unsent.len() > 2 * PIECE_BYTES;
+        if is_split {
+            *walk.unsent.lock() = unsent.split_off(PIECE_BYTES);
+        }
+        Ok(Answer {
+            bytes: unsent.into(),
+            tally,
+            has_more: is_split || walk.done.load(Relaxed) < self.led.len(),
+            is_split,
+            ..Answer::default()
+        })
+    }
+
+    /// Walks on until there are keys for a piece of a copy. Blocks.
+    fn next_keys(&self, node: &Node, walk: &Walk) -> Result<Answer, SourceError> {
         let next = || self.led.get(walk.done.load(Relaxed));
         while let Some((id, _)) = next().filter(|_| walk.snapshot.unread_bytes() < PIECE_BYTES) {
             let mut partition = node.engine.store().lock(*id);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::DatabaseId;
 
+use super::lists::Gaps;
 use super::{digits, streams};
 use crate::store::{Entry, StreamId, rdb};
 
@@ -36,6 +37,8 @@ pub(super) struct Commands {
     restated: BTreeSet<Name>,
     /// Streams whose mark is sent at the end, with the last id that replicas know of.
     marked: BTreeMap<Name, StreamId>,
+    /// The placeholders that the latest `LREM` removes.
+    gaps: Option<Gaps>,
 }
 
 /// Appends a bulk string.
@@ -171,6 +174,24 @@ impl About<'_> {
         }
         next.extend(element);
         self.commands.list.push(next);
+    }
+
+    /// Adds the `LREM` that removes these placeholders.
+    pub fn close_gaps(&mut self, gaps: Gaps, rest: &[&[u8]]) {
+        self.say("LREM", rest);
+        self.commands.gaps = Some(gaps);
+    }
+
+    /// Returns what the last command removes, if it is an `LREM` of this key.
+    pub fn gaps(&self) -> Option<Gaps> {
+        let (gaps, last) = self.commands.gaps.zip(self.commands.list.last())?;
+        let head = self.command("LREM", &[]).arguments;
+        (last.database == self.database && last.arguments.starts_with(&head)).then_some(gaps)
+    }
+
+    /// Takes back the last command.
+    pub fn unsay(&mut self) {
+        self.commands.list.pop();
     }
 
     /// Adds a subcommand of `XGROUP`.

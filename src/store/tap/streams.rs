@@ -51,7 +51,11 @@ fn add(
 }
 
 fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -> Option<()> {
-    match Attribute::decode(name)? {
+    // Replicas are not told of the receipts of idempotent adds, which a copy of the key lacks as well.
+    let Some(attribute) = Attribute::decode(name) else {
+        return Some(());
+    };
+    match attribute {
         Attribute::Mark => {
             let (old, new) = (stream.mark(), StreamMark::decode(value)?);
             // Newer servers refuse a last ID below one that they have deleted, which only a lowered mark can lead to.
@@ -100,7 +104,10 @@ fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -
 }
 
 fn unset(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8]) -> Option<()> {
-    match Attribute::decode(name)? {
+    let Some(attribute) = Attribute::decode(name) else {
+        return Some(());
+    };
+    match attribute {
         Attribute::Mark => return None,
         Attribute::Group(group) => out.group("DESTROY", &[group]),
         // They went with their group.

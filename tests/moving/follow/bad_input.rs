@@ -150,6 +150,18 @@ fn a_part_of_a_copy_never_looks_whole() {
 }
 
 #[test]
+fn a_new_repl_timeout_reaches_a_copy_that_is_under_way() {
+    let target = Server::subject();
+    let mut to = target.connect();
+    run_all(&mut to, "CONFIG SET repl-timeout 9000");
+    let source = MadeUp::followed_by(&mut to);
+    let _link = source.copy(FILE.len(), &FILE[..18]);
+    wait_for(&mut to, "master_sync_keys", "1");
+    run_all(&mut to, "CONFIG SET repl-timeout 1");
+    wait_for(&mut to, "master_last_error", "was silent for 1s");
+}
+
+#[test]
 fn the_page_has_the_progress_of_the_copy_and_the_lag() {
     let (target, site) = crate::site::server(&[]);
     let following = || site.json("/api/cluster")["following"].clone();
@@ -198,7 +210,6 @@ fn an_unfit_copy_stops_with_its_place() {
 fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() {
     let target = Server::subject();
     let mut to = target.connect();
-    run_all(&mut to, "CONFIG SET repl-timeout 2");
     let source = MadeUp::followed_by(&mut to);
     let (whole, begun) = (
         b"SELECT 2\r\nINCR n\r\n",
@@ -206,10 +217,12 @@ fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() 
     );
     // The source falls silent inside the transaction.
     let _silent = source.copy(FILE.len(), &[FILE, whole, begun].concat());
+    wait_for(&mut to, "master_link_status", "up");
+    run_all(&mut to, "CONFIG SET repl-timeout 3");
+    wait_for(&mut to, "master_last_error", "silent");
     run_all(&mut to, "CONFIG SET repl-timeout 60");
     let from = format!("{ID} {}", 100 + whole.len() + 1);
     let mut link = source.answer(&from, &[b"+CONTINUE\r\n", begun, b"EXEC\r\n"]);
-    assert!(info(&mut to, "master_last_error").contains("silent"));
     run_all(&mut to, "SELECT 2");
     crate::common::wait_until("the transaction", || to.run("GET n").text() == "2");
     link.write_all(b"JSON.SET doc $ 1\r\n").unwrap();
