@@ -158,23 +158,34 @@ pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
             return Err(CommandError::line(NOT_LED));
         }
         aside(move || {
-            // Keys expire during the walk. Only a time after its end has the same keys however long it takes.
-            let mut ahead_ms = AHEAD_MS;
-            loop {
-                let time_ms = node.now_ms().saturating_add(ahead_ms);
-                let (keys, checksum) = sum_up(&node, id, time_ms);
-                if node.now_ms() < time_ms {
-                    return Ok(vec![
-                        ("time", Field::Number(time_ms)),
-                        ("keys", Field::Number(keys)),
-                        ("digest", Field::Text(checksum.text())),
-                    ]);
-                }
-                ahead_ms = ahead_ms.saturating_mul(2);
-            }
+            let (time_ms, (keys, checksum)) =
+                walk_ahead(|| node.now_ms(), |time_ms| sum_up(&node, id, time_ms));
+            Ok(vec![
+                ("time", Field::Number(time_ms)),
+                ("keys", Field::Number(keys)),
+                ("digest", Field::Text(checksum.text())),
+            ])
         })
         .await
     }))
+}
+
+/// Repeats a walk until it ends before the time that it is given. Returns that time and the result.
+///
+/// Keys expire during the walk. Only a time after its end has the same keys however long it takes.
+fn walk_ahead<T>(now_ms: impl Fn() -> u64, walk: impl Fn(u64) -> T) -> (u64, T) {
+    let mut ahead_ms = AHEAD_MS;
+    loop {
+        let began_ms = now_ms();
+        let time_ms = began_ms.saturating_add(ahead_ms);
+        let result = walk(time_ms);
+        let ended_ms = now_ms();
+        if ended_ms < time_ms {
+            return (time_ms, result);
+        }
+        // The next walk takes about as long as this one. The rest is room for a busier machine.
+        ahead_ms = (ended_ms - began_ms).saturating_mul(2);
+    }
 }
 
 /// Returns the number and the checksum of the keys that a partition has at some time, without the mark of a restore.
@@ -294,6 +305,27 @@ fn write_fields(fields: &[(&str, Field)], reply: &mut ReplyWriter<'_>) {
                 reply.array(ids.len());
                 ids.iter().for_each(|id| reply.integer(id.0.into()));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::walk_ahead;
+
+    #[test]
+    fn a_slow_walk_for_a_digest_is_repeated_only_once() {
+        for (walk_ms, walks) in [(10, 1), (1000, 2), (13_000, 2)] {
+            let clock = Cell::new(0);
+            let walk = |time_ms| {
+                clock.set(clock.get() + walk_ms);
+                time_ms
+            };
+            let (time_ms, walked_for) = walk_ahead(|| clock.get(), walk);
+            assert_eq!(clock.get(), walks * walk_ms);
+            assert!(time_ms == walked_for && time_ms > clock.get());
         }
     }
 }
