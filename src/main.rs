@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use coterie::config::{Config, Loaded, logging};
-use coterie::running::Running;
+use coterie::running::Prepared;
 use coterie::service;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
@@ -55,8 +55,9 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     // Handled from here on, as recovery may take a while: closing the terminal does not stop the
     // server.
     let mut hangup = signal(SignalKind::hangup())?;
-    let running = Running::start(config)?;
-    let node = running.node().clone();
+    let prepared = Prepared::new(config)?;
+    // Before the first client is served: a signal must not end the process with a write that the log has not synced.
+    let node = prepared.node().clone();
     node.set_log_control(log_control.clone());
     node.allow_restart(service::flaw_in_settings);
     let mut terminate = signal(SignalKind::terminate())?;
@@ -67,6 +68,7 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
         signal_hook::flag::register(number, was_signalled.clone())?;
         signal_hook::flag::register_conditional_default(number, has_stopped.clone())?;
     }
+    let running = prepared.serve()?;
     let _pid_file = service::tell_ready(&node.config.load());
     let signalled = node.clone();
     tokio::spawn(async move {

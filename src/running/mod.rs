@@ -26,6 +26,13 @@ use crate::wal;
 use cluster::{ClusterError, ClusterNode};
 use import::{FirstStart, NotStarted};
 
+/// A node that has its data, and accepts no clients yet.
+pub struct Prepared {
+    node: Arc<Node>,
+    http_listeners: Vec<std::net::TcpListener>,
+    cluster: Option<Arc<ClusterNode>>,
+}
+
 /// A node that serves clients until it is asked to stop.
 pub struct Running {
     node: Arc<Node>,
@@ -70,10 +77,9 @@ pub enum NodeError {
     Partitions,
 }
 
-impl Running {
-    /// Opens the data directory and starts to serve clients. Call within a tokio runtime, which is blocked during
-    /// recovery.
-    pub fn start(mut config: Config) -> Result<Running, NodeError> {
+impl Prepared {
+    /// Opens the data directory and joins the cluster. Call within a tokio runtime, which is blocked during recovery.
+    pub fn new(mut config: Config) -> Result<Prepared, NodeError> {
         let known = commands::known_commands();
         let mut turned_off = config.rename_command.iter();
         if let Some(name) = turned_off.find(|name| known.find(name.as_bytes()).is_none()) {
@@ -124,6 +130,25 @@ impl Running {
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let cluster = cluster::start(&node)?;
         settle_repair(&node.engine);
+        Ok(Prepared {
+            node,
+            http_listeners,
+            cluster,
+        })
+    }
+
+    /// Returns the node.
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    /// Starts to serve clients.
+    pub fn serve(self) -> Result<Running, NodeError> {
+        let Prepared {
+            node,
+            http_listeners,
+            cluster,
+        } = self;
         let server = Server::start(&node)?;
         let http = Http::start(&node, http_listeners)?;
         let mut running = Running {
@@ -147,6 +172,14 @@ impl Running {
         running.keep("follow", commands::following::follow);
         running.keep("give-notice", commands::give_notice_of_drains);
         Ok(running)
+    }
+}
+
+impl Running {
+    /// Opens the data directory and starts to serve clients. Call within a tokio runtime, which is blocked during
+    /// recovery.
+    pub fn start(config: Config) -> Result<Running, NodeError> {
+        Prepared::new(config)?.serve()
     }
 
     fn keep<F>(&mut self, name: &'static str, work: fn(Arc<Node>) -> F)
