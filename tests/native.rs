@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use coterie::commands::{CommandSpec, Flags, Handler, Keys, table};
 use coterie_client::{
-    Batch, CallError, Client, Commands, Error, Frame, Level, Options, Repeat, first_key, repeat,
+    Batch, CallError, Client, Commands, Database, Error, Frame, Level, Options, Repeat, first_key,
+    repeat,
 };
 use coterie_protocol::internal::client::{self, ClientTopology};
 use coterie_protocol::internal::handshake::Introduction;
@@ -33,6 +34,19 @@ async fn connect(cluster: &Cluster) -> Client {
     Client::connect(options(cluster, &cluster.running()))
         .await
         .expect("a client")
+}
+
+/// Returns a connected client with a short deadline, which a pause of the machine may use up while it connects.
+async fn connect_hasty(options: Options) -> Database {
+    let options = options.deadline(Duration::from_millis(300));
+    for _ in 0..100 {
+        if let Ok(client) = Client::connect(options.clone()).await
+            && client.database(0).get("k").await.is_ok()
+        {
+            return client.database(0);
+        }
+    }
+    panic!("the node never answers in time");
 }
 
 fn number(reply: &Result<Frame, Error>) -> i64 {
@@ -133,9 +147,7 @@ async fn a_client_survives_the_restart_of_its_node() {
     for _ in 0..40 {
         clients.push(connect(&cluster).await.database(0));
     }
-    let hasty = options(&cluster, &[0]).deadline(Duration::from_millis(300));
-    let hasty = Client::connect(hasty).await.unwrap().database(0);
-    assert_eq!(hasty.get("k").await.unwrap(), Some(b"v".to_vec()));
+    let hasty = connect_hasty(options(&cluster, &[0])).await;
     cluster.kill(0);
     // The node is dead. The first errors may still leave the outcome open; a later request was surely not executed.
     for _ in 0..2 {
@@ -162,11 +174,10 @@ async fn a_client_survives_the_restart_of_its_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_does_not_answer() {
     let cluster = one_node();
-    let hasty = options(&cluster, &[0])
-        .deadline(Duration::from_millis(300))
-        .broken_after(Duration::from_secs(60));
-    let database = Client::connect(hasty).await.unwrap().database(0);
-    assert_eq!(database.increment("n", 1).await.unwrap(), 1);
+    let first = connect(&cluster).await.database(0).increment("n", 1).await;
+    assert_eq!(first.unwrap(), 1);
+    let hasty = options(&cluster, &[0]).broken_after(Duration::from_secs(60));
+    let database = connect_hasty(hasty).await;
     cluster.stop(0);
     let read = database.get("n").await.unwrap_err();
     assert!(matches!(read, Error::Deadline(_)), "{read}");
@@ -266,6 +277,24 @@ async fn a_batch_keeps_its_order_while_nodes_are_being_connected() {
         let counts: Vec<i64> = replies.iter().map(number).collect();
         assert_eq!(counts, (1..=2000).collect::<Vec<_>>(), "round {round}");
     }
+}
+
+/// The replies are together larger than what may wait for a client. With one thread, all calls leave at once.
+#[tokio::test]
+async fn concurrent_large_reads_keep_the_connection() {
+    let cluster = one_node();
+    let patient = options(&cluster, &[0]).silence(Duration::from_secs(3));
+    let database = Client::connect(patient).await.unwrap().database(0);
+    let length = 1_000_000;
+    database.set("large", &vec![7_u8; length]).await.unwrap();
+    let mut tasks = tokio::task::JoinSet::new();
+    for _ in 0..200 {
+        let database = database.clone();
+        tasks.spawn(async move { database.get("large").await.unwrap().map(|it| it.len()) });
+    }
+    assert_eq!(tasks.join_all().await, [Some(length); 200]);
+    let has_closed = cluster.log(0).contains("disconnecting a dialler");
+    assert!(!has_closed, "{}", cluster.log_tail(0));
 }
 
 /// Shakes hands as a native client, calls a service, and returns the frame that comes back.

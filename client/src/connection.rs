@@ -19,7 +19,7 @@ use crate::queue::{Answer, Lost, Queue};
 /// Multiplexed connection to a node: any number of tasks may have calls in progress.
 pub(crate) struct Connection {
     queue: Queue,
-    /// Number of pings since the last frame from the node. Ticks rather than a clock, so that a client process that was
+    /// Number of pings since the last bytes from the node. Ticks rather than a clock, so that a client process that was
     /// suspended itself does not consider the node silent.
     ticks: AtomicU32,
     silent: watch::Sender<bool>,
@@ -67,13 +67,16 @@ impl Connection {
     }
 
     async fn read(&self, reader: &mut FrameReader) -> ConnectError {
+        // Pongs wait behind a large reply, so each part of it counts.
+        let heard = || {
+            self.ticks.store(0, Relaxed);
+            self.silent.send_if_modified(std::mem::take);
+        };
         loop {
-            let (frame, body) = match reader.next().await {
+            let (frame, body) = match reader.next(heard).await {
                 Ok(next) => next,
                 Err(error) => return error,
             };
-            self.ticks.store(0, Relaxed);
-            self.silent.send_if_modified(std::mem::take);
             match frame.kind {
                 Kind::Reply => self.queue.answered(frame.call, body),
                 Kind::Pong => {}
@@ -154,4 +157,31 @@ impl Drop for Closing<'_> {
 fn ticks(time: Duration, interval: Duration) -> u32 {
     let ticks = time.as_nanos() / interval.as_nanos().max(1);
     u32::try_from(ticks).unwrap_or(u32::MAX).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::internal::frame;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_part_of_a_reply_ends_the_silence() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (read, _write) = TcpStream::connect(address).await.unwrap().into_split();
+        let (mut node, _) = listener.accept().await.unwrap();
+        let mut reply = Vec::new();
+        frame::encode(Kind::Reply, 0, 1, &[0; 100], &mut reply);
+        node.write_all(&reply[..reply.len() - 1]).await.unwrap();
+        drop(node);
+
+        let connection = Connection::new(&Options::new([""; 0]));
+        connection.ticks.store(9, Relaxed);
+        connection.silent.send_replace(true);
+        connection.read(&mut FrameReader::new(read)).await;
+        assert_eq!(connection.ticks.load(Relaxed), 0);
+        assert!(connection.is_responsive());
+    }
 }

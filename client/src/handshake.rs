@@ -36,6 +36,15 @@ pub(crate) struct FrameReader {
 }
 
 impl FrameReader {
+    /// Creates a reader with the size limit of the handshake.
+    pub(crate) fn new(half: OwnedReadHalf) -> FrameReader {
+        FrameReader {
+            half,
+            buffer: BytesMut::new(),
+            body_limit: frame::HANDSHAKE_BODY_LIMIT,
+        }
+    }
+
     /// Reads more bytes. Reserves space for the missing ones, but at most as much as has already arrived (or 16 KiB if
     /// that is more), so that an announced length alone can't make the client allocate.
     async fn fill(&mut self, missing: usize) -> Result<(), ConnectError> {
@@ -66,7 +75,8 @@ impl FrameReader {
     }
 
     /// Returns the next frame and its body. A `Refuse` frame becomes [`ConnectError::Refused`].
-    pub(crate) async fn next(&mut self) -> Result<(Frame, Bytes), ConnectError> {
+    /// Calls `heard` whenever bytes have arrived.
+    pub(crate) async fn next(&mut self, heard: impl Fn()) -> Result<(Frame, Bytes), ConnectError> {
         loop {
             match frame::scan(&self.buffer, self.body_limit)? {
                 Scan::Complete(frame) => {
@@ -77,7 +87,10 @@ impl FrameReader {
                     }
                     return Ok((frame, body.slice(frame::HEADER..)));
                 }
-                Scan::Incomplete(missing) => self.fill(missing).await?,
+                Scan::Incomplete(missing) => {
+                    self.fill(missing).await?;
+                    heard();
+                }
             }
         }
     }
@@ -101,11 +114,7 @@ pub(crate) async fn dial(address: SocketAddr, options: &Options) -> Result<Opene
     let stream = connected.map_err(|_| ConnectError::Timeout)??;
     stream.set_nodelay(true)?;
     let (read, writer) = stream.into_split();
-    let reader = FrameReader {
-        half: read,
-        buffer: BytesMut::new(),
-        body_limit: frame::HANDSHAKE_BODY_LIMIT,
-    };
+    let reader = FrameReader::new(read);
     let shaken = timeout(limit, shake(reader, writer, options)).await;
     shaken.map_err(|_| ConnectError::Timeout)?
 }
@@ -164,7 +173,7 @@ async fn shake(
 }
 
 async fn hear(reader: &mut FrameReader, kind: Kind) -> Result<Bytes, ConnectError> {
-    let (frame, body) = reader.next().await?;
+    let (frame, body) = reader.next(|| {}).await?;
     if frame.kind == kind {
         Ok(body)
     } else {

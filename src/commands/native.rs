@@ -114,6 +114,10 @@ async fn run(node: Arc<Node>, mut calls: mpsc::Receiver<Received>) {
         let Ok(permit) = running.clone().acquire_owned().await else {
             return;
         };
+        // Small calls may have large replies, so pausing the reader alone does not bound them.
+        if !received.from.room_for_replies().await {
+            return;
+        }
         let (node, client) = (node.clone(), client.clone());
         let mut work = Box::pin(async move {
             answer(&node, client, received).await;
@@ -152,7 +156,9 @@ async fn answer(node: &Arc<Node>, client: Arc<Client>, received: Received) {
             }
             let replication = node.replication();
             let epoch = replication.map_or(Epoch::default(), |r| r.routes().epoch);
-            from.reply(*call, &executed(epoch, &replies));
+            let reply = executed(epoch, &replies);
+            drop(replies);
+            from.reply_when_writable(*call, &reply).await;
         }
         Err(_) => {
             tracing::warn!(client = %from.address(), "disconnected a client that sent a malformed call");

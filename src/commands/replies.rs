@@ -28,8 +28,12 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    fn send(&self) {
-        self.to.0.reply(self.to.1, &self.out);
+    /// Sends it now, or from a task of its own if too many bytes wait for its node.
+    fn send(self) {
+        let (out, (from, call)) = (self.out, self.to);
+        if !from.try_reply(call, &out) {
+            tokio::spawn(async move { from.reply_when_writable(call, &out).await });
+        }
     }
 
     /// Has a task of its own complete the reply and send it.

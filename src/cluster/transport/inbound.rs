@@ -29,6 +29,8 @@ use crate::seams::TcpStream;
 const TICK: Duration = Duration::from_millis(250);
 /// Number of silent ticks from which on a dialler does not count as alive.
 const ALIVE: u32 = 4;
+/// Time for handling the frames of one connection, after which the other tasks of the thread have their turn.
+const TURN: Duration = Duration::from_millis(1);
 /// The pause after a failed accept (out of file descriptors, say).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -104,6 +106,34 @@ impl Inbound {
         self.queue(Kind::Reply, 0, call, body);
     }
 
+    /// Waits until the dialler has read enough for further replies. Returns false if the connection has closed
+    /// meanwhile: requests that have waited must not be executed then, since they may have been repeated elsewhere.
+    pub(crate) async fn room_for_replies(&self) -> bool {
+        if self.output.is_writable() {
+            return true;
+        }
+        self.output.writable().await;
+        // As for late requests: another node goes on waiting for replies as long as it is told this.
+        self.is_open() && (self.is_client() || self.push(Service::Execute, &[]))
+    }
+
+    /// Sends the reply to a call. Returns false instead if it has to wait until the dialler has read more.
+    pub(crate) fn try_reply(&self, call: CallId, body: &[u8]) -> bool {
+        let queued = self.output.reply_if_writable(call, body);
+        if queued == Err(SendError::Busy) {
+            return false;
+        }
+        self.close_if_rejected(queued, body.len());
+        true
+    }
+
+    /// Sends the reply to a call once there is room. The wait ends with the connection if the dialler reads nothing.
+    pub(crate) async fn reply_when_writable(&self, call: CallId, body: &[u8]) {
+        while !self.try_reply(call, body) {
+            self.output.writable().await;
+        }
+    }
+
     /// Sends a message that the dialler has not asked for. Returns false if the connection is closed, or had to be
     /// closed because the message is too large or too many bytes wait.
     pub fn push(&self, service: Service, body: &[u8]) -> bool {
@@ -111,11 +141,17 @@ impl Inbound {
     }
 
     fn queue(&self, kind: Kind, service: u8, call: CallId, body: &[u8]) -> bool {
-        match self.output.push(kind, service, call, body) {
+        let queued = self.output.push_beside_largest(kind, service, call, body);
+        self.close_if_rejected(queued, body.len())
+    }
+
+    /// Returns whether a frame was queued. The dialler would not notice a missing one, so it is disconnected.
+    fn close_if_rejected(&self, queued: Result<(), SendError>, bytes: usize) -> bool {
+        match queued {
             Ok(()) => true,
             Err(SendError::Down) => false,
             Err(reason @ (SendError::Busy | SendError::TooLarge)) => {
-                tracing::warn!(peer = %self.node(), %reason, bytes = body.len(), "disconnecting a dialler");
+                tracing::warn!(peer = %self.node(), %reason, bytes, "disconnecting a dialler");
                 self.output.close();
                 false
             }
@@ -165,24 +201,40 @@ impl Inbound {
 
     async fn read(self: &Arc<Self>, shared: &Shared, reader: &mut FrameReader) -> Ended {
         let mut told = Instant::now();
-        // Pings wait behind a large frame. While one is being received, unsolicited pongs tell the dialler that this
-        // node is alive.
-        let mut coming = |missing| {
-            if missing > 0 && !self.is_client() && told.elapsed() >= shared.options.ping_interval {
+        // Pings wait behind a large frame, or behind many that take long. Meanwhile, unsolicited pongs tell the dialler
+        // that this node is alive.
+        let mut tell_alive = || {
+            if !self.is_client() && told.elapsed() >= shared.options.ping_interval {
                 told = Instant::now();
                 self.pong(shared, UNASKED);
             }
         };
+        let mut turn = Turn::begin();
         loop {
             // Backpressure: nothing more is read from a dialler that does not read its replies.
-            self.output.writable().await;
-            let next = reader.next_telling(&self.traffic, &self.silence, &mut coming);
-            let handled = match next.await {
-                Ok((frame, body)) => self.handle(shared, frame, body),
-                Err(ended) => Err(ended),
-            };
-            if let Err(ended) = handled {
+            if !self.output.is_writable() {
+                self.output.writable().await;
+                turn.resume();
+            }
+            let received = self.traffic.received();
+            let next = reader.next_telling(&self.traffic, &self.silence, |missing| {
+                if missing > 0 {
+                    tell_alive();
+                }
+            });
+            let next = next.await;
+            if self.traffic.received() != received {
+                turn.resume();
+            }
+            if let Err(ended) = next.and_then(|(frame, body)| self.handle(shared, frame, body)) {
                 return ended;
+            }
+            if turn.is_over() {
+                // The dialler is not silent while its frames wait in the buffer.
+                self.silence.heard();
+                tell_alive();
+                tokio::task::yield_now().await;
+                turn = Turn::begin();
             }
         }
     }
@@ -224,12 +276,46 @@ impl Inbound {
     async fn watch(&self, shared: &Shared) -> Ended {
         let most = ticks(shared.options.broken_after, TICK);
         let mut timer = clock::ticks(TICK);
+        let mut sent = self.traffic.sent();
         loop {
             timer.tick().await;
+            // Pings are not read while many replies wait. A dialler that takes those in is alive all the same.
+            let before = std::mem::replace(&mut sent, self.traffic.sent());
+            if sent != before && !self.output.is_writable() {
+                self.silence.heard();
+            }
             if self.silence.tick() > most {
                 return Ended::Silent;
             }
         }
+    }
+}
+
+/// Adds up the time for handling frames, with one look at the clock for each. The clock of a simulation stands still
+/// while a task runs, so no turn is ever over there.
+struct Turn {
+    since: Instant,
+    spent: Duration,
+}
+
+impl Turn {
+    fn begin() -> Turn {
+        Turn {
+            since: Instant::now(),
+            spent: Duration::ZERO,
+        }
+    }
+
+    /// Leaves out the time since the last frame, which may have been a wait.
+    fn resume(&mut self) {
+        self.since = Instant::now();
+    }
+
+    /// Counts the time of a frame. Returns whether [`TURN`] is used up.
+    fn is_over(&mut self) -> bool {
+        let before = std::mem::replace(&mut self.since, Instant::now());
+        self.spent += self.since - before;
+        self.spent >= TURN
     }
 }
 

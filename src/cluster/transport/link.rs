@@ -103,6 +103,11 @@ impl Link {
             .is_some_and(|session| !session.output.is_closed())
     }
 
+    /// Returns the number of connections so far.
+    pub(crate) fn connects(&self) -> u64 {
+        self.connects.load(Relaxed)
+    }
+
     /// Whether there is a connection and anything was received on it lately (`Options::silence`).
     pub fn is_responsive(&self) -> bool {
         self.session.load().as_ref().is_some_and(|session| {

@@ -28,6 +28,8 @@ struct Queue {
     bytes: Vec<u8>,
     /// Bytes that the writer has taken and not sent yet.
     in_flight: usize,
+    /// Size of the largest body that was queued since waiting bytes last fell below half the limit.
+    largest: usize,
     /// Whether anything was queued lately, see [`Output::take_activity`].
     active: bool,
     closed: bool,
@@ -39,6 +41,14 @@ impl Queue {
     fn waiting(&self) -> usize {
         self.bytes.len() + self.in_flight
     }
+}
+
+/// Number of waiting bytes from which on a frame is rejected.
+#[derive(Clone, Copy)]
+enum Bound {
+    Limit,
+    LimitBesideLargest,
+    HalfLimit,
 }
 
 impl Output {
@@ -64,10 +74,25 @@ impl Output {
         call: u64,
         body: &[u8],
     ) -> Result<(), SendError> {
-        if body.len() > self.body_limit {
-            return Err(SendError::TooLarge);
-        }
-        self.append(Some(self.limit), kind, service, call, body)
+        self.append(Some(Bound::Limit), kind, service, call, body)
+    }
+
+    /// Like [`push`](Self::push), but the largest frame does not count: one frame may exceed the limit however fast the
+    /// peer reads.
+    pub(super) fn push_beside_largest(
+        &self,
+        kind: Kind,
+        service: u8,
+        call: u64,
+        body: &[u8],
+    ) -> Result<(), SendError> {
+        self.append(Some(Bound::LimitBesideLargest), kind, service, call, body)
+    }
+
+    /// Queues a reply if the queue [is writable](Self::is_writable). The other half of the limit stays free for frames
+    /// that can't wait.
+    pub(super) fn reply_if_writable(&self, call: u64, body: &[u8]) -> Result<(), SendError> {
+        self.append(Some(Bound::HalfLimit), Kind::Reply, 0, call, body)
     }
 
     /// Queues a small control frame, even if the queue is full. The caller bounds their number.
@@ -83,21 +108,30 @@ impl Output {
 
     fn append(
         &self,
-        limit: Option<usize>,
+        bound: Option<Bound>,
         kind: Kind,
         service: u8,
         call: u64,
         body: &[u8],
     ) -> Result<(), SendError> {
+        if bound.is_some() && body.len() > self.body_limit {
+            return Err(SendError::TooLarge);
+        }
         let mut queue = self.queue.lock();
         if queue.closed {
             return Err(SendError::Down);
         }
-        if let Some(limit) = limit {
+        if let Some(bound) = bound {
+            let limit = match bound {
+                Bound::Limit => self.limit,
+                Bound::LimitBesideLargest => self.limit.saturating_add(queue.largest),
+                Bound::HalfLimit => self.limit.div_ceil(2),
+            };
             if queue.waiting() >= limit {
                 return Err(SendError::Busy);
             }
             queue.active = true;
+            queue.largest = queue.largest.max(body.len());
         }
         let is_due = queue.bytes.is_empty() || queue.is_wakeup_owed;
         let is_held = is_due && kind == Kind::Call && crate::wakeups::is_held_back();
@@ -173,22 +207,26 @@ impl Output {
         let before = queue.waiting();
         queue.in_flight -= count;
         let room = before >= self.limit / 2 && queue.waiting() < self.limit / 2;
-        drop(queue);
         if room {
+            queue.largest = 0;
+            drop(queue);
             self.room.notify_waiters();
         }
     }
 
-    /// Waits until less than half the limit is used, or the queue is closed.
+    /// Whether less than half the limit is used, or the queue is closed.
+    pub(super) fn is_writable(&self) -> bool {
+        let queue = self.queue.lock();
+        queue.closed || queue.waiting() < self.limit.div_ceil(2)
+    }
+
+    /// Waits until the queue [is writable](Self::is_writable).
     pub(super) async fn writable(&self) {
-        loop {
+        while !self.is_writable() {
             let mut room = pin!(self.room.notified());
             room.as_mut().enable();
-            {
-                let queue = self.queue.lock();
-                if queue.closed || queue.waiting() < self.limit.div_ceil(2) {
-                    return;
-                }
+            if self.is_writable() {
+                return;
             }
             room.await;
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use coterie_protocol::internal::Service;
 
 use super::super::{CallError, SendError};
-use super::{Node, Relay, eventually, node, options, pair};
+use super::{Node, Relay, SLOW, eventually, node, options, pair};
 
 fn numbers(node: &Node, service: Service) -> Vec<u32> {
     let received = node.recorder.received.lock();
@@ -49,7 +49,7 @@ async fn calls_and_messages_arrive_in_order_and_replies_return() {
     assert_eq!(a.recorder.pushed.lock()[0], "so far");
     eventually("round trip", || !link.status().round_trip.is_zero()).await;
     let status = link.status();
-    assert_eq!((status.version, status.reconnects), (4, 0));
+    assert_eq!((status.version, status.reconnects), (5, 0));
     assert!(status.bytes_sent > 3 << 20 && status.bytes_received > 3 << 20);
     assert!(a.transport.counters().bytes_sent >= status.bytes_sent);
     assert!(b.transport.counters().bytes_received > 3 << 20);
@@ -122,7 +122,10 @@ async fn order_holds_over_broken_connections() {
         })
         .await;
         relay.cut();
-        eventually("up again", || link.status().reconnects == cut).await;
+        eventually("up again", || {
+            link.status().reconnects == cut && link.is_up()
+        })
+        .await;
     }
     done.store(true, Ordering::Relaxed);
     // Messages accepted before the last cut was noticed are lost with it: this one is not.
@@ -160,7 +163,17 @@ async fn a_full_buffer_is_busy_until_the_peer_reads_again() {
         assert!(queued < 10_000, "it never was full");
     }
     assert!(link.status().bytes_waiting < (64 << 10) + (33 << 10));
-    let call = link.call(Service::Execute, b"x").await;
+    // A sender that was only held up makes room again. A call that takes it arrives with the other messages.
+    let call = loop {
+        while link.send(Service::Records, &body).is_ok() {
+            queued += 1;
+            assert!(queued < 10_000, "it never was full");
+        }
+        match tokio::time::timeout(Duration::ZERO, link.call(Service::Execute, b"x")).await {
+            Ok(call) => break call,
+            Err(_) => queued += 1,
+        }
+    };
     assert_eq!(call, Err(CallError::Send(SendError::Busy)));
     relay.hold_forward.send_replace(false);
     link.writable().await;
@@ -287,4 +300,65 @@ async fn peers_come_go_and_move() {
     eventually("closed", || b.transport.inbound().is_empty()).await;
     assert_eq!(link.send(Service::Records, b"x"), Err(SendError::Down));
     assert!(a.transport.link(node(9)).is_none());
+}
+
+#[tokio::test]
+async fn small_frames_may_follow_one_above_the_limit() {
+    let mut bounded = options(2);
+    bounded.reply_limit = 64 << 10;
+    let (a, b) = (Node::start(options(1)).await, Node::start(bounded).await);
+    let link = a.link_to(&b).await;
+    link.call(Service::Execute, b"hello").await.unwrap();
+    let inbound = b.recorder.inbound.lock().clone().unwrap();
+    // On the thread of the writer, nothing is sent between the two.
+    let pushed = b.transport.runtime().spawn(async move {
+        [1 << 20, 1].map(|length| inbound.push(Service::Acknowledge, &vec![0; length]))
+    });
+    assert_eq!(pushed.await.unwrap(), [true, true]);
+    eventually("both arrive", || a.recorder.pushed.lock().len() == 2).await;
+    assert_eq!(link.status().reconnects, 0);
+}
+
+/// More than half the limit waits for longer than `broken_after`, so no ping is read.
+#[tokio::test]
+async fn a_dialler_that_takes_in_many_replies_is_heard() {
+    let mut hasty = options(2);
+    hasty.reply_limit = 32 << 20;
+    hasty.broken_after = Duration::from_secs(2);
+    let (a, b) = (Node::start(options(1)).await, Node::start(hasty).await);
+    let relay = Relay::to(b.address()).await;
+    let link = a.link_at(&b, relay.address).await;
+    link.call(Service::Execute, b"hello").await.unwrap();
+    let inbound = b.recorder.inbound.lock().clone().unwrap();
+    let (body, began) = (vec![0; 256 << 10], Instant::now());
+    while began.elapsed() < Duration::from_secs(4) {
+        while inbound.is_open() && inbound.bytes_waiting() < 30 << 20 {
+            // The dialler discards a reply that nobody waits for.
+            inbound.reply(u64::MAX, &body);
+        }
+        tokio::task::yield_now().await;
+        assert!(inbound.is_open());
+    }
+}
+
+#[tokio::test]
+async fn other_tasks_run_during_a_burst_of_slow_messages() {
+    let (a, b, link) = pair().await;
+    let (count, recorder) = (100, b.recorder.clone());
+    let first_seen = b.transport.runtime().spawn(async move {
+        let handled = || recorder.received.lock().len();
+        eventually("the first is handled", || handled() > 0).await;
+        handled()
+    });
+    // Queued on the thread of the writer, they leave in one write.
+    let sent = a
+        .transport
+        .runtime()
+        .spawn(async move { (0..count).try_for_each(|_| link.send(Service::PubSub, SLOW)) });
+    sent.await.unwrap().unwrap();
+    assert!(first_seen.await.unwrap() < count);
+    eventually("all are handled", || {
+        b.recorder.received.lock().len() == count
+    })
+    .await;
 }

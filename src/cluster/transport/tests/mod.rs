@@ -18,6 +18,9 @@ use tokio::sync::watch;
 
 use super::{CallId, Handler, Inbound, Link, Options, Transport};
 
+/// A published message that a [`Recorder`] takes long to handle.
+const SLOW: &[u8] = b"slow";
+
 /// The node with this number.
 fn node(number: u8) -> NodeId {
     NodeId([number; 20])
@@ -59,6 +62,7 @@ impl Handler for Recorder {
         match (service, call) {
             (Service::Execute, Some(call)) => from.reply(call, &body),
             (Service::Join, Some(call)) => from.reply(call, b"welcome"),
+            (Service::PubSub, None) if body == SLOW => std::thread::sleep(Duration::from_millis(2)),
             _ => {}
         }
         self.received.lock().push((from.node(), service, body));
