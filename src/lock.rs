@@ -74,6 +74,13 @@ impl<T, const PLACE: u8> Mutex<T, PLACE> {
         Some(Guard { guard, held })
     }
 
+    /// Like [`Mutex::lock_nth`], but gives up after a time.
+    pub fn lock_nth_within(&self, number: u16, time: Duration) -> Option<MutexGuard<'_, T>> {
+        let held = Held::next(PLACE, number);
+        let guard = self.0.try_lock_for(time)?;
+        Some(Guard { guard, held })
+    }
+
     pub fn into_inner(self) -> T {
         self.0.into_inner()
     }

@@ -138,11 +138,13 @@ pub(super) fn delay(
         return Some(Delay::Append);
     }
     let met = Held::of(node, &needs)?;
-    let names_its_keys = matches!(
-        spec.handler,
-        Handler::Data(_) | Handler::Script(_) | Handler::Unit(_)
-    );
-    if !names_its_keys || matches!(needs, Needs::All) || batch.routes.is_some() {
+    let names_its_keys = match spec.handler {
+        Handler::Data(_) => true,
+        // In a cluster, a script may use all keys of its partition, and is never executed again for one.
+        Handler::Script(_) | Handler::Unit(_) => batch.routes.is_none(),
+        _ => false,
+    };
+    if !names_its_keys || matches!(needs, Needs::All) {
         return Some(met.wait(session));
     }
     batch.held = Some(Box::new(met));
@@ -159,7 +161,7 @@ pub async fn run_aside<R: Send + 'static>(
     (needs, request): (Option<Needs>, Bytes),
     work: impl FnOnce(&Arc<Node>, &mut Session, &mut Vec<u8>) -> R + Send + 'static,
 ) -> Result<R, JoinError> {
-    // Each peer has one request here at most, and all its others wait behind that.
+    // The executor of forwarded requests sees to their number.
     let thread = match session.origin.forwarded {
         true => None,
         false => Some(node.long_commands.thread().await),

@@ -5,10 +5,21 @@ use coterie_protocol::PartitionId;
 use super::aside::Haste;
 use super::delay::Delay;
 use super::error::CommandError;
+use super::execute::Batch;
 use super::session::Session;
-use crate::engine::{Beside, Transaction};
+use crate::engine::{Beside, Moment, Scope, Transaction};
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
+
+/// The keys of a request, and how it uses them.
+pub(super) struct Named<'k> {
+    /// Its keys; `None` if it may use any.
+    pub keys: Option<Vec<&'k [u8]>>,
+    /// Whether it may change them.
+    pub writes: bool,
+    /// Whether it leaves all other keys to others if it is aside.
+    pub narrows: bool,
+}
 
 /// The long commands that a request meets.
 pub(super) struct Held {
@@ -34,24 +45,25 @@ impl Held {
         })
     }
 
-    /// Returns whether [`Held::lock`] has failed.
+    /// Returns whether [`begin`] has failed.
     pub fn is_in_the_way(&self) -> bool {
         self.is_in_the_way
     }
 
-    /// Locks keys without waiting for the long commands; `None` stands for all keys. If that is impossible, returns `None`
-    /// to a caller that serves a blocked client: it locks as usual, so that no other request comes in between.
+    /// Locks keys without waiting for the long commands. If that is impossible, returns `None` to a caller that serves a
+    /// blocked client: it locks as usual, so that no other request comes in between.
     ///
     /// # Errors
     /// `TakesLong` if a client's request has to wait.
     #[cold]
-    pub fn lock<'n>(
+    fn lock<'n>(
         &mut self,
         node: &'n Node,
         haste: &Haste,
-        keys: Option<&[&[u8]]>,
+        named: &Named<'_>,
     ) -> Result<Option<Beside<'n>>, CommandError> {
-        let beside = keys.and_then(|keys| node.engine.lock_beside(keys, &self.partitions));
+        let (keys, writes) = (named.keys.as_deref(), named.writes);
+        let beside = keys.and_then(|keys| node.engine.lock_beside(keys, &self.partitions, writes));
         if !matches!(haste, Haste::Shared) {
             return Ok(beside);
         }
@@ -79,11 +91,39 @@ impl Held {
     }
 }
 
-/// Leaves all but these keys of a long command's partitions to others; none if its keys are not known.
-#[cold]
-pub(super) fn make_way(node: &Node, transaction: &mut Transaction<'_>, keys: Option<&[&[u8]]>) {
-    if let Some(keys) = keys {
-        transaction.narrow(keys);
+/// Begins a request's transaction: beside the long commands that it meets, or with a lock that is narrowed if it is one itself.
+/// `named` is asked only then.
+///
+/// # Errors
+/// `TakesLong` if a client's request has to wait.
+#[inline]
+pub(super) fn begin<'n, 'k>(
+    node: &'n Node,
+    (batch, haste): (&mut Batch, &Haste),
+    (scope, named): (Scope<'_, '_>, impl FnOnce() -> Named<'k>),
+    moment: Moment,
+    payload: &'n mut Vec<u8>,
+) -> Result<Transaction<'n>, CommandError> {
+    let is_aside = matches!(haste, Haste::Aside(_));
+    if batch.held.is_none() && !is_aside {
+        return Ok(node.engine.begin(scope, moment, payload));
     }
-    node.long_commands.locked();
+    let named = named();
+    let beside = batch
+        .held
+        .as_mut()
+        .map(|held| held.lock(node, haste, &named));
+    let beside = beside.transpose()?.flatten();
+    let mut transaction = node.engine.begin_beside(scope, beside, moment, payload);
+    if is_aside {
+        if let Some(keys) = named.keys.filter(|_| named.narrows) {
+            transaction.narrow(&keys, named.writes);
+        }
+        if !node.long_commands.locked() && named.narrows {
+            // It is here only for its place at the lock, but may be long, too.
+            let held = transaction.partitions().map(|partition| partition.id());
+            batch.running = Some(node.long_commands.begin_locked(Needs::Some(held.collect())));
+        }
+    }
+    Ok(transaction)
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::leading;
 use super::perform::perform;
-use super::time_limit::{request_bytes, time_limit};
+use super::time_limit::{is_overdue, request_bytes, time_limit};
 use super::weighing::note_relayed;
 use crate::cluster::replication::routes::is_available;
 use crate::cluster::replication::{Barrier, ReadKey, Replication};
@@ -125,12 +125,21 @@ pub async fn conclude_commits(
 async fn await_replicas(
     outstanding: &mut Outstanding,
     (replication, origin): (&Replication, &Origin),
-    deadline: Instant,
+    mut deadline: Instant,
     edits: &mut Vec<Edit>,
 ) {
-    let acknowledged = replication.waiters.wait(&outstanding.barrier, deadline);
-    let is_acknowledged = acknowledged.await.is_ok()
-        && leading::are_settled(replication, &outstanding.led, deadline).await;
+    let wait = |deadline| replication.waiters.wait(&outstanding.barrier, deadline);
+    let mut acknowledged = wait(deadline).await;
+    if acknowledged.is_err()
+        && let overtime = replication.peers.own().overtime()
+        && !overtime.is_zero()
+    {
+        // A large record may be ahead of them that was not under way yet when the deadline was set.
+        deadline += overtime;
+        acknowledged = wait(deadline).await;
+    }
+    let is_acknowledged =
+        acknowledged.is_ok() && leading::are_settled(replication, &outstanding.led, deadline).await;
     if !is_acknowledged {
         edits.retain(|(at, _)| at.is_empty() || !outstanding.writes.contains(at));
         for reply in &outstanding.writes {
@@ -153,15 +162,17 @@ fn apply(mut edits: Vec<Edit>, out: &mut Vec<u8>) {
     // An insertion at the start of another range comes before it. Insertions at the same position keep their order.
     edits.sort_by_key(|(range, _)| (range.start, range.end));
     let added: usize = edits.iter().map(|(_, bytes)| bytes.len()).sum();
-    let mut edited = Vec::with_capacity(out.len() + added);
+    // Earlier replies stay where they are: a client that reads late may have very many.
+    let start = edits[0].0.start;
+    let tail = out.split_off(start);
+    out.reserve(tail.len() + added);
     let mut copied = 0;
     for (range, bytes) in edits {
-        edited.extend_from_slice(&out[copied..range.start]);
-        edited.extend_from_slice(&bytes);
-        copied = range.end;
+        out.extend_from_slice(&tail[copied..range.start - start]);
+        out.extend_from_slice(&bytes);
+        copied = range.end - start;
     }
-    edited.extend_from_slice(&out[copied..]);
-    *out = edited;
+    out.extend_from_slice(&tail[copied..]);
 }
 
 /// Compares reads with other replicas. Reads of stale data are executed again on the merged state. That state has to
@@ -253,7 +264,7 @@ async fn complete(
     node: &Arc<Node>,
     origin: &Origin,
     forward: &mut Forward,
-    deadline: Instant,
+    mut deadline: Instant,
 ) -> Vec<u8> {
     let answer = loop {
         tokio::select! {
@@ -263,8 +274,7 @@ async fn complete(
                 // A write that is merely late must not be executed twice.
                 let is_gone =
                     forward.repeatable && !forward.writes && !forward.peer.is_live();
-                // The reply may be large, or queued behind a large one.
-                if is_gone || Instant::now() >= deadline + forward.peer.arriving() {
+                if is_gone || is_overdue(&forward.peer, &mut deadline) {
                     break Err(CallError::Broken);
                 }
             }

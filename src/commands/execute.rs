@@ -30,6 +30,7 @@ use crate::commands::session::Session;
 use crate::config::Config;
 use crate::engine::Moment;
 use crate::node::Node;
+use crate::node::long_commands::Running;
 use crate::node::outstanding::{Forward, Read, Subject};
 use crate::node::statistics::Tally;
 use crate::order::Term;
@@ -61,6 +62,8 @@ pub struct Batch {
     pub(super) partition: Option<PartitionId>,
     /// The long commands in the current request's partitions, beside which it is executed.
     pub(super) held: Option<Box<Held>>,
+    /// Makes its only request known as a long command, if that went aside for another reason.
+    pub(super) running: Option<Running>,
 }
 
 impl Batch {
@@ -79,6 +82,7 @@ impl Batch {
             unsure: None,
             partition: None,
             held: None,
+            running: None,
         }
     }
 

@@ -15,6 +15,7 @@ use super::routing::{Levels, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way};
 use super::session::{Origin, Session};
 use super::spec::Flags;
 use super::table;
+use super::time_limit::is_overdue;
 use crate::cluster::replication::Routes;
 use crate::cluster::replication::ordered::Leader;
 use crate::cluster::replication::routes::{self, Route, WriteQuorums};
@@ -201,6 +202,8 @@ pub(super) async fn confirm_reads(
     reads: Vec<Read>,
     deadline: Instant,
 ) -> Vec<(std::ops::Range<usize>, Vec<u8>)> {
+    // Replicas give no leases while a large value keeps them silent.
+    let deadline = deadline + replication.peers.own().overtime();
     let mut edits = Vec::new();
     for read in reads {
         let partition = read.subject.partition;
@@ -239,7 +242,7 @@ pub(super) async fn complete(
             answer = &mut forward.answer => break answer.ok(),
             () = tokio::time::sleep_until(next_look) => {
                 next_look = Instant::now() + LOOK_EVERY;
-                let is_late = Instant::now() >= *deadline + forward.peer.arriving();
+                let is_late = is_overdue(&forward.peer, deadline);
                 // A node that is silent for a moment answers as soon as it can. Asked again, it might have lost a large reply.
                 if is_late || forward.peer.is_out_of_reach() || term() != forward.sent_in {
                     break None;

@@ -26,6 +26,7 @@ mod expiry;
 mod feed;
 mod flush;
 pub(crate) mod following;
+mod forwarded;
 mod functions;
 mod geo;
 mod hashes;
@@ -34,6 +35,8 @@ mod hot_keys;
 mod hyperloglog;
 mod info;
 mod keys;
+mod lanes;
+mod late;
 mod latency;
 mod leading;
 mod lists;
@@ -93,6 +96,7 @@ pub use functions::{
     hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
 };
 pub use native::{NativeClients, perform_all};
+pub(crate) use perform::execute_alone;
 pub use perform::{append_reply, perform};
 pub use prefetching::{Prepared, prefetch, prepare};
 pub use record::Pending;

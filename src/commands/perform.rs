@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::OwnedRequest;
+use coterie_protocol::{OwnedRequest, Request};
 
 use super::conclude::conclude;
 use super::delay::Delay;
@@ -10,6 +10,19 @@ use super::execute::{Batch, Outcome, execute};
 use super::record::Pending;
 use super::session::Session;
 use crate::node::Node;
+
+/// Tries to execute a request as a batch of its own.
+pub(crate) fn execute_alone(
+    node: &Arc<Node>,
+    session: &mut Session,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> Outcome {
+    let mut batch = Batch::begin(node);
+    let outcome = execute(node, session, request, out, &mut batch);
+    batch.tally.flush(&node.statistics);
+    outcome
+}
 
 /// Repeats an attempt until the request is executed, and waits for the delays in between.
 pub async fn retry<T>(
@@ -37,18 +50,13 @@ pub async fn execute_once_ready(
     request: &OwnedRequest,
     out: &mut Vec<u8>,
 ) -> Option<Pending> {
-    let attempt = |session: &mut Session, batch: &mut Batch| match execute(
-        node,
-        session,
-        request.request(),
-        out,
-        batch,
-    ) {
-        Outcome::Replied => Ok(None),
-        Outcome::Deferred(pending) => Ok(Some(pending)),
-        Outcome::Later(delay) => Err(delay),
-    };
-    retry(node, session, attempt).await
+    loop {
+        match execute_alone(node, session, request.request(), out) {
+            Outcome::Replied => return None,
+            Outcome::Deferred(pending) => return Some(pending),
+            Outcome::Later(delay) => delay.over(node).await,
+        }
+    }
 }
 
 /// Waits for a deferred reply, and appends it.

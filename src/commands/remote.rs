@@ -1,4 +1,5 @@
-//! Executes requests that other nodes forward, for each node in the order in which it sends them.
+//! Executes requests that other nodes forward, for each node in the order in which it sends them. Only
+//! [late ones](super::lanes) are passed.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -6,54 +7,45 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::aside::{Haste, run_aside};
-use super::delay::Delay;
-use super::execute::{Batch, Outcome, execute};
 use crate::lock::{Mutex, place};
-use crate::seams::has_threads;
 use bytes::Bytes;
 use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::acl;
 use super::blocking::{Answer, Places, Verb};
 use super::conclude::{WRITE_UNKNOWN, error};
-use super::error::{CommandError, CommandResult};
-use super::perform::{execute_once_ready, retry};
-use super::record::Pending;
+use super::delay::Delay;
+use super::error::CommandResult;
+use super::forwarded::{Executed, Forwarded, LATE_AFTER};
+use super::lanes::Lanes;
+use super::late::LateTasks;
 use super::replies::{Replies, Reply};
 use super::spanning;
-use super::spec::{Flags, Handler};
+use super::spec::Flags;
 use super::table;
-use super::time_limit::request_bytes;
 use crate::cluster::replication::wire;
 use crate::cluster::replication::wire::ExecuteHead;
-use crate::cluster::transport::{CallId, Inbound, Service, sending_time};
+use crate::cluster::transport::{CallId, Inbound, Service};
 use crate::commands::session::{Consistency, Origin, Session};
 use crate::node::Node;
 use crate::node::clients::Client;
 
-/// Age in milliseconds from which a forwarded write is refused, because its sender may have given up on this node and
-/// had it executed elsewhere.
-const WRITE_AGE_MS_MAX: u64 = 1000;
 /// Time limit for learning the epoch whose routes a request was sent by.
 const LEARNT_WITHIN: Duration = Duration::from_millis(500);
-/// Reply to a write that is too old. Nothing was done.
-const TOO_LATE: CommandError = CommandError::line("TRYAGAIN The request came too late");
 /// Maximum number of requests of one node that wait to be executed. Beyond it, the node is disconnected.
 const QUEUED_REQUESTS_MAX: usize = 65_536;
 
 /// Tasks that execute forwarded requests, one for each node that forwards.
 #[derive(Default)]
 pub struct Executors {
-    senders: Mutex<HashMap<NodeId, mpsc::Sender<Forwarded>>>,
+    senders: Mutex<HashMap<NodeId, mpsc::Sender<Received>>>,
     places: Arc<Places>,
 }
 
-struct Forwarded {
+struct Received {
     from: Arc<Inbound>,
     call: CallId,
     body: Bytes,
@@ -74,36 +66,27 @@ impl Executors {
             tokio::spawn(run(node.clone(), receiver, self.places.clone()));
             sender
         });
-        let forwarded = Forwarded {
+        let received = Received {
             from: from.clone(),
             call,
             body,
         };
-        if sender.try_send(forwarded).is_err() {
+        if sender.try_send(received).is_err() {
             tracing::warn!(peer = %from.node(), "disconnected a node whose requests arrive faster than they are executed");
             from.close();
         }
     }
 }
 
-fn writes(request: &OwnedRequest) -> bool {
-    let flags = Flags::WRITE | Flags::MAY_REPLICATE;
-    table::lookup(request.request()).is_ok_and(|command| command.spec.flags.intersects(flags))
-}
-
-/// Returns whether a request may hold up the thread of the links for so long that others take this node for lost.
-fn may_take_long(request: &OwnedRequest) -> bool {
-    let command = table::lookup(request.request());
-    command.is_ok_and(|it| matches!(it.spec.handler, Handler::Script(_) | Handler::Unit(_)))
-}
-
-async fn run(node: Arc<Node>, requests: mpsc::Receiver<Forwarded>, places: Arc<Places>) {
+async fn run(node: Arc<Node>, requests: mpsc::Receiver<Received>, places: Arc<Places>) {
     let replies = Mutex::default();
     let executor = Executor {
         node: &node,
         places,
         replies: &replies,
         comparing: Comparing::default(),
+        lanes: Lanes::default(),
+        late: LateTasks::new(node.clone()),
         payload: Vec::new(),
     };
     let mut executing = pin!(executor.run(requests));
@@ -122,14 +105,20 @@ struct Executor<'e> {
     places: Arc<Places>,
     replies: &'e Mutex<Replies, { place::TURN }>,
     comparing: Comparing,
+    lanes: Lanes,
+    late: LateTasks,
     /// Scratch space that its sessions take over from each other.
     payload: Vec<u8>,
 }
 
 impl Executor<'_> {
-    async fn run(mut self, mut requests: mpsc::Receiver<Forwarded>) {
+    async fn run(mut self, mut requests: mpsc::Receiver<Received>) {
         let (node, mut client) = (self.node, None);
-        while let Some(Forwarded { from, call, body }) = requests.recv().await {
+        while let Some(Received { from, call, body }) = requests.recv().await {
+            // Small requests may have large replies, so pausing the reader alone does not bound them.
+            if !from.room_for_replies().await || !from.is_open() {
+                continue;
+            }
             let client = client.get_or_insert_with(|| client_of(node, &from));
             let Ok((head, arguments)) = wire::read_execution(&body) else {
                 tracing::warn!(peer = %from.node(), "disconnected a node that forwarded a malformed request");
@@ -151,11 +140,17 @@ impl Executor<'_> {
             };
             let mut session = session_of(node, client.clone(), &head);
             session.request.is_relayed = wire::may_be_passed_on(&body);
-            match admit(node, &mut session, &head, &request) {
-                Ok(()) => self.execute(&mut session, place, request, to).await,
-                Err(refusal) => {
-                    to.0.reply(to.1, &error(session.origin.resp, &refusal.to_line()))
-                }
+            let mut forwarded = Forwarded {
+                session,
+                request,
+                sent_ms: head.sent_ms,
+                place: place.map(|id| (self.places.clone(), id)),
+                to,
+                out: Vec::new(),
+            };
+            match admit(node, &mut forwarded, &head) {
+                Ok(()) => self.execute(forwarded).await,
+                Err(refusal) => forwarded.refuse(&refusal),
             }
         }
     }
@@ -198,39 +193,69 @@ impl Executor<'_> {
         None
     }
 
-    /// Executes a request before the next one begins. While its reply waits for anything, later requests go on.
-    async fn execute(
-        &mut self,
-        session: &mut Session,
-        place: Option<u64>,
-        request: OwnedRequest,
-        to: (Arc<Inbound>, CallId),
-    ) {
+    /// Executes a request before the next one begins, unless it is late. While its reply waits for anything, later requests
+    /// go on.
+    async fn execute(&mut self, mut forwarded: Forwarded) {
         let node = self.node;
-        self.comparing.wait_for(node, &request).await;
-        let mut out = Vec::new();
-        session.payload = std::mem::take(&mut self.payload);
-        let pending = match place {
-            Some(place) => match Box::pin(
-                self.places
-                    .execute(node, session, place, &request, &mut out),
-            )
-            .await
-            {
-                Some(answer) => return to.0.reply(to.1, &answer.encode()),
-                None => None,
-            },
-            None => match execute_anywhere(node, session, request, &mut out).await {
-                Ok(pending) => pending,
-                // One that panicked has no reply.
-                Err(_) => return,
-            },
+        self.comparing.wait_for(node, &forwarded.request).await;
+        if !self.lanes.are_free() && self.lanes.are_taken(&forwarded.claim(node)) {
+            return Box::pin(self.execute_late(forwarded, None)).await;
+        }
+        forwarded.session.payload = std::mem::take(&mut self.payload);
+        if forwarded.may_take_long() {
+            return Box::pin(self.execute_unit(forwarded)).await;
+        }
+        match forwarded.execute_short(node).await {
+            Ok(executed) => self.reply(forwarded, executed),
+            Err(delay) => Box::pin(self.execute_late(forwarded, Some(delay))).await,
+        }
+    }
+
+    async fn execute_late(&mut self, forwarded: Forwarded, delay: Option<Delay>) {
+        let turn = self.lanes.join(&forwarded.claim(self.node));
+        let from = forwarded.to.0.clone();
+        let answer = forwarded.answer_in_turn(self.node.clone(), turn, delay);
+        self.late.spawn(from, answer).await;
+    }
+
+    /// Executes a script or a transaction, which may turn out to be late.
+    async fn execute_unit(&mut self, mut forwarded: Forwarded) {
+        let (node, from) = (self.node.clone(), forwarded.to.0.clone());
+        let claim = forwarded.claim(&node);
+        let mut executing = Box::pin(async move {
+            let executed = forwarded.execute(&node).await;
+            (forwarded, executed)
+        });
+        if let Ok((forwarded, executed)) = timeout(LATE_AFTER, &mut executing).await {
+            return self.reply(forwarded, executed);
+        }
+        let (node, turn) = (self.node.clone(), self.lanes.join(&claim));
+        let answer = async move {
+            let (forwarded, executed) = executing.await;
+            forwarded.answer(&node, executed, turn).await;
         };
+        self.late.spawn(from, answer).await;
+    }
+
+    fn reply(&mut self, forwarded: Forwarded, executed: Executed) {
+        let Forwarded {
+            mut session,
+            to,
+            out,
+            ..
+        } = forwarded;
         self.payload = std::mem::take(&mut session.payload);
-        if let Some(pending) = pending {
-            let node = node.clone();
-            tokio::spawn(async move { to.0.reply(to.1, &pending.wait(&node).await) });
-            return;
+        match executed {
+            Executed::Replied => {}
+            Executed::Deferred(pending) => {
+                let node = self.node.clone();
+                tokio::spawn(async move {
+                    let reply = pending.wait(&node).await;
+                    to.0.reply_when_writable(to.1, &reply).await;
+                });
+                return;
+            }
+            Executed::Lost => return,
         }
         let outstanding = std::mem::take(&mut session.outstanding);
         let read = outstanding.reads.first().map(|read| read.subject.partition);
@@ -240,51 +265,9 @@ impl Executor<'_> {
             origin: session.origin.clone(),
             to,
         };
-        let task = self.replies.lock().add(node, reply);
+        let task = self.replies.lock().add(self.node, reply);
         self.comparing.reads.extend(read.zip(task));
     }
-}
-
-/// Executes a request, on another thread than that of the links if it takes long.
-async fn execute_anywhere(
-    node: &Arc<Node>,
-    session: &mut Session,
-    request: OwnedRequest,
-    out: &mut Vec<u8>,
-) -> Result<Option<Pending>, JoinError> {
-    let mut needs = None;
-    if !has_threads() || !may_take_long(&request) {
-        session.haste = if has_threads() {
-            Haste::Shared
-        } else {
-            Haste::None
-        };
-        let attempt = |session: &mut Session, batch: &mut Batch| match execute(
-            node,
-            session,
-            request.request(),
-            out,
-            batch,
-        ) {
-            Outcome::Replied => Ok(Ok(None)),
-            Outcome::Deferred(pending) => Ok(Ok(Some(pending))),
-            Outcome::Later(Delay::Aside(needs)) => Ok(Err(needs)),
-            Outcome::Later(delay) => Err(delay),
-        };
-        match retry(node, session, attempt).await {
-            Ok(pending) => return Ok(pending),
-            Err(long) => needs = long,
-        }
-    }
-    Box::pin(run_aside(
-        node,
-        (session, out),
-        (needs, Bytes::new()),
-        move |node, session, out| {
-            Handle::current().block_on(execute_once_ready(node, session, &request, out))
-        },
-    ))
-    .await
 }
 
 fn client_of(node: &Node, from: &Inbound) -> Arc<Client> {
@@ -300,22 +283,11 @@ fn client_of(node: &Node, from: &Inbound) -> Arc<Client> {
 }
 
 /// Gives a session the rights of its client's user, and checks that its request is not too old.
-fn admit(
-    node: &Node,
-    session: &mut Session,
-    head: &ExecuteHead,
-    request: &OwnedRequest,
-) -> CommandResult {
+fn admit(node: &Node, forwarded: &mut Forwarded, head: &ExecuteHead) -> CommandResult {
     if !head.rights.is_empty() {
-        session.origin.user = Some(acl::account_of_rights(node, &head.rights)?);
+        forwarded.session.origin.user = Some(acl::account_of_rights(node, &head.rights)?);
     }
-    let age_ms = node.now_ms().saturating_sub(head.sent_ms);
-    // The time limit of the origin allows for the time that sending takes.
-    let sending_ms = sending_time(request_bytes(request.request())).as_millis() as u64;
-    match head.sent_ms > 0 && age_ms > WRITE_AGE_MS_MAX + sending_ms && writes(request) {
-        true => Err(TOO_LATE),
-        false => Ok(()),
-    }
+    forwarded.check_age(node)
 }
 
 /// Sends a request on to the node with an actor, and the answer back.
@@ -334,7 +306,8 @@ fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, Ca
             () = peer.lost() => None,
         };
         let unknown = || error(RespVersion::Resp2, WRITE_UNKNOWN).into();
-        from.reply(call, &answer.unwrap_or_else(unknown));
+        let answer = answer.unwrap_or_else(unknown);
+        from.reply_when_writable(call, &answer).await;
     });
 }
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use coterie_protocol::{PartitionId, ReplyWriter, Request};
 
-use super::aside::Haste;
-use super::beside::make_way;
+use super::beside::{self, Named};
 use super::blocking::{self, Patience, Placed};
 use super::call::{Call, Control, Deferred};
 use super::error::{CommandError, CommandResult};
@@ -188,18 +187,15 @@ pub(super) fn run_data(
     moment.touch = !session.origin.no_touch;
     moment.client = session.origin.client.id;
     moment.database = database;
-    let named = || -> Option<Vec<_>> {
-        (!spec.locks.covers_everything(request)).then(|| spec.keys.of(request).collect())
+    let named = || Named {
+        keys: (!spec.locks.covers_everything(request)).then(|| spec.keys.of(request).collect()),
+        writes: !spec.flags.contains(Flags::READONLY)
+            || spec.flags.contains(Flags::MAY_REPLICATE)
+            || once.is_some(),
+        narrows: true,
     };
-    let beside = match &mut batch.held {
-        Some(held) => held.lock(node, &session.haste, named().as_deref())?,
-        None => None,
-    };
-    let payload = &mut session.payload;
-    let mut transaction = node.engine.begin_beside(scope, beside, moment, payload);
-    if let Haste::Aside(_) = session.haste {
-        make_way(node, &mut transaction, named().as_deref());
-    }
+    let (way, payload) = ((&mut *batch, &session.haste), &mut session.payload);
+    let mut transaction = beside::begin(node, way, (scope, named), moment, payload)?;
     if !may_execute(
         &transaction,
         data.here,

@@ -5,11 +5,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use coterie_protocol::Request;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::cluster::replication::Peer;
 use crate::cluster::transport::sending_time;
 use crate::node::Node;
+
+/// Interval at which a reply is checked for being overdue, once its time limit has passed.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// Returns how long to wait for other nodes if this many bytes have to be sent, behind those that are under way.
 pub(super) fn time_limit(node: &Node, bytes: usize) -> Duration {
@@ -24,21 +27,28 @@ pub(super) fn request_bytes(request: Request<'_>) -> usize {
     request.iter().map(<[u8]>::len).sum()
 }
 
-/// Waits for the reply of another node. Goes beyond the limit only while a large transfer arrives from it. `None` if no
-/// reply came.
+/// Returns whether a node's reply is overdue. Moves the deadline on while that node is held up by a long command.
+pub(super) fn is_overdue(peer: &Peer, deadline: &mut Instant) -> bool {
+    *deadline = peer.postponed(*deadline);
+    Instant::now() >= *deadline + peer.overtime()
+}
+
+/// Waits for the reply of another node until it [is overdue](is_overdue). `None` if none came.
 pub(super) async fn answer_within<T>(
-    mut limit: Duration,
+    limit: Duration,
     peer: &Peer,
     answer: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut answer = pin!(answer);
+    let (mut answer, mut deadline) = (pin!(answer), Instant::now() + limit);
+    let mut look_at = deadline;
     loop {
-        if let Ok(answer) = timeout(limit, &mut answer).await {
+        if let Ok(answer) = timeout_at(look_at, &mut answer).await {
             return Some(answer);
         }
-        limit = peer.arriving();
-        if limit.is_zero() {
+        // A reply that has begun to arrive is waited for, however long that takes.
+        if is_overdue(peer, &mut deadline) && peer.arriving().is_zero() {
             return None;
         }
+        look_at = Instant::now() + LOOK_EVERY;
     }
 }

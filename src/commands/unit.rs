@@ -9,7 +9,7 @@ use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, Request};
 
 use super::admission::record_bytes;
 use super::aside::Haste;
-use super::beside::make_way;
+use super::beside::{self, Named};
 use super::blocking::Patience;
 use super::call::{Call, Control, Deferred};
 use super::error::CommandError;
@@ -147,13 +147,14 @@ impl<'u> Unit<'u> {
         let mut moment = batch.moment;
         moment.client = session.origin.client.id;
         moment.database = session.origin.database;
-        let named = (!reach.everything).then_some(&reach.keys[..]);
-        let beside = (batch.held.as_mut()).map(|held| held.lock(node, &session.haste, named));
-        let beside = beside.transpose()?.flatten();
-        let mut transaction = node.engine.begin_beside(scope, beside, moment, payload);
-        if let Haste::Aside(_) = session.haste {
-            make_way(node, &mut transaction, named.filter(|_| !reach.is_open));
-        }
+        let named = || Named {
+            keys: (!reach.everything).then(|| reach.keys.clone()),
+            writes: true,
+            // Forwarded units are aside however short they are.
+            narrows: !reach.is_open && !session.origin.forwarded,
+        };
+        let way = (&mut *batch, &session.haste);
+        let transaction = beside::begin(node, way, (scope, named), moment, payload)?;
         if !may_execute(&transaction, here, true) {
             return Err(not_led(&session.origin));
         }

@@ -13,7 +13,7 @@ use super::{Beside, Engine, Moment, Scope};
 use crate::config::MaxmemoryPolicy;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{Half, Keyspace, Partition, PartitionGuard, Store};
+use crate::store::{Half, Keyspace, Partition, PartitionGuard};
 
 /// Number of candidates remembered between evictions.
 const POOL_MAX: usize = 16;
@@ -72,8 +72,8 @@ pub struct EvictionSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutOfMemory;
 
-/// A way to lock a partition.
-type Lock = fn(&Store, PartitionId) -> PartitionGuard<'_>;
+/// A way to lock a partition, or to pass it over.
+type Lock = fn(&Engine, PartitionId) -> Option<PartitionGuard<'_>>;
 
 struct Candidate {
     coldness: u64,
@@ -138,7 +138,9 @@ impl Engine {
         while self.is_over(settings) && tries < EVICTIONS_PER_CALL {
             tries += 1;
             // The keys of long commands come last, since they have to be waited for.
-            let locks: [Lock; 2] = [Store::lock_available, Store::lock];
+            let locks: [Lock; 2] = [Engine::lock_available, |engine, id| {
+                Some(engine.store.lock(id))
+            }];
             let next = |lock| self.next_candidate(settings, &moment, lock);
             let Some(candidate) = locks.into_iter().find_map(next) else {
                 return if evicted == 0 {
@@ -160,7 +162,8 @@ impl Engine {
                 database: candidate.database,
                 ..moment
             };
-            let beside = self.store.lock_rest_with(&candidate.key).map(Beside::from);
+            let beside = self.store.lock_rest_with(&candidate.key);
+            let beside = beside.filter(|rest| !rest.is_read_only()).map(Beside::from);
             let scope = Scope::Key(&candidate.key);
             let mut transaction = self.begin_beside(scope, beside, quiet, &mut payload);
             let found = transaction.peek(candidate.database, &candidate.key);
@@ -202,7 +205,9 @@ impl Engine {
                 return None;
             }
             while let Some(candidate) = pool.pop() {
-                let mut partition = lock(&self.store, candidate.partition);
+                let Some(mut partition) = lock(self, candidate.partition) else {
+                    continue;
+                };
                 partition.show(partition.half_of(candidate.database));
                 let there = partition
                     .version_of(candidate.database, &candidate.key)
@@ -231,7 +236,9 @@ impl Engine {
         let start = rand::random_range(0..partitions);
         for step in 0..partitions {
             let id = PartitionId((start + step) % partitions);
-            let mut partition = lock(&self.store, id);
+            let Some(mut partition) = lock(self, id) else {
+                continue;
+            };
             // Of two halves with keys, either may be the next.
             let mut halves = [Half::Ordered, Half::Merging];
             if rand::random() {

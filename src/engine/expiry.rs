@@ -1,10 +1,14 @@
 //! Removes expired keys and hash fields that no client asks for, a little at a time.
 
+use std::collections::BTreeMap;
+
 use coterie_protocol::PartitionId;
 
 use super::Engine;
-use crate::store::Half;
+use crate::store::{Half, PartitionGuard};
 
+/// How long a partition is passed over at most, in milliseconds.
+const PASSED_OVER_MS: u64 = 5000;
 /// Number of keys and fields checked under one lock.
 const SLICE: usize = 64;
 
@@ -15,6 +19,8 @@ const SLICE: usize = 64;
 #[derive(Default)]
 pub struct ExpiryCycle {
     partition: u16,
+    /// Since when long commands have kept it from partitions, in Unix milliseconds.
+    passed_over: BTreeMap<PartitionId, u64>,
 }
 
 impl ExpiryCycle {
@@ -26,7 +32,9 @@ impl ExpiryCycle {
         for _ in 0..partitions {
             let id = PartitionId(self.partition);
             while spent < budget && engine.store.due_at(id) < now_ms {
-                let mut partition = engine.store.lock_available(id);
+                let Some(mut partition) = self.lock(engine, id, now_ms) else {
+                    break;
+                };
                 let mut is_over = true;
                 if partition.due_at() < now_ms {
                     let now_ms = match partition.is_ordered() {
@@ -59,6 +67,23 @@ impl ExpiryCycle {
         engine.tell_departed();
         spent >= budget
     }
+
+    /// Locks a partition, unless a long command has it. Long commands that follow each other are waited for at last.
+    fn lock<'e>(
+        &mut self,
+        engine: &'e Engine,
+        id: PartitionId,
+        now_ms: u64,
+    ) -> Option<PartitionGuard<'e>> {
+        let available = engine.lock_available(id);
+        if available.is_none()
+            && now_ms < *self.passed_over.entry(id).or_insert(now_ms) + PASSED_OVER_MS
+        {
+            return None;
+        }
+        self.passed_over.remove(&id);
+        available.or_else(|| Some(engine.store.lock(id)))
+    }
 }
 
 #[cfg(test)]
@@ -67,10 +92,22 @@ mod tests {
 
     use super::*;
     use crate::engine::Scope;
+    use crate::engine::long_commands::Needs;
     use crate::engine::recovery_tests::{moment, open, wait_for_room};
     use crate::store::effect::{Effect, StringEncoding};
 
     const NOW_MS: u64 = 1_700_000_000_000;
+
+    #[test]
+    fn a_partition_is_passed_over_for_long_commands_but_not_for_ever() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path());
+        let _long = engine.long_commands.begin(Needs::All);
+        let mut cycle = ExpiryCycle::default();
+        let times = [0, PASSED_OVER_MS - 1, PASSED_OVER_MS, PASSED_OVER_MS + 1];
+        let locks = times.map(|ms| cycle.lock(&engine, PartitionId(0), NOW_MS + ms).is_some());
+        assert_eq!(locks, [false, false, true, false]);
+    }
 
     #[test]
     fn a_step_costs_what_is_due() {

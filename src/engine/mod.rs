@@ -1,10 +1,14 @@
 //! Executes transactions: locks partitions, applies effects, appends their record to the log. Also maintains state and
 //! log: recovery, checkpoints, expiry, eviction.
 
+mod backlog;
 pub mod backup;
 mod checkpoint;
 mod eviction;
 mod expiry;
+mod filling;
+mod followed;
+pub mod long_commands;
 mod modes;
 #[cfg(test)]
 mod modes_tests;
@@ -36,11 +40,15 @@ use crate::store::access::LfuSettings;
 use crate::store::{AccessClock, Databases, Store, View};
 use crate::wal::{self, Log, LogOffset};
 
+pub(crate) use backlog::TakesLong;
 pub use checkpoint::{CheckpointClaim, CheckpointError, CheckpointStatus, Checkpoints};
 pub use eviction::{EvictionPolicy, EvictionSettings, OutOfMemory};
 pub use expiry::ExpiryCycle;
+pub(crate) use filling::LONG_PIECE_BYTES;
+pub use filling::Piece;
+pub(crate) use followed::Change;
 pub use modes::{CHANGED_OVER, Modes};
-pub use ordered::{FOLLOWED, Piece, START, StartBody};
+pub use ordered::{FOLLOWED, START, StartBody};
 pub use past::{JOINED, NotJoined};
 pub use recovery::{RecoveryError, RecoverySummary};
 pub use replicated::{COORDINATED, FORGET, RECEIVED, effects_of};
@@ -103,6 +111,8 @@ pub struct Engine {
     checkpoints: Checkpoints,
     marks: replicated::Marks,
     waited_keys: Arc<WaitedKeys>,
+    long_commands: Arc<long_commands::LongCommands>,
+    backlogs: backlog::Backlogs,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
     /// See [`Engine::set_peers_read_bulk`].
@@ -210,6 +220,11 @@ impl Engine {
     /// Keys that clients wait for.
     pub fn waited_keys(&self) -> &Arc<WaitedKeys> {
         &self.waited_keys
+    }
+
+    /// Commands and backlogs that hold partitions for long.
+    pub(crate) fn long_commands(&self) -> &Arc<long_commands::LongCommands> {
+        &self.long_commands
     }
 
     /// Returns how many large values and databases wait to be freed, and how many were freed since the start.

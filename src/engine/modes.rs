@@ -242,7 +242,11 @@ impl Engine {
 
     /// Returns which databases merge, for a copy that is filled.
     pub fn modes_of(&self, partition: PartitionId) -> Modes {
-        let guard = self.store.lock(partition);
+        let guard = loop {
+            if let Some(guard) = self.store.lock_briefly(partition) {
+                break guard;
+            }
+        };
         Modes {
             is_good: false,
             at: guard.version(),

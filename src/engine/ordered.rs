@@ -1,4 +1,4 @@
-//! Ordered partitions in the log: terms, changes that are followed, and copies that are filled. `order/` has the rules.
+//! Ordered partitions in the log: terms, and what is known of copies. `order/` has the rules.
 //!
 //! The leader's changes are [`EFFECTS`](super::EFFECTS) records, like those of a single node. What else the log has of an
 //! ordered partition, all numbers little-endian:
@@ -16,22 +16,17 @@
 
 mod payloads;
 
-use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
-use super::checkpoint::{begin_plain, encode_entry, restore_plain};
 use super::modes::Modes;
-use super::recovery::Problem;
 use super::{EFFECTS, Engine};
 use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
-use crate::store::effect::{Effect, Effects, MalformedEffect, encode_actor, encode_database};
-use crate::store::{AccessClock, Half, Partition, PartitionGuard};
+use crate::store::PartitionGuard;
 use crate::wal::{LogOffset, Loss, RecordHeader};
 pub use payloads::StartBody;
-use payloads::numbers;
-pub(super) use payloads::{decode_copy, encode_copy};
+pub(super) use payloads::{decode_copy, encode_copy, numbers};
 
 /// Kind of a record with a change of another node.
 pub const FOLLOWED: u8 = 6;
@@ -42,34 +37,8 @@ pub const COPY: u8 = 8;
 /// Kind of a record that replaces part of a copy.
 pub const FILLED: u8 = 9;
 
-/// Size of the part of a copy that is sent at a time, in bytes.
-const SLICE_BYTES: usize = 64 * 1024;
-
 /// Position, before the first term, of copies of which replicas have merged everything so far.
 const MERGED: LogOffset = LogOffset::new(0, 1);
-
-/// Tells whether a copy that is being filled has the keys at a place.
-pub type IsThere<'a> = &'a dyn Fn((DatabaseId, u64)) -> bool;
-
-/// Part of a copy, as its leader sends it.
-pub struct Piece {
-    /// Database of the keys.
-    pub database: DatabaseId,
-    /// The first position that it covers.
-    pub from: u64,
-    /// The first position after it; `None` for the end of the database.
-    pub to: Option<u64>,
-    /// The keys, as in a checkpoint.
-    pub block: Vec<u8>,
-    /// End of the log when it was read: everything up to there comes before the piece.
-    pub at: LogOffset,
-    /// The last change of the partition by then.
-    pub position: Position,
-    /// Its version.
-    pub version: Version,
-    /// With the last part: effects that tell which requests were executed lately.
-    pub operations: Option<Vec<u8>>,
-}
 
 impl Engine {
     /// Makes every partition an ordered one, with the data that is there. If the node comes back to its cluster, an earlier
@@ -146,13 +115,16 @@ impl Engine {
         LogOffset::from_u64(self.everywhere.load(Ordering::Relaxed))
     }
 
-    /// Returns what is known of the copy of a partition.
+    /// Returns what is known of the copy of a partition. Its position may lack the change of a long command that is ending.
     pub fn copy_of(&self, partition: PartitionId) -> PartitionCopy {
-        self.store
-            .lock(partition)
-            .copy()
-            .cloned()
-            .unwrap_or_default()
+        loop {
+            if let Some(copy) = self.backlogs.copy_of(partition) {
+                return copy;
+            }
+            if let Some(guard) = self.store.lock_briefly(partition) {
+                return guard.copy().cloned().unwrap_or_default();
+            }
+        }
     }
 
     pub(super) fn log_copy(&self, guard: &mut PartitionGuard<'_>) -> LogOffset {
@@ -283,130 +255,12 @@ impl Engine {
         }
     }
 
-    /// Takes in a change of the leader, whose record ends there in its log. Returns the end of the record in the own log;
-    /// `None` if the copy is not in step, or has the change already. For a copy that is being filled in a term, `filling` tells
-    /// which keys it has. All replicas have the leader's log up to `everywhere`.
-    pub fn follow(
-        &self,
-        from: Actor,
-        (end, everywhere): (LogOffset, LogOffset),
-        (version, partition, database): (Version, PartitionId, DatabaseId),
-        effects: &[u8],
-        filling: Option<(Term, IsThere<'_>)>,
-    ) -> Result<Option<LogOffset>, MalformedEffect> {
-        self.check_effects(partition, database, effects)?;
-        let mut guard = self.store.lock(partition);
-        let before = guard.copy().map(PartitionCopy::position);
-        let is_next = match filling {
-            None => guard.change_copy(|copy| copy.take(from, end)),
-            Some((term, _)) => guard.copy().is_some_and(|copy| copy.is_filled_in(term)),
-        };
-        if !is_next {
-            return Ok(None);
-        }
-        let effects = match filling {
-            None => Cow::Borrowed(effects),
-            Some((_, is_filled)) => Cow::Owned(those_of(&guard, database, effects, is_filled)),
-        };
-        let version = self.apply_effects(&mut guard, (version, database), &effects);
-        if let (None, Some(before)) = (filling, before) {
-            guard.keep_change(before, (end, version, database), &effects, everywhere);
-        }
-        let mut payload = Vec::with_capacity(effects.len() + 16);
-        encode_actor(from, &mut payload);
-        payload.extend_from_slice(&end.to_u64().to_le_bytes());
-        payload.extend_from_slice(&effects);
-        let header = RecordHeader {
-            version,
-            partition,
-            database,
-            kind: FOLLOWED,
-        };
-        let own = self.log.append(header, &payload);
-        self.waited_keys.changed(database, &effects);
-        self.free(guard);
-        self.tell_merged(database, &effects);
-        Ok(Some(own))
-    }
-
-    /// Checks effects of another node, so that a malformed record changes nothing.
-    pub(super) fn check_effects(
-        &self,
-        partition: PartitionId,
-        database: DatabaseId,
-        effects: &[u8],
-    ) -> Result<(), MalformedEffect> {
-        for effect in Effects::new(database, effects).of(Half::Ordered) {
-            if let Some(key) = effect?.1.key()
-                && self.store.partition_of(key) != partition
-            {
-                return Err(MalformedEffect { at: 0 });
-            }
-        }
-        Ok(())
-    }
-
-    /// Applies effects of another node that were checked. Returns the version that they have here.
-    pub(super) fn apply_effects(
-        &self,
-        guard: &mut PartitionGuard<'_>,
-        (version, database): (Version, DatabaseId),
-        effects: &[u8],
-    ) -> Version {
-        guard.keep_to(version);
-        let version = guard.adopt(version);
-        let access = self.access_at(version.millis());
-        let mut next = version;
-        for (database, effect) in Effects::new(database, effects).flatten() {
-            guard.apply(database, &effect, next, &access);
-            next = next.successor();
-        }
-        version
-    }
-
     pub(super) fn free(&self, mut guard: PartitionGuard<'_>) {
         if guard.has_garbage() {
             let garbage = guard.take_garbage();
             drop(guard);
             self.reclaimer.free(garbage);
         }
-    }
-
-    /// Returns the next part of a partition that this node leads in a term, to fill another copy. `None` if it leads it no
-    /// more.
-    pub fn next_piece(
-        &self,
-        partition: PartitionId,
-        term: Term,
-        (database, from): (DatabaseId, u64),
-    ) -> Option<Piece> {
-        let guard = self.store.lock(partition);
-        let copy = guard
-            .copy()
-            .filter(|copy| copy.leads() && copy.promised() == term)?;
-        let mut block = Vec::new();
-        begin_plain(database, &mut block);
-        let to = guard.scan_entries(database, from, |entry| {
-            let about = (entry.version(), entry.access());
-            encode_entry(about, &mut block, |block| entry.encode(block));
-            block.len() > SLICE_BYTES
-        });
-        let is_last = to.is_none() && u32::from(database.0) + 1 >= self.store.databases();
-        let operations = is_last.then(|| {
-            let mut operations = Vec::new();
-            guard.encode_requests(&mut operations);
-            operations
-        });
-        Some(Piece {
-            version: guard.version(),
-            operations,
-            database,
-            from,
-            to,
-            block,
-            at: self.log.appended(),
-            position: copy.position(),
-        })
     }
 
     /// Notes that the copy of a partition was emptied. Its promise stays.
@@ -417,59 +271,6 @@ impl Engine {
         let empty = PartitionCopy::restored(promised, Position::ZERO, State::Apart, false);
         guard.change_copy(|copy| *copy = empty);
         self.log_copy(guard);
-    }
-
-    /// Begins to fill a copy for the leader of a term.
-    ///
-    /// # Errors
-    /// Another term was promised.
-    pub fn begin_filling(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
-        let mut guard = self.store.lock(partition);
-        guard.change_copy(|copy| copy.fill(term))?;
-        guard.keep_to(Version::ZERO);
-        self.log_copy(&mut guard);
-        Ok(())
-    }
-
-    /// Puts part of the copy of a term's leader in the place of what is here. Returns `None` if that one does not fill the
-    /// copy any more.
-    pub fn take_piece(
-        &self,
-        partition: PartitionId,
-        term: Term,
-        (from, to): (u64, u64),
-        block: &[u8],
-    ) -> Result<Option<LogOffset>, Problem> {
-        let mut payload = Vec::with_capacity(block.len() + 16);
-        payload.extend_from_slice(&from.to_le_bytes());
-        payload.extend_from_slice(&to.to_le_bytes());
-        payload.extend_from_slice(block);
-        let mut guard = self.store.lock(partition);
-        if !guard.copy().is_some_and(|copy| copy.is_filled_in(term)) {
-            return Ok(None);
-        }
-        let access = self.access_at(guard.version().millis());
-        crate::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
-        replace_part(&mut guard, &payload, &access)?;
-        let own = self.log_ordered(&mut guard, FILLED, &payload);
-        self.free(guard);
-        Ok(Some(own))
-    }
-
-    /// Ends the filling of a copy, which has everything up to this position. Returns whether it is in step now.
-    pub fn end_filling(&self, partition: PartitionId, position: Position) -> bool {
-        let mut guard = self.store.lock(partition);
-        let is_filled = guard.change_copy(|copy| copy.filled(position));
-        self.log_copy(&mut guard);
-        let databases: Vec<DatabaseId> = guard.databases().collect();
-        drop(guard);
-        // Clients that remember keys don't know which of them are others now.
-        let mut cleared = Vec::new();
-        Effect::Clear.encode(&mut cleared);
-        for database in databases {
-            self.tell_merged(database, &cleared);
-        }
-        is_filled
     }
 
     /// Before this node leads no more: records that keys have expired since the last change, if a read has removed any. The copy is
@@ -521,42 +322,4 @@ fn own_up(copy: &mut PartitionCopy, loss: Loss) {
         Loss::Reboot => copy.set_short(),
         Loss::Repair => copy.set_damaged(),
     }
-}
-
-/// Returns those of a record's effects that concern keys which a copy has already.
-fn those_of(
-    partition: &Partition,
-    database: DatabaseId,
-    effects: &[u8],
-    is_there: &dyn Fn((DatabaseId, u64)) -> bool,
-) -> Vec<u8> {
-    let (mut kept, mut last) = (Vec::new(), database);
-    for (database, effect) in Effects::new(database, effects).flatten() {
-        if let Some(key) = effect.key()
-            && !is_there(partition.place_of(database, key))
-        {
-            continue;
-        }
-        if database != last {
-            encode_database(database, &mut kept);
-            last = database;
-        }
-        effect.encode(&mut kept);
-    }
-    kept
-}
-
-/// Applies the payload of a [`FILLED`] record.
-pub(super) fn replace_part(
-    partition: &mut Partition,
-    payload: &[u8],
-    access: &AccessClock,
-) -> Result<(), Problem> {
-    let [from, to] = numbers(payload).ok_or(Problem::Block)?;
-    let block = &payload[16..];
-    let database = block.get(1..3).and_then(|bytes| bytes.try_into().ok());
-    let database = DatabaseId(u16::from_le_bytes(database.ok_or(Problem::Block)?));
-    partition.clear_range(database, from, (to < u64::MAX).then_some(to));
-    restore_plain(partition, block, access)?;
-    Ok(())
 }

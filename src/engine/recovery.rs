@@ -13,8 +13,9 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Stamp,
 
 use super::checkpoint::{Checkpoints, decode_received, layout_payload, restore_block};
 use super::eviction::Pool;
+use super::filling::replace_part;
 use super::modes::{CHANGED_OVER, MODES, replay_modes};
-use super::ordered::{COPY, FILLED, FOLLOWED, START, StartBody, decode_copy, replace_part};
+use super::ordered::{COPY, FILLED, FOLLOWED, START, StartBody, decode_copy};
 use super::past::{COPY_BYTES, JOINED, decode_changes};
 use super::reclaimer::Reclaimer;
 use super::replicated::{Marks, split_received};
@@ -164,6 +165,8 @@ pub(super) fn open(
         store,
         log: log.into(),
         waited_keys: Arc::default(),
+        long_commands: Arc::default(),
+        backlogs: Default::default(),
         everywhere: Default::default(),
         peers_read_bulk: Default::default(),
         time_limit_ms: u64::MAX.into(),

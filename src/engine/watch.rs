@@ -172,9 +172,12 @@ impl Engine {
     /// Delivers notices of changes that another node made. The partitions must be unlocked.
     pub(super) fn tell_merged(&self, database: DatabaseId, effects: &[u8]) {
         if self.watch.wanted().wants_changes() {
+            let mut last_key = None;
             let notices = Effects::new(database, effects).filter_map(|effect| {
                 let (_, effect) = effect.ok()?;
                 match effect.key() {
+                    // A collection has an effect for each element.
+                    Some(key) if last_key.replace(key) == Some(key) => None,
                     Some(key) => Some(Notice::Changed { key: key.into() }),
                     None => matches!(effect, Effect::Clear).then_some(Notice::Cleared),
                 }

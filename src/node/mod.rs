@@ -9,7 +9,6 @@ pub(crate) mod feed;
 pub mod following;
 pub mod latency;
 pub mod load;
-pub mod long_commands;
 pub(crate) mod memory;
 pub(crate) mod monitor;
 mod notify;
@@ -37,6 +36,7 @@ use crate::clock::Clock;
 use crate::cluster::replication::Replication;
 use crate::config::logging::LogControl;
 use crate::config::{Config, Durability, MaxmemoryPolicy, RewriteError};
+pub use crate::engine::long_commands;
 use crate::engine::{Engine, EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 use crate::lua::functions::Functions;
 use crate::lua::scripts::Scripts;
@@ -196,6 +196,7 @@ impl Node {
         config.redis_version.show_to_scripts();
         let node = Arc::new(Node {
             blocked: BlockedClients::new(engine.waited_keys().clone()),
+            long_commands: engine.long_commands().clone(),
             engine: engine.into(),
             acl: Acl::without(
                 commands,
@@ -211,7 +212,6 @@ impl Node {
             feeds: feed::Feeds::default(),
             monitors: Monitors::default(),
             pause: Pause::default(),
-            long_commands: Arc::default(),
             scripts: Arc::default(),
             functions: Functions::default(),
             pubsub: PubSub::default(),

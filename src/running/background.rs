@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint;
 use crate::node::latency::EXPIRE_CYCLE;
 use crate::node::{memory, rates};
+use crate::store::Databases;
 use crate::wal::Hold;
 
 /// Number of keys checked in one step of the expiry cycle before other tasks get their turn.
@@ -289,12 +290,18 @@ pub async fn retain_log(node: Arc<Node>, replication: Arc<Replication>) {
         // If the log lacks space, nothing is kept for replicas. They catch up by comparing data instead.
         let is_full = log.status().room_failure.is_some();
         let least = node.engine.log_back(if is_full { 0 } else { limit });
+        // Finding the databases in use locks every partition, which a long command may hold.
+        let keeps_hints = || {
+            let all = Databases::first(node.engine.store().databases());
+            let is_hinted = |id| routes.policy(id).hinted_handoff;
+            all.iter().all(is_hinted) || routes.keeps_hints(&node.engine.used_databases())
+        };
         let members = &routes.topology.members;
         holds.retain(|id, _| members.contains_key(id));
         for peer in replication.peers.all().iter().skip(1) {
             if members.contains_key(&peer.id) {
                 let is_away = !peer.link().is_some_and(|link| link.is_up());
-                let mut from = match is_away && !routes.keeps_hints(&node.engine.used_databases()) {
+                let mut from = match is_away && !keeps_hints() {
                     true => log.appended(),
                     false => peer.ordered.acknowledged(),
                 };

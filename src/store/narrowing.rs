@@ -6,6 +6,7 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use coterie_protocol::PartitionId;
 use coterie_protocol::slot::SLOTS;
@@ -13,6 +14,9 @@ use coterie_protocol::slot::SLOTS;
 use super::halves::{Half, Halves};
 use super::{Partition, PartitionGuard, Store, measure};
 use crate::lock::{Mutex, place};
+
+/// How long [`Store::lock_briefly`] waits.
+const MOMENT: Duration = Duration::from_millis(2);
 
 /// The second lock of a partition. Unless the first is narrowed, it has an empty partition.
 pub(super) type Rest = Mutex<Halves, { place::PARTITION }>;
@@ -34,18 +38,25 @@ fn rank(id: PartitionId) -> u16 {
 }
 
 impl Store {
-    /// Narrows a lock to these keys, in all databases, until it is released. Does nothing if other nodes or replicas follow
-    /// the partition: they need its changes in the order of their versions.
-    pub(crate) fn narrow<'a>(&'a self, guard: &mut PartitionGuard<'a>, keys: &[&[u8]]) {
+    /// Narrows a lock to these keys, in all databases, until it is released.
+    ///
+    /// Other nodes and Redis replicas need a partition's changes in the order of their versions. For other nodes, only one part
+    /// may change: this one if it `writes`, or else the rest. For Redis replicas, nothing is narrowed.
+    pub(crate) fn narrow<'a>(
+        &'a self,
+        guard: &mut PartitionGuard<'a>,
+        keys: &[&[u8]],
+        writes: bool,
+    ) {
         debug_assert!(guard.halves.part == Part::Whole);
-        if keys.is_empty() || guard.is_ordered() || guard.is_tapped() || guard.halves.has_second() {
+        if keys.is_empty() || !guard.is_led() || guard.is_tapped() || !guard.merged().is_empty() {
             return;
         }
         let id = guard.id();
         let empty = || Box::new(Mutex::new(Halves::new(id, 0)));
         let lock = self.rests[id.index()].get_or_init(empty);
         let mut rest = lock.lock_nth(rank(id));
-        *rest.get_mut(Half::Ordered) = guard.split_off(keys);
+        *rest.get_mut(Half::Ordered) = guard.split_off(keys, writes);
         let hashes: Box<[u64]> = keys.iter().map(|key| guard.hash(key)).collect();
         (rest.part, guard.halves.part) = (Part::Only(hashes.clone()), Part::AllBut(hashes));
         std::mem::swap(&mut *rest, &mut *guard.halves);
@@ -61,9 +72,12 @@ impl Store {
         (rest.part != Part::Whole).then(|| self.guard(id, rest))
     }
 
-    /// Locks a partition, or only its rest if that spares the wait for a long command. For expiry and eviction.
-    pub(crate) fn lock_available(&self, id: PartitionId) -> PartitionGuard<'_> {
-        self.lock_rest(id).unwrap_or_else(|| self.lock(id))
+    /// Locks a partition or its rest, for a look at anything but its keys. Gives up after a moment, since the holder may be
+    /// about to narrow its lock.
+    pub(crate) fn lock_briefly(&self, id: PartitionId) -> Option<PartitionGuard<'_>> {
+        let whole = || (self.partitions[id.index()].0).lock_nth_within(id.0, MOMENT);
+        self.lock_rest(id)
+            .or_else(|| Some(self.guard(id, whole()?)))
     }
 
     /// Locks the rest of a key's partition if there is one with the key.

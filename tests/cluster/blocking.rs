@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use crate::common::{
     Cluster, Connection, Link, Reply, Setup, encode_command, split_line, wait_until,
 };
+use crate::spared::despite_pauses;
 
 /// Enough keys for every node to be the first replica of some.
 const KEYS: usize = 24;
@@ -61,54 +62,58 @@ fn texts(reply: &Reply) -> Vec<String> {
 
 #[test]
 fn waiters_at_every_node_are_served_each_element_once() {
-    let cluster = three();
-    for number in 0..KEYS {
-        let key = key(number);
-        let mut waiters: Vec<_> = (0..3)
-            .map(|node| waiter(&cluster, node, &format!("BLPOP {key} 0")))
-            .collect();
-        let mut pusher = cluster.client(number % 3);
-        assert_eq!(pusher.run(&format!("RPUSH {key} a")), Reply::Integer(1));
-        // Whichever client is served first, none is served twice.
-        let pushed = pusher.run(&format!("RPUSH {key} b c"));
-        assert!(pushed.integer().is_some(), "{pushed}");
-        let mut served: Vec<_> = waiters.iter_mut().map(|w| texts(&w.read())).collect();
-        served.sort();
-        let expected = ["a", "b", "c"].map(|element| vec![key.clone(), element.to_owned()]);
-        assert_eq!(served, expected);
-        assert_eq!(
-            pusher.run(&format!("RPUSH {key} d")),
-            Reply::Integer(1),
-            "nobody waits any more"
-        );
-    }
+    despite_pauses(|| {
+        let cluster = three();
+        for number in 0..KEYS {
+            let key = key(number);
+            let mut waiters: Vec<_> = (0..3)
+                .map(|node| waiter(&cluster, node, &format!("BLPOP {key} 0")))
+                .collect();
+            let mut pusher = cluster.client(number % 3);
+            assert_eq!(pusher.run(&format!("RPUSH {key} a")), Reply::Integer(1));
+            // Whichever client is served first, none is served twice.
+            let pushed = pusher.run(&format!("RPUSH {key} b c"));
+            assert!(pushed.integer().is_some(), "{pushed}");
+            let mut served: Vec<_> = waiters.iter_mut().map(|w| texts(&w.read())).collect();
+            served.sort();
+            let expected = ["a", "b", "c"].map(|element| vec![key.clone(), element.to_owned()]);
+            assert_eq!(served, expected);
+            assert_eq!(
+                pusher.run(&format!("RPUSH {key} d")),
+                Reply::Integer(1),
+                "nobody waits any more"
+            );
+        }
+    });
 }
 
 #[test]
 fn members_are_taken_by_one_waiter_each() {
-    let cluster = three();
-    for number in 0..KEYS {
-        let key = key(number);
-        let lines = [
-            format!("BZPOPMIN {key} 0"),
-            format!("BZPOPMAX {key} 0"),
-            format!("BZMPOP 0 1 {key} MIN"),
-        ];
-        let waiters = lines.iter().enumerate();
-        let mut waiters: Vec<_> = waiters
-            .map(|(node, line)| waiter(&cluster, node, line))
-            .collect();
-        let mut adder = cluster.client(number % 3);
-        // One member at a time: each can serve only one client.
-        for member in ["a", "b", "c"] {
-            let added = adder.run(&format!("ZADD {key} 1 {member}"));
-            assert_eq!(added, Reply::Integer(1));
+    despite_pauses(|| {
+        let cluster = three();
+        for number in 0..KEYS {
+            let key = key(number);
+            let lines = [
+                format!("BZPOPMIN {key} 0"),
+                format!("BZPOPMAX {key} 0"),
+                format!("BZMPOP 0 1 {key} MIN"),
+            ];
+            let waiters = lines.iter().enumerate();
+            let mut waiters: Vec<_> = waiters
+                .map(|(node, line)| waiter(&cluster, node, line))
+                .collect();
+            let mut adder = cluster.client(number % 3);
+            // One member at a time: each can serve only one client.
+            for member in ["a", "b", "c"] {
+                let added = adder.run(&format!("ZADD {key} 1 {member}"));
+                assert_eq!(added, Reply::Integer(1));
+            }
+            let mut served: Vec<_> = waiters.iter_mut().map(|w| member_of(&w.read())).collect();
+            served.sort();
+            assert_eq!(served, ["a", "b", "c"]);
+            assert_eq!(adder.run(&format!("EXISTS {key}")), Reply::Integer(0));
         }
-        let mut served: Vec<_> = waiters.iter_mut().map(|w| member_of(&w.read())).collect();
-        served.sort();
-        assert_eq!(served, ["a", "b", "c"]);
-        assert_eq!(adder.run(&format!("EXISTS {key}")), Reply::Integer(0));
-    }
+    });
 }
 
 /// Returns the member in a reply to `BZPOPMIN`, or the only one in a reply to `BZMPOP`.
@@ -138,28 +143,30 @@ fn no_node_waits_past_the_timeout() {
 
 #[test]
 fn who_gives_up_waiting_takes_nothing() {
-    let cluster = three();
-    for number in 0..KEYS {
-        let key = key(number);
-        let node = number % 3;
-        let mut unblocked = cluster.client(node);
-        let id = unblocked.run("CLIENT ID").integer().expect("an id");
-        send(&mut unblocked, &format!("BRPOP {key} 0"));
-        let mut control = cluster.client(node);
-        wait_until("it waits", || blocked(&mut control) == 1);
-        let gone = waiter(&cluster, node, &format!("BLPOP {key} 0"));
-        // A request that is still on its way may be executed after the client has gone.
-        wait_until_queued(&cluster, 2);
-        drop(gone);
-        wait_until("it is gone", || blocked(&mut control) == 1);
-        let reply = control.run(&format!("CLIENT UNBLOCK {id} ERROR"));
-        assert_eq!(reply, Reply::Integer(1));
-        let reply = unblocked.read();
-        assert!(reply.text().contains("UNBLOCKED"), "{reply}");
-        let mut pusher = cluster.client((number + 1) % 3);
-        pusher.run(&format!("RPUSH {key} 1 2"));
-        assert_eq!(pusher.run(&format!("LLEN {key}")), Reply::Integer(2));
-    }
+    despite_pauses(|| {
+        let cluster = three();
+        for number in 0..KEYS {
+            let key = key(number);
+            let node = number % 3;
+            let mut unblocked = cluster.client(node);
+            let id = unblocked.run("CLIENT ID").integer().expect("an id");
+            send(&mut unblocked, &format!("BRPOP {key} 0"));
+            let mut control = cluster.client(node);
+            wait_until("it waits", || blocked(&mut control) == 1);
+            let gone = waiter(&cluster, node, &format!("BLPOP {key} 0"));
+            // A request that is still on its way may be executed after the client has gone.
+            wait_until_queued(&cluster, 2);
+            drop(gone);
+            wait_until("it is gone", || blocked(&mut control) == 1);
+            let reply = control.run(&format!("CLIENT UNBLOCK {id} ERROR"));
+            assert_eq!(reply, Reply::Integer(1));
+            let reply = unblocked.read();
+            assert!(reply.text().contains("UNBLOCKED"), "{reply}");
+            let mut pusher = cluster.client((number + 1) % 3);
+            pusher.run(&format!("RPUSH {key} 1 2"));
+            assert_eq!(pusher.run(&format!("LLEN {key}")), Reply::Integer(2));
+        }
+    });
 }
 
 #[test]
@@ -198,4 +205,79 @@ fn waiting_survives_the_node_it_was_for() {
         elements.sort();
         assert_eq!(elements, ["a", "b"]);
     }
+}
+
+/// Starts nodes with one partition. Returns them with its leader.
+fn with_one_leader() -> (Cluster, usize) {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "1"));
+    let mut leader = 0;
+    wait_until("a node leads", || {
+        leader = (leader + 1) % 3;
+        cluster.statistic(leader, "led_partitions") == Some(1)
+    });
+    (cluster, leader)
+}
+
+#[test]
+fn readers_of_other_nodes_for_which_there_is_nothing_let_later_ones_pass() {
+    let (cluster, leader) = with_one_leader();
+    let mut client = cluster.client(leader);
+    wait_until("the group is there", || {
+        let reply = client.run("XGROUP CREATE s g $ MKSTREAM");
+        reply.is_ok() || reply.is_error("BUSYGROUP")
+    });
+    let lines = [
+        "XREAD BLOCK 0 STREAMS s 9-0",
+        "XREADGROUP GROUP g first BLOCK 0 STREAMS s >",
+        "XREADGROUP GROUP g second BLOCK 0 STREAMS s >",
+        "XREADGROUP GROUP g third BLOCK 0 CLAIM 900000 STREAMS s >",
+        "XREAD BLOCK 0 STREAMS s +",
+        "XREAD BLOCK 0 STREAMS s $",
+    ];
+    let mut readers = Vec::new();
+    for line in lines {
+        readers.push(waiter(&cluster, (leader + 1) % 3, line));
+        wait_until_queued(&cluster, readers.len());
+    }
+    // A write whose outcome is unknown is repeated: the second one is refused if the first has taken effect.
+    wait_until("the entry is added", || {
+        let reply = client.run("XADD s 1-1 f v");
+        !reply.is_error("") || reply.is_error("ERR The ID")
+    });
+    for reader in &mut readers[4..] {
+        let reply = reader.read().to_string();
+        assert!(reply.contains("1-1"), "{reply}");
+    }
+    wait_until_queued(&cluster, 3);
+    // Two of the group are left, and have to hear of its end.
+    wait_until("the group is gone", || {
+        client.run("XGROUP DESTROY s g").integer().is_some()
+    });
+    let replies = readers[1..4].iter_mut().map(Connection::read);
+    assert_eq!(replies.filter(|it| it.is_error("NOGROUP")).count(), 2);
+}
+
+#[test]
+fn a_reader_that_loses_its_place_misses_no_entry() {
+    despite_pauses(|| {
+        let (cluster, leader) = with_one_leader();
+        let (mut client, home) = (cluster.client(leader), (leader + 1) % 3);
+        wait_until("there is an entry", || {
+            !client.run("XADD s * f old").is_error("")
+        });
+        let mut reader = waiter(&cluster, home, "XREAD BLOCK 0 STREAMS s $");
+        wait_until_queued(&cluster, 1);
+        // Its node has asked about the place by now, so it has the answer that gave it.
+        std::thread::sleep(Duration::from_secs(1));
+        cluster.stop(home);
+        wait_until("the place is gone", || {
+            field(&mut client, "clients_in_queues") == 0
+        });
+        wait_until("there is another", || {
+            !client.run("XADD s * f new").is_error("")
+        });
+        cluster.cont(home);
+        let reply = reader.read().to_string();
+        assert!(reply.contains("new") && !reply.contains("old"), "{reply}");
+    });
 }

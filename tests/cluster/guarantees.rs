@@ -1,6 +1,7 @@
 //! Guarantees of the consistency levels, one at a time.
 
 use crate::common::{Cluster, Connection, Link, Path, Reply, Setup};
+use crate::spared::{despite_pauses, wait_for_one_replica};
 
 fn three(link: Link) -> Cluster {
     Cluster::start(Setup::new(3, link))
@@ -18,71 +19,77 @@ fn keys() -> impl Iterator<Item = String> {
 
 #[test]
 fn what_is_acknowledged_is_read_at_every_node() {
-    let cluster = three(Link::Loopback);
-    let mut clients: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
-    for (n, key) in keys().enumerate() {
-        is_ok(&mut clients[n % 3], &format!("SET {key} {n}"));
-        let number = clients[(n + 1) % 3].run(&format!("INCR {key}"));
-        assert_eq!(number, Reply::Integer(n as i64 + 1), "{key}");
-        let value = clients[(n + 2) % 3].run(&format!("GET {key}"));
-        assert_eq!(value.text(), (n + 1).to_string(), "{key}");
-    }
-    // DBSIZE asks one replica of each partition, which may not have the latest acknowledged writes yet.
-    cluster.wait_until_replicas_agree(3);
-    for client in &mut clients {
-        assert_eq!(client.run("DBSIZE"), Reply::Integer(300));
-    }
+    despite_pauses(|| {
+        let cluster = three(Link::Loopback);
+        let mut clients: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
+        for (n, key) in keys().enumerate() {
+            is_ok(&mut clients[n % 3], &format!("SET {key} {n}"));
+            let number = clients[(n + 1) % 3].run(&format!("INCR {key}"));
+            assert_eq!(number, Reply::Integer(n as i64 + 1), "{key}");
+            let value = clients[(n + 2) % 3].run(&format!("GET {key}"));
+            assert_eq!(value.text(), (n + 1).to_string(), "{key}");
+        }
+        // DBSIZE asks one replica of each partition, which may not have the latest acknowledged writes yet.
+        cluster.wait_until_replicas_agree(3);
+        for client in &mut clients {
+            assert_eq!(client.run("DBSIZE"), Reply::Integer(300));
+        }
+    });
 }
 
 #[test]
 fn a_pipeline_reads_what_it_wrote_and_keeps_its_order() {
-    let cluster = three(Link::Loopback);
-    let mut client = cluster.client(1);
-    let mut commands = Vec::new();
-    for (n, key) in keys().enumerate() {
-        for line in [
-            format!("SET {key} {n}"),
-            format!("GET {key}"),
-            format!("HSET hash:{key} field {n}"),
-            format!("HGET hash:{key} field"),
-            format!("DEL {key}"),
-            format!("GET {key}"),
-        ] {
-            commands.push(line.split(' ').map(str::to_owned).collect());
+    despite_pauses(|| {
+        let cluster = three(Link::Loopback);
+        let mut client = cluster.client(1);
+        let mut commands = Vec::new();
+        for (n, key) in keys().enumerate() {
+            for line in [
+                format!("SET {key} {n}"),
+                format!("GET {key}"),
+                format!("HSET hash:{key} field {n}"),
+                format!("HGET hash:{key} field"),
+                format!("DEL {key}"),
+                format!("GET {key}"),
+            ] {
+                commands.push(line.split(' ').map(str::to_owned).collect());
+            }
         }
-    }
-    for (n, replies) in client.pipeline(&commands).chunks(6).enumerate() {
-        let texts: Vec<_> = replies.iter().map(Reply::text).collect();
-        let n = n.to_string();
-        assert_eq!(texts, ["OK", &n, "1", &n, "1", "(nil)"]);
-    }
+        for (n, replies) in client.pipeline(&commands).chunks(6).enumerate() {
+            let texts: Vec<_> = replies.iter().map(Reply::text).collect();
+            let n = n.to_string();
+            assert_eq!(texts, ["OK", &n, "1", &n, "1", "(nil)"]);
+        }
+    });
 }
 
 #[test]
 fn a_pipeline_reads_and_then_writes_what_it_wrote() {
-    let cluster = three(Link::Loopback);
-    // Each node executes the first command of a key itself; one of the three executes the second.
-    for node in 0..3 {
-        let mut client = cluster.client(node);
-        for key in keys() {
-            let lines = [
-                format!("SET {key} a"),
-                format!("APPEND {key} b"),
-                format!("HSET hash:{key} field 1"),
-                format!("HINCRBY hash:{key} field 9"),
-                format!("ZADD ranking:{key} 1 member"),
-                format!("ZINCRBY ranking:{key} 1 member"),
-                format!("DEL hash:{key}"),
-                format!("HSETNX hash:{key} field x"),
-            ];
-            let commands = lines.map(|line| line.split(' ').map(str::to_owned).collect());
-            let texts: Vec<_> = client.pipeline(&commands).iter().map(Reply::text).collect();
-            assert_eq!(&texts[..2], ["OK", "2"], "{key} at {node}");
-            assert_eq!(texts[3], "10", "{key} at {node}");
-            assert_eq!(texts[5], "2", "{key} at {node}");
-            assert_eq!(texts[7], "1", "{key} at {node}");
+    despite_pauses(|| {
+        let cluster = three(Link::Loopback);
+        // Each node executes the first command of a key itself; one of the three executes the second.
+        for node in 0..3 {
+            let mut client = cluster.client(node);
+            for key in keys() {
+                let lines = [
+                    format!("SET {key} a"),
+                    format!("APPEND {key} b"),
+                    format!("HSET hash:{key} field 1"),
+                    format!("HINCRBY hash:{key} field 9"),
+                    format!("ZADD ranking:{key} 1 member"),
+                    format!("ZINCRBY ranking:{key} 1 member"),
+                    format!("DEL hash:{key}"),
+                    format!("HSETNX hash:{key} field x"),
+                ];
+                let commands = lines.map(|line| line.split(' ').map(str::to_owned).collect());
+                let texts: Vec<_> = client.pipeline(&commands).iter().map(Reply::text).collect();
+                assert_eq!(&texts[..2], ["OK", "2"], "{key} at {node}");
+                assert_eq!(texts[3], "10", "{key} at {node}");
+                assert_eq!(texts[5], "2", "{key} at {node}");
+                assert_eq!(texts[7], "1", "{key} at {node}");
+            }
         }
-    }
+    });
 }
 
 #[test]
@@ -172,46 +179,74 @@ fn wait_tells_how_many_replicas_have_it() {
     assert_eq!(client.run("WAIT 2 0"), Reply::Integer(2));
     cluster.kill(1);
     is_ok(&mut client, "SET key other");
-    assert_eq!(client.run("WAIT 2 200"), Reply::Integer(1));
+    wait_for_one_replica(&cluster, &mut client);
     cluster.restart(1);
     assert_eq!(client.run("WAIT 2 0"), Reply::Integer(2));
 }
 
+#[test]
+fn wait_counts_no_node_that_does_not_hold_the_key() {
+    let mut cluster = Cluster::start(Setup::new(5, Link::Loopback));
+    cluster.wait_until_settled(5);
+    let slot = cluster.client(0).run("CLUSTER KEYSLOT key").integer();
+    let holders = cluster.try_holders(0).unwrap();
+    let holders = &holders[slot.unwrap() as usize * holders.len() / 16384];
+    let mut client = cluster.client(*holders.first().unwrap());
+    let write = |cluster: &Cluster, client: &mut Connection, line: &str| {
+        cluster.eventually(|| match client.run(line) {
+            reply if reply.is_ok() => Ok(()),
+            reply => Err(format!("{line}: {reply}")),
+        });
+    };
+    write(&cluster, &mut client, "SET key value");
+    cluster.eventually(|| match client.run("WAIT 4 200") {
+        Reply::Integer(2) => Ok(()),
+        Reply::Integer(0 | 1) => Err("a replica has not confirmed in time".to_owned()),
+        other => panic!("two other nodes have the key, not {other}"),
+    });
+    // The two nodes that hold nothing of the key do not stand in for a replica.
+    cluster.kill(*holders.last().unwrap());
+    write(&cluster, &mut client, "SET key other");
+    wait_for_one_replica(&cluster, &mut client);
+}
+
 /// Deletes keys and fields while node 2 is away: `away` takes it away, `back` brings it back.
 fn deleted_while_one_is_away(link: Link, away: fn(&mut Cluster), back: fn(&mut Cluster)) {
-    let mut cluster = three(link);
-    let mut client = cluster.client(0);
-    for key in keys() {
-        is_ok(&mut client, &format!("SET {key} value"));
-        client.run(&format!("HSET hash:{key} one 1 two 2"));
-    }
-    cluster.wait_until_replicas_agree(3);
-    away(&mut cluster);
-    cluster.wait_until_seen_down(2);
-    for key in keys() {
-        assert_eq!(client.run(&format!("DEL {key}")), Reply::Integer(1));
-        assert_eq!(
-            client.run(&format!("HDEL hash:{key} one")),
-            Reply::Integer(1)
-        );
-    }
-    back(&mut cluster);
-    cluster.wait_until_settled(3);
-    cluster.wait_until_replicas_agree(3);
-    for node in 0..3 {
-        let mut client = cluster.client(node);
-        is_ok(&mut client, "COTERIE.CONSISTENCY READ one WRITE majority");
+    despite_pauses(|| {
+        let mut cluster = three(link);
+        let mut client = cluster.client(0);
         for key in keys() {
-            assert_eq!(
-                client.run(&format!("GET {key}")),
-                Reply::Null,
-                "{key} at {node}"
-            );
-            let fields = client.run(&format!("HKEYS hash:{key}"));
-            assert_eq!(fields, Reply::Array(vec![Reply::Bulk(b"two".to_vec())]));
+            is_ok(&mut client, &format!("SET {key} value"));
+            client.run(&format!("HSET hash:{key} one 1 two 2"));
         }
-        assert_eq!(client.run("DBSIZE"), Reply::Integer(300));
-    }
+        cluster.wait_until_replicas_agree(3);
+        away(&mut cluster);
+        cluster.wait_until_seen_down(2);
+        for key in keys() {
+            assert_eq!(client.run(&format!("DEL {key}")), Reply::Integer(1));
+            assert_eq!(
+                client.run(&format!("HDEL hash:{key} one")),
+                Reply::Integer(1)
+            );
+        }
+        back(&mut cluster);
+        cluster.wait_until_settled(3);
+        cluster.wait_until_replicas_agree(3);
+        for node in 0..3 {
+            let mut client = cluster.client(node);
+            is_ok(&mut client, "COTERIE.CONSISTENCY READ one WRITE majority");
+            for key in keys() {
+                assert_eq!(
+                    client.run(&format!("GET {key}")),
+                    Reply::Null,
+                    "{key} at {node}"
+                );
+                let fields = client.run(&format!("HKEYS hash:{key}"));
+                assert_eq!(fields, Reply::Array(vec![Reply::Bulk(b"two".to_vec())]));
+            }
+            assert_eq!(client.run("DBSIZE"), Reply::Integer(300));
+        }
+    });
 }
 
 #[test]
@@ -300,26 +335,28 @@ fn replayed_datagrams_revive_nobody() {
 /// Each node still reaches every leader, through the third node if need be.
 #[test]
 fn a_link_that_is_cut_fails_no_request() {
-    let cluster = three(Link::Network);
-    let mut clients = [cluster.client(0), cluster.client(2)];
-    for key in keys().take(60) {
-        is_ok(&mut clients[0], &format!("SET {key} 0"));
-    }
-    cluster.network().set_between(&[0], &[2], Path::CUT);
-    for round in 1..=3 {
+    despite_pauses(|| {
+        let cluster = three(Link::Network);
+        let mut clients = [cluster.client(0), cluster.client(2)];
         for key in keys().take(60) {
-            for (turn, client) in clients.iter_mut().enumerate() {
-                let expected = (round - 1) * 2 + turn as i64 + 1;
-                let counted = client.run(&format!("INCR {key}"));
-                assert_eq!(counted, Reply::Integer(expected), "{key}");
+            is_ok(&mut clients[0], &format!("SET {key} 0"));
+        }
+        cluster.network().set_between(&[0], &[2], Path::CUT);
+        for round in 1..=3 {
+            for key in keys().take(60) {
+                for (turn, client) in clients.iter_mut().enumerate() {
+                    let expected = (round - 1) * 2 + turn as i64 + 1;
+                    let counted = client.run(&format!("INCR {key}"));
+                    assert_eq!(counted, Reply::Integer(expected), "{key}");
+                }
             }
         }
-    }
-    for client in &mut clients {
-        assert_eq!(client.run("DBSIZE"), Reply::Integer(60));
-        assert_eq!(client.run("KEYS *").items().len(), 60);
-    }
-    cluster.network().heal();
-    cluster.wait_until_settled(3);
-    cluster.wait_until_replicas_agree(3);
+        for client in &mut clients {
+            assert_eq!(client.run("DBSIZE"), Reply::Integer(60));
+            assert_eq!(client.run("KEYS *").items().len(), 60);
+        }
+        cluster.network().heal();
+        cluster.wait_until_settled(3);
+        cluster.wait_until_replicas_agree(3);
+    });
 }

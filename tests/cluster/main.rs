@@ -16,6 +16,7 @@ mod intruders;
 mod joins;
 mod large_values;
 mod listeners;
+mod long_commands;
 mod model;
 mod moved;
 mod network;

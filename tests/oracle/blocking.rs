@@ -367,3 +367,16 @@ fn a_thousand_clients_wait_and_are_served_in_order() {
         wait_until("nobody waits", || stage.blocked() == 0);
     }
 }
+
+#[test]
+fn a_reader_is_served_behind_many_for_which_there_is_nothing() {
+    compare(|stage| {
+        stage.run("XGROUP CREATE s g $ MKSTREAM");
+        let line = |number| format!("XREADGROUP GROUP g c{number} BLOCK 0 STREAMS s >");
+        let mut group: Vec<_> = (0..100).map(|number| stage.waiter(&line(number))).collect();
+        let mut reader = stage.waiter("XREAD BLOCK 0 STREAMS s $");
+        stage.run("XADD s 1-1 f v");
+        stage.read("the first of the group", &mut group[0]);
+        stage.read("the reader", &mut reader);
+    });
+}

@@ -54,13 +54,15 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 4;
+pub const NEWEST_VERSION: u16 = 5;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
 pub const DETOUR_VERSION: u16 = 3;
 /// The version from which nodes read users, libraries and settings in the topology.
 pub const COMMON_VERSION: u16 = 4;
+/// The version from which nodes read a large batch of changes in parts.
+pub const PARTS_VERSION: u16 = 5;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,12 +1,14 @@
-//! Lets nodes be silent for longer while a large value is under way.
+//! Gives nodes more time while a large value is under way, or while they execute a long command.
 //!
 //! The thread that answers pings also copies such a value, on every replica. Without grace, a busy machine would lose its
 //! partitions over that, and the writes that it has under way with them. Only progress depends on this.
 
 use std::time::Duration;
 
-use super::Replication;
+use tokio::time::Instant;
+
 use super::ordered::wire::Renewal;
+use super::{Peer, Replication};
 use crate::clock::now_ns;
 use crate::cluster::transport::sending_time;
 use crate::lock::Mutex;
@@ -20,17 +22,29 @@ const COPY_SPEEDUP: u32 = 4;
 /// A link that is silent for much longer breaks anyway.
 const SILENCE_MAX: Duration = Duration::from_millis(1600);
 
-/// Additional silence that is allowed, and until when in nanoseconds. It does not add up, so a frozen node is replaced also
-/// while one large value follows the other.
+/// How long a node is waited for after it has said that requests are late. It says so every 50 ms.
+const LATE_FOR: Duration = Duration::from_millis(400);
+
+/// Time that a node is allowed beyond the usual limits.
 #[derive(Default)]
-pub struct Grace(Mutex<(Duration, u64)>);
+pub struct Grace {
+    /// The time for sending a large value, and when that is over in nanoseconds. It does not add up, so a frozen node is
+    /// replaced also while one large value follows the other.
+    sending: Mutex<(Duration, u64)>,
+    /// When it last said that requests of this node are late.
+    late_at: Mutex<Option<Instant>>,
+}
 
 impl Grace {
     /// Returns the additional silence that is allowed at a time.
     pub fn at(&self, now_ns: u64) -> Duration {
-        let (silence, until_ns) = *self.0.lock();
+        SILENCE_MAX.min(self.sending_at(now_ns) / COPY_SPEEDUP)
+    }
+
+    fn sending_at(&self, now_ns: u64) -> Duration {
+        let (time, until_ns) = *self.sending.lock();
         if now_ns < until_ns {
-            silence
+            time
         } else {
             Duration::ZERO
         }
@@ -39,11 +53,28 @@ impl Grace {
     /// Allows for a value of this size, for as long as sending it may take.
     fn allow(&self, bytes: u64, now_ns: u64) {
         let time = sending_time(bytes.min(BYTES_MAX) as usize);
-        let silence = SILENCE_MAX.min(time / COPY_SPEEDUP);
-        let (until_ns, mut grace) = (now_ns + time.as_nanos() as u64, self.0.lock());
-        if until_ns > grace.1 {
-            *grace = (silence, until_ns);
+        let (until_ns, mut sending) = (now_ns + time.as_nanos() as u64, self.sending.lock());
+        if until_ns > sending.1 {
+            *sending = (time, until_ns);
         }
+    }
+}
+
+impl Peer {
+    /// Notes that it says that requests of this node are late: they take long, or wait for one that does.
+    pub(super) fn heard_of_late(&self) {
+        *self.grace.late_at.lock() = Some(Instant::now());
+    }
+
+    /// Moves a deadline for its replies on as long as it says that requests are late.
+    pub(crate) fn postponed(&self, deadline: Instant) -> Instant {
+        let late_at = *self.grace.late_at.lock();
+        late_at.map_or(deadline, |at| deadline.max(at + LATE_FOR))
+    }
+
+    /// Returns how much longer than the time limit its replies may take, behind large values.
+    pub(crate) fn overtime(&self) -> Duration {
+        self.arriving().max(self.grace.sending_at(now_ns()))
     }
 }
 

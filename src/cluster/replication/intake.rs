@@ -44,6 +44,11 @@ pub(super) trait Intake: Send + 'static {
 
     /// Applies and logs a batch, and gives it to [`Source::took`].
     fn take_in(&mut self, batch: &Message) -> impl Future<Output = Result<(), Malformed>> + Send;
+
+    /// Runs until the next message comes.
+    fn idle(&mut self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 /// The connection that a log comes on. Batches of an earlier one may still arrive, with a gap before them.
@@ -93,7 +98,13 @@ impl Intakes {
 }
 
 async fn run<I: Intake>(mut intake: I, mut messages: mpsc::Receiver<Message>) {
-    while let Some(message) = messages.recv().await {
+    loop {
+        let message = tokio::select! {
+            biased;
+            message = messages.recv() => message,
+            () = intake.idle() => messages.recv().await,
+        };
+        let Some(message) = message else { return };
         if handle(&mut intake, &message).await.is_err() {
             tracing::error!(peer = %message.from.node(), "disconnected: it sent records that can't be read");
             intake.source().disconnect();
@@ -147,6 +158,11 @@ pub(super) struct Source {
 }
 
 impl Source {
+    /// Returns whether more batches may come.
+    pub fn is_open(&self) -> bool {
+        self.current.load().as_ref().is_some_and(|it| it.is_open())
+    }
+
     /// Ignores batches until the sender begins another stream.
     pub fn end(&self) {
         self.current.store(None);

@@ -5,18 +5,22 @@
 //! | `peers` | other nodes, and how far each has followed this node's log |
 //! | `barrier` | what replies wait for |
 //! | `waiters` | who waits for it, and how they are woken |
+//! | `copies` | how many replicas have the log, for `WAIT` |
 //! | `routes` | where each partition's requests go |
 //! | `epochs` | which epochs still have requests under way |
 //! | `hearing`, `silence` | which peers are heard |
-//! | `grace` | how much longer they may be silent while a large value is under way |
+//! | `grace` | how much longer they may take with a large value or a long command |
 //! | `outflow`, `intake` | the two ends of a log stream |
+//! | `aside` | moves long work off the thread of the links |
 //! | `thrift` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
 //! | `ordered` | partitions with a leader |
 //! | `merging` | databases whose replicas merge instead |
 //! | `wire` | bodies of frames |
 
+mod aside;
 pub mod barrier;
+mod copies;
 mod epochs;
 mod following;
 mod grace;
@@ -464,7 +468,7 @@ impl Replication {
         match service {
             Service::Changes => self.followed(&peer, body),
             Service::Order => self.lease_message(from, None, body),
-
+            Service::Execute => peer.heard_of_late(),
             _ => self.pushed_for_merging(&peer, service, body),
         }
     }

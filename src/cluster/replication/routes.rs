@@ -221,6 +221,11 @@ impl Route {
         self.holders
     }
 
+    /// Returns the holders that have all of the partition: while it moves, those that reads go to.
+    pub(super) fn full_holders(&self) -> NodeSet {
+        bits(&self.full)
+    }
+
     /// Whether this node is one of those who have everything.
     pub fn is_local(&self, policy: &Policy) -> bool {
         bits(self.readers(policy)) & OWN != 0

@@ -36,10 +36,15 @@ impl Replication {
         let mut led: Vec<_> = partitions.iter().filter_map(term_of).collect();
         let unheard = self.gather(&mut led).await;
         let end = self.engine.log().appended();
+        let mut positions = Vec::new();
+        for &(id, _) in &led {
+            // With the whole lock, since a long command may have logged its change before `end`.
+            let copy = self.with_lock_of(id, move |engine| engine.store().lock(id).copy().cloned());
+            positions.push(copy.await.unwrap_or_default().position());
+        }
         let deadline = Instant::now() + CONFIRMED_WITHIN;
         let mut sure = Vec::new();
-        for (id, term) in led {
-            let position = self.engine.copy_of(id).position();
+        for ((id, term), position) in led.into_iter().zip(positions) {
             if self.confirm_led((id, term), position, deadline).await {
                 sure.push(id);
             }

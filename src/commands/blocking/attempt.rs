@@ -111,7 +111,7 @@ fn try_once(
         here: here.as_ref(),
         patience,
     };
-    if node.long_commands.is_any() && batch.routes.is_none() {
+    if node.long_commands.is_any() {
         batch.held = Held::of(node, &needs(node, session, spec, request)).map(Box::new);
     }
     let ran = run_data(node, session, &data, out, batch);

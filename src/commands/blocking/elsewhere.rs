@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::error;
 use super::park::{Parked, Placed, ended, park};
-use super::places::{AWAIT_MAX, Answer, Verb};
+use super::places::{AWAIT_MAX, Answer, Verb, as_parked};
 use crate::cluster::replication::{Operation, Peer};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
@@ -80,6 +80,13 @@ struct Place<'p> {
 }
 
 impl Place<'_> {
+    /// Returns whether the request still goes to this peer, and to the same leader beyond it.
+    fn is_right(&self) -> bool {
+        let way = self.parked.way();
+        matches!(way, Some(Ok(Way::Forward(_, at))) if Arc::ptr_eq(&at, self.peer))
+            && leader_beyond(self.parked, self.peer) == self.beyond
+    }
+
     fn call(
         &self,
         verb: Verb,
@@ -146,7 +153,7 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
             let answer = answer.ok().and_then(Result::ok);
             match answer.as_deref().and_then(Answer::read) {
                 Some(Answer::Turn) => break,
-                Some(Answer::Patience) if is_at(parked, peer) => {}
+                Some(Answer::Patience) if place.is_right() => {}
                 // The node has forgotten the place, has failed, or no longer executes the request. It has done nothing.
                 _ => {
                     tokio::time::sleep(RETRY_AFTER).await;
@@ -164,11 +171,6 @@ fn leader_beyond(parked: &Parked, peer: &Peer) -> Option<Actor> {
     let is_ordered = replication.half_of(partition, parked.origin.database) == Half::Ordered;
     (is_ordered && !replication.is_leader(partition, peer))
         .then(|| replication.ordered.leaders.term(partition).leader())
-}
-
-/// Returns whether this node still executes the request.
-fn is_at(parked: &Parked, peer: &Arc<Peer>) -> bool {
-    matches!(parked.way(), Some(Ok(Way::Forward(_, at))) if Arc::ptr_eq(&at, peer))
 }
 
 /// Result of sending the request to another node.
@@ -217,6 +219,9 @@ async fn try_there(place: &mut Place<'_>) -> Tried {
     };
     if let Some(Answer::Parked(id, timeout)) = Answer::read(&reply) {
         place.id = id;
+        if let Some(waits) = as_parked(request.request(), &reply) {
+            parked.set_request(waits);
+        }
         parked.rest();
         parked.end_operation();
         return Tried::Parked(timeout);

@@ -72,7 +72,7 @@ impl Parked {
         loop {
             let ended = match placed {
                 Placed::Here(waiting, timeout) => {
-                    *self.request.lock() = waiting.interest().request.clone();
+                    self.set_request(waiting.interest().request.clone());
                     let end = self.wait_here(&waiting, self.deadline(timeout)).await;
                     // The client leaves its place before it waits for anything else.
                     drop(waiting);
@@ -97,6 +97,11 @@ impl Parked {
     /// Returns its request.
     pub fn request(&self) -> OwnedRequest {
         self.request.lock().clone()
+    }
+
+    /// Sets its request to the one that waits, for the case that it has to be sent again.
+    pub fn set_request(&self, request: OwnedRequest) {
+        *self.request.lock() = request;
     }
 
     /// Returns the identity of the request while it is tried, if it may change something.

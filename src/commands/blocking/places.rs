@@ -4,6 +4,7 @@
 //! place (0 for a new one). `TRY` executes the client's request, which follows. `AWAIT` is answered when the place has
 //! its turn, or after a moment in any case. `LEAVE` gives the place up. Answers other than replies to the client are
 //! errors that no command returns: `-PARKED number milliseconds` (0 for no limit), `-TURN`, `-PATIENCE`, `-GONE`.
+//! `-PARKED` may go on with `index=word` for each argument that was spelled out, which earlier versions ignore.
 //!
 //! A node that can't reach the leader sends these through another one (R15), behind `PASS` and the leader's actor.
 
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use crate::lock::{Mutex, place};
 use coterie_protocol::text::parse_u64;
-use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
+use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Patience;
@@ -112,6 +113,11 @@ impl Answer {
 
     /// Returns the encoded answer.
     pub fn encode(self) -> Vec<u8> {
+        self.encode_with("")
+    }
+
+    /// The same, with [`spelled_words`] for a new place.
+    fn encode_with(self, spelled: &str) -> Vec<u8> {
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, RespVersion::Resp2);
         match self {
@@ -120,11 +126,35 @@ impl Answer {
             Answer::Gone => reply.error("GONE"),
             Answer::Parked(place, timeout) => {
                 let milliseconds = timeout.map_or(0, |timeout| timeout.as_millis());
-                reply.error_display(format_args!("PARKED {place} {milliseconds}"));
+                reply.error_display(format_args!("PARKED {place} {milliseconds}{spelled}"));
             }
         }
         out
     }
+}
+
+/// Returns the arguments in which the request that waits differs from the one that was sent. They are ids of entries.
+fn spelled_words(sent: Request<'_>, waits: Request<'_>) -> String {
+    let pairs = sent.iter().zip(waits.iter()).enumerate();
+    let changed = pairs.filter(|(_, (sent, waits))| sent != waits);
+    let words = changed.map(|(index, (_, word))| format!(" {index}={}", word.escape_ascii()));
+    words.collect()
+}
+
+/// Returns a request as it waits according to a `-PARKED`; `None` if that is as it was sent.
+pub fn as_parked(sent: Request<'_>, parked: &[u8]) -> Option<OwnedRequest> {
+    let mut spelled = parked
+        .trim_ascii_end()
+        .split(|byte| *byte == b' ')
+        .skip(3)
+        .peekable();
+    spelled.peek()?;
+    let mut words: Vec<&[u8]> = sent.iter().collect();
+    for pair in spelled {
+        let (index, word) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
+        *words.get_mut(usize::try_from(parse_u64(index)?).ok()?)? = &word[1..];
+    }
+    Some(OwnedRequest::new(&words))
 }
 
 /// A place of a client of another node.
@@ -166,7 +196,7 @@ impl Places {
         id
     }
 
-    /// Executes a client's request. The reply is in `out`, unless an answer to the client's node is returned.
+    /// Executes a client's request. The reply is in `out`, unless an encoded answer to the client's node is returned.
     pub async fn execute(
         self: &Arc<Self>,
         node: &Arc<Node>,
@@ -174,7 +204,7 @@ impl Places {
         id: u64,
         request: &OwnedRequest,
         out: &mut Vec<u8>,
-    ) -> Option<Answer> {
+    ) -> Option<Vec<u8>> {
         let place = self.get(id);
         let key = place.as_ref().and_then(|place| place.turn.lock().take());
         let patience = match (&place, &key) {
@@ -196,14 +226,15 @@ impl Places {
             (Attempt::Nothing, Some(place)) => {
                 place.waiting.tried();
                 *place.touched.lock() = just_parked();
-                Some(Answer::Parked(id, place.timeout))
+                Some(Answer::Parked(id, place.timeout).encode())
             }
             (Attempt::Parked(waiting, timeout), _) => {
-                Some(Answer::Parked(self.add(waiting, timeout), timeout))
+                let spelled = spelled_words(request, waiting.interest().request.request());
+                Some(Answer::Parked(self.add(waiting, timeout), timeout).encode_with(&spelled))
             }
             (Attempt::Nothing | Attempt::Elsewhere(..), _) => {
                 self.leave(id);
-                Some(Answer::Gone)
+                Some(Answer::Gone.encode())
             }
             (Attempt::Done, _) => {
                 self.leave(id);
@@ -297,5 +328,21 @@ mod tests {
         }
         assert_eq!(Answer::read(b"-ERR no\r\n"), None);
         assert_eq!(Answer::read(b"*-1\r\n"), None);
+    }
+
+    #[test]
+    fn the_ids_that_a_place_waits_with_reach_the_clients_node() {
+        let sent = OwnedRequest::new(&["XREAD", "STREAMS", "a", "b", "$", "1-1"]);
+        let waits = OwnedRequest::new(&["XREAD", "STREAMS", "a", "b", "7-0", "1-1"]);
+        let words = spelled_words(sent.request(), waits.request());
+        let parked = Answer::Parked(3, None).encode_with(&words);
+        assert_eq!(Answer::read(&parked), Some(Answer::Parked(3, None)));
+        let read = as_parked(sent.request(), &parked).expect("an id differs");
+        assert!(read.request().iter().eq(waits.request().iter()));
+        for malformed in ["", " 4", " =1", " x=1", " 6=1", " -1=1", " 4=7-0 5"] {
+            let parked = format!("-PARKED 3 0{malformed}\r\n");
+            let read = as_parked(sent.request(), parked.as_bytes());
+            assert!(read.is_none(), "{parked}");
+        }
     }
 }

@@ -8,12 +8,14 @@ use super::Patience;
 use super::attempt::{Attempt, attempt};
 use crate::commands::execute::Batch;
 use crate::commands::session::Session;
+use crate::commands::streams::has_reply;
 use crate::engine::PlaceId;
 use crate::node::Node;
 use crate::node::blocked::Waiter;
 use crate::store::{Entry, Kind};
 
-/// Maximum number of clients that are served before the thread continues its own work.
+/// Maximum number of clients that are served before the thread continues its own work. Those for which there is nothing don't
+/// count: the next turn begins with them again, and would never get past them.
 const SERVED_AT_ONCE: usize = 64;
 
 /// Serves clients that wait for changed keys, up to a limit. The keys that this thread has changed may also be served
@@ -47,7 +49,7 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
     let mut after = PlaceId::default();
     let mut is_for_streams = false;
     while *left > 0 {
-        let kind = match kind_of(node, database, key) {
+        let kind = match look_at(node, database, key, |entry| entry.map(Entry::kind)) {
             Some(kind) if !is_for_streams => kind,
             _ => Kind::Stream,
         };
@@ -60,28 +62,39 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
             continue;
         };
         after = waiter.id;
-        *left -= 1;
-        if !serve_one(node, &waiter, key) {
+        if !serve_one(node, &waiter, key, left) {
             return;
         }
     }
 }
 
-fn kind_of(node: &Node, database: DatabaseId, key: &[u8]) -> Option<Kind> {
+fn look_at<R>(
+    node: &Node,
+    database: DatabaseId,
+    key: &[u8],
+    look: impl FnOnce(Option<&Entry>) -> R,
+) -> R {
     let store = node.engine.store();
     let whole = || store.lock_for(store.partition_of(key), database);
     let partition = store.lock_rest_with(key).unwrap_or_else(whole);
-    let entry = partition.find(database, key, node.now_ms());
-    entry.map(Entry::kind)
+    look(partition.find(database, key, node.now_ms()))
 }
 
-/// Executes a waiting client's request. Returns whether later clients may be served.
-fn serve_one(node: &Arc<Node>, waiter: &Waiter, key: &[u8]) -> bool {
+/// Executes a waiting client's request, and counts `left` down if that serves it. Returns whether later clients may be served.
+fn serve_one(node: &Arc<Node>, waiter: &Waiter, key: &[u8], left: &mut usize) -> bool {
     let Some(claim) = waiter.claim() else {
         return !waiter.has_turn();
     };
     let interest = &waiter.interest;
     if interest.origin.forwarded {
+        // A turn that finds nothing has the queue served anew, so this client would get the next one, too.
+        let has_reply = |entry: Option<&Entry>| {
+            has_reply(interest.request.request(), key, entry, node.now_ms())
+        };
+        if interest.kind == Kind::Stream && !look_at(node, interest.origin.database, key, has_reply)
+        {
+            return true;
+        }
         // The client's own node sends the request again once it is told.
         claim.hand_over(key);
         return false;
@@ -96,6 +109,7 @@ fn serve_one(node: &Arc<Node>, waiter: &Waiter, key: &[u8]) -> bool {
     match attempt {
         Ok(Attempt::Done) => {
             claim.served(out, std::mem::take(&mut session.outstanding));
+            *left -= 1;
             true
         }
         Ok(Attempt::Nothing | Attempt::Parked(..)) => true,

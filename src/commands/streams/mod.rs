@@ -21,11 +21,13 @@ mod reply;
 mod table;
 mod trim;
 mod upkeep_table;
+mod waiting;
 mod whole;
 
 pub use group_table::COMMANDS as GROUP_COMMANDS;
 pub use table::COMMANDS;
 pub use upkeep_table::COMMANDS as UPKEEP_COMMANDS;
+pub(super) use waiting::has_reply;
 
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;

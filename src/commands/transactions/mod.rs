@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{ReplyWriter, Request};
 
+use super::beside::{self, Named};
 use super::call::{Control, Deferred};
 use super::error::{CommandError, CommandResult};
 use super::execute::Batch;
@@ -143,20 +144,16 @@ fn watch(
     if batch.routes.is_some() {
         return cluster::watch(node, session, request).map(Some);
     }
-    let database = session.origin.database;
+    let (database, moment) = (session.origin.database, batch.moment);
     let mut keys = request.iter().skip(1);
-    let beside = match &mut batch.held {
-        Some(held) => held.lock(
-            node,
-            &session.haste,
-            Some(&Vec::from_iter(request.iter().skip(1))),
-        )?,
-        None => None,
+    let named = || Named {
+        keys: Some(request.iter().skip(1).collect()),
+        writes: false,
+        narrows: true,
     };
-    let (scope, payload) = (Scope::Keys(&mut keys), &mut session.payload);
-    let mut transaction = node
-        .engine
-        .begin_beside(scope, beside, batch.moment, payload);
+    let (way, scope) = ((&mut *batch, &session.haste), Scope::Keys(&mut keys));
+    let payload = &mut session.payload;
+    let mut transaction = beside::begin(node, way, (scope, named), moment, payload)?;
     for key in request.iter().skip(1) {
         let is_it = |watched: &Watched| watched.database == database && watched.key == key;
         if !session.watched.iter().any(is_it) {

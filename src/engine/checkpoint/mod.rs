@@ -194,7 +194,7 @@ impl Engine {
     /// Returns the position of the log when the checkpoint began, and the size of the file in bytes.
     fn write_checkpoint(&self, rest: &mut dyn FnMut()) -> Result<(LogOffset, u64), FileError> {
         let id = self.checkpoints.next_id.fetch_add(1, Ordering::Relaxed);
-        // Everything in the log before this point has been applied, so the walk will see it.
+        // Everything in the log before this point is applied when its partition can be locked, so the walk will see it.
         let log_start = self.log.appended();
         let metadata = self.checkpoint_metadata();
         let mut writer =

@@ -52,7 +52,7 @@ impl StartBody {
     }
 }
 
-pub(super) fn numbers<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
+pub(in crate::engine) fn numbers<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     let mut numbers = [0; N];
     let mut chunks = bytes.chunks_exact(8);
     for number in &mut numbers {

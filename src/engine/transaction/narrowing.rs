@@ -2,6 +2,7 @@
 //!
 //! The long one takes place when it begins, but its record comes after theirs, which have later versions. They share no
 //! key, and no checkpoint can read the partition in between, so the order of these records does not matter to a recovery.
+//! It does to other replicas, so in a cluster only one side writes.
 
 use coterie_protocol::PartitionId;
 
@@ -22,8 +23,9 @@ impl<'a> From<PartitionGuard<'a>> for Beside<'a> {
 }
 
 impl Transaction<'_> {
-    /// Narrows the locks to these keys where that is possible, before any change. No other key may be used afterwards.
-    pub(crate) fn narrow(&mut self, keys: &[&[u8]]) {
+    /// Narrows the locks to these keys where that is possible, before any change. No other key may be used afterwards,
+    /// and none changed unless it `writes`.
+    pub(crate) fn narrow(&mut self, keys: &[&[u8]], writes: bool) {
         debug_assert!(!self.has_changes());
         if keys.len() > KEYS_MAX {
             return;
@@ -34,15 +36,28 @@ impl Transaction<'_> {
         for guard in &mut self.guards {
             let own = (keys.iter().zip(&partitions)).filter(|(_, id)| **id == guard.id());
             let own: Vec<_> = own.map(|(key, _)| *key).collect();
-            store.narrow(guard, &own);
+            store.narrow(guard, &own, writes);
         }
     }
 }
 
 impl Engine {
+    /// Locks what can be changed of a partition without a wait for a long command: all of it, its rest, or nothing.
+    pub(crate) fn lock_available(&self, id: PartitionId) -> Option<PartitionGuard<'_>> {
+        match self.store.lock_rest(id) {
+            Some(rest) => Some(rest).filter(|rest| !rest.is_read_only()),
+            None => (!self.long_commands.holds(id)).then(|| self.store.lock(id)),
+        }
+    }
+
     /// Locks the partitions of some keys; of those that long transactions hold, only the rest. Returns `None` if one of these
-    /// has not narrowed its lock, or has one of the keys.
-    pub(crate) fn lock_beside(&self, keys: &[&[u8]], held: &[PartitionId]) -> Option<Beside<'_>> {
+    /// has not narrowed its lock, has one of the keys, or leaves the rest only to reads while the caller `writes`.
+    pub(crate) fn lock_beside(
+        &self,
+        keys: &[&[u8]],
+        held: &[PartitionId],
+        writes: bool,
+    ) -> Option<Beside<'_>> {
         let keys = keys.iter().map(|key| (self.store.partition_of(key), *key));
         let mut keys: Vec<_> = keys.collect();
         keys.sort_by_cached_key(|(id, _)| (held.contains(id), *id));
@@ -53,7 +68,7 @@ impl Engine {
                 true => self.store.lock_rest(id)?,
                 false => self.store.lock(id),
             };
-            if own.iter().any(|(_, key)| guard.lacks(key)) {
+            if writes && guard.is_read_only() || own.iter().any(|(_, key)| guard.lacks(key)) {
                 return None;
             }
             guards.push(guard);
@@ -99,7 +114,7 @@ mod tests {
         std::thread::scope(|scope| {
             let (mut payload, (done, is_done)) = (Vec::new(), mpsc::channel());
             let mut long = engine.begin(Scope::Key(key), moment(NOW_MS), &mut payload);
-            long.narrow(&[key]);
+            long.narrow(&[key], true);
             scope.spawn(move || {
                 work();
                 done.send(())

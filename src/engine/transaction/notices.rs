@@ -85,9 +85,12 @@ impl Transaction<'_> {
     }
 
     /// Returns whether there are too many notices to hold back, so that the transaction has to start over with all
-    /// partitions locked to deliver them.
+    /// partitions locked to deliver them. That is so only right after a message was published: other notices are held
+    /// until the end in any case.
     pub fn is_stuck(&self) -> bool {
-        self.may_lock_more() && self.has_many_notices()
+        matches!(self.notices.last(), Some(Notice::Published { .. }))
+            && self.may_lock_more()
+            && self.has_many_notices()
     }
 
     /// Delivers the notices so far, while the partitions are still locked. Invalidations of expired keys must be sent
@@ -146,5 +149,27 @@ impl Transaction<'_> {
         if guard.get(database, key, now_ms, None).is_some() {
             self.notify(database, EventClasses::NEW, "new", key);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::Scope;
+    use crate::engine::recovery_tests::{moment, open};
+
+    #[test]
+    fn only_a_published_message_makes_a_transaction_stuck() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let engine = open(directory.path());
+        engine.set_wanted(Wanted::new(EventClasses::empty(), true));
+        let mut payload = Vec::new();
+        let mut transaction = engine.begin(Scope::Key(b"key"), moment(1000), &mut payload);
+        for _ in 0..KEPT_MAX {
+            transaction.note_change(b"key");
+        }
+        assert!(transaction.has_many_notices() && !transaction.is_stuck());
+        transaction.publish(false, b"news", b"text");
+        assert!(transaction.is_stuck());
     }
 }

@@ -9,8 +9,6 @@ use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
 use crate::cluster::membership;
-use crate::cluster::replication::peers::OWN;
-use crate::cluster::replication::{Barrier, Quorum};
 use crate::cluster::topology::{Amendment, Change, ProposeError, Topology};
 use crate::node::cluster_view::{
     self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
@@ -123,19 +121,9 @@ impl cluster_view::Cluster for ClusterNode {
                 }
                 return 0;
             }
-            let peers = replication.peers.all();
-            let members = peers.iter().fold(0, |set, peer| set | peer.bit()) & !OWN;
-            let mut barrier = Barrier::default();
-            let need = u8::try_from(replicas).unwrap_or(u8::MAX);
-            let mut quorum = Quorum::strict(members, need);
-            quorum.terms.any_kind = true;
-            barrier.add(quorum, offset);
-            let _ = replication.waiters.wait(&barrier, deadline).await;
-            peers
-                .iter()
-                .skip(1)
-                .filter(|peer| peer.has_in_any_case(offset))
-                .count()
+            replication
+                .wait_for_copies(offset, replicas, deadline)
+                .await
         })
     }
 }

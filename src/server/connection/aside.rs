@@ -8,7 +8,7 @@ use coterie_protocol::{Limits, Scanner};
 
 use super::{Connection, End, Stream};
 use crate::commands::session::Session;
-use crate::commands::{Batch, Outcome, execute, run_aside};
+use crate::commands::{Outcome, execute_alone, run_aside};
 use crate::node::Node;
 use crate::node::long_commands::Needs;
 
@@ -37,7 +37,7 @@ impl<S: Stream> Connection<S> {
                 &self.node,
                 lent,
                 (needs.clone(), keepable.clone()),
-                move |node, session, out| execute_alone(node, session, &request, out),
+                move |node, session, out| execute_scanned(node, session, &request, out),
             );
             let outcome = outcome.await.map_err(io::Error::other)?;
             self.incomplete = false;
@@ -54,7 +54,7 @@ impl<S: Stream> Connection<S> {
 }
 
 /// Executes a request that was scanned before, as a batch of its own.
-fn execute_alone(
+fn execute_scanned(
     node: &Arc<Node>,
     session: &mut Session,
     bytes: &[u8],
@@ -63,7 +63,7 @@ fn execute_alone(
     if session.origin.client.is_killed() {
         return Outcome::Replied;
     }
-    let (mut scanner, mut batch) = (Scanner::new(), Batch::begin(node));
+    let mut scanner = Scanner::new();
     let scanned = scanner.scan(
         bytes,
         &Limits {
@@ -72,8 +72,7 @@ fn execute_alone(
         },
     );
     assert_eq!(scanned, Ok(Some(bytes.len())));
-    let outcome = execute(node, session, scanner.request(bytes), out, &mut batch);
-    batch.tally.flush(&node.statistics);
+    let outcome = execute_alone(node, session, scanner.request(bytes), out);
     session.publish(node.now_ms());
     outcome
 }

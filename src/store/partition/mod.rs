@@ -8,6 +8,7 @@ mod parts;
 mod tapped;
 mod undo;
 mod walked;
+mod weight;
 
 use coterie_protocol::{DatabaseId, Epoch, HybridClock, PartitionId, Stamp, Version};
 use smallvec::SmallVec;

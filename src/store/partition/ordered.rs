@@ -22,6 +22,19 @@ pub(super) struct Ordered {
     /// Requests that were executed for other nodes lately.
     operations: Operations,
     past: Past,
+    /// Whether this is one of two parts, of which the other has all of the above and makes the changes.
+    is_read_only: bool,
+}
+
+impl Ordered {
+    /// Returns what a part needs that is only read.
+    pub fn read_only(&self) -> Ordered {
+        Ordered {
+            copy: self.copy.clone(),
+            is_read_only: true,
+            ..Ordered::default()
+        }
+    }
 }
 
 impl Partition {
@@ -36,6 +49,7 @@ impl Partition {
             self.wall_ms = u64::MAX;
         }
         let ordered = self.ordered.get_or_insert_default();
+        assert!(!ordered.is_read_only, "only one part of a copy changes");
         let before = ordered.copy.state();
         let result = change(&mut ordered.copy);
         let after = ordered.copy.state();
@@ -80,6 +94,11 @@ impl Partition {
     /// Returns whether changes of the partition have one order.
     pub fn is_ordered(&self) -> bool {
         self.ordered.is_some()
+    }
+
+    /// Returns whether this is part of an ordered partition whose other part makes the changes.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.ordered.as_ref().is_some_and(|it| it.is_read_only)
     }
 
     /// Returns whether this replica may change the partition.

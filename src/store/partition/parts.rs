@@ -1,18 +1,24 @@
 //! Moves some keys into a partition of their own, and back.
 
 use super::Partition;
+use super::ordered::Ordered;
 
 impl Partition {
-    /// Moves these keys of all databases into a new partition, which goes on from this one's version.
-    pub(in crate::store) fn split_off(&mut self, keys: &[&[u8]]) -> Partition {
-        debug_assert!(!self.is_replicated() && !self.is_ordered() && !self.is_tapped());
+    /// Moves these keys of all databases into a new partition, which goes on from this one's version. Of an ordered one,
+    /// only the new part can be changed afterwards if it `writes`, or else only the old one.
+    pub(in crate::store) fn split_off(&mut self, keys: &[&[u8]], writes: bool) -> Partition {
+        debug_assert!(!self.is_replicated() && self.is_led() && !self.is_tapped());
         let mut part = Partition {
             clock: self.clock,
             notes_departed: self.notes_departed,
             gone: self.gone.as_ref().map(|_| Vec::new()),
             births: self.births.clone(),
+            ordered: self.ordered.as_ref().map(Ordered::read_only),
             ..Partition::new(self.id, self.seed)
         };
+        if writes {
+            std::mem::swap(&mut self.ordered, &mut part.ordered);
+        }
         let hashed: Vec<_> = keys.iter().map(|key| (*key, self.hash(key))).collect();
         for database in self.databases() {
             let taken = self.change(database, |keyspace, _| {
@@ -38,6 +44,9 @@ impl Partition {
             if other.wrapping_sub(*own).cast_signed() > 0 {
                 *own = other;
             }
+        }
+        if self.is_read_only() {
+            self.ordered = part.ordered.take();
         }
         self.clock.observe(part.version());
         self.is_time_untold |= part.is_time_untold;

@@ -1,18 +1,33 @@
 //! Takes in the logs of other nodes: applies the changes of leaders, logs them, acknowledges.
 
-use std::collections::HashMap;
+mod filling;
 
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 
+use super::parts::{self, Added, Parts};
 use super::wire::{self, Batch, Item, News};
+use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::barrier::Local;
 use crate::cluster::replication::intake::{Intake, Message, Source, Taken, wait_for_room};
 use crate::cluster::replication::wire::Malformed;
-use crate::cluster::transport::Service;
-use crate::engine::{NotJoined, StartBody};
-use crate::order::{PartitionCopy, Term};
+use crate::cluster::transport::{Inbound, Service};
+use crate::engine::{Change, NotJoined, StartBody, TakesLong};
+use crate::order::{Joined, PartitionCopy, Term};
+use crate::store::effect::Effect;
 use crate::store::{Half, PREFETCH_KEYS};
 use crate::wal::{Durability, LogOffset};
+
+/// Interval at which it is looked whether more parts of a batch can come.
+const PARTS_LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Pause while another thread appends a large record.
+const APPEND_PAUSE: Duration = Duration::from_millis(1);
+/// Number of such pauses after which a batch takes its place at the log's lock.
+const APPEND_PAUSES_MAX: u32 = 250;
 
 /// Takes in the changes of one node.
 pub(in crate::cluster::replication) struct Follower {
@@ -23,6 +38,7 @@ pub(in crate::cluster::replication) struct Follower {
     filled: HashMap<PartitionId, (Term, (DatabaseId, u64))>,
     /// Up to where all nodes have the log, as its sender has told last.
     everywhere: LogOffset,
+    parts: Parts,
 }
 
 fn news_of(partition: PartitionId, copy: &PartitionCopy) -> News {
@@ -42,6 +58,7 @@ impl Intake for Follower {
             is_caught_up: false,
             filled: HashMap::new(),
             everywhere: LogOffset::ZERO,
+            parts: Parts::default(),
         }
     }
 
@@ -60,11 +77,48 @@ impl Intake for Follower {
             }
         }
         self.filled.clear();
+        self.parts = Parts::default();
         self.is_caught_up = false;
         wire::acknowledgement(followed, &news)
     }
 
     async fn take_in(&mut self, Message { from, body, .. }: &Message) -> Result<(), Malformed> {
+        let slices = match self.parts.add(body)? {
+            Added::Whole => return self.take_batch(from, body).await,
+            Added::Part => {
+                // Acknowledgements are counted, so they keep their order.
+                self.source.acknowledge().await;
+                from.push(Service::Changes, &[]);
+                return Ok(());
+            }
+            Added::Last(slices) => slices,
+        };
+        // The room is prepared while they are joined.
+        let log = self.source.replication.engine.log();
+        log.make_room(Effect::encoded_bytes_max(
+            0,
+            slices.iter().map(Bytes::len).sum(),
+        ));
+        let batch = aside(|| parts::join(slices)).await;
+        Box::pin(self.take_batch(from, &batch)).await?;
+        aside(|| drop(batch)).await;
+        Ok(())
+    }
+
+    /// Frees the parts of a batch whose sender is gone, perhaps for good.
+    async fn idle(&mut self) {
+        while !self.parts.is_empty() {
+            tokio::time::sleep(PARTS_LOOK_EVERY).await;
+            if !self.source.is_open() {
+                self.source.end();
+                self.parts = Parts::default();
+            }
+        }
+    }
+}
+
+impl Follower {
+    async fn take_batch(&mut self, from: &Arc<Inbound>, body: &Bytes) -> Result<(), Malformed> {
         let replication = self.source.replication.clone();
         let engine = &replication.engine;
         let batch = Batch::new(body)?;
@@ -74,12 +128,15 @@ impl Intake for Follower {
         }
         let (actor, end, about, epoch) = (batch.actor, batch.end, batch.about, batch.epoch);
         if about.gap {
+            for partition in engine.store().ids() {
+                self.await_backlog(partition).await;
+            }
             engine.miss_changes_of(actor);
         }
         let own_sync = replication.durability() == Durability::Always;
         let (mut news, mut local) = (Vec::new(), Local::default());
         self.everywhere = about.everywhere;
-        let mut ahead = Batch::new(body)?;
+        let (mut ahead, mut pauses) = (Batch::new(body)?, 0);
         for (index, item) in batch.enumerate() {
             let item = item?;
             if index % PREFETCH_KEYS == 0 {
@@ -92,24 +149,16 @@ impl Intake for Follower {
                     },
                 ));
             }
+            while engine.log().is_appending_large() && pauses < APPEND_PAUSES_MAX {
+                pauses += 1;
+                tokio::time::sleep(APPEND_PAUSE).await;
+            }
             if engine.log().room(body.len()).is_err() {
                 // Room may take as long as the disk is full.
                 self.source.acknowledge().await;
                 wait_for_room(&replication, body.len()).await;
             }
-            let logged = match item {
-                Item::Modes {
-                    end,
-                    version,
-                    partition,
-                    body,
-                } if end > LogOffset::ZERO => {
-                    let change = (end, version);
-                    self.change_over(actor, change, partition, body, &mut news)
-                        .await?
-                }
-                item => self.take_item((actor, epoch), item, &mut news)?,
-            };
+            let logged = self.take((actor, epoch), (body, item), &mut news).await?;
             let mark = if about.synced || own_sync {
                 &mut local.synced
             } else {
@@ -129,9 +178,114 @@ impl Intake for Follower {
         self.source.took(taken).await;
         Ok(())
     }
-}
 
-impl Follower {
+    /// Takes in an item of a batch, on another thread if that takes long. Returns the end of its record in the own log.
+    async fn take(
+        &mut self,
+        (actor, epoch): (Actor, Epoch),
+        (batch, item): (&Bytes, Item<'_>),
+        news: &mut Vec<News>,
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let (engine, partition) = (&self.source.replication.engine, item.partition());
+        if partition.0 >= engine.store().layout().count() {
+            return Err(Malformed);
+        }
+        if !matches!(item, Item::Change { .. }) {
+            self.await_backlog(partition).await;
+        }
+        match item {
+            Item::Change {
+                end,
+                version,
+                database,
+                effects,
+                ..
+            } => {
+                let change = Change {
+                    from: actor,
+                    end,
+                    everywhere: self.everywhere,
+                    version,
+                    partition,
+                    database,
+                };
+                match self.filled.get(&partition) {
+                    None => self.take_change(change, (batch, effects), news).await,
+                    Some(&filled) => {
+                        let effects = batch.slice_ref(effects);
+                        Box::pin(self.take_while_filled(change, effects, filled, news)).await
+                    }
+                }
+            }
+            Item::Start { end, body, .. } => self.take_start((epoch, partition), end, body, news),
+            Item::Modes {
+                end, version, body, ..
+            } if end > LogOffset::ZERO => {
+                self.change_over(actor, (end, version), partition, body, news)
+                    .await
+            }
+            Item::Modes { body, .. } => self.copy_modes(partition, body),
+            Item::Fill(_, term) => {
+                self.begin_filling((epoch, partition), term, news);
+                Ok(None)
+            }
+            Item::Piece {
+                term,
+                database,
+                range,
+                block,
+                ..
+            } => {
+                let piece = (database, range, batch.slice_ref(block));
+                self.take_piece(partition, term, piece).await
+            }
+            Item::Filled(_, position) => Ok(Some(self.end_filling(partition, position, news))),
+        }
+    }
+
+    /// Waits until a partition's lock is not held for a backlog. Earlier batches are acknowledged before.
+    async fn await_backlog(&mut self, partition: PartitionId) {
+        if self.source.replication.engine.has_backlog(partition) {
+            self.source.acknowledge().await;
+            let engine = &self.source.replication.engine;
+            engine.backlog_applied(partition).await;
+        }
+    }
+
+    /// Takes in a change of a copy that is not being filled.
+    async fn take_change(
+        &mut self,
+        change: Change,
+        (batch, effects): (&Bytes, &[u8]),
+        news: &mut Vec<News>,
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let logged = match self.source.replication.engine.follow_short(change, effects) {
+            Ok(logged) => logged.map_err(|_| Malformed)?,
+            Err(TakesLong) => Box::pin(self.take_long(change, batch.slice_ref(effects))).await?,
+        };
+        if logged.is_none() {
+            // An earlier leader must know that the copy goes on without its changes.
+            let copy = self.source.replication.engine.copy_of(change.partition);
+            if !copy.is_in_step() || copy.promised().leader() != change.from {
+                news.push(news_of(change.partition, &copy));
+            }
+        }
+        Ok(logged)
+    }
+
+    async fn take_long(
+        &mut self,
+        change: Change,
+        effects: Bytes,
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let replication = self.source.replication.clone();
+        self.source.acknowledge().await;
+        replication.engine.room_for_backlog(change.partition).await;
+        wait_for_room(&replication, effects.len()).await;
+        let logged = aside(move || replication.engine.follow_long(change, &effects));
+        logged.await.map_err(|_| Malformed)
+    }
+
     /// Takes in that the leader has changed databases over. Returns the end of the record in the own log.
     async fn change_over(
         &mut self,
@@ -142,9 +296,6 @@ impl Follower {
         news: &mut Vec<News>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let engine = self.source.replication.engine.clone();
-        if partition.0 >= engine.store().layout().count() {
-            return Err(Malformed);
-        }
         if self.filled.remove(&partition).is_some() {
             // What was filled lacks the databases that have changed over: the leader begins again.
             self.source.disconnect();
@@ -152,165 +303,59 @@ impl Follower {
         }
         let body = body.to_vec();
         // It walks over all their keys.
-        let followed = tokio::task::spawn_blocking(move || {
+        let followed = aside(move || {
             let logged = engine.follow_modes(actor, change, partition, &body);
             (logged, news_of(partition, &engine.copy_of(partition)))
         });
-        let (logged, told) = followed.await.map_err(|_| Malformed)?;
+        let (logged, told) = followed.await;
         news.push(told);
         self.source.replication.modes_changed();
         logged.map_err(|_| Malformed)
     }
 
-    /// Takes in part of a batch. Returns the end of its record in the own log.
-    fn take_item(
+    /// Returns whether a batch was sent for an earlier move of a partition to this node. It must not bring the copy in step,
+    /// since the stream goes on without the changes between the two moves.
+    fn is_outdated(&self, (epoch, partition): (Epoch, PartitionId)) -> bool {
+        crate::seams::plant!(TakesEarlierMove, return false);
+        let store = self.source.replication.engine.store();
+        store.lock(partition).joined_since() > epoch
+    }
+
+    /// Takes in the start of a term. Returns the end of its record in the own log.
+    fn take_start(
         &mut self,
-        (actor, epoch): (Actor, Epoch),
-        item: Item<'_>,
+        sent @ (_, partition): (Epoch, PartitionId),
+        end: LogOffset,
+        body: &[u8],
         news: &mut Vec<News>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let replication = &self.source.replication;
         let engine = &replication.engine;
-        let count = engine.store().layout().count();
-        let partition = match item {
-            Item::Change { partition, .. }
-            | Item::Start { partition, .. }
-            | Item::Fill(partition, _)
-            | Item::Piece { partition, .. }
-            | Item::Filled(partition, _)
-            | Item::Modes { partition, .. } => partition,
-        };
-        if partition.0 >= count {
+        let start = StartBody::decode(body).ok_or(Malformed)?;
+        if self.is_outdated(sent) {
+            // Its leader hears that the copy is apart in this term, or of a later one.
+            let _ = engine.promise(partition, start.term);
+            news.push(news_of(partition, &engine.copy_of(partition)));
+            return Ok(None);
+        }
+        let joined = engine.join_term(partition, &start, end);
+        if let Err(NotJoined::Malformed(_)) = joined {
             return Err(Malformed);
         }
-        let mut tell = |partition| news.push(news_of(partition, &engine.copy_of(partition)));
-        // Sent for an earlier move of the partition to this node. It must not bring the copy in step, since the stream goes on
-        // without the changes between the two moves.
-        let is_outdated = || {
-            crate::seams::plant!(TakesEarlierMove, return false);
-            engine.store().lock(partition).joined_since() > epoch
-        };
-        match item {
-            Item::Start { end, body, .. } => {
-                let start = StartBody::decode(body).ok_or(Malformed)?;
-                if is_outdated() {
-                    // Its leader hears that the copy is apart in this term, or of a later one.
-                    let _ = engine.promise(partition, start.term);
-                    tell(partition);
-                    return Ok(None);
-                }
-                let joined = engine.join_term(partition, &start, end);
-                if let Err(NotJoined::Malformed(_)) = joined {
-                    return Err(Malformed);
-                }
-                if is_outdated() {
-                    // The new move has begun just now.
-                    engine.forget(partition, Epoch(u64::MAX));
-                }
-                if joined.is_ok() {
-                    replication.ordered.leaders.heard(partition, start.term);
-                }
-                if self.is_caught_up {
-                    engine.caught_up(partition, start.term);
-                }
-                if joined != Ok(crate::order::Joined::Known) {
-                    self.filled.remove(&partition);
-                    tell(partition);
-                }
-                Ok(Some(engine.log().appended()))
-            }
-            Item::Change {
-                end,
-                version,
-                database,
-                effects,
-                ..
-            } => {
-                let change = (version, partition, database);
-                if let Some(&(term, filled)) = self.filled.get(&partition) {
-                    let is_there = |place| place < filled;
-                    let logged = engine.follow(
-                        actor,
-                        (end, self.everywhere),
-                        change,
-                        effects,
-                        Some((term, &is_there)),
-                    );
-                    let logged = logged.map_err(|_| Malformed)?;
-                    if logged.is_none() {
-                        // Another leader fills it by now.
-                        self.filled.remove(&partition);
-                        tell(partition);
-                    }
-                    return Ok(logged);
-                }
-                let logged = engine.follow(actor, (end, self.everywhere), change, effects, None);
-                let logged = logged.map_err(|_| Malformed)?;
-                // An earlier leader must know that the copy goes on without its changes.
-                let follows =
-                    |copy: PartitionCopy| copy.is_in_step() && copy.promised().leader() == actor;
-                if logged.is_none() && !follows(engine.copy_of(partition)) {
-                    tell(partition);
-                }
-                Ok(logged)
-            }
-            Item::Fill(..) if is_outdated() || !replication.holds(partition) => {
-                self.filled.remove(&partition);
-                Ok(None)
-            }
-            Item::Fill(_, term) => {
-                match engine.begin_filling(partition, term) {
-                    // The new move has begun just now.
-                    Ok(()) if is_outdated() => self.source.disconnect(),
-                    Ok(()) => {
-                        self.filled.insert(partition, (term, (DatabaseId(0), 0)));
-                    }
-                    Err(_) => tell(partition),
-                }
-                Ok(None)
-            }
-            Item::Piece {
-                term,
-                database,
-                range,
-                block,
-                ..
-            } => {
-                let Some((filling, filled)) = self.filled.get_mut(&partition) else {
-                    return Ok(None);
-                };
-                let logged = match *filling == term {
-                    true => engine.take_piece(partition, term, range, block),
-                    false => Ok(None),
-                };
-                let Some(logged) = logged.map_err(|_| Malformed)? else {
-                    self.filled.remove(&partition);
-                    return Ok(None);
-                };
-                *filled = match range.1 {
-                    u64::MAX => (DatabaseId(database.0 + 1), 0),
-                    to => (database, to),
-                };
-                Ok(Some(logged))
-            }
-            Item::Modes { body, .. } => {
-                let is_filled = self.filled.contains_key(&partition);
-                let logged = is_filled.then(|| engine.copy_modes(partition, body));
-                replication.modes_changed();
-                logged.transpose().map_err(|_| Malformed)
-            }
-            Item::Filled(_, position) => {
-                engine.caught_up(partition, position.term);
-                if self.filled.remove(&partition).is_some()
-                    && !engine.end_filling(partition, position)
-                    && engine.copy_of(partition).promised() == position.term
-                {
-                    // It was emptied meanwhile. The leader finds that out when it connects again.
-                    self.source.disconnect();
-                }
-                tell(partition);
-                Ok(Some(engine.log().appended()))
-            }
+        if self.is_outdated(sent) {
+            // The new move has begun just now.
+            engine.forget(partition, Epoch(u64::MAX));
         }
+        if joined.is_ok() {
+            replication.ordered.leaders.heard(partition, start.term);
+        }
+        if self.is_caught_up {
+            engine.caught_up(partition, start.term);
+        }
+        if joined != Ok(Joined::Known) {
+            self.filled.remove(&partition);
+            news.push(news_of(partition, &engine.copy_of(partition)));
+        }
+        Ok(Some(engine.log().appended()))
     }
 }

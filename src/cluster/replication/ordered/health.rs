@@ -38,7 +38,8 @@ pub enum Fitness {
     /// It can.
     #[default]
     Fit,
-    /// It goes on with its partitions, but is given no others: a new term would wait for its disk.
+    /// It goes on with its partitions, but is given no others: a new term would wait for its disk, or for a long change
+    /// that it is applying.
     Slow,
     /// It hands its partitions over: it is about to stop, or reaches no majority.
     Leaving,
@@ -81,7 +82,7 @@ impl Replication {
             Fitness::Unable
         } else if is_leaving {
             Fitness::Leaving
-        } else if is_slow {
+        } else if is_slow || self.engine.has_any_backlog() {
             Fitness::Slow
         } else {
             Fitness::Fit
@@ -96,7 +97,8 @@ impl Replication {
     /// Returns whether the log has no room, and won't have any in a moment.
     fn lacks_room(&self) -> bool {
         let room = self.engine.log().room(ROOM_BYTES);
-        let limit = ROOM_WITHIN + sending_time(self.peers.under_way());
+        let for_values = sending_time(self.peers.under_way()).max(self.peers.own().overtime());
+        let limit = ROOM_WITHIN + for_values;
         let mut since = self.ordered.symptoms.cramped_since.lock();
         if room == Err(NoRoom::Preparing) {
             return since.get_or_insert_with(Instant::now).elapsed() > limit;
@@ -129,8 +131,8 @@ impl Replication {
     /// the others can't do without it.
     pub(super) fn supports(&self, partition: PartitionId, peer: &Peer) -> bool {
         // Others that have found no leader for a while need it after all: one of their copies may be short.
-        let is_needed =
-            || !self.can_do_without(partition, peer) || !self.ordered.leaders.is_claimed(partition);
+        let is_claimed = || (self.ordered.leaders).is_claimed(partition, peer.grace());
+        let is_needed = || !self.can_do_without(partition, peer) || !is_claimed();
         peer.index == 0 || peer.may_lead() && (peer.is_reliable() || is_needed())
     }
 

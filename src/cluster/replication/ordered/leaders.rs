@@ -277,10 +277,10 @@ impl Leaders {
         *self.place(partition).claimed_at.lock() = Some(Instant::now());
     }
 
-    /// Returns whether a partition was claimed lately.
-    pub(super) fn is_claimed(&self, partition: PartitionId) -> bool {
+    /// Returns whether a partition was claimed lately. A leader that may be silent for `grace` claims nothing meanwhile.
+    pub(super) fn is_claimed(&self, partition: PartitionId, grace: Duration) -> bool {
         let claimed_at = *self.place(partition).claimed_at.lock();
-        claimed_at.is_some_and(|claimed_at| claimed_at.elapsed() < CLAIMED_FOR)
+        claimed_at.is_some_and(|claimed_at| claimed_at.elapsed() < CLAIMED_FOR + grace)
     }
 
     /// Returns the partitions that this node leads.

@@ -216,7 +216,13 @@ impl Replication {
             let (term, began) = (leaders.term(partition), leaders.began_ns(partition));
             let sets = routes.route(partition).sets();
             let heard = leased_until((partition, &sets), (OWN, began), &grants).max(began);
-            if now.saturating_sub(heard) > UNHEARD_NS + round_trip + grace {
+            let is_unheard = now.saturating_sub(heard) > UNHEARD_NS + round_trip + grace;
+            // To wait for the lock of a long command would keep this node silent, and cost it the other partitions.
+            let is_free = || {
+                !self.engine.long_commands().holds(partition)
+                    && self.engine.store().lock_briefly(partition).is_some()
+            };
+            if is_unheard && is_free() {
                 self.give_up(partition, term);
             }
         }

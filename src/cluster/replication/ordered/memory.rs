@@ -32,7 +32,9 @@ impl Replication {
 
         let (mut led, mut led_bytes) = (0, 0);
         for partition in self.ordered.leaders.led() {
-            let mut guard = store.lock(partition);
+            let Some(mut guard) = self.engine.lock_available(partition) else {
+                continue;
+            };
             for half in guard.halves() {
                 guard.show(half);
                 led_bytes += guard.allocated_bytes() as u64;

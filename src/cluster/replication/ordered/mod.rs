@@ -14,11 +14,14 @@
 //! | `memory` | shares eviction among the leaders |
 //! | `modes` | databases that change over between one order and merging |
 //! | `moves` | partitions that get other replicas, and other leaders |
+//! | `batches` | reads what concerns a peer from the own log |
+//! | `parts` | cuts large batches, and joins them |
 //! | `send` | sends the own log to a peer, and fills copies that differ |
 //! | `follow` | takes in the logs of others |
 //! | `wire` | bodies of frames |
 
 mod apart;
+mod batches;
 mod elections;
 mod follow;
 mod health;
@@ -28,6 +31,7 @@ mod leases;
 mod memory;
 mod modes;
 mod moves;
+mod parts;
 mod send;
 mod votes;
 pub mod wire;

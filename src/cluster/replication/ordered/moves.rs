@@ -22,6 +22,7 @@ use crate::order::Term;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::routes::Route;
 use crate::cluster::replication::{Replication, Routes};
+use crate::engine::Engine;
 use crate::order::NodeSet;
 
 /// How often it is looked whether a copy is in step.
@@ -114,7 +115,9 @@ impl Replication {
             }
             // A new term would wait for this node's disk.
             let is_needed = is_unable && !self.is_dispensable(partition);
-            let stays = is_needed || self.ordered.leaders.was_given(partition);
+            // Nobody would serve it until the end of a long command.
+            let is_held = !is_unable && self.engine.long_commands().holds(partition);
+            let stays = is_needed || is_held || self.ordered.leaders.was_given(partition);
             let is_near = |peer: &Peer| {
                 peer.index == 0
                     || !stays
@@ -158,7 +161,15 @@ impl Replication {
                 let _ = tokio::time::timeout(SYNCED_WITHIN, self.sync_with(to)).await;
             }
             partitions.retain(|partition| self.ordered.leaders.is_ready(*partition));
-            self.release(to, partitions).await;
+            // The others are not served while one of them waits for a long command.
+            let is_held = |id: &PartitionId| self.engine.long_commands().holds(*id);
+            let (held, free): (Vec<_>, Vec<_>) = partitions.into_iter().partition(is_held);
+            self.release(to, free).await;
+            for partition in held {
+                if self.ordered.leaders.is_ready(partition) {
+                    self.release(to, vec![partition]).await;
+                }
+            }
         }
     }
 
@@ -188,7 +199,8 @@ impl Replication {
         let mut given = Vec::new();
         for partition in partitions {
             leaders.release(partition);
-            match self.engine.step_down(partition) {
+            let step_down = move |engine: &Engine| engine.step_down(partition);
+            match self.with_lock_of(partition, step_down).await {
                 Some(term) => given.push((partition, term)),
                 None => _ = leaders.released(partition),
             }

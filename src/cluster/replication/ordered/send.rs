@@ -8,26 +8,34 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use coterie_protocol::internal::PARTS_VERSION;
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
+use super::batches::{Batches, Unsent};
+use super::parts;
 use super::wire::{self, About, Item, News};
 use crate::cluster::replication::Replication;
+use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::intake::QUEUED_BATCHES_MAX;
 use crate::cluster::replication::outflow::{
-    self, BATCH_BYTES, Ended, RETRY_AFTER, WINDOW_BYTES, grown, sendable,
+    self, Ended, RETRY_AFTER, WINDOW_BYTES, grown, sendable,
 };
 use crate::cluster::replication::peers::Peer;
 use crate::cluster::replication::thrift::PAUSE;
 use crate::cluster::transport::{Link, Service};
-use crate::engine::{CHANGED_OVER, EFFECTS, MANY, Piece, START};
+use crate::engine::{LONG_PIECE_BYTES, Piece, TakesLong};
 use crate::order::{Position, Term};
-use crate::wal::{Durability, LogOffset, TailError, TailReader};
+use crate::wal::{LogOffset, TailError};
 
 /// Number of batches under way: as many may wait there from an earlier connection.
 const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
 /// Bytes under way up to which another piece of a copy is sent: changes wait behind it.
 const PIECES_BYTES: usize = 512 * 1024;
+/// The same for the next part of a large batch.
+const PARTS_BYTES: usize = 2 << 20;
+/// Room in a batch for what comes with a piece.
+const PIECE_MARGIN: usize = 1024;
 /// Size of a batch from which collecting more saves little.
 const SMALL_BYTES: usize = 32 * 1024;
 
@@ -64,6 +72,7 @@ async fn open(
         peer.ordered.changed().await;
         return Err(Ended::Link);
     };
+    let connection = link.connects();
     let answer = link.call(Service::Changes, &actor.0.to_le_bytes()).await?;
     let (mut followed, news) = wire::read_acknowledgement(&answer)?;
     let log = replication.engine.log();
@@ -91,6 +100,7 @@ async fn open(
         replication,
         peer,
         link,
+        connection,
         actor,
         in_flight: VecDeque::new(),
         answers: peer.ordered.answers(),
@@ -101,7 +111,13 @@ async fn open(
         piece: None,
         paused_until: None,
     };
-    sending.follow(reader).await
+    let batches = Batches {
+        replication: replication.clone(),
+        actor,
+        peer: peer.bit(),
+        reader,
+    };
+    sending.follow(Box::new(batches)).await
 }
 
 /// A copy of the peer that is being filled.
@@ -116,6 +132,8 @@ struct Sending<'a> {
     replication: &'a Arc<Replication>,
     peer: &'a Arc<Peer>,
     link: Arc<Link>,
+    /// Number of the connection on which the stream began. The peer ignores batches on a later one.
+    connection: u64,
     actor: Actor,
     /// Sizes of batches that are not acknowledged. Each gets one acknowledgement.
     in_flight: VecDeque<usize>,
@@ -134,10 +152,13 @@ struct Sending<'a> {
 }
 
 impl Sending<'_> {
-    async fn follow(mut self, mut reader: TailReader) -> Result<std::convert::Infallible, Ended> {
+    async fn follow(
+        mut self,
+        mut batches: Box<Batches>,
+    ) -> Result<std::convert::Infallible, Ended> {
         let log = self.replication.engine.log().clone();
         loop {
-            let changed = self.peer.ordered.changed();
+            let (changed, reader) = (self.peer.ordered.changed(), &batches.reader);
             self.forget_acknowledged();
             if self.in_flight.is_empty()
                 && self.piece.is_none()
@@ -145,10 +166,10 @@ impl Sending<'_> {
             {
                 self.replication.waiters.marks_moved();
             }
-            if !self.link.is_up() || self.replication.actor() != Some(self.actor) {
+            if !self.is_current() {
                 return Err(Ended::Link);
             }
-            self.read_piece();
+            self.read_piece().await;
             let limit = sendable(&log);
             let is_due = self
                 .piece
@@ -163,7 +184,7 @@ impl Sending<'_> {
             } else if let Some(end) = self.pause() {
                 let _ = timeout_at(end, changed).await;
             } else if reader.position() < limit {
-                self.send_batch(&mut reader, limit).await?;
+                batches = self.send_batch(batches, limit).await?;
             } else {
                 crate::seams::select! {
                     grown = grown(&log, limit) => if !grown {
@@ -191,64 +212,18 @@ impl Sending<'_> {
         self.peer.ordered.set_under_way(self.in_flight_bytes);
     }
 
-    async fn send_batch(&mut self, reader: &mut TailReader, limit: LogOffset) -> Result<(), Ended> {
-        // Loaded after the limit: see `merging::send`.
-        let routes = self.replication.routes();
-        let limit = self
-            .piece
-            .as_ref()
-            .map_or(limit, |piece| limit.min(piece.at));
-        let bit = self.peer.bit();
-        let mut body = Vec::with_capacity(4096);
-        wire::begin_batch(routes.epoch, self.actor, &mut body);
-        let head = body.len();
-        let mut synced = false;
-        let end = reader.read_up_to(limit, |record| {
-            let is_concerned = matches!(record.kind, EFFECTS | START | CHANGED_OVER)
-                && record.partition != MANY
-                && routes.route(record.partition).all_holders() & bit != 0;
-            if is_concerned {
-                self.replication.announce(record.payload.len());
-            }
-            if is_concerned && record.kind == START {
-                let start = Item::Start {
-                    end: record.end(),
-                    partition: record.partition,
-                    body: record.payload,
-                };
-                start.put(&mut body);
-                // It may bring changes of a database that is only acknowledged when it is on the disk.
-                synced |= routes.has_durabilities();
-            } else if is_concerned && record.kind == CHANGED_OVER {
-                let modes = Item::Modes {
-                    end: record.end(),
-                    version: record.version,
-                    partition: record.partition,
-                    body: record.payload,
-                };
-                modes.put(&mut body);
-            } else if is_concerned {
-                let change = Item::Change {
-                    end: record.end(),
-                    version: record.version,
-                    partition: record.partition,
-                    database: record.database,
-                    effects: record.payload,
-                };
-                change.put(&mut body);
-                synced |= routes.wants_sync(Durability::Os, record.database, record.payload);
-            }
-            body.len() < BATCH_BYTES
-        })?;
-        if body.len() > head {
-            let about = About {
-                synced,
-                ..About::default()
-            };
+    async fn send_batch(
+        &mut self,
+        batches: Box<Batches>,
+        limit: LogOffset,
+    ) -> Result<Box<Batches>, Ended> {
+        let limit = (self.piece.as_ref()).map_or(limit, |piece| limit.min(piece.at));
+        let (batches, batch) = batches.next(limit).await?;
+        if let Some(Unsent { body, end, about }) = batch {
             self.paused_until = (body.len() < SMALL_BYTES).then(|| Instant::now() + PAUSE);
             self.send(body, end, about).await?;
         }
-        Ok(())
+        Ok(batches)
     }
 
     /// Tells the peer that it has all that earlier connections have brought, and in which terms. Only a term that goes on
@@ -283,22 +258,62 @@ impl Sending<'_> {
         about.gap = std::mem::take(&mut self.gap);
         about.everywhere = self.replication.engine.everywhere();
         wire::end_batch(end, about, &mut body);
-        outflow::send(&self.link, Service::Changes, &body).await?;
+        if body.len() < parts::CUT_FROM_BYTES || self.link.status().version < PARTS_VERSION {
+            return self.send_frame(&body).await;
+        }
+        for part in parts::cut(&body) {
+            // Other frames wait behind the parts that are under way.
+            loop {
+                let changed = self.peer.ordered.changed();
+                self.forget_acknowledged();
+                self.peer.ordered.set_under_way(body.len());
+                if !self.is_current() {
+                    return Err(Ended::Link);
+                } else if self.in_flight_bytes <= PARTS_BYTES {
+                    break;
+                }
+                changed.await;
+            }
+            self.send_frame(&part).await?;
+        }
+        // The last part stands for all of it, since the peer takes that long to acknowledge it.
+        if let Some(last) = self.in_flight.back_mut() {
+            self.in_flight_bytes += body.len() - std::mem::replace(last, body.len());
+        }
+        self.peer.ordered.set_under_way(self.in_flight_bytes);
+        // Freeing it takes milliseconds, too.
+        aside(|| drop(body)).await;
+        Ok(())
+    }
+
+    async fn send_frame(&mut self, body: &[u8]) -> Result<(), Ended> {
+        outflow::send(&self.link, Service::Changes, body).await?;
         self.in_flight.push_back(body.len());
         self.in_flight_bytes += body.len();
         self.peer.ordered.set_under_way(self.in_flight_bytes);
         Ok(())
     }
 
+    /// Returns whether the stream may go on.
+    fn is_current(&self) -> bool {
+        self.link.is_up()
+            && self.link.connects() == self.connection
+            && self.replication.actor() == Some(self.actor)
+    }
+
     /// Reads the next piece of a copy that the peer lacks, unless much is under way.
-    fn read_piece(&mut self) {
+    async fn read_piece(&mut self) {
         // Partitions that this node leads no more are passed over at once: nothing would wake an idle stream for the next.
         while self.piece.is_none() && self.in_flight_bytes <= PIECES_BYTES {
             let Some(filling) = self.filling.take().or_else(|| self.next_filling()) else {
                 return;
             };
             let engine = &self.replication.engine;
-            self.piece = engine.next_piece(filling.partition, filling.term, filling.next);
+            let (partition, term, next) = (filling.partition, filling.term, filling.next);
+            self.piece = match engine.next_short_piece(partition, term, next) {
+                Ok(piece) => piece,
+                Err(TakesLong) => aside(engine.next_long_piece(partition, term, next)).await,
+            };
             self.filling = self.piece.is_some().then_some(filling);
         }
     }
@@ -329,7 +344,9 @@ impl Sending<'_> {
         };
         let (partition, term) = (filling.partition, filling.term);
         self.replication.announce(piece.block.len());
-        let mut body = Vec::with_capacity(piece.block.len() + 64);
+        let mut body = Vec::with_capacity(
+            piece.block.len() + PIECE_MARGIN + piece.operations.as_ref().map_or(0, Vec::len),
+        );
         wire::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
         if filling.next == (DatabaseId(0), 0) {
             Item::Fill(partition, term).put(&mut body);
@@ -346,14 +363,20 @@ impl Sending<'_> {
             };
             modes.put(&mut body);
         }
-        let item = Item::Piece {
-            partition,
-            term,
-            database: piece.database,
-            range: (piece.from, piece.to.unwrap_or(u64::MAX)),
-            block: &piece.block,
+        let (database, range) = (piece.database, (piece.from, piece.to.unwrap_or(u64::MAX)));
+        let (block, is_long) = (piece.block, body.capacity() > LONG_PIECE_BYTES);
+        let put = move || {
+            let item = Item::Piece {
+                partition,
+                term,
+                database,
+                range,
+                block: &block,
+            };
+            item.put(&mut body);
+            body
         };
-        item.put(&mut body);
+        let mut body = if is_long { aside(put).await } else { put() };
         filling.next = match piece.to {
             Some(to) => (piece.database, to),
             None => (DatabaseId(piece.database.0 + 1), 0),
@@ -383,6 +406,11 @@ impl Replication {
         peer: &Arc<Peer>,
         body: &[u8],
     ) {
+        if body.is_empty() {
+            // It has a part of a batch.
+            peer.ordered.answered();
+            return peer.ordered.notify();
+        }
         match wire::read_acknowledgement(body) {
             Ok((offset, news)) => {
                 // In this order: what it lacks does not count as acknowledged.

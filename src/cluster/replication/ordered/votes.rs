@@ -26,7 +26,7 @@ impl Replication {
 
     /// Returns whether another node leads a partition, as far as this one hears.
     pub(super) fn is_led_by(&self, partition: PartitionId, leader: Actor) -> bool {
-        self.ordered.leaders.is_claimed(partition)
+        (self.ordered.leaders).is_claimed(partition, self.peers.own().grace())
             && (self.peer_of(leader))
                 .is_some_and(|peer| peer.index != 0 && self.supports(partition, &peer))
     }
@@ -41,8 +41,10 @@ impl Replication {
                 && term == self.engine.store().promised(partition).0
                 && self.is_led_by(partition, term.leader())
         };
+        // A promise would block this thread at the partition's lock. The candidate asks again.
+        let is_held = self.engine.has_backlog(partition);
         let peer = self.peer_of(to);
-        peer.is_some_and(|peer| self.supports(partition, &peer)) && !is_led()
+        !is_held && peer.is_some_and(|peer| self.supports(partition, &peer)) && !is_led()
     }
 
     /// Returns what this node would tell with a promise; `None` if it would not give one.

@@ -199,6 +199,20 @@ pub enum Item<'a> {
     },
 }
 
+impl Item<'_> {
+    /// Returns the partition that it concerns.
+    pub(super) fn partition(&self) -> PartitionId {
+        match *self {
+            Item::Change { partition, .. }
+            | Item::Start { partition, .. }
+            | Item::Fill(partition, _)
+            | Item::Piece { partition, .. }
+            | Item::Filled(partition, _)
+            | Item::Modes { partition, .. } => partition,
+        }
+    }
+}
+
 /// Tag of the last field of a batch's head. Versions without that field refuse it as an unknown item.
 const EVERYWHERE: u8 = 6;
 

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_protocol::PartitionId;
+use tokio::time::Instant;
 
 use super::message::{Answer, Request};
 use super::{Replication, SyncError};
@@ -16,7 +17,9 @@ const BEHIND_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Compares with other nodes for as long as the process lives.
 pub async fn run(replication: Arc<Replication>) {
-    let mut next_round = tokio::time::Instant::now();
+    // The interval is added at each look, so a new setting applies at once.
+    let mut last_round: Option<Instant> = None;
+    let mut jitter = 0.0;
     loop {
         tokio::time::sleep(BEHIND_INTERVAL).await;
         if !replication.is_clustered() || !replication.engine.store().is_merging() {
@@ -27,11 +30,12 @@ pub async fn run(replication: Arc<Replication>) {
             replication.catch_up(behind).await;
         }
         let interval = replication.round_interval_ms.load(Ordering::Relaxed);
-        if interval > 0 && tokio::time::Instant::now() >= next_round {
+        let pause = Duration::from_millis(interval).mul_f64(1.0 + jitter);
+        if interval > 0 && last_round.is_none_or(|last| last.elapsed() >= pause) {
             replication.round().await;
             // A little jitter keeps nodes that started together apart.
-            let jitter = rand::random_range(0..=interval / 8 + 1);
-            next_round = tokio::time::Instant::now() + Duration::from_millis(interval + jitter);
+            jitter = rand::random_range(0.0..0.125);
+            last_round = Some(Instant::now());
         }
     }
 }

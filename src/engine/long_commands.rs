@@ -13,6 +13,8 @@ use crate::lock::Mutex;
 
 /// Number of requests that run beside the workers. All of them may pass the checks of memory and disk at the same time.
 const THREADS_MAX: usize = 8;
+/// The same for scripts and transactions of other nodes, which get a thread however short they are.
+const UNIT_THREADS_MAX: usize = 8;
 
 /// Partitions that a request locks.
 #[derive(Clone)]
@@ -46,6 +48,7 @@ pub struct LongCommands {
     running: Mutex<Vec<Holder>>,
     is_any: AtomicBool,
     threads: Arc<Semaphore>,
+    unit_threads: Arc<Semaphore>,
 }
 
 struct Holder {
@@ -62,6 +65,7 @@ impl Default for LongCommands {
             running: Mutex::default(),
             is_any: AtomicBool::new(false),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            unit_threads: Arc::new(Semaphore::new(UNIT_THREADS_MAX)),
         }
     }
 }
@@ -104,9 +108,24 @@ impl LongCommands {
             .expect("it is never closed")
     }
 
+    /// The same for a script or a transaction of another node.
+    pub(crate) async fn unit_thread(&self) -> OwnedSemaphorePermit {
+        let threads = self.unit_threads.clone();
+        threads.acquire_owned().await.expect("it is never closed")
+    }
+
     /// Notes that one begins.
     pub fn begin(self: &Arc<Self>, needs: Needs) -> Running {
-        let end = watch::Sender::new(false);
+        self.add(needs, false)
+    }
+
+    /// Notes one that has its locks already.
+    pub(crate) fn begin_locked(self: &Arc<Self>, needs: Needs) -> Running {
+        self.add(needs, true)
+    }
+
+    fn add(self: &Arc<Self>, needs: Needs, is_locked: bool) -> Running {
+        let end = watch::Sender::new(is_locked);
         let mut running = self.running.lock();
         running.push(Holder {
             needs,
@@ -127,6 +146,11 @@ impl LongCommands {
         Some(End(latest.progress.subscribe()))
     }
 
+    /// Returns whether any holds a partition.
+    pub(crate) fn holds(&self, id: PartitionId) -> bool {
+        self.is_any() && self.running.lock().iter().any(|it| it.needs.contains(id))
+    }
+
     /// Returns those of some partitions that any holds.
     pub(crate) fn held_of(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
         let running = self.running.lock();
@@ -134,12 +158,15 @@ impl LongCommands {
         partitions.iter().copied().filter(is_held).collect()
     }
 
-    /// Notes that the one on this thread, if any, has its locks. Requests that have come before try again.
-    pub(crate) fn locked(&self) {
+    /// Notes that the one on this thread, if any, has its locks. Requests that have come before try again. Returns
+    /// whether there is one.
+    pub(crate) fn locked(&self) -> bool {
         let (running, here) = (self.running.lock(), Some(thread::current().id()));
-        if let Some(own) = running.iter().find(|it| it.thread == here) {
+        let own = running.iter().find(|it| it.thread == here);
+        if let Some(own) = own {
             (own.progress).send_if_modified(|is_locked| !std::mem::replace(is_locked, true));
         }
+        own.is_some()
     }
 }
 

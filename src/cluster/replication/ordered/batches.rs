@@ -1,0 +1,96 @@
+//! Reads what concerns a peer from this node's log into batches.
+
+use std::sync::Arc;
+
+use coterie_protocol::Actor;
+
+use super::wire::{self, About, Item};
+use crate::cluster::replication::Replication;
+use crate::cluster::replication::aside::aside;
+use crate::cluster::replication::outflow::BATCH_BYTES;
+use crate::cluster::replication::peers::NodeSet;
+use crate::engine::{CHANGED_OVER, EFFECTS, MANY, START};
+use crate::wal::{Durability, LogOffset, TailError, TailReader};
+
+/// Distance to the log's end from which the next record may be so large that another thread reads it.
+const FAR_BYTES: u32 = 4 << 20;
+
+/// A batch whose head is not complete yet.
+pub(super) struct Unsent {
+    pub body: Vec<u8>,
+    pub end: LogOffset,
+    pub about: About,
+}
+
+/// The log, as one peer follows it.
+pub(super) struct Batches {
+    pub replication: Arc<Replication>,
+    /// This node's actor.
+    pub actor: Actor,
+    /// The peer's bit.
+    pub peer: NodeSet,
+    pub reader: TailReader,
+}
+
+impl Batches {
+    /// Reads the next batch, at most up to a limit; `None` if nothing in that part concerns the peer.
+    pub async fn next(
+        mut self: Box<Self>,
+        limit: LogOffset,
+    ) -> Result<(Box<Self>, Option<Unsent>), TailError> {
+        let from = self.reader.position();
+        let is_near = limit.segment() == from.segment()
+            && limit.position().saturating_sub(from.position()) < FAR_BYTES;
+        let read = move || self.read(limit).map(|batch| (self, batch));
+        if is_near { read() } else { aside(read).await }
+    }
+
+    fn read(&mut self, limit: LogOffset) -> Result<Option<Unsent>, TailError> {
+        // Loaded after the limit: see `merging::send`.
+        let routes = self.replication.routes();
+        let mut body = Vec::with_capacity(4096);
+        wire::begin_batch(routes.epoch, self.actor, &mut body);
+        let (head, mut about) = (body.len(), About::default());
+        let end = self.reader.read_up_to(limit, |record| {
+            let is_concerned = matches!(record.kind, EFFECTS | START | CHANGED_OVER)
+                && record.partition != MANY
+                && routes.route(record.partition).all_holders() & self.peer != 0;
+            if !is_concerned {
+                return true;
+            }
+            self.replication.announce(record.payload.len());
+            let (end, version, partition) = (record.end(), record.version, record.partition);
+            let item = match record.kind {
+                START => {
+                    // It may bring changes of a database that is only acknowledged when it is on the disk.
+                    about.synced |= routes.has_durabilities();
+                    Item::Start {
+                        end,
+                        partition,
+                        body: record.payload,
+                    }
+                }
+                CHANGED_OVER => Item::Modes {
+                    end,
+                    version,
+                    partition,
+                    body: record.payload,
+                },
+                _ => {
+                    about.synced |=
+                        routes.wants_sync(Durability::Os, record.database, record.payload);
+                    Item::Change {
+                        end,
+                        version,
+                        partition,
+                        database: record.database,
+                        effects: record.payload,
+                    }
+                }
+            };
+            item.put(&mut body);
+            body.len() < BATCH_BYTES
+        })?;
+        Ok((body.len() > head).then_some(Unsent { body, end, about }))
+    }
+}

@@ -1,0 +1,208 @@
+//! Fills a copy of an ordered partition from its leader's, piece by piece (R7).
+
+use std::sync::Arc;
+
+use coterie_protocol::{DatabaseId, PartitionId, Version};
+
+use super::checkpoint::{begin_plain, encode_entry, restore_plain};
+use super::long_commands::Needs;
+use super::ordered::{FILLED, numbers};
+use super::recovery::Problem;
+use super::{Engine, TakesLong};
+use crate::order::{Outdated, Position, Term};
+use crate::store::effect::Effect;
+use crate::store::{AccessClock, Entry, Partition, PartitionGuard};
+use crate::wal::LogOffset;
+
+/// Size of the part of a copy that is sent at a time, in bytes.
+const SLICE_BYTES: usize = 64 * 1024;
+/// Size of a value or a piece from which it takes long to encode or restore, in bytes.
+pub(crate) const LONG_PIECE_BYTES: usize = 1 << 20;
+
+/// Part of a copy, as its leader sends it.
+pub struct Piece {
+    /// Database of the keys.
+    pub database: DatabaseId,
+    /// The first position that it covers.
+    pub from: u64,
+    /// The first position after it; `None` for the end of the database.
+    pub to: Option<u64>,
+    /// The keys, as in a checkpoint.
+    pub block: Vec<u8>,
+    /// End of the log when it was read: everything up to there comes before the piece.
+    pub at: LogOffset,
+    /// The last change of the partition by then.
+    pub position: Position,
+    /// Its version.
+    pub version: Version,
+    /// With the last part: effects that tell which requests were executed lately.
+    pub operations: Option<Vec<u8>>,
+}
+
+impl Engine {
+    /// Returns the next part of a partition that this node leads in a term, to fill another copy. `None` if it leads it no
+    /// more. While a large value is encoded, requests go on beside it.
+    pub fn next_piece(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        from: (DatabaseId, u64),
+    ) -> Option<Piece> {
+        let mut guard = self.store.lock(partition);
+        let (mut piece, large) = self.begin_piece(&guard, term, from)?;
+        if !large.is_empty() {
+            let keys: Vec<&[u8]> = large.iter().map(Vec::as_slice).collect();
+            self.store.narrow(&mut guard, &keys, false);
+            self.long_commands.locked();
+            for key in keys {
+                let entry = guard.find(piece.database, key, 0);
+                put_entry(entry.expect("a locked key stays"), &mut piece.block);
+            }
+        }
+        Some(piece)
+    }
+
+    /// The same as work for another thread, which counts as a long command from now on.
+    pub(crate) fn next_long_piece(
+        self: &Arc<Self>,
+        partition: PartitionId,
+        term: Term,
+        from: (DatabaseId, u64),
+    ) -> impl FnOnce() -> Option<Piece> + use<> {
+        let running = self.long_commands.begin(Needs::Some(vec![partition]));
+        let engine = self.clone();
+        move || {
+            running.enter();
+            engine.next_piece(partition, term, from)
+        }
+    }
+
+    /// The same, unless that would hold up the thread.
+    pub(crate) fn next_short_piece(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        from: (DatabaseId, u64),
+    ) -> Result<Option<Piece>, TakesLong> {
+        if self.long_commands.holds(partition) {
+            return Err(TakesLong);
+        }
+        match self.begin_piece(&self.store.lock(partition), term, from) {
+            Some((_, large)) if !large.is_empty() => Err(TakesLong),
+            begun => Ok(begun.map(|(piece, _)| piece)),
+        }
+    }
+
+    /// Returns the next piece without its large values, and their keys.
+    fn begin_piece(
+        &self,
+        guard: &PartitionGuard<'_>,
+        term: Term,
+        (database, from): (DatabaseId, u64),
+    ) -> Option<(Piece, Vec<Vec<u8>>)> {
+        let copy = guard
+            .copy()
+            .filter(|copy| copy.leads() && copy.promised() == term)?;
+        let (mut block, mut large) = (Vec::new(), Vec::new());
+        begin_plain(database, &mut block);
+        let to = guard.scan_entries(database, from, |entry| {
+            match entry.allocated_bytes() > LONG_PIECE_BYTES {
+                true => large.push(entry.key().to_vec()),
+                false => put_entry(entry, &mut block),
+            }
+            block.len() > SLICE_BYTES || !large.is_empty()
+        });
+        let is_last = to.is_none() && u32::from(database.0) + 1 >= self.store.databases();
+        let operations = is_last.then(|| {
+            let mut operations = Vec::new();
+            guard.encode_requests(&mut operations);
+            operations
+        });
+        let piece = Piece {
+            version: guard.version(),
+            operations,
+            database,
+            from,
+            to,
+            block,
+            at: self.log.appended(),
+            position: copy.position(),
+        };
+        Some((piece, large))
+    }
+
+    /// Begins to fill a copy for the leader of a term.
+    ///
+    /// # Errors
+    /// Another term was promised.
+    pub fn begin_filling(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
+        let mut guard = self.store.lock(partition);
+        guard.change_copy(|copy| copy.fill(term))?;
+        guard.keep_to(Version::ZERO);
+        self.log_copy(&mut guard);
+        Ok(())
+    }
+
+    /// Puts part of the copy of a term's leader in the place of what is here. Returns `None` if that one does not fill the
+    /// copy any more.
+    pub fn take_piece(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        (from, to): (u64, u64),
+        block: &[u8],
+    ) -> Result<Option<LogOffset>, Problem> {
+        let mut payload = Vec::with_capacity(block.len() + 16);
+        payload.extend_from_slice(&from.to_le_bytes());
+        payload.extend_from_slice(&to.to_le_bytes());
+        payload.extend_from_slice(block);
+        let mut guard = self.store.lock(partition);
+        if !guard.copy().is_some_and(|copy| copy.is_filled_in(term)) {
+            return Ok(None);
+        }
+        let held = (block.len() > LONG_PIECE_BYTES).then(|| self.hold_for_long(&guard));
+        let access = self.access_at(guard.version().millis());
+        crate::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
+        replace_part(&mut guard, &payload, &access)?;
+        let own = self.log_ordered(&mut guard, FILLED, &payload);
+        drop(held);
+        self.free(guard);
+        Ok(Some(own))
+    }
+
+    /// Ends the filling of a copy, which has everything up to this position. Returns whether it is in step now.
+    pub fn end_filling(&self, partition: PartitionId, position: Position) -> bool {
+        let mut guard = self.store.lock(partition);
+        let is_filled = guard.change_copy(|copy| copy.filled(position));
+        self.log_copy(&mut guard);
+        let databases: Vec<DatabaseId> = guard.databases().collect();
+        drop(guard);
+        // Clients that remember keys don't know which of them are others now.
+        let mut cleared = Vec::new();
+        Effect::Clear.encode(&mut cleared);
+        for database in databases {
+            self.tell_merged(database, &cleared);
+        }
+        is_filled
+    }
+}
+
+fn put_entry(entry: &Entry, block: &mut Vec<u8>) {
+    let about = (entry.version(), entry.access());
+    encode_entry(about, block, |block| entry.encode(block));
+}
+
+/// Applies the payload of a [`FILLED`] record.
+pub(super) fn replace_part(
+    partition: &mut Partition,
+    payload: &[u8],
+    access: &AccessClock,
+) -> Result<(), Problem> {
+    let [from, to] = numbers(payload).ok_or(Problem::Block)?;
+    let block = &payload[16..];
+    let database = block.get(1..3).and_then(|bytes| bytes.try_into().ok());
+    let database = DatabaseId(u16::from_le_bytes(database.ok_or(Problem::Block)?));
+    partition.clear_range(database, from, (to < u64::MAX).then_some(to));
+    restore_plain(partition, block, access)?;
+    Ok(())
+}

@@ -1,0 +1,191 @@
+//! Checks, applies and logs the changes of a partition's leader on another replica.
+
+use std::borrow::Cow;
+
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+
+use super::{Engine, FOLLOWED, LONG_PIECE_BYTES};
+use crate::order::{PartitionCopy, Term};
+use crate::store::effect::{Effects, MalformedEffect, encode_actor, encode_database};
+use crate::store::{Half, Partition, PartitionGuard};
+use crate::wal::{LogOffset, RecordHeader};
+
+/// Tells whether a copy that is being filled has the keys at a place.
+pub type IsThere<'a> = &'a dyn Fn((DatabaseId, u64)) -> bool;
+
+/// The end of a change's record in the own log; `None` if the copy is not in step, or has the change already.
+pub(crate) type Logged = Result<Option<LogOffset>, MalformedEffect>;
+
+/// A change of a leader, without its effects.
+#[derive(Clone, Copy)]
+pub(crate) struct Change {
+    pub from: Actor,
+    /// Where its record ends in the leader's log.
+    pub end: LogOffset,
+    /// Up to where all replicas have that log.
+    pub everywhere: LogOffset,
+    pub version: Version,
+    pub partition: PartitionId,
+    /// Database of its first effect.
+    pub database: DatabaseId,
+}
+
+/// Result of a check of effects.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Checked {
+    /// Their number. Each takes a version.
+    pub effects: u64,
+    /// Whether any may take long, though it is short.
+    pub may_take_long: bool,
+}
+
+impl Engine {
+    /// Takes in a change of the leader, whose record ends there in its log. Returns the end of the record in the own log;
+    /// `None` if the copy is not in step, or has the change already. For a copy that is being filled in a term, `filling` tells
+    /// which keys it has. All replicas have the leader's log up to `everywhere`.
+    pub fn follow(
+        &self,
+        from: Actor,
+        (end, everywhere): (LogOffset, LogOffset),
+        (version, partition, database): (Version, PartitionId, DatabaseId),
+        effects: &[u8],
+        filling: Option<(Term, IsThere<'_>)>,
+    ) -> Result<Option<LogOffset>, MalformedEffect> {
+        self.check_effects(partition, database, effects)?;
+        let change = Change {
+            from,
+            end,
+            everywhere,
+            version,
+            partition,
+            database,
+        };
+        Ok(self.follow_checked(self.store.lock(partition), change, effects, filling))
+    }
+
+    pub(super) fn follow_checked(
+        &self,
+        mut guard: PartitionGuard<'_>,
+        change: Change,
+        effects: &[u8],
+        filling: Option<(Term, IsThere<'_>)>,
+    ) -> Option<LogOffset> {
+        let database = change.database;
+        let (version, effects) = match filling {
+            None => (
+                self.apply_next(&mut guard, &change, effects)?,
+                Cow::Borrowed(effects),
+            ),
+            Some((term, is_there)) => {
+                guard.copy().filter(|copy| copy.is_filled_in(term))?;
+                let _held = (effects.len() > LONG_PIECE_BYTES).then(|| self.hold_for_long(&guard));
+                let effects = those_of(&guard, database, effects, is_there);
+                let version = self.apply_effects(&mut guard, (change.version, database), &effects);
+                (version, Cow::Owned(effects))
+            }
+        };
+        let own = self.log_followed(&change, version, &effects);
+        self.waited_keys.changed(database, &effects);
+        self.free(guard);
+        self.tell_merged(database, &effects);
+        Some(own)
+    }
+
+    /// Applies a change if it is the next one of a copy that is in step. Returns the version that it has here.
+    pub(super) fn apply_next(
+        &self,
+        guard: &mut PartitionGuard<'_>,
+        change: &Change,
+        effects: &[u8],
+    ) -> Option<Version> {
+        let before = guard.copy().map(PartitionCopy::position);
+        let is_next = guard.change_copy(|copy| copy.take(change.from, change.end));
+        let before = before.filter(|_| is_next)?;
+        let version = self.apply_effects(guard, (change.version, change.database), effects);
+        let kept = (change.end, version, change.database);
+        guard.keep_change(before, kept, effects, change.everywhere);
+        Some(version)
+    }
+
+    /// Appends a change with the version that it has here.
+    pub(super) fn log_followed(
+        &self,
+        change: &Change,
+        version: Version,
+        effects: &[u8],
+    ) -> LogOffset {
+        let mut origin = Vec::with_capacity(16);
+        encode_actor(change.from, &mut origin);
+        origin.extend_from_slice(&change.end.to_u64().to_le_bytes());
+        let header = RecordHeader {
+            version,
+            partition: change.partition,
+            database: change.database,
+            kind: FOLLOWED,
+        };
+        self.log.append_parts(header, [&origin, effects])
+    }
+
+    /// Checks effects of another node, so that a malformed record changes nothing.
+    pub(super) fn check_effects(
+        &self,
+        partition: PartitionId,
+        database: DatabaseId,
+        effects: &[u8],
+    ) -> Result<Checked, MalformedEffect> {
+        let (mut checked, mut last_key) = (Checked::default(), None);
+        for effect in Effects::new(database, effects).of(Half::Ordered) {
+            let (_, effect) = effect?;
+            if let Some(key) = effect.key()
+                && last_key.replace(key) != Some(key)
+                && self.store.partition_of(key) != partition
+            {
+                return Err(MalformedEffect { at: 0 });
+            }
+            checked.effects += 1;
+            checked.may_take_long |= effect.may_take_long();
+        }
+        Ok(checked)
+    }
+
+    /// Applies effects of another node that were checked. Returns the version that they have here.
+    pub(super) fn apply_effects(
+        &self,
+        guard: &mut PartitionGuard<'_>,
+        (version, database): (Version, DatabaseId),
+        effects: &[u8],
+    ) -> Version {
+        guard.keep_to(version);
+        let version = guard.adopt(version);
+        let access = self.access_at(version.millis());
+        let mut next = version;
+        for (database, effect) in Effects::new(database, effects).flatten() {
+            guard.apply(database, &effect, next, &access);
+            next = next.successor();
+        }
+        version
+    }
+}
+
+/// Returns those of a record's effects that concern keys which a copy has already.
+fn those_of(
+    partition: &Partition,
+    database: DatabaseId,
+    effects: &[u8],
+    is_there: &dyn Fn((DatabaseId, u64)) -> bool,
+) -> Vec<u8> {
+    let (mut kept, mut last) = (Vec::new(), database);
+    for (database, effect) in Effects::new(database, effects).flatten() {
+        if let Some(key) = effect.key()
+            && !is_there(partition.place_of(database, key))
+        {
+            continue;
+        }
+        if database != last {
+            encode_database(database, &mut kept);
+            last = database;
+        }
+        effect.encode(&mut kept);
+    }
+    kept
+}

@@ -1,0 +1,347 @@
+//! A long command is answered through any node, and other requests go on while it is executed and applied.
+//!
+//! "Meanwhile" is told by the order of replies, not by time.
+
+use std::sync::mpsc::{self, TryRecvError};
+use std::time::Duration;
+
+use crate::common::{Cluster, Connection, Link, Reply, Setup, wait_until};
+use crate::spared::{HELD_UP, expect_spared};
+
+const MEMBERS: i64 = 1_000_000;
+const LONG_READ: &str = "SORT_RO {a}set ALPHA LIMIT 0 1";
+const LONG_WRITE: &str = "SUNIONSTORE {a}copy {a}set";
+/// Counts its key up after a second and a half.
+const SCRIPT: &str = "local now = function() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end \
+    local stop = now() + 1.5 while now() < stop do end return redis.call('INCR', KEYS[1])";
+/// Rounds of other requests that show that these did not wait.
+const ROUNDS_MIN: i64 = 10;
+
+/// Three nodes with one partition and a large set.
+struct Scene {
+    cluster: Cluster,
+    leader: usize,
+    follower: usize,
+}
+
+/// Starts nodes with one partition and a large set.
+fn with_large_set(nodes: usize, members: i64) -> Cluster {
+    let setup = Setup::new(nodes, Link::Loopback).flag("partitions", "1");
+    let cluster = Cluster::start(setup.flag("threads", "1"));
+    cluster.wait_until_all_lead();
+    let mut client = cluster.client(0);
+    for first in (0..members).step_by(10_000) {
+        let mut words = vec!["SADD".to_owned(), "{a}set".to_owned()];
+        words.extend((first..first + 10_000).map(|n| format!("m{n}")));
+        wait_until("members are added", || {
+            client.call(&words).integer().is_some()
+        });
+    }
+    cluster
+}
+
+impl Scene {
+    fn new() -> Scene {
+        let cluster = with_large_set(3, MEMBERS);
+        // Afterwards the partition has an empty second half, as it has on a node to which it has moved.
+        for (consistency, merges) in [("available", true), ("strict", false)] {
+            let set = format!("COTERIE.POLICY SET 1 consistency {consistency}");
+            wait_until("the policy is set", || {
+                cluster.client(0).run(&set).integer().is_some()
+            });
+            cluster.wait_until_merging(merges);
+        }
+        Scene::of(cluster)
+    }
+
+    fn of(cluster: Cluster) -> Scene {
+        let mut scene = Scene {
+            cluster,
+            leader: 0,
+            follower: 0,
+        };
+        scene.settle();
+        scene
+    }
+
+    /// Waits until all replicas have applied everything, and finds the leader.
+    fn settle(&mut self) {
+        let cluster = &self.cluster;
+        cluster.wait_until_replicas_agree(3);
+        wait_until("a node leads", || {
+            self.leader = (self.leader + 1) % 3;
+            cluster.statistic(self.leader, "led_partitions") == Some(1)
+        });
+        self.follower = (self.leader + 1) % 3;
+    }
+
+    /// Connects to a node with a setting of `COTERIE.CONSISTENCY`.
+    fn client(&self, node: usize, consistency: &str) -> Connection {
+        let mut client = self.cluster.client(node);
+        assert!(
+            client
+                .run(&format!("COTERIE.CONSISTENCY {consistency}"))
+                .is_ok()
+        );
+        client
+    }
+
+    /// Repeats a trial until no pause of the machine spoils it.
+    fn expect(&mut self, name: &str, mut trial: impl FnMut(&mut Scene) -> Result<(), String>) {
+        expect_spared(name, || {
+            self.settle();
+            Vec::from_iter(trial(self).err())
+        });
+    }
+}
+
+fn send(client: &mut Connection, requests: &str) {
+    client.send(format!("{requests}\r\n").as_bytes()).unwrap();
+}
+
+fn checked(reply: Reply) -> Result<Reply, String> {
+    match reply.is_error("") {
+        true => Err(reply.to_string()),
+        false => Ok(reply),
+    }
+}
+
+/// Repeats some work, with the number of its round, until a client has its next reply. Returns that reply.
+fn meanwhile(
+    long: &mut Connection,
+    mut work: impl FnMut(i64) -> Result<(), String>,
+) -> Result<Reply, String> {
+    let mut rounds = 0;
+    loop {
+        if let Some(reply) = long.read_within(Duration::from_millis(1)) {
+            let reply = checked(reply)?;
+            return match rounds > ROUNDS_MIN {
+                true => Ok(reply),
+                false => Err(format!("{HELD_UP}: only {rounds} rounds before {reply}")),
+            };
+        }
+        rounds += 1;
+        work(rounds)?;
+    }
+}
+
+/// Counts up a key of the long command's partition.
+fn count(client: &mut Connection, round: i64) -> Result<(), String> {
+    if round == 1 {
+        checked(client.run("DEL {a}n"))?;
+    }
+    assert_eq!(checked(client.run("INCR {a}n"))?.integer(), Some(round));
+    Ok(())
+}
+
+#[test]
+fn other_keys_are_written_beside_a_long_read_and_read_beside_a_long_write() {
+    let mut scene = Scene::new();
+    for is_forwarded in [false, true] {
+        scene.expect("a long command", |scene| {
+            let node = [scene.leader, scene.follower][usize::from(is_forwarded)];
+            let [mut long, mut other, mut writer] = [(); 3].map(|()| scene.cluster.client(node));
+            send(&mut long, LONG_READ);
+            let first = meanwhile(&mut long, |round| count(&mut other, round))?;
+            assert_eq!(first.items()[0].text(), "m0");
+
+            checked(other.run("MSET {a}kept 1 {a}n 0"))?;
+            checked(other.run("SET {a}brief 1 PX 100"))?;
+            send(&mut long, &format!("{LONG_WRITE}\r\nSCARD {{a}}copy"));
+            let stored = meanwhile(&mut long, |round| {
+                if round == 5 {
+                    send(&mut writer, "INCR {a}n\r\nINCR {a}n");
+                }
+                let values = checked(other.run("MGET {a}kept {a}brief"))?;
+                assert_eq!(values.items()[0].text(), "1");
+                Ok(())
+            })?;
+            assert_eq!(stored.integer(), Some(MEMBERS));
+            assert_eq!(checked(long.read())?.integer(), Some(MEMBERS));
+            assert_eq!(checked(writer.read())?.integer(), Some(1));
+            assert_eq!(checked(writer.read())?.integer(), Some(2));
+            Ok(())
+        });
+    }
+    scene.settle();
+}
+
+#[test]
+fn replicas_acknowledge_later_changes_while_they_apply_a_long_one() {
+    let mut scene = Scene::new();
+    let scored = "ZUNIONSTORE {a}scored 1 {a}set";
+    // The second is a short record.
+    for write in [scored, "ZREMRANGEBYRANK {a}scored 100000 700000"] {
+        scene.expect(write, |scene| {
+            let mut writer = scene.client(scene.leader, "WRITE all");
+            let mut reader = scene.client(scene.follower, "READ one");
+            let mut bystander = scene.cluster.client(scene.follower);
+            if write != scored {
+                checked(writer.run(scored))?;
+                scene.settle();
+            }
+            checked(writer.run(write))?;
+            // The same key is changed again before the first change is applied.
+            checked(writer.run("ZADD {a}scored 9 last"))?;
+            send(&mut reader, "ZSCORE {a}scored last");
+            let score = meanwhile(&mut reader, |round| {
+                assert_eq!(bystander.run("PING").text(), "PONG");
+                count(&mut writer, round)
+            })?;
+            assert_eq!(score.text(), "9");
+            Ok(())
+        });
+    }
+    scene.settle();
+}
+
+#[test]
+fn what_is_acknowledged_and_not_yet_applied_survives_kills() {
+    let mut scene = Scene::new();
+    for kills_all in [false, true] {
+        scene.expect("writes before a kill", |scene| {
+            let mut writer = scene.client(scene.leader, "WRITE all");
+            let mut saver = scene.cluster.client(scene.follower);
+            checked(writer.run(LONG_WRITE))?;
+            checked(writer.run("SREM {a}copy m1 m2"))?;
+            let saving = saver.run("BGSAVE");
+            // That of an earlier attempt may still run.
+            if !saving.is_error("ERR Background save already") {
+                checked(saving)?;
+            }
+            (1..=20).try_for_each(|round| count(&mut writer, round))
+        });
+        let victims = match kills_all {
+            true => vec![0, 1, 2],
+            false => vec![scene.leader],
+        };
+        let (cluster, follower) = (&mut scene.cluster, scene.follower);
+        victims.iter().for_each(|node| cluster.kill(*node));
+        // With their leader gone, the replicas have to do without it.
+        let (before, after) = victims.split_at(victims.len() - 1);
+        before.iter().for_each(|node| cluster.restart(*node));
+        let mut client = cluster.client(if kills_all { 0 } else { follower });
+        wait_until("a node answers", || !client.run("GET {a}n").is_error(""));
+        cluster.restart(after[0]);
+        scene.settle();
+        scene.expect("reads after a kill", |_| {
+            assert_eq!(checked(client.run("GET {a}n"))?.text(), "20");
+            let members = checked(client.run("SCARD {a}copy"))?;
+            assert_eq!(members.integer(), Some(MEMBERS - 2));
+            Ok(())
+        });
+    }
+}
+
+/// A leader that fell silent while it encoded the set lost its partition, and so did the next one.
+#[test]
+fn a_new_replica_gets_a_large_key_while_writes_go_on() {
+    expect_spared("a node joins", || {
+        let mut cluster = with_large_set(2, 4 * MEMBERS);
+        let mut client = cluster.client(0);
+        let (joining, is_joining) = mpsc::channel::<()>();
+        let counting = std::thread::spawn(move || {
+            let mut rounds =
+                (1..).take_while(|_| is_joining.try_recv() == Err(TryRecvError::Empty));
+            rounds.try_for_each(|round| count(&mut client, round))
+        });
+        cluster.add();
+        cluster.wait_until_settled(3);
+        drop(joining);
+        let errors = Vec::from_iter(counting.join().unwrap().err());
+        cluster.wait_until_replicas_agree(3);
+        errors
+    });
+}
+
+#[test]
+fn a_script_may_take_longer_than_the_time_limit_and_holds_up_no_other_partition() {
+    let setup = Setup::new(3, Link::Loopback);
+    let width = 16_384 / setup.partitions() as i64;
+    let cluster = Cluster::start(setup);
+    cluster.wait_until_all_lead();
+    let mut client = cluster.client(0);
+    let mut partition = |key: &str| {
+        let slot = client.call(&["CLUSTER", "KEYSLOT", key]).integer();
+        slot.expect("a slot") / width
+    };
+    let own = partition("a");
+    let keys = (0..20).map(|number| format!("k{number}"));
+    let keys: Vec<String> = keys.filter(|key| partition(key) != own).collect();
+    // The requests of an attempt may still be executed during the next one.
+    let mut counters = (0..).map(|number| format!("{{a}}{number}"));
+    // Two of the three forward it.
+    for node in 0..3 {
+        expect_spared("a long script", || {
+            let [mut long, mut other] = [(); 2].map(|()| cluster.client(node));
+            let counter = counters.next().unwrap();
+            let mut trial = || {
+                send(
+                    &mut long,
+                    &format!("EVAL \"{SCRIPT}\" 1 {counter}\r\nINCR {counter}"),
+                );
+                let first = meanwhile(&mut long, |round| {
+                    let key = &keys[round as usize % keys.len()];
+                    checked(other.call(&["INCR", key])).map(drop)
+                })?;
+                assert_eq!(first.integer(), Some(1));
+                assert_eq!(checked(long.read())?.integer(), Some(2));
+                Ok(())
+            };
+            Vec::from_iter(trial().err())
+        });
+    }
+}
+
+/// The leader hears nobody for a moment. It would give the partition up, were it not for the lock.
+#[test]
+fn a_leader_does_not_fall_silent_over_the_lock_of_a_script() {
+    let mut scene = Scene::of(with_large_set(3, 0));
+    scene.expect("replicas pause", |scene| {
+        let (cluster, leader) = (&scene.cluster, scene.leader);
+        let mut long = cluster.client(leader);
+        send(&mut long, &format!("EVAL \"{SCRIPT}\" 1 a"));
+        std::thread::sleep(Duration::from_millis(100));
+        let others = [1, 2].map(|step| (leader + step) % 3);
+        others.iter().for_each(|node| cluster.stop(*node));
+        std::thread::sleep(Duration::from_millis(300));
+        others.iter().for_each(|node| cluster.cont(*node));
+        checked(long.read())?;
+        match others.map(|node| cluster.statistic(node, "led_partitions")) {
+            [Some(0), Some(0)] => Ok(()),
+            led => Err(format!("{HELD_UP}: the others lead {led:?}")),
+        }
+    });
+}
+
+/// A node that is not heard any more may have told its client of a failure. A flush must not come long after that.
+#[test]
+fn a_flush_that_has_waited_for_a_script_is_executed_only_if_its_node_is_heard() {
+    let mut scene = Scene::of(with_large_set(3, 0));
+    for is_frozen in [false, true] {
+        scene.expect("a flush", |scene| {
+            let (cluster, origin) = (&scene.cluster, scene.follower);
+            let [mut long, mut flusher] = [(); 2].map(|()| cluster.client(origin));
+            let mut reader = cluster.client(scene.leader);
+            checked(reader.run("SET kept 1"))?;
+            send(&mut long, &format!("EVAL \"{SCRIPT}\" 1 a"));
+            std::thread::sleep(Duration::from_millis(100));
+            send(&mut flusher, "FLUSHDB");
+            std::thread::sleep(Duration::from_millis(100));
+            match is_frozen {
+                true => cluster.stop(origin),
+                false => assert!(checked(flusher.read())?.is_ok()),
+            }
+            // The first waits for the script.
+            let kept = [0, 200].map(|pause_ms| {
+                std::thread::sleep(Duration::from_millis(pause_ms));
+                reader.run("EXISTS kept")
+            });
+            cluster.cont(origin);
+            match kept[1].integer() == Some(is_frozen.into()) {
+                true => Ok(()),
+                false => Err(format!("{HELD_UP}: {kept:?}")),
+            }
+        });
+    }
+}
