@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::delay::Delay;
 use super::error::CommandError;
 use super::execute::Batch;
+use super::pubsub;
 use super::routing::{Levels, Router, Way, not_led};
 use super::spec::{Categories, CommandSpec, Flags, Handler};
 use crate::cluster::replication::{EpochGuard, Replication, Routes};
@@ -22,6 +23,8 @@ use crate::order::Term;
 const WAITS_MAX: u8 = 100;
 /// Maximum number of times that a request waits for a leader.
 const LEADER_WAITS_MAX: u8 = 200;
+/// Number of times that a publisher gives way to the other traffic of a link.
+const PUBLISHER_WAITS: u8 = 20;
 /// How long requests wait for a leader while too few replicas can be reached to have one.
 const HOPELESS_AFTER: Duration = Duration::from_millis(50);
 
@@ -82,6 +85,11 @@ fn route_in_cluster(
         Handler::Deferred(_) if spec.keys.of(request).len() > 0 => {}
         // Transaction commands route the commands of the transaction themselves.
         Handler::Unit(_) if !spec.categories.contains(Categories::TRANSACTION) => {}
+        // A publisher that outran a link would lose messages, and starve the replication that shares the link.
+        _ if pubsub::must_wait(node, spec, request, session.request.waits < PUBLISHER_WAITS) => {
+            session.request.waits = PUBLISHER_WAITS.min(session.request.waits + 1);
+            return Ok(Routed::Later(Delay::Leader));
+        }
         _ => return Ok(Routed::Here(None)),
     }
     // Fast path for caches: a read that this node answers alone needs none of the following checks.

@@ -23,7 +23,7 @@ use crate::node::clients::{Client, Registry};
 
 /// Number of locks that the keys are spread over.
 const SHARDS: usize = 64;
-/// Highest number of keys to forget per command that adds keys, when there are too many.
+/// Highest number of keys by which a command that adds keys shrinks the table, when there are too many.
 const FORGOTTEN_MAX: usize = 100;
 /// Time without another emptied partition after which a `FLUSHALL` is considered complete. It empties the partitions of
 /// a cluster one by one, on this node and on others.
@@ -133,10 +133,10 @@ impl Tracking {
         Some(ids)
     }
 
-    /// Forgets arbitrary keys while there are more than `max`, and tells their clients.
-    fn limit(&self, clients: &Registry, max: u64, limit: &OutputBufferLimit) {
+    /// Forgets arbitrary keys while there are more than `max`, and tells their clients. `added` keys have just come.
+    fn limit(&self, clients: &Registry, (max, added): (u64, usize), limit: &OutputBufferLimit) {
         let mut forgotten = 0;
-        while self.keys() as u64 > max && forgotten < FORGOTTEN_MAX {
+        while self.keys() as u64 > max && forgotten < added + FORGOTTEN_MAX {
             let start = rand::random_range(0..SHARDS);
             let key = (0..SHARDS).find_map(|step| {
                 let shard = self.shards[(start + step) % SHARDS].lock();
@@ -359,14 +359,16 @@ impl Tracked {
             return;
         }
         let tracking = &self.node.tracking;
+        let mut added = 0;
         for key in keys {
             tracking.remember(self.client.id, key);
+            added += 1;
         }
         let config = self.node.config.load();
         let max = config.tracking_table_max_keys;
         if max > 0 && tracking.keys() as u64 > max {
             let limit = config.client_output_buffer_limit.pubsub;
-            tracking.limit(&self.node.clients, max, &limit);
+            tracking.limit(&self.node.clients, (max, added), &limit);
         }
     }
 }

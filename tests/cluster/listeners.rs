@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::common::{Cluster, Connection, Link, Path, Protocol, Reply, Setup, encode_command};
+use crate::spared::{HELD_UP, despite_pauses, expect_spared};
 
 fn words(words: &[&str]) -> Vec<Reply> {
     let bulk = |word: &&str| Reply::Bulk(word.as_bytes().to_vec());
@@ -58,91 +59,98 @@ fn messages_reach_the_listeners_of_every_node() {
 
 #[test]
 fn events_are_told_once_at_every_node() {
-    let setup = Setup::new(3, Link::Loopback).flag("notify-keyspace-events", "EA");
-    let cluster = Cluster::start(setup);
-    let mut listeners: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
-    for listener in &mut listeners {
-        listener.run("PSUBSCRIBE __keyevent@0__:*");
-    }
-    // Events arrive once the other nodes know that someone is subscribed.
-    let mut clients: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
-    let mut known = BTreeSet::new();
-    cluster.eventually(|| {
-        for (node, client) in clients.iter_mut().enumerate() {
-            client.run(&format!("SET probe:{node} x"));
+    despite_pauses(|| {
+        let setup = Setup::new(3, Link::Loopback).flag("notify-keyspace-events", "EA");
+        let cluster = Cluster::start(setup);
+        let mut listeners: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
+        for listener in &mut listeners {
+            listener.run("PSUBSCRIBE __keyevent@0__:*");
         }
-        for (at, listener) in listeners.iter_mut().enumerate() {
-            while let Some(event) = listener.read_within(std::time::Duration::from_millis(50)) {
-                known.insert((at, event.items()[3].text()));
+        // Events arrive once the other nodes know that someone is subscribed.
+        let mut clients: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
+        let mut known = BTreeSet::new();
+        cluster.eventually(|| {
+            for (node, client) in clients.iter_mut().enumerate() {
+                client.run(&format!("SET probe:{node} x"));
+            }
+            for (at, listener) in listeners.iter_mut().enumerate() {
+                while let Some(event) = listener.read_within(std::time::Duration::from_millis(50)) {
+                    known.insert((at, event.items()[3].text()));
+                }
+            }
+            match known.len() {
+                9 => Ok(()),
+                count => Err(format!("{count} of 9 ways")),
+            }
+        });
+        let mut expected = BTreeSet::new();
+        for n in 0..60 {
+            let (key, client) = (format!("key:{n}"), &mut clients[n % 3]);
+            is_ok(client, &format!("SET {key} 1"));
+            client.run(&format!("INCR {key}"));
+            client.run(&format!("PEXPIRE {key} 1"));
+            for event in ["set", "incrby", "expire", "expired"] {
+                expected.insert((event.to_owned(), key.clone()));
             }
         }
-        match known.len() {
-            9 => Ok(()),
-            count => Err(format!("{count} of 9 ways")),
+        for listener in &mut listeners {
+            let mut told = BTreeSet::new();
+            while told.len() < expected.len() {
+                let event = listener.read().items();
+                if event[3].text().starts_with("probe:") {
+                    continue;
+                }
+                let name = event[2].text().replace("__keyevent@0__:", "");
+                let is_new = told.insert((name, event[3].text()));
+                assert!(is_new, "told twice: {event:?}");
+            }
+            assert_eq!(told, expected);
         }
     });
-    let mut expected = BTreeSet::new();
-    for n in 0..60 {
-        let (key, client) = (format!("key:{n}"), &mut clients[n % 3]);
-        is_ok(client, &format!("SET {key} 1"));
-        client.run(&format!("INCR {key}"));
-        client.run(&format!("PEXPIRE {key} 1"));
-        for event in ["set", "incrby", "expire", "expired"] {
-            expected.insert((event.to_owned(), key.clone()));
-        }
-    }
-    for listener in &mut listeners {
-        let mut told = BTreeSet::new();
-        for _ in 0..expected.len() {
-            let event = listener.read().items();
-            let name = event[2].text().replace("__keyevent@0__:", "");
-            let is_new = told.insert((name, event[3].text()));
-            assert!(is_new, "told twice: {event:?}");
-        }
-        assert_eq!(told, expected);
-    }
 }
 
 /// Clients with tracking are told when keys that they read change at other nodes, whether or not their node holds the
 /// keys.
 fn caches_are_told(replicas: usize) {
-    let mut setup = Setup::new(3, Link::Loopback);
-    setup.replicas = replicas;
-    let cluster = Cluster::start(setup);
-    let mut writers: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
-    let mut readers: Vec<_> = (0..3).map(|node| modern(&cluster, node)).collect();
-    for reader in &mut readers {
-        is_ok(reader, "CLIENT TRACKING on");
-    }
-    for n in 0..60 {
-        let key = format!("key:{n}");
-        is_ok(&mut writers[n % 3], &format!("SET {key} old"));
-        for reader in &mut readers {
-            assert_eq!(reader.run(&format!("GET {key}")).text(), "old");
-        }
-        is_ok(&mut writers[(n + 1) % 3], &format!("SET {key} new"));
-        for reader in &mut readers {
-            // The invalidation of this key, perhaps after repeated ones of other keys.
-            let expected = vec![
-                Reply::Bulk(b"invalidate".to_vec()),
-                Reply::Array(words(&[&key])),
-            ];
-            while reader.read() != Reply::Push(expected.clone()) {}
-        }
-        for reader in &mut readers {
-            cluster.eventually(|| match reader.run(&format!("GET {key}")) {
-                // A repeated invalidation: the reply follows.
-                Reply::Push(_) => Err("a push".to_owned()),
-                reply if reply.text() == "new" => Ok(()),
-                other => Err(other.to_string()),
-            });
-        }
-        // New connections drop everything that is left unread.
-        readers = (0..3).map(|node| modern(&cluster, node)).collect();
+    despite_pauses(|| {
+        let mut setup = Setup::new(3, Link::Loopback).flag("replicas", &replicas.to_string());
+        setup.replicas = replicas;
+        let cluster = Cluster::start(setup);
+        let mut writers: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
+        let mut readers: Vec<_> = (0..3).map(|node| modern(&cluster, node)).collect();
         for reader in &mut readers {
             is_ok(reader, "CLIENT TRACKING on");
         }
-    }
+        for n in 0..60 {
+            let key = format!("key:{n}");
+            is_ok(&mut writers[n % 3], &format!("SET {key} old"));
+            for reader in &mut readers {
+                assert_eq!(reader.run(&format!("GET {key}")).text(), "old");
+            }
+            is_ok(&mut writers[(n + 1) % 3], &format!("SET {key} new"));
+            for reader in &mut readers {
+                // The invalidation of this key, perhaps after repeated ones of other keys.
+                let expected = vec![
+                    Reply::Bulk(b"invalidate".to_vec()),
+                    Reply::Array(words(&[&key])),
+                ];
+                while reader.read() != Reply::Push(expected.clone()) {}
+            }
+            for reader in &mut readers {
+                cluster.eventually(|| match reader.run(&format!("GET {key}")) {
+                    // A repeated invalidation: the reply follows.
+                    Reply::Push(_) => Err("a push".to_owned()),
+                    reply if reply.text() == "new" => Ok(()),
+                    other => Err(other.to_string()),
+                });
+            }
+            // New connections drop everything that is left unread.
+            readers = (0..3).map(|node| modern(&cluster, node)).collect();
+            for reader in &mut readers {
+                is_ok(reader, "CLIENT TRACKING on");
+            }
+        }
+    });
 }
 
 #[test]
@@ -168,34 +176,36 @@ fn next(client: &mut Connection) -> Option<Reply> {
 
 /// Clients are told once of a flush, though partitions are emptied one by one, at every replica.
 fn a_flush_is_told_once(replicas: usize) {
-    let mut setup = Setup::new(3, Link::Loopback);
-    setup.replicas = replicas;
-    let cluster = Cluster::start(setup);
-    let mut writer = cluster.client(0);
-    for n in 0..100 {
-        is_ok(&mut writer, &format!("SET key:{n} v"));
-    }
-    let mut readers: Vec<_> = (0..3).map(|node| modern(&cluster, node)).collect();
-    for (reader, options) in readers.iter_mut().zip(["", "", " BCAST"]) {
-        is_ok(reader, &format!("CLIENT TRACKING on{options}"));
+    despite_pauses(|| {
+        let mut setup = Setup::new(3, Link::Loopback).flag("replicas", &replicas.to_string());
+        setup.replicas = replicas;
+        let cluster = Cluster::start(setup);
+        let mut writer = cluster.client(0);
         for n in 0..100 {
-            reader
-                .send(&encode_command(&["GET", &format!("key:{n}")]))
-                .expect("the server reads");
-            assert_eq!(next(reader), Some(Reply::Bulk(b"v".to_vec())));
+            is_ok(&mut writer, &format!("SET key:{n} v"));
         }
-    }
-    for flush in ["FLUSHALL", "FLUSHDB"] {
-        is_ok(&mut writer, flush);
-        for (node, reader) in readers.iter_mut().enumerate() {
-            let told = std::iter::from_fn(|| next(reader)).count();
-            // If the machine stalls in the middle of a flush, the rest of it may count as another one.
-            assert!(
-                (1..=3).contains(&told),
-                "{flush}: told {told} times at node {node}"
-            );
+        let mut readers: Vec<_> = (0..3).map(|node| modern(&cluster, node)).collect();
+        for (reader, options) in readers.iter_mut().zip(["", "", " BCAST"]) {
+            is_ok(reader, &format!("CLIENT TRACKING on{options}"));
+            for n in 0..100 {
+                reader
+                    .send(&encode_command(&["GET", &format!("key:{n}")]))
+                    .expect("the server reads");
+                assert_eq!(next(reader), Some(Reply::Bulk(b"v".to_vec())));
+            }
         }
-    }
+        for flush in ["FLUSHALL", "FLUSHDB"] {
+            is_ok(&mut writer, flush);
+            for (node, reader) in readers.iter_mut().enumerate() {
+                let told = std::iter::from_fn(|| next(reader)).count();
+                // If the machine stalls in the middle of a flush, the rest of it may count as another one.
+                assert!(
+                    (1..=3).contains(&told),
+                    "{flush}: told {told} times at node {node}"
+                );
+            }
+        }
+    });
 }
 
 #[test]
@@ -241,23 +251,85 @@ fn messages_go_around_a_cut_link_once_and_in_order() {
 /// The log of the leader does not reach the reader's node, which otherwise tells its clients of changes.
 #[test]
 fn caches_behind_a_cut_link_are_told() {
-    let cluster = Cluster::start(Setup::new(3, Link::Network));
-    let (mut writer, mut reader) = (cluster.client(0), modern(&cluster, 2));
-    is_ok(&mut reader, "CLIENT TRACKING on BCAST");
-    let mut tell_all = |value: &str, reader: &mut Connection| {
-        let mut untold: BTreeSet<_> = (0..30).map(|n| format!("{value}:{n}")).collect();
-        for key in &untold {
-            is_ok(&mut writer, &format!("SET {key} v"));
-            writer.run("PUBLISH unheard between");
-        }
-        while !untold.is_empty() {
-            for key in reader.read().items()[1].items() {
-                untold.remove(&key.text());
+    despite_pauses(|| {
+        let cluster = Cluster::start(Setup::new(3, Link::Network));
+        let (mut writer, mut reader) = (cluster.client(0), modern(&cluster, 2));
+        is_ok(&mut reader, "CLIENT TRACKING on BCAST");
+        let mut tell_all = |value: &str, reader: &mut Connection| {
+            let mut untold: BTreeSet<_> = (0..30).map(|n| format!("{value}:{n}")).collect();
+            for key in &untold {
+                is_ok(&mut writer, &format!("SET {key} v"));
+                writer.run("PUBLISH unheard between");
             }
+            while !untold.is_empty() {
+                for key in reader.read().items()[1].items() {
+                    untold.remove(&key.text());
+                }
+            }
+        };
+        tell_all("before", &mut reader);
+        cluster.network().set_between(&[0], &[2], Path::CUT);
+        tell_all("unnoticed", &mut reader);
+        tell_all("noticed", &mut reader);
+    });
+}
+
+/// Size of a frame that fills the link between two nodes: twice its buffer.
+const LINK_FILLING_BYTES: usize = 32 << 20;
+
+/// The invalidation of a huge key fills the links, so that the one right behind it does not fit.
+#[test]
+fn caches_behind_a_full_link_are_told() {
+    despite_pauses(|| {
+        // Replicas would learn of the change from the log.
+        let mut setup = Setup::new(3, Link::Loopback).flag("replicas", "1");
+        setup.replicas = 1;
+        let cluster = Cluster::start(setup);
+        let mut readers: Vec<_> = (0..3).map(|node| modern(&cluster, node)).collect();
+        for reader in &mut readers {
+            is_ok(reader, "CLIENT TRACKING on");
+            assert_eq!(reader.run("GET {a}cached"), Reply::Null);
         }
-    };
-    tell_all("before", &mut reader);
-    cluster.network().set_between(&[0], &[2], Path::CUT);
-    tell_all("unnoticed", &mut reader);
-    tell_all("noticed", &mut reader);
+        let huge = format!("{{a}}{}", "x".repeat(LINK_FILLING_BYTES));
+        let mut writer = cluster.client(0);
+        let reply = writer.call(&["MSET", &huge, "v", "{a}cached", "v"]);
+        assert!(reply.is_ok(), "{reply}");
+        for reader in &mut readers {
+            // It names the key, or is about all keys.
+            assert_eq!(reader.read().items()[0].text(), "invalidate");
+        }
+    });
+}
+
+/// A huge message fills the link, so that the one right behind it has to wait for room.
+#[test]
+fn a_publisher_waits_for_a_full_link() {
+    let cluster = Cluster::start(Setup::new(2, Link::Loopback));
+    let huge = "x".repeat(LINK_FILLING_BYTES);
+    let mut publisher = cluster.client(0);
+    // Nobody waits for a node that stands still, so a pause of the listener's node loses the message, too.
+    expect_spared("a burst", || {
+        let mut errors = Vec::new();
+        for (subscribe, publish) in [("SUBSCRIBE", "PUBLISH"), ("SSUBSCRIBE", "SPUBLISH")] {
+            let mut listener = cluster.client(1);
+            listener.call(&[subscribe, "news"]);
+            publisher.pipeline(&[
+                vec![publish, "unheard", huge.as_str()],
+                vec![publish, "news", "behind"],
+            ]);
+            // Later messages show a loss without a time limit.
+            let marker = listener.local_address().to_string();
+            cluster.eventually(|| {
+                publisher.call(&[publish, "news", &marker]);
+                let message = listener.read_within(Duration::from_millis(50));
+                match message.ok_or("no message yet")?.items()[2].text() {
+                    text if text == "behind" => {}
+                    text if text == marker => errors.push(format!("{HELD_UP}: {publish} is lost")),
+                    _ => return Err("a message of an earlier round".to_owned()),
+                }
+                Ok(())
+            });
+        }
+        errors
+    });
 }

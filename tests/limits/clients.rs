@@ -203,3 +203,19 @@ fn quit_and_reset_leave_monitor() {
         },
     );
 }
+
+#[test]
+fn the_table_of_tracked_keys_keeps_its_limit_with_long_reads() {
+    let server = Server::subject();
+    let (mut reader, mut control) = (server.connect_as(Protocol::Resp3), server.connect());
+    assert!(
+        control
+            .run("CONFIG SET tracking-table-max-keys 100")
+            .is_ok()
+    );
+    assert!(reader.run("CLIENT TRACKING ON").is_ok());
+    let keys = (0..500).map(|number| format!(" k{number}"));
+    reader.run(&format!("MGET{}", keys.collect::<String>()));
+    let stats = control.run("INFO stats").text();
+    assert!(stats.contains("tracking_total_keys:100\r"), "{stats}");
+}

@@ -106,6 +106,8 @@ pub(super) struct Detours {
     kept_bytes: usize,
     /// Send time of the last frame that was dropped for lack of room; cleared after `KEPT_FOR`.
     overflowed_at: Option<Instant>,
+    /// Nodes that may have missed an invalidation, and have yet to be told to clear their clients' caches.
+    missed: NodeSet,
 }
 
 impl Detours {
@@ -120,8 +122,8 @@ impl Detours {
         route.is_some_and(|route| !route.is_detour_to(peer))
     }
 
-    /// Sends a frame. Returns whether it is on its way to all receivers.
-    pub fn send(&mut self, peers: &[Arc<Peer>], receivers: Receivers, bytes: Vec<u8>) -> bool {
+    /// Sends a frame. Returns the receivers for which it could not be queued.
+    pub fn send(&mut self, peers: &[Arc<Peer>], receivers: Receivers, bytes: Vec<u8>) -> NodeSet {
         self.number += 1;
         let frame = Kept {
             number: self.number,
@@ -129,17 +131,24 @@ impl Detours {
             receivers,
             bytes,
         };
-        let mut is_sent = true;
+        let mut unsent = 0;
         for peer in peers.iter().filter(|peer| peer.bit() & receivers.all != 0) {
             let route = self.routes.get(&peer.id);
-            is_sent &= route.is_some_and(|route| route.send(peer, &frame, false));
+            if !route.is_some_and(|route| route.send(peer, &frame, false)) {
+                unsent |= peer.bit();
+            }
         }
         self.kept_bytes += frame.memory();
         self.kept.push_back(frame);
         while self.kept_bytes > KEPT_BYTES_MAX {
             self.overflowed_at = self.forget_first();
         }
-        is_sent
+        unsent
+    }
+
+    /// Notes nodes that have missed an invalidation. [`Detours::steer`] returns them once their route has room.
+    pub fn note_missed(&mut self, nodes: NodeSet) {
+        self.missed |= nodes;
     }
 
     /// Drops the oldest frame. Returns when it was sent.
@@ -152,23 +161,27 @@ impl Detours {
         Some(first.at)
     }
 
-    /// Chooses the route to each member, and repeats the latest frames on new routes. Returns the members that have a
-    /// new route and may have missed frames all the same.
+    /// Chooses the route to each member, and repeats the latest frames on new routes. Returns the members that may
+    /// have missed invalidations and can be sent a frame now. It returns each once, unless that is noted again.
     pub fn steer(&mut self, replication: &Replication) -> NodeSet {
         let (peers, routes) = (replication.peers.all(), replication.routes());
         let members = &routes.topology.members;
         let others = || (peers.iter().skip(1)).filter(|peer| members.contains_key(&peer.id));
         self.routes.retain(|id, _| members.contains_key(id));
-        let (mut missed, mut is_in_doubt) = (0, false);
+        let (mut with_room, mut is_in_doubt) = (0, false);
         for peer in others() {
             let before = self.routes.get(&peer.id);
             let route = self.choose(peer, others());
             if let Some(route) = route.filter(|route| !before.is_some_and(|it| it.is(route))) {
                 let repeated = self.kept.iter().all(|frame| route.send(peer, frame, true));
                 if !repeated || self.overflowed_at.is_some() {
-                    missed |= peer.bit();
+                    self.missed |= peer.bit();
                 }
                 self.routes.insert(peer.id, route);
+            }
+            let link = self.routes.get(&peer.id).map(|route| &route.link);
+            if link.is_some_and(|link| link.is_up() && link.has_room()) {
+                with_room |= peer.bit();
             }
             is_in_doubt |= self.is_direct(peer) && !peer.is_live();
         }
@@ -179,7 +192,9 @@ impl Detours {
                 self.forget_first();
             }
         }
-        missed
+        let due = self.missed & with_room;
+        self.missed &= !due;
+        due
     }
 
     fn choose<'p>(&self, to: &Peer, thirds: impl Iterator<Item = &'p Arc<Peer>>) -> Option<Route> {

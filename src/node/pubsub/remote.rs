@@ -3,11 +3,14 @@
 //! Messages on channels go to every node, since a client that has just subscribed on one node must not miss what is
 //! published on another. For shard channels, events and tracked keys, each node announces whether its clients use any,
 //! whenever that changes and when a connection comes up. Sending never blocks: a message is lost if it does not fit
-//! into the buffer of a link, or if the node can't be reached in any way (`detours.rs`).
+//! into the buffer of a link, or if the node can't be reached in any way (`detours.rs`). So publishers wait beforehand
+//! while a link is half full.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Waker};
 
 use crate::lock::{Mutex, place};
 use coterie_protocol::NodeId;
@@ -89,7 +92,7 @@ impl Remote {
                 let (mut detours, all) = (self.detours.lock(), peer.bit());
                 let (to, followers) = (std::slice::from_ref(peer), 0);
                 // Behind a cut link, a node may restart unnoticed: it is told again and again.
-                let sent = detours.send(to, Receivers { all, followers }, body.clone())
+                let sent = detours.send(to, Receivers { all, followers }, body.clone()) == 0
                     && detours.is_direct(peer);
                 other.told = sent.then_some(interest);
                 is_behind |= !sent;
@@ -116,18 +119,32 @@ impl Remote {
         followers: NodeSet,
         frame: &PubSubFrame<'_>,
     ) {
-        let (peers, others) = (replication.peers.all(), self.others.lock());
+        let peers = replication.peers.all();
+        let all = self.wanting(&peers, is_wanted);
+        if all != 0 {
+            let (receivers, bytes) = (Receivers { all, followers }, frame.encode());
+            let mut detours = self.detours.lock();
+            let unsent = detours.send(&peers, receivers, bytes);
+            // A lost invalidation would leave a cache stale for ever. `Cleared` makes up for it, also for a lost `Cleared`.
+            if matches!(frame, PubSubFrame::Changed(_) | PubSubFrame::Cleared) {
+                detours.note_missed(unsent);
+            }
+        }
+    }
+
+    /// Returns the other nodes whose clients need a frame.
+    fn wanting(
+        &self,
+        peers: &[Arc<Peer>],
+        is_wanted: impl Fn(&Interest, &Peer) -> bool,
+    ) -> NodeSet {
+        let others = self.others.lock();
         let interest = |peer: &Peer| {
             let other = others.get(&peer.id).and_then(|other| other.theirs);
             other.unwrap_or(Interest::UNKNOWN)
         };
         let wanting = (peers.iter().skip(1)).filter(|peer| is_wanted(&interest(peer), peer));
-        let all = wanting.fold(0, |all, peer| all | peer.bit());
-        drop(others);
-        if all != 0 {
-            let (receivers, bytes) = (Receivers { all, followers }, frame.encode());
-            self.detours.lock().send(&peers, receivers, bytes);
-        }
+        wanting.fold(0, |all, peer| all | peer.bit())
     }
 
     /// Numbers frames above those of earlier runs of this node, which ended before this time.
@@ -151,6 +168,17 @@ impl Remote {
     }
 }
 
+/// Returns whether the link to a node is full, or half full for a sender that gives way to others, and can be expected to
+/// drain. A node that is silent for a moment still counts, as it does when routes are chosen.
+fn is_backed_up(peer: &Peer, gives_way: bool) -> bool {
+    let is_too_full = peer.link().is_some_and(|link| {
+        let mut context = Context::from_waker(Waker::noop());
+        let is_half_full = pin!(link.writable()).poll(&mut context).is_pending();
+        is_half_full && (gives_way || !link.has_room())
+    });
+    is_too_full && (peer.is_live() || !peer.is_out_of_reach())
+}
+
 impl Node {
     /// Returns the replication if the cluster has other nodes.
     pub(crate) fn others(&self) -> Option<&Arc<Replication>> {
@@ -171,15 +199,43 @@ impl Node {
                 channel,
                 message,
             };
-            let routes = replication.routes();
-            let partition = self.engine.store().partition_of(channel);
-            let holders = routes.route(partition).all_holders();
-            let is_wanted = |interest: &Interest, peer: &Peer| {
-                !shard || interest.shard_channels || holders & peer.bit() != 0
-            };
+            let is_wanted = self.audience(replication, shard, channel);
             self.remote.send(replication, is_wanted, &frame);
         }
         receivers
+    }
+
+    /// Returns the test for the nodes that a message on a channel goes to.
+    fn audience(
+        &self,
+        replication: &Replication,
+        shard: bool,
+        channel: &[u8],
+    ) -> impl Fn(&Interest, &Peer) -> bool + use<> {
+        let routes = replication.routes();
+        let partition = self.engine.store().partition_of(channel);
+        let holders = routes.route(partition).all_holders();
+        move |interest: &Interest, peer: &Peer| {
+            !shard || interest.shard_channels || holders & peer.bit() != 0
+        }
+    }
+
+    /// Returns whether a message on a channel would go to a node whose link is backed up.
+    pub(crate) fn is_congested(&self, shard: bool, channel: &[u8], gives_way: bool) -> bool {
+        let Some(replication) = self.others() else {
+            return false;
+        };
+        let peers = replication.peers.all();
+        let backed_up = peers
+            .iter()
+            .skip(1)
+            .filter(|peer| is_backed_up(peer, gives_way));
+        let backed_up: NodeSet = backed_up.fold(0, |all, peer| all | peer.bit());
+        if backed_up == 0 {
+            return false;
+        }
+        let is_wanted = self.audience(replication, shard, channel);
+        self.remote.wanting(&peers, is_wanted) & backed_up != 0
     }
 
     /// Handles a frame from another node, in an envelope or not.
