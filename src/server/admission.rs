@@ -102,4 +102,7 @@ pub async fn serve<S: Stream>(mut stream: S, node: Arc<Node>, arrival: Arrival) 
     };
     let mut connection = registered.connection(stream);
     connection.serve().await;
+    // A client who sees the connection close finds that it has left the registry.
+    let _stream = connection.into_stream();
+    drop(registered);
 }

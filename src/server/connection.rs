@@ -1,9 +1,11 @@
 //! One connection: reads requests, executes them in batches, sends their replies in order.
 
+mod ahead;
 mod aside;
+mod input;
 mod replica;
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,13 +13,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BytesMut};
 use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Scanner};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
-use super::buffers::{self, RETAINED_BYTES, TURN_BYTES};
-use super::output::{Output, over_limit};
+use super::buffers::{self, TURN_BYTES};
+use super::output::Output;
 use super::turns::{Wakeup, after_others};
 use super::window::Window;
 use crate::commands::session::{ReplyMode, Session};
@@ -31,7 +33,7 @@ use crate::node::long_commands::Needs;
 use crate::store::Prefetch;
 use crate::wakeups::without_wakeups;
 
-/// Replies are flushed when they grow past this, in the middle of a pipeline too.
+/// Replies are flushed when they have grown by this much, in the middle of a pipeline too.
 const FLUSH_BYTES: usize = 256 * 1024;
 /// Highest number of requests executed before other connections of the thread get their turn.
 const BATCH_REQUESTS: usize = 1024;
@@ -42,7 +44,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for T {}
 
 /// Why a connection ends.
 enum End {
-    /// The client closed it, or it was asked to (`QUIT`, `CLIENT KILL`, idle too long).
+    /// The client has no more requests (`QUIT`, a protocol error, the end of its input), and may still read.
+    Finished,
+    /// The server gives it up.
     Closed,
     /// It broke, or the client does not read.
     Failed(io::Error),
@@ -70,6 +74,12 @@ pub struct Connection<S> {
     incomplete: bool,
     /// Whether the last read has brought just one short request.
     is_single: bool,
+    /// Whether requests have arrived while replies were sent, which may not have been executed yet.
+    has_read_ahead: bool,
+    /// Bytes of requests that have arrived since the client last took replies. As many may stay unsent.
+    credit: usize,
+    /// Unsent bytes at which a batch ends.
+    flush_at: usize,
 }
 
 impl<S: Stream> Connection<S> {
@@ -88,6 +98,9 @@ impl<S: Stream> Connection<S> {
             output: Output::default(),
             incomplete: false,
             is_single: false,
+            has_read_ahead: false,
+            credit: 0,
+            flush_at: FLUSH_BYTES,
         }
     }
 
@@ -96,13 +109,13 @@ impl<S: Stream> Connection<S> {
         let client = self.session.origin.client.clone();
         let end = tokio::select! {
             biased;
-            end = self.run() => end.err(),
+            end = self.run_and_finish() => end.err(),
             () = client.killed() => None,
         };
         if let Some(End::Failed(error)) = end {
             tracing::debug!(client = client.id, address = client.address, %error, "connection ended");
         }
-        // The reply to `QUIT`, or to `CLIENT KILL` of this connection itself, may still have to be sent.
+        // The reply to `CLIENT KILL` of this connection itself may still have to be sent.
         if !self.incomplete && self.output.unsent() > 0 {
             let deadline = Instant::now() + Duration::from_secs(1);
             let _ = Box::pin(timeout_at(deadline, self.flush())).await;
@@ -114,11 +127,18 @@ impl<S: Stream> Connection<S> {
         self.stream
     }
 
+    async fn run_and_finish(&mut self) -> Result<(), End> {
+        match self.run().await {
+            Err(End::Finished) if !self.output.bytes.is_empty() => Box::pin(self.send_rest()).await,
+            ended => ended,
+        }
+    }
+
     async fn run(&mut self) -> Result<(), End> {
         loop {
             self.execute_input().await?;
             if self.session.close_after_reply {
-                return Err(End::Closed);
+                return Err(End::Finished);
             }
             if self.input.len() >= TURN_BYTES {
                 tokio::task::yield_now().await;
@@ -173,7 +193,7 @@ impl<S: Stream> Connection<S> {
                 }
                 Progress::Close => {
                     self.flush().await?;
-                    return Err(End::Closed);
+                    return Err(End::Finished);
                 }
             }
         }
@@ -216,6 +236,9 @@ impl<S: Stream> Connection<S> {
         if self.output.bytes.capacity() == 0 {
             self.output.bytes = buffers::take_output();
         }
+        // No reply passes a message: to a subscriber, that of `PING` or `UNSUBSCRIBE` says that it has all earlier ones.
+        self.take_messages(usize::MAX);
+        self.flush_at = self.output.unsent() + FLUSH_BYTES;
         self.show_buffers();
         let progress = self.execute_windows(&mut batch);
         batch.tally.flush(&self.node.statistics);
@@ -280,7 +303,7 @@ impl<S: Stream> Connection<S> {
                 &mut self.output.bytes,
                 batch,
             );
-            self.take_messages();
+            self.take_messages(usize::MAX);
             let commands = &self.session.origin.client.traffic.commands;
             match outcome {
                 Outcome::Replied => commands.add(1),
@@ -301,7 +324,7 @@ impl<S: Stream> Connection<S> {
         if self.session.close_after_reply {
             return Some(Progress::Close);
         }
-        (self.session.monitor || self.output.unsent() > FLUSH_BYTES).then_some(Progress::Flush)
+        (self.session.monitor || self.output.unsent() > self.flush_at).then_some(Progress::Flush)
     }
 
     fn limits(&self, batch: &Batch) -> Limits {
@@ -332,20 +355,31 @@ impl<S: Stream> Connection<S> {
                 let out = &mut self.output.bytes;
                 append_reply(pending, &self.node, &mut self.session, out).await;
             }
-            Outcome::Later(delay) => delay.over(&self.node).await,
+            Outcome::Later(delay) if self.output.bytes.is_empty() => delay.over(&self.node).await,
+            Outcome::Later(delay) => {
+                let node = self.node.clone();
+                let mut over = pin!(delay.over(&node));
+                tokio::select! {
+                    () = &mut over => {}
+                    sent = poll_fn(|context| self.poll_send(context)) => {
+                        sent?;
+                        over.await;
+                    }
+                }
+            }
             Outcome::Replied => {}
         }
         self.session.set_blocked(false);
         Ok(())
     }
 
-    /// Waits for the reply of a blocking command, and notices if the client disconnects.
+    /// Waits for the reply of a blocking command. Sends messages meanwhile, and notices if the client disconnects.
     async fn wait_for_data(&mut self, pending: Pending) -> Result<(), End> {
         let node = self.node.clone();
         let mut reply = pin!(pending.wait(&node));
         let reply = loop {
-            // A client that sends this much without waiting for an answer has not disconnected.
-            if self.input.len() >= FLUSH_BYTES {
+            // The rest of such a pipeline is left in the socket.
+            if self.is_over_query_limit() {
                 break reply.await;
             }
             tokio::select! {
@@ -353,6 +387,11 @@ impl<S: Stream> Connection<S> {
                 reply = &mut reply => break reply,
                 filled = self.fill() => filled?,
             }
+            if self.output.unsent() == 0 {
+                self.take_messages(FLUSH_BYTES);
+            }
+            self.show_buffers();
+            tokio::task::yield_now().await;
         };
         self.output.bytes.extend_from_slice(&reply);
         Ok(())
@@ -395,16 +434,29 @@ impl<S: Stream> Connection<S> {
             // There are only local reads, which wait for nothing. Their epoch may end.
             self.session.outstanding.release();
         }
-        self.take_messages();
+        self.take_messages(FLUSH_BYTES);
         let unsent = self.output.unsent();
         if unsent == 0 {
             return Ok(());
         }
-        let limits = self.node.config.load().client_output_buffer_limit.normal;
-        let sent = self.output.send(&mut self.stream, &limits).await;
-        sent.inspect_err(|error| self.note_limit(error))?;
+        let limits = self.output_limit();
+        if limits.hard > 0 || limits.soft > 0 || unsent <= self.credit {
+            let sent = self.output.send(&mut self.stream, &limits).await;
+            sent.inspect_err(|error| self.note_limit(error))?;
+        } else if !self.output.send_at_once(&mut self.stream).await? {
+            self.count_sent(unsent);
+            return Box::pin(self.send_or_read_ahead()).await;
+        }
         self.count_sent(unsent);
         Ok(())
+    }
+
+    /// Returns the limit of unsent replies. That of a subscriber is checked with each message instead.
+    fn output_limit(&self) -> OutputBufferLimit {
+        match self.session.is_subscriber() {
+            true => OutputBufferLimit::default(),
+            false => self.node.config.load().client_output_buffer_limit.normal,
+        }
     }
 
     /// Marks the client if an error comes from `client-output-buffer-limit`.
@@ -414,13 +466,31 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Appends messages from the outbox to the replies so far; only some of them if there are many.
+    /// Appends messages from the outbox to the replies so far, until about this many bytes are taken.
     #[inline]
-    fn take_messages(&mut self) {
+    fn take_messages(&mut self, enough: usize) {
         let outbox = &self.session.origin.client.outbox;
         if outbox.is_busy() {
-            outbox.take(&mut self.output.bytes, FLUSH_BYTES);
+            outbox.take(&mut self.output.bytes, enough);
         }
+    }
+
+    /// Sends what the socket accepts of the replies that a flush has left. Becomes ready when all are sent.
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let unsent = self.output.unsent();
+        let sent = self.output.poll_send(&mut self.stream, context);
+        self.note_progress(unsent);
+        sent
+    }
+
+    /// Returns whether anything was sent since `unsent_before` bytes were unsent. A client that reads is not idle.
+    fn note_progress(&self, unsent_before: usize) -> bool {
+        let has_progressed = self.output.unsent() < unsent_before;
+        if has_progressed {
+            self.count_sent(unsent_before);
+            self.session.publish(self.node.now_ms());
+        }
+        has_progressed
     }
 
     /// Counts the bytes sent since `unsent_before` bytes were unsent.
@@ -431,108 +501,6 @@ impl<S: Stream> Connection<S> {
         statistics.writes.fetch_add(u64::from(sent > 0), Relaxed);
         self.session.origin.client.traffic.output_bytes.add(sent);
         self.show_buffers();
-    }
-
-    /// Reads more input. Returns without any if there are messages to send.
-    async fn fill(&mut self) -> Result<(), End> {
-        let query_limit = self.node.config.load().client_query_buffer_limit;
-        if (self.input.len() + self.session.queued_bytes()) as u64 > query_limit {
-            self.node
-                .statistics
-                .query_limit_closings
-                .fetch_add(1, Relaxed);
-            self.node.statistics.protocol_errors.fetch_add(1, Relaxed);
-            tracing::warn!(
-                client = self.session.origin.client.id,
-                "closed: input exceeds client-query-buffer-limit"
-            );
-            return Err(End::Closed);
-        }
-        // Each line for a monitor would make it begin again.
-        if buffers::is_outgrown(&self.input) && !self.session.monitor {
-            Box::pin(buffers::grow(&mut self.input, self.scanner.announced())).await;
-        }
-        let unsent = self.output.unsent();
-        let read = self.read_while_sending().await?;
-        if unsent > 0 {
-            self.count_sent(unsent);
-        }
-        let Some(read) = read else {
-            return Ok(());
-        };
-        if read == 0 {
-            return Err(End::Closed);
-        }
-        let statistics = &self.node.statistics;
-        statistics.input_bytes.fetch_add(read as u64, Relaxed);
-        statistics.reads.fetch_add(1, Relaxed);
-        self.session.origin.client.traffic.input_bytes.add(read);
-        Ok(())
-    }
-
-    /// Gives the empty input buffer back, since the next request may come much later.
-    fn give_back(&mut self) {
-        buffers::return_input(
-            std::mem::take(&mut self.input),
-            std::mem::take(&mut self.input_held),
-        );
-        if self.scanner.allocated_bytes() > RETAINED_BYTES {
-            self.scanner = Scanner::new();
-        }
-    }
-
-    /// Reads what has arrived. Holds a buffer only if there is anything in it.
-    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if self.input_held == 0 {
-            self.input = buffers::take_input();
-        }
-        buffers::make_room(&mut self.input, self.scanner.announced());
-        self.input_held = self.input_held.max(self.input.capacity());
-        let read = pin!(
-            self.stream
-                .read_buf(&mut (&mut self.input).limit(TURN_BYTES))
-        )
-        .poll(context);
-        if self.input.is_empty() {
-            self.give_back();
-        }
-        read
-    }
-
-    /// Reads more input, and goes on sending what the client has not read. Returns `None` when everything is sent and
-    /// there are messages to send.
-    async fn read_while_sending(&mut self) -> Result<Option<usize>, End> {
-        let mut limits = OutputBufferLimit::default();
-        let mut deadline = None;
-        if self.output.unsent() > 0 {
-            limits = self.node.config.load().client_output_buffer_limit.normal;
-            deadline = self.output.deadline(&limits);
-        }
-        let progress = poll_fn(|context| {
-            let outbox = &self.session.origin.client.outbox;
-            match self.output.poll_send(&mut self.stream, context) {
-                // Messages wait until the client has read what was sent before.
-                Poll::Ready(Ok(())) if outbox.poll_busy(context).is_ready() => {
-                    return Poll::Ready(Ok(None));
-                }
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                Poll::Ready(Ok(())) | Poll::Pending => {}
-            }
-            self.poll_read(context).map_ok(Some)
-        });
-        match deadline {
-            None => Ok(progress.await?),
-            Some(deadline) => match timeout_at(deadline, progress).await {
-                Ok(read) => Ok(read?),
-                Err(_) if self.output.unsent() as u64 > limits.soft => {
-                    let error = over_limit("soft");
-                    self.note_limit(&error);
-                    Err(error.into())
-                }
-                // The client has read enough in time.
-                Err(_) => Ok(Some(poll_fn(|context| self.poll_read(context)).await?)),
-            },
-        }
     }
 
     /// Sends a line for every command on the server, until the client disconnects or sends `RESET`.

@@ -14,8 +14,9 @@ use crate::config::OutputBufferLimit;
 
 /// Buffer of encoded replies, of which the first part may have been sent.
 ///
-/// Without limits, a client's next requests are executed only after it has read its replies, so these stay within one
-/// batch. With limits, its requests are executed regardless, as in Redis, until its unsent replies exceed a limit.
+/// Without limits, a client's next requests are executed only while its unsent replies are within one batch, or smaller
+/// than the requests that it has sent since. With limits, its requests are executed regardless, as in Redis, until its
+/// unsent replies exceed a limit.
 #[derive(Default)]
 pub struct Output {
     /// Replies are appended here.
@@ -52,22 +53,36 @@ impl Output {
         Poll::Ready(Ok(()))
     }
 
-    /// Sends everything or, with a limit, as much as the socket accepts now. Other tasks run in the meantime.
+    /// Sends short replies, if the socket accepts them now. Returns whether everything is sent.
+    pub async fn send_at_once<S: AsyncWrite + Unpin>(
+        &mut self,
+        stream: &mut S,
+    ) -> io::Result<bool> {
+        if self.unsent() > 2 * TURN_BYTES {
+            return Ok(false);
+        }
+        let now = poll_fn(|context| Poll::Ready(self.poll_send(stream, context))).await;
+        Ok(now?.is_ready())
+    }
+
+    /// Sends everything. Other tasks run in the meantime. May be cancelled and called again.
+    pub async fn send_all<S: AsyncWrite + Unpin>(&mut self, stream: &mut S) -> io::Result<()> {
+        while self.unsent() > 2 * TURN_BYTES {
+            match stream.write(&self.bytes[self.sent..][..TURN_BYTES]).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                sent => self.sent += sent,
+            }
+            tokio::task::yield_now().await;
+        }
+        poll_fn(|context| self.poll_send(stream, context)).await
+    }
+
+    /// Sends as much as the socket accepts now, and checks the rest against a limit.
     pub async fn send<S: AsyncWrite + Unpin>(
         &mut self,
         stream: &mut S,
         limit: &OutputBufferLimit,
     ) -> io::Result<()> {
-        if limit.hard == 0 && limit.soft == 0 {
-            while self.unsent() > 2 * TURN_BYTES {
-                match stream.write(&self.bytes[self.sent..][..TURN_BYTES]).await? {
-                    0 => return Err(io::ErrorKind::WriteZero.into()),
-                    sent => self.sent += sent,
-                }
-                tokio::task::yield_now().await;
-            }
-            return poll_fn(|context| self.poll_send(stream, context)).await;
-        }
         let now = poll_fn(|context| Poll::Ready(self.poll_send(stream, context))).await;
         match now {
             Poll::Ready(result) => result,
@@ -83,7 +98,7 @@ impl Output {
     }
 
     /// Checks the unsent bytes against the limits.
-    fn check(&mut self, limit: &OutputBufferLimit) -> io::Result<()> {
+    pub fn check(&mut self, limit: &OutputBufferLimit) -> io::Result<()> {
         let unsent = self.unsent() as u64;
         if limit.hard > 0 && unsent > limit.hard {
             return Err(over_limit("hard"));
@@ -106,7 +121,7 @@ impl Output {
 }
 
 /// Returns the error for a client that is disconnected because of a limit.
-pub fn over_limit(which: &str) -> io::Error {
+fn over_limit(which: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::QuotaExceeded,
         format!("unsent replies exceed the {which} client-output-buffer-limit"),
@@ -145,10 +160,7 @@ mod tests {
         let mut server = tokio::io::BufWriter::new(server);
         let mut output = Output::default();
         output.bytes.extend([b'x'; 300]);
-        let send = async move {
-            let no_limit = OutputBufferLimit::default();
-            output.send(&mut server, &no_limit).await.unwrap();
-        };
+        let send = async move { output.send_all(&mut server).await.unwrap() };
         let mut received = Vec::new();
         let ((), read) = tokio::join!(send, client.read_to_end(&mut received));
         assert_eq!(read.unwrap(), 300);

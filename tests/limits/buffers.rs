@@ -1,5 +1,8 @@
 //! Limits of what a client may send in one request, and of replies that it doesn't read.
 
+use std::io::{Read as _, Write as _};
+use std::time::Duration;
+
 use crate::common::{Options, Program, Reply, Server, encode_command, escape, wait_until};
 use crate::{info, same_on_both};
 
@@ -118,6 +121,7 @@ fn output_buffer_hard_limit() {
     );
     assert!(other.call(&["SET", "big", &"x".repeat(100_000)]).is_ok());
     let mut c = server.connect();
+    assert_eq!(c.run("PING").text(), "PONG");
     let _ = c.send(&"GET big\r\n".repeat(UNREAD).into_bytes());
     wait_until("the client is cut off", || {
         info(&mut other, "connected_clients") == 1
@@ -144,6 +148,7 @@ fn output_buffer_soft_limit() {
     );
     assert!(other.call(&["SET", "big", &"x".repeat(100_000)]).is_ok());
     let mut c = server.connect();
+    assert_eq!(c.run("PING").text(), "PONG");
     let _ = c.send(&"GET big\r\n".repeat(UNREAD).into_bytes());
     wait_until("the client is cut off", || {
         info(&mut other, "connected_clients") == 1
@@ -154,19 +159,70 @@ fn output_buffer_soft_limit() {
 const UNREAD: usize = 500;
 const TOTAL_UNREAD: usize = UNREAD * 100_000;
 
+/// Far more requests, and replies, than the sockets' buffers hold.
+const DEPTH: usize = 30_000;
+
+fn deep_pipeline() -> (Vec<u8>, Reply) {
+    let word = "x".repeat(1000);
+    let requests = encode_command(&["ECHO", &word]).repeat(DEPTH);
+    (requests, Reply::Bulk(word.into()))
+}
+
+/// redis-py and others write a whole pipeline before they read anything.
 #[test]
 fn pipelines_of_any_depth() {
-    // A client that writes everything before it reads anything, as redis-cli --pipe may.
-    const DEPTH: usize = 300_000;
     let server = Server::subject();
+    let (requests, reply) = deep_pipeline();
     let mut c = server.connect();
-    let mut bytes = "ECHO abcdefghijklmnop\r\n".repeat(DEPTH).into_bytes();
-    bytes.extend_from_slice(b"PING the-end\r\n");
-    c.send(&bytes).expect("the server takes the whole pipeline");
-    for _ in 0..DEPTH {
-        assert_eq!(c.read(), Reply::Bulk(b"abcdefghijklmnop".to_vec()));
+    for is_last in [false, true] {
+        c.send(&requests)
+            .expect("the server takes the whole pipeline");
+        c.send(b"PING the-end\r\n").expect("and its end");
+        // A Redis drops the replies of a client that has ended its input.
+        if is_last && Program::Subject.is_coterie() {
+            c.shutdown_write();
+        }
+        (0..DEPTH).for_each(|_| assert_eq!(c.read(), reply));
+        assert_eq!(c.read().text(), "the-end");
     }
-    assert_eq!(c.read().text(), "the-end");
+}
+
+#[test]
+fn a_request_that_arrives_behind_an_unread_reply_is_executed() {
+    if !Program::Subject.is_coterie() {
+        return eprintln!("not run: a Redis executes it at once");
+    }
+    let server = Server::subject();
+    let [mut c, mut other] = [(); 2].map(|()| server.connect());
+    assert!(c.call(&["SET", "k", &"x".repeat(30 * MEGABYTE)]).is_ok());
+    for (request, shown) in [("GET k\r\n", " cmd=get "), ("PING\r\n", " qbuf=6 ")] {
+        c.send(request.as_bytes()).expect("the server listens");
+        wait_until(shown, || other.run("CLIENT LIST").text().contains(shown));
+    }
+    assert_eq!(c.read().bytes().map(<[u8]>::len), Some(30 * MEGABYTE));
+    assert_eq!(c.read().text(), "PONG");
+}
+
+#[test]
+fn an_unread_pipeline_counts_against_the_query_buffer_limit() {
+    if !Program::Subject.is_coterie() {
+        return eprintln!("not run: a Redis keeps the replies instead of the requests");
+    }
+    let server =
+        Server::start(Options::new(Program::Subject).flag("client-query-buffer-limit", "1mb"));
+    let (requests, reply) = deep_pipeline();
+    let mut c = server.connect();
+    // A client that reads along stays, however far behind it is.
+    let mut writer = c.writer();
+    std::thread::scope(|scope| {
+        scope.spawn(|| writer.write_all(&requests).expect("it is all taken"));
+        (0..DEPTH).for_each(|_| assert_eq!(c.read(), reply));
+    });
+    // The sockets' buffers may have grown to hold all of one pipeline.
+    let is_cut_off = (0..10).any(|_| c.send(&requests).is_err());
+    assert!(is_cut_off, "the server hangs up");
+    let closings = "client_query_buffer_limit_disconnections";
+    assert_eq!(info(&mut server.connect(), closings), 1);
 }
 
 #[test]
@@ -190,6 +246,7 @@ fn memory_of_gone_clients_is_freed() {
     let before = info(&mut other, "used_memory");
     for _ in 0..20 {
         let mut c = server.connect();
+        assert_eq!(c.run("PING").text(), "PONG");
         let _ = c.send(b"*2\r\n$4\r\nECHO\r\n$5000000\r\n");
         let _ = c.send(&vec![b'x'; 2_000_000]);
     }
@@ -199,4 +256,74 @@ fn memory_of_gone_clients_is_freed() {
     wait_until("their memory is free", || {
         info(&mut other, "used_memory") < before + 5_000_000
     });
+}
+
+#[test]
+fn a_blocked_client_is_read_from_and_seen_to_leave() {
+    let server = Server::subject();
+    let [mut blocked, mut other] = [(); 2].map(|()| server.connect());
+    blocked.send(b"BLPOP jobs 0\r\n").unwrap();
+    wait_until("it is blocked", || info(&mut other, "blocked_clients") == 1);
+    blocked.send(&deep_pipeline().0).expect("it is all taken");
+    drop(blocked);
+    wait_until("it has left", || info(&mut other, "blocked_clients") == 0);
+    assert_eq!(other.run("LPUSH jobs job").integer(), Some(1));
+    assert_eq!(other.run("LLEN jobs").integer(), Some(1));
+}
+
+#[test]
+fn writes_whose_replies_are_never_read_take_effect() {
+    const WRITES: usize = 30_000;
+    let server = Server::subject();
+    let [mut writer, mut other] = [(); 2].map(|()| server.connect());
+    let pair = [
+        encode_command(&["ECHO", &"x".repeat(1000)]),
+        encode_command(&["INCR", "n"]),
+    ];
+    writer
+        .send(&pair.concat().repeat(WRITES))
+        .expect("it is all taken");
+    // Those at the very end may wait for the client to read.
+    wait_until("nearly all are executed", || {
+        other.run("INCRBY n 0").integer() > Some(WRITES as i64 - 1000)
+    });
+}
+
+#[test]
+fn all_replies_come_before_the_server_hangs_up() {
+    for limit in ["normal 0 0 0", "normal 256mb 0 0"] {
+        let server = Server::subject();
+        let setting = ["CONFIG", "SET", "client-output-buffer-limit", limit];
+        assert!(server.connect().call(&setting).is_ok());
+        for (last, answer) in [("QUIT\r\n", "OK"), ("*x\r\n", "Protocol error")] {
+            let (requests, reply) = deep_pipeline();
+            let mut c = server.connect();
+            c.send(&[&requests, last.as_bytes()].concat())
+                .expect("it is all taken");
+            (0..DEPTH).for_each(|_| assert_eq!(c.read(), reply));
+            assert!(c.read().to_string().contains(answer));
+            assert!(c.is_closed());
+        }
+    }
+}
+
+#[test]
+fn a_client_that_is_below_the_soft_limit_in_time_gets_the_rest() {
+    const SECONDS: u64 = 3;
+    let server = Server::subject();
+    let mut c = server.connect();
+    assert!(c.call(&["SET", "k", &"x".repeat(MEGABYTE)]).is_ok());
+    let limit = format!("normal 0 40mb {SECONDS}");
+    assert!(
+        c.call(&["CONFIG", "SET", "client-output-buffer-limit", &limit])
+            .is_ok()
+    );
+    // One reply of 60 MB, of which half is read at once.
+    let request: Vec<_> = ["MGET"].into_iter().chain(["k"; 60]).collect();
+    let mut socket = c.writer();
+    socket.write_all(&encode_command(&request)).unwrap();
+    let mut half = vec![0; 30 * MEGABYTE];
+    socket.read_exact(&mut half).unwrap();
+    std::thread::sleep(Duration::from_secs(SECONDS + 1));
+    socket.read_exact(&mut half).expect("the rest is sent");
 }

@@ -1,6 +1,8 @@
 //! Subscribers: many of them, and some that don't read.
 
-use crate::common::{Connection, Options, Program, Reply, Server, wait_until};
+use crate::common::{
+    Connection, Options, Program, Protocol, Reply, Server, encode_command, wait_until,
+};
 use crate::info;
 
 fn message(channel: &str, message: &str) -> Reply {
@@ -112,4 +114,68 @@ fn soft_limit_of_a_silent_channel() {
     wait_until("the listener that does not read is closed", || {
         info(&mut c, "connected_clients") == 1
     });
+}
+
+#[test]
+fn a_blocked_client_gets_its_messages_and_holds_up_no_others() {
+    let server = Server::start(Options::new(Program::Subject).coterie_flag("threads", "1"));
+    let (mut blocked, mut other) = (server.connect_as(Protocol::Resp3), server.connect());
+    assert!(blocked.run("CLIENT TRACKING ON").is_ok());
+    assert_eq!(blocked.run("GET cached"), Reply::Null);
+    assert_eq!(blocked.run("SUBSCRIBE news").items().len(), 3);
+    blocked.send(b"BLPOP jobs 0\r\n").unwrap();
+    wait_until("it is blocked", || info(&mut other, "blocked_clients") == 1);
+    for (request, kind) in [
+        ("SET cached 1", "invalidate"),
+        ("PUBLISH news x", "message"),
+    ] {
+        assert!(!other.run(request).is_error(""));
+        assert_eq!(blocked.read().items()[0].text(), kind);
+    }
+    assert_eq!(other.run("LPUSH jobs job").integer(), Some(1));
+    assert_eq!(blocked.read().items()[1].text(), "job");
+}
+
+#[test]
+fn a_reply_comes_after_all_confirmations() {
+    const CHANNELS: usize = 50_000;
+    let server = Server::subject();
+    let mut c = server.connect();
+    let mut words = vec!["SUBSCRIBE".to_owned()];
+    words.extend((0..CHANNELS).map(|n| format!("channel:{n}")));
+    c.send(
+        &[
+            encode_command(&words),
+            b"PING\r\nUNSUBSCRIBE\r\nECHO clean\r\n".into(),
+        ]
+        .concat(),
+    )
+    .unwrap();
+    for (kind, count) in [
+        ("subscribe", CHANNELS),
+        ("pong", 1),
+        ("unsubscribe", CHANNELS),
+    ] {
+        (0..count).for_each(|_| assert_eq!(c.read().items()[0].text(), kind));
+    }
+    assert_eq!(c.read().text(), "clean");
+}
+
+#[test]
+fn a_reply_comes_after_the_messages_that_were_published_before() {
+    const MESSAGES: usize = 200;
+    let server = Server::subject();
+    let [mut listener, mut publisher] = [(); 2].map(|()| server.connect());
+    listener.run("SUBSCRIBE news");
+    // More than the sockets hold, and less than the limit.
+    let text = "x".repeat(100_000);
+    for _ in 0..MESSAGES {
+        assert_eq!(
+            publisher.call(&["PUBLISH", "news", &text]).integer(),
+            Some(1)
+        );
+    }
+    listener.send(b"RESET\r\n").unwrap();
+    (0..MESSAGES).for_each(|_| assert!(listener.read() == message("news", &text)));
+    assert_eq!(listener.read().text(), "RESET");
 }

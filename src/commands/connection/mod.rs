@@ -62,6 +62,9 @@ fn quit(call: &mut Control<'_, '_>) -> CommandResult {
 
 fn reset(call: &mut Control<'_, '_>) -> CommandResult {
     call.session.reset();
+    // A message that has arrived just now would be taken for the reply to the next request.
+    let outbox = &call.session.origin.client.outbox;
+    outbox.take(&mut Vec::new(), usize::MAX);
     call.session.begin_as(call.node.acl.default_account());
     call.reply.set_version(RespVersion::Resp2);
     call.reply.simple("RESET");

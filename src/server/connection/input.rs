@@ -1,0 +1,138 @@
+//! Reads a client's requests into its buffer, within `client-query-buffer-limit`.
+
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::pin;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+
+use bytes::BufMut;
+use coterie_protocol::Scanner;
+use tokio::io::AsyncReadExt;
+use tokio::time::timeout_at;
+
+use super::{Connection, End, Stream};
+use crate::config::OutputBufferLimit;
+use crate::server::buffers::{self, RETAINED_BYTES, TURN_BYTES};
+
+impl<S: Stream> Connection<S> {
+    /// Reads more input. Returns without any if there are messages to send.
+    pub(super) async fn fill(&mut self) -> Result<(), End> {
+        if std::mem::take(&mut self.has_read_ahead) {
+            return Ok(());
+        }
+        if self.is_over_query_limit() {
+            return Err(self.refuse_input());
+        }
+        // Each line for a monitor would make it begin again.
+        if buffers::is_outgrown(&self.input) && !self.session.monitor {
+            Box::pin(buffers::grow(&mut self.input, self.scanner.announced())).await;
+        }
+        let Some(read) = self.read_while_sending().await? else {
+            return Ok(());
+        };
+        if read == 0 {
+            return Err(End::Finished);
+        }
+        self.count_read(read);
+        Ok(())
+    }
+
+    pub(super) fn count_read(&mut self, bytes: usize) {
+        // The limit of a subscriber is checked only when a message comes.
+        self.credit = match self.output.unsent() == 0 || self.session.is_subscriber() {
+            true => 0,
+            false => self.query_limit().min(self.credit + bytes),
+        };
+        let statistics = &self.node.statistics;
+        statistics.input_bytes.fetch_add(bytes as u64, Relaxed);
+        statistics.reads.fetch_add(1, Relaxed);
+        self.session.origin.client.traffic.input_bytes.add(bytes);
+    }
+
+    fn query_limit(&self) -> usize {
+        let limit = self.node.config.load().client_query_buffer_limit;
+        usize::try_from(limit).unwrap_or(usize::MAX)
+    }
+
+    pub(super) fn is_over_query_limit(&self) -> bool {
+        self.input.len() + self.session.queued_bytes() > self.query_limit()
+    }
+
+    /// Counts and logs that the client has exceeded `client-query-buffer-limit`.
+    pub(super) fn refuse_input(&self) -> End {
+        let statistics = &self.node.statistics;
+        statistics.query_limit_closings.fetch_add(1, Relaxed);
+        statistics.protocol_errors.fetch_add(1, Relaxed);
+        tracing::warn!(
+            client = self.session.origin.client.id,
+            "closed: input exceeds client-query-buffer-limit"
+        );
+        End::Closed
+    }
+
+    /// Gives the empty input buffer back, since the next request may come much later.
+    pub(super) fn give_back(&mut self) {
+        buffers::return_input(
+            std::mem::take(&mut self.input),
+            std::mem::take(&mut self.input_held),
+        );
+        if self.scanner.allocated_bytes() > RETAINED_BYTES {
+            self.scanner = Scanner::new();
+        }
+    }
+
+    /// Reads what has arrived. Holds a buffer only if there is anything in it.
+    pub(super) fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if self.input_held == 0 {
+            self.input = buffers::take_input();
+        }
+        buffers::make_room(&mut self.input, self.scanner.announced());
+        self.input_held = self.input_held.max(self.input.capacity());
+        let read = pin!(
+            self.stream
+                .read_buf(&mut (&mut self.input).limit(TURN_BYTES))
+        )
+        .poll(context);
+        if self.input.is_empty() {
+            self.give_back();
+        }
+        read
+    }
+
+    /// Reads more input, and goes on sending what the client has not read. Returns `None` when everything is sent and
+    /// there are messages to send.
+    async fn read_while_sending(&mut self) -> Result<Option<usize>, End> {
+        let mut limits = OutputBufferLimit::default();
+        let mut deadline = None;
+        if self.output.unsent() > 0 {
+            limits = self.output_limit();
+            deadline = self.output.deadline(&limits);
+        }
+        let progress = poll_fn(|context| {
+            let sent = self.poll_send(context);
+            let outbox = &self.session.origin.client.outbox;
+            match sent {
+                // Messages wait until the client has read what was sent before.
+                Poll::Ready(Ok(())) if outbox.poll_busy(context).is_ready() => {
+                    return Poll::Ready(Ok(None));
+                }
+                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
+                Poll::Ready(Ok(())) | Poll::Pending => {}
+            }
+            self.poll_read(context).map_ok(Some)
+        });
+        match deadline {
+            None => Ok(progress.await?),
+            Some(deadline) => match timeout_at(deadline, progress).await {
+                Ok(read) => Ok(read?),
+                // The client may have read enough in time.
+                Err(_) => {
+                    let checked = self.output.check(&limits);
+                    checked.inspect_err(|error| self.note_limit(error))?;
+                    Ok(None)
+                }
+            },
+        }
+    }
+}
