@@ -292,7 +292,10 @@ impl Generator {
             let now = self.now();
             let ended = match until {
                 Until::Exhausted => false,
-                Until::Elapsed(time) => now - start >= time.as_nanos() as u64,
+                // A run without any reply has no figures.
+                Until::Elapsed(time) => {
+                    now - start >= time.as_nanos() as u64 && tally.operations > 0
+                }
                 Until::Set(flag) => flag.load(Ordering::Acquire),
             };
             if ended || (self.exhausted && self.idle()) {

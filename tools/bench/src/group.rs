@@ -66,17 +66,21 @@ impl Group {
             return Ok(vec![(0..keys).collect()]);
         }
         let share = |server: &Server| {
-            let nodes = server.control()?.text(&[b"CLUSTER", b"NODES"])?;
-            let own = nodes.lines().filter(|line| line.contains("myself"));
-            let ranges = own.flat_map(|line| line.split(' ')).filter_map(|word| {
-                let (first, last) = word.split_once('-')?;
-                Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
-            });
-            let slots: HashSet<u16> = ranges.flatten().collect();
+            let slots = slots_of(server)?;
             let is_own = |key: &u32| slots.contains(&Slot::of(&key_name((*key).into())).number());
             Ok((0..keys).filter(is_own).collect())
         };
         self.servers.iter().map(share).collect()
+    }
+
+    /// Returns the server that is the master of a key.
+    pub fn master_of(&self, key: &[u8]) -> Result<&Server> {
+        for server in &self.servers[1..self.entrances().len()] {
+            if slots_of(server)?.contains(&Slot::of(key).number()) {
+                return Ok(server);
+            }
+        }
+        Ok(&self.servers[0])
     }
 
     /// Begins to count processor time. The function returns that of all servers since.
@@ -165,4 +169,15 @@ impl Group {
             }
         }
     }
+}
+
+/// Returns the slots that a node of a cluster is the master of.
+fn slots_of(server: &Server) -> Result<HashSet<u16>> {
+    let nodes = server.control()?.text(&[b"CLUSTER", b"NODES"])?;
+    let own = nodes.lines().filter(|line| line.contains("myself"));
+    let ranges = own.flat_map(|line| line.split(' ')).filter_map(|word| {
+        let (first, last) = word.split_once('-')?;
+        Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
+    });
+    Ok(ranges.flatten().collect())
 }

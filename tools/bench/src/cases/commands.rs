@@ -100,11 +100,48 @@ pub fn large_set() -> Commands {
     }
 }
 
+/// Returns a transaction of these commands, which counts as one operation.
+fn multi(label: &'static str, fill: Words, commands: &[Words]) -> Commands {
+    let mut requests: Vec<(Words, _)> = vec![(&[b"MULTI"], Expected::Unconfirmed)];
+    requests.extend(commands.iter().map(|words| (*words, Expected::Queued)));
+    requests.push((&[b"EXEC"], Answer));
+    Commands::new(label, Some(fill), &requests)
+}
+
 pub fn transaction() -> Commands {
-    let mut requests = [(SET, Expected::Queued); 12];
-    requests[0] = (&[b"MULTI"], Expected::Unconfirmed);
-    requests[11] = (&[b"EXEC"], Answer);
-    Commands::new("MULTI of 10 SET", Some(SET), &requests)
+    multi("MULTI of 10 SET", SET, &[SET; 10])
+}
+
+/// Returns what applications often send, with names. Their pipelines must have a multiple of four requests.
+pub fn patterns() -> Vec<(&'static str, Commands)> {
+    const EDIT: Words = &[b"SETRANGE", b"text", b"10000000", KEY];
+    const PFADD: Words = &[b"PFADD", b"sketch", KEY];
+    let thin = |thinning, commands| Commands {
+        thinning,
+        ..commands
+    };
+    let limiter = multi(
+        "MULTI of ZADD and EXPIRE on one sorted set, a tenth of the keys",
+        ZADD,
+        &[ZADD, &[b"EXPIRE", b"zset", b"1000"]],
+    );
+    let edits = multi("MULTI of 2 SETRANGE in 10 MB", EDIT, &[EDIT; 2]);
+    let queue: [(Words, _); 2] = [(LPUSH, Integer), (&[b"BRPOP", b"list", b"1"], Answer)];
+    let draw = Commands::new(
+        "SRANDMEMBER, one member for 3000 keys",
+        Some(SADD),
+        &[(&[b"SRANDMEMBER", b"set"], Answer)],
+    );
+    vec![
+        ("limiter", thin(10, limiter)),
+        ("edits", thin(1000, edits)),
+        ("queue", Commands::new("LPUSH, BRPOP", None, &queue)),
+        (
+            "pfadd",
+            Commands::new("PFADD", Some(PFADD), &[(PFADD, Integer)]),
+        ),
+        ("srandmember", thin(3000, draw)),
+    ]
 }
 
 pub fn publish() -> Commands {

@@ -38,6 +38,9 @@ pub fn entries() -> Vec<Entry> {
     entries.push(Plan::new(commands::mixed(), 16).entry("mixed-p16"));
     entries.push(Plan::new(commands::large_set(), 16).entry("set-4k-p16"));
     entries.push(Plan::new(commands::transaction(), 12).entry("multi-p12"));
+    for (name, commands) in commands::patterns() {
+        entries.push(Plan::new(commands, 16).entry(format!("{name}-p16")));
+    }
     for pipeline in [1, 30] {
         let plan = Plan {
             has_echo: true,

@@ -1,4 +1,4 @@
-//! Latency of small GETs while another client runs one long command.
+//! Latency of small requests while another client runs one long command.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -11,6 +11,7 @@ use crate::{
     },
     error::Result,
     generator::{Generator, Pacing, Until},
+    group::Group,
     proc::{peak_resident, resident},
     report::{Metric, Sample, compared, hint},
     server::{Contender, Durability},
@@ -18,14 +19,14 @@ use crate::{
 };
 
 const METRICS: &[Metric] = &[
-    compared("GET p99 ms", 2),
-    compared("GET longest ms", 1),
+    compared("p99 ms", 2),
+    compared("longest ms", 1),
     compared("command ms", 1),
     hint("peak growth MB", 0),
 ];
 const RATE: f64 = 5000.0;
 const POOL: usize = 200;
-/// GETs are measured for this long after the command, too: it may leave work behind.
+/// Requests are measured for this long after the command, too: it may leave work behind.
 const AFTERMATH: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
@@ -50,36 +51,56 @@ pub fn entries() -> Vec<Entry> {
         (SADD, &[b"SUNIONSTORE", b"copy", b"set"]),
         (SADD, &[b"SMEMBERS", b"set"]),
     ];
-    let entry = |name: &str, what: &str, work| {
-        let description =
-            format!("{RATE} GETs a second from a pool of {POOL} connections beside {what}");
-        Entry::new(format!("stall-{name}"), description, move |settings| {
-            Stall {
-                contenders: settings.contenders(&[Durability::None], Durability::Everysec),
-                work,
-            }
-        })
-    };
-    let mut entries = Vec::from(commands.map(|(fill, words)| {
-        let name = String::from_utf8_lossy(words[0]).to_lowercase();
-        entry(
-            &name,
-            &String::from_utf8_lossy(&words.join(&b' ')),
-            Work::Command(fill, words),
-        )
-    }));
-    entries.push(entry("expiry", "the expiry of all keys", Work::Expiry));
-    entries.push(entry(
-        "value",
-        "one SET of 100 bytes times --keys",
+    let mut works = Vec::from(commands.map(|(fill, words)| Work::Command(fill, words)));
+    works.extend([Work::Expiry, Work::LargeValue]);
+    let mut entries = Vec::from_iter(works.into_iter().map(|work| entry(work, 1, false)));
+    let in_cluster = [
+        Work::Command(SADD, &[b"SUNIONSTORE", b"{set}copy", b"set"]),
+        Work::Command(SADD, &[b"SINTERCARD", b"2", b"set", b"set"]),
+        Work::Command(SADD, &[b"SMEMBERS", b"set"]),
         Work::LargeValue,
-    ));
+    ];
+    for work in in_cluster {
+        entries.extend([false, true].map(|writes| entry(work, 3, writes)));
+    }
     entries
+}
+
+fn entry(work: Work, nodes: usize, writes: bool) -> Entry {
+    let (name, what) = match work {
+        Work::Command(_, words) => (
+            String::from_utf8_lossy(words[0]).to_lowercase(),
+            String::from_utf8_lossy(&words.join(&b' ')).into_owned(),
+        ),
+        Work::Expiry => ("expiry".into(), "the expiry of all keys".into()),
+        Work::LargeValue => ("value".into(), "one SET of 100 bytes times --keys".into()),
+    };
+    let small = if writes { "SET" } else { "GET" };
+    let description =
+        format!("{RATE} {small}s a second from a pool of {POOL} connections beside {what}");
+    let (name, description) = match nodes {
+        1 => (format!("stall-{name}"), description),
+        _ => (
+            format!("cluster-{}-beside-{name}", small.to_lowercase()),
+            format!(
+                "{description}, through any of {nodes} nodes; Redis has as many servers, and waits for no replica"
+            ),
+        ),
+    };
+    Entry::new(name, description, move |settings| Stall {
+        contenders: settings.contenders(&[Durability::None], Durability::Everysec),
+        work,
+        nodes,
+        writes,
+    })
 }
 
 struct Stall {
     contenders: Vec<Contender>,
     work: Work,
+    nodes: usize,
+    /// Whether the small requests are SETs.
+    writes: bool,
 }
 
 impl Case for Stall {
@@ -92,18 +113,21 @@ impl Case for Stall {
     }
 
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample> {
-        let (server, keys) = (
-            settings.launcher.start(self.contenders[contender])?,
-            settings.many_keys,
-        );
-        let (mut control, mut generator) =
-            (server.control()?, Generator::connect(server.port(), POOL)?);
-        let mut gets = Random::new(Template::get(), keys, Expected::Answer);
+        let group = Group::start(&settings.launcher, self.contenders[contender], self.nodes)?;
+        let (server, keys) = (group.master_of(b"set")?, settings.many_keys);
+        let (mut control, entrances) = (server.control()?, group.entrances());
+        let mut generator = Generator::connect_to(&entrances, POOL, None)?;
+        let mut small = match self.writes {
+            true => Random::set(keys, 64),
+            false => Random::new(Template::get(), keys, Expected::Answer),
+        };
         // Connections are accepted in order.
-        server.control()?.status(&[b"PING"])?;
+        for server in group.servers() {
+            server.control()?.status(&[b"PING"])?;
+        }
         let command: &[&[u8]] = match self.work {
             Work::Command(fill, words) => {
-                send_all(&server, Sequence::of(fill, keys))?;
+                send_all(server, Sequence::of(fill, keys))?;
                 words
             }
             Work::LargeValue => &[b"SET", b"large", &value(100 * keys as usize)],
@@ -115,7 +139,7 @@ impl Case for Stall {
                     .as_millis()
                     .to_string();
                 send_all(
-                    &server,
+                    server,
                     Sequence::of(&[b"SET", KEY, b"x", b"PXAT", due_ms.as_bytes()], keys),
                 )?;
                 std::thread::sleep(due.duration_since(SystemTime::now()).unwrap_or_default());
@@ -123,17 +147,20 @@ impl Case for Stall {
             }
         };
 
+        group.settle(64)?;
         let (is_over, before) = (AtomicBool::new(false), resident(server.pid()).total);
         let (tally, took) = std::thread::scope(|scope| {
             let took = scope.spawn(|| {
                 let began = Instant::now();
                 let took = control.discard(command).map(|()| began.elapsed());
-                std::thread::sleep(AFTERMATH);
+                // Replicas may take as long again to apply it.
+                let applying = began.elapsed() * u32::from(self.nodes > 1);
+                std::thread::sleep(AFTERMATH + applying);
                 is_over.store(true, Ordering::Release);
                 took
             });
             let tally = generator.run(
-                &mut gets,
+                &mut small,
                 Pacing::Fixed { rate: RATE },
                 Until::Set(&is_over),
             );
