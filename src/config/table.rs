@@ -162,8 +162,9 @@ parameters! {
         proto_max_bulk_len: u64 = "512mb", memory(MEGABYTE, LARGEST), ClusterWide;
         /// Largest amount of unprocessed input of one client, in bytes; a client above it is disconnected.
         client_query_buffer_limit: u64 = "1gb", memory(MEGABYTE, LARGEST), Live;
-        /// Unsent output at which a client is disconnected, for each class of clients: at once above the hard
-        /// limit, after a number of seconds above the soft limit; 0 is no limit.
+        /// Unsent output at which a client is disconnected, for each class of clients: at once above the hard limit,
+        /// after a number of seconds above the soft limit; 0 is no limit. The soft limit of the class replica has no
+        /// effect.
         client_output_buffer_limit: OutputBufferLimits =
             "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60", Kind::OutputBufferLimits, Live;
         /// Bytes of the stream to Redis replicas that are kept, so that one whose connection broke needs no full copy.
@@ -294,23 +295,26 @@ parameters! {
         replicas: u8 = "3", integer(1, 16), AtStart;
         /// Number of replicas that must have a write before it is acknowledged.
         write_quorum: Quorum = "majority", Kind::Quorum, AtStart;
-        /// Number of replicas that must agree before a read is answered.
+        /// Number of replicas that must agree before a read is answered. Databases merge if this and write-quorum
+        /// together are not more than replicas, as with 1 and the other defaults.
         read_quorum: Quorum = "majority", Kind::Quorum, AtStart;
         /// Keep the writes that unavailable replicas miss, and send them later; otherwise replicas catch up by
         /// comparing data when they are back.
         hinted_handoff: bool = "yes", Kind::Bool, AtStart;
         /// Serve requests with as few replicas as are available: write-quorum and read-quorum ask for no more than
-        /// these.
+        /// these. This makes databases merge.
         sloppy_quorum: bool = "no", Kind::Bool, AtStart;
         /// Milliseconds after which a request fails with the error NOQUORUM if too few replicas have answered, plus 100
-        /// for each MiB in transit. Keep it below the timeout of clients, which is 500 for some: they would never see
-        /// the error.
+        /// for each MiB in transit. A request to a strict database that was forwarded is tried again for another 500.
+        /// Keep it below the timeout of clients, which is 500 for some: they would never see the error.
         write_timeout_ms: u32 = "400", integer(1, 3_600_000), ClusterWide;
         /// Bytes of log kept for unavailable replicas; one that missed more catches up by comparing all data.
         hint_log_size: u64 = "1gb", memory(0, LARGEST), Live;
-        /// Seconds from one comparison of a partition's replicas to the next; 0 never compares.
+        /// Seconds from one comparison of a partition's replicas to the next, for databases that merge; 0 never
+        /// compares, and keeps the tombstones of their deleted keys for ever.
         anti_entropy_interval: u32 = "10", natural(), Live;
-        /// Largest number of bytes a second for moving partitions and comparing replicas, for each node; 0 is no limit.
+        /// Largest number of bytes a second for each comparison of replicas of databases that merge, also when their
+        /// partitions move; 0 is no limit. Copies of strict databases are not limited.
         sync_rate: u64 = "0", memory(0, LARGEST), Live;
         /// Largest difference between the clocks of two nodes, in milliseconds; a node that is further off is refused.
         max_drift_ms: u32 = "500", integer(1, 86_400_000), AtStart;
@@ -330,7 +334,7 @@ parameters! {
         repl_timeout: u32 = "60", integer(1, i32::MAX as i64), Live;
     }
     "Memory" {
-        /// Memory for data, in bytes, at which maxmemory-policy applies; 0 is no limit.
+        /// Memory of the whole process, in bytes, at which maxmemory-policy applies; 0 is no limit.
         maxmemory: u64 = "0", memory(0, u64::MAX), Live;
         /// What to remove when maxmemory is reached: keys with an expiry (volatile) or all, the least recently (lru) or
         /// least frequently (lfu) used, random ones, or those that expire soonest (ttl).
