@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::OwnedRequest;
+use coterie_protocol::internal::LATE_VERSION;
 use tokio::task::JoinError;
 use tokio::time::timeout;
 
@@ -59,7 +60,7 @@ pub(super) enum Executed {
 
 impl Forwarded {
     fn spec(&self) -> Option<&'static CommandSpec> {
-        let command = table::lookup(self.request.request());
+        let command = table::find(self.request.request());
         command.ok().map(|command| command.spec)
     }
 
@@ -130,6 +131,9 @@ impl Forwarded {
         }
         let (is_unit, mut aside) = (self.may_take_long(), None);
         loop {
+            if !self.to.0.room_for_replies().await {
+                return Executed::Lost;
+            }
             let thread = match (is_unit, &aside) {
                 (true, _) => Some(node.long_commands.unit_thread().await),
                 (false, Some(_)) => Some(node.long_commands.thread().await),
@@ -139,8 +143,12 @@ impl Forwarded {
             if !self.to.0.is_open() {
                 return Executed::Lost;
             }
+            // Those that had a thread before it may have used the room up.
+            if !self.to.0.has_room_for_replies() {
+                continue;
+            }
             // Other writes would lose their place in a pipeline if they were refused now.
-            if self.is_doubtful_flush(node)
+            if self.may_be_overtaken(node)
                 && let Err(refusal) = self.check_age(node)
             {
                 self.refuse(&refusal);
@@ -162,11 +170,15 @@ impl Forwarded {
         }
     }
 
-    /// Returns whether it is about all keys, and its node was silent lately, so that it may have given up waiting.
-    fn is_doubtful_flush(&self, node: &Node) -> bool {
+    /// Returns whether its node may have given up waiting, and later writes can't declare it over (R10).
+    fn may_be_overtaken(&self, node: &Node) -> bool {
         let is_on_all = |it: &CommandSpec| it.locks.covers_everything(self.request.request());
-        let origin = || node.replication()?.peers.find(self.to.0.node());
-        self.spec().is_some_and(is_on_all) && !origin().is_some_and(|peer| peer.is_steady())
+        if !self.spec().is_some_and(is_on_all) {
+            // Where replicas merge, this thread may have waited for a lock and missed the silence of the other node.
+            return self.session.request.operation.is_none();
+        }
+        let origin = (node.replication()).and_then(|it| it.peers.find(self.to.0.node()));
+        self.to.0.version() < LATE_VERSION || !origin.is_some_and(|peer| peer.is_steady())
     }
 
     /// Executes a command that may block, on this thread.
@@ -183,6 +195,11 @@ impl Forwarded {
                 break;
             }
         }
+        // Nobody would receive what it takes.
+        if !self.to.0.is_open() {
+            places.leave(id);
+            return Executed::Lost;
+        }
         let (session, out) = (&mut self.session, &mut self.out);
         if let Some(answer) = places.execute(node, session, id, &self.request, out).await {
             *out = answer;
@@ -192,6 +209,9 @@ impl Forwarded {
     }
 
     fn attempt_here(&mut self, node: &Arc<Node>) -> Outcome {
+        if has_threads() && self.would_block(node) {
+            return Outcome::Later(Delay::Aside(Some(self.needs(node))));
+        }
         self.session.haste = match has_threads() {
             true => Haste::Shared,
             false => Haste::None,
@@ -202,6 +222,14 @@ impl Forwarded {
             self.request.request(),
             &mut self.out,
         )
+    }
+
+    /// Returns whether its partition stays locked by something that is not known as a long command, such as a script.
+    fn would_block(&self, node: &Node) -> bool {
+        let store = node.engine.store();
+        let key = (self.spec()).and_then(|spec| spec.keys.of(self.request.request()).next());
+        key.map(|key| store.partition_of(key))
+            .is_some_and(|id| !node.long_commands.holds(id) && store.lock_briefly(id).is_none())
     }
 
     /// Returns the end of a long command in its partitions.

@@ -214,8 +214,13 @@ impl Executor<'_> {
     async fn execute_late(&mut self, forwarded: Forwarded, delay: Option<Delay>) {
         let turn = self.lanes.join(&forwarded.claim(self.node));
         let from = forwarded.to.0.clone();
+        let is_long = matches!(delay, Some(Delay::Aside(_)));
         let answer = forwarded.answer_in_turn(self.node.clone(), turn, delay);
         self.late.spawn(from, answer).await;
+        if is_long {
+            // Once it is known as a long command, the next requests don't have to try its lock.
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Executes a script or a transaction, which may turn out to be late.

@@ -345,3 +345,71 @@ fn a_flush_that_has_waited_for_a_script_is_executed_only_if_its_node_is_heard() 
         });
     }
 }
+
+/// Where replicas merge, a write has no id by which later ones could declare it over.
+#[test]
+fn a_write_without_an_id_is_not_executed_long_after_its_node_fell_silent() {
+    expect_spared("a late write", || {
+        let setup = Setup::new(2, Link::Loopback).flag("partitions", "1");
+        let cluster = Cluster::start(setup.flag("replicas", "1").flag("sloppy-quorum", "yes"));
+        let holder = *cluster.try_holders(0).unwrap()[0].first().unwrap();
+        let origin = 1 - holder;
+        wait_until("the database merges", || {
+            cluster.statistic(holder, "merging_partitions") == Some(1)
+        });
+        let (mut writer, mut reader) = (cluster.client(origin), cluster.client(holder));
+        wait_until("a write is forwarded", || writer.run("SET k old").is_ok());
+        send(&mut writer, &format!("EVAL \"{SCRIPT}\" 1 a\r\nSET k late"));
+        std::thread::sleep(Duration::from_millis(200));
+        cluster.stop(origin);
+        // The first waits for the script.
+        let values = [0, 200].map(|pause_ms| {
+            std::thread::sleep(Duration::from_millis(pause_ms));
+            reader.run("GET k")
+        });
+        cluster.cont(origin);
+        match values[1].bytes() {
+            Some(b"old") => Vec::new(),
+            _ => vec![format!("{HELD_UP}: {values:?}")],
+        }
+    });
+}
+
+/// A script of the leader's own client is not known as a long command.
+#[test]
+fn a_leader_does_not_fall_silent_when_a_forwarded_request_meets_its_script() {
+    let mut scene = Scene::of(with_large_set(3, 0));
+    scene.expect("a request behind a script", |scene| {
+        let [mut long, mut other] =
+            [scene.leader, scene.follower].map(|node| scene.cluster.client(node));
+        checked(long.run("DEL a"))?;
+        send(&mut long, &format!("EVAL \"{SCRIPT}\" 1 a"));
+        std::thread::sleep(Duration::from_millis(200));
+        let (second, first) = (other.run("INCR a"), long.read());
+        match [checked(first)?.integer(), checked(second)?.integer()] {
+            [Some(1), Some(2)] => Ok(()),
+            counts => Err(format!("{HELD_UP}: {counts:?}")),
+        }
+    });
+}
+
+#[test]
+fn long_reads_are_not_executed_while_their_node_takes_no_replies() {
+    let mut scene = Scene::of(with_large_set(3, 0));
+    scene.expect("reads of a frozen node", |scene| {
+        let (cluster, origin) = (&scene.cluster, scene.follower);
+        let hits = || cluster.statistic(scene.leader, "keyspace_hits").unwrap();
+        let mut reader = cluster.client(origin);
+        checked(reader.run("SETRANGE large 3000000 x"))?;
+        send(&mut reader, &["GET large"; 300].join("\r\n"));
+        std::thread::sleep(Duration::from_millis(100));
+        cluster.stop(origin);
+        let before = hits();
+        std::thread::sleep(Duration::from_secs(1));
+        let executed = hits() - before;
+        cluster.cont(origin);
+        // Eleven replies fill the link's buffer, and a few more the sockets.
+        assert!(executed < 40, "{executed} replies were built");
+        Ok(())
+    });
+}

@@ -106,10 +106,15 @@ impl Inbound {
         self.queue(Kind::Reply, 0, call, body);
     }
 
+    /// Returns whether the dialler has read enough for further replies.
+    pub(crate) fn has_room_for_replies(&self) -> bool {
+        self.output.is_writable()
+    }
+
     /// Waits until the dialler has read enough for further replies. Returns false if the connection has closed
     /// meanwhile: requests that have waited must not be executed then, since they may have been repeated elsewhere.
     pub(crate) async fn room_for_replies(&self) -> bool {
-        if self.output.is_writable() {
+        if self.has_room_for_replies() {
             return true;
         }
         self.output.writable().await;
