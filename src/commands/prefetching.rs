@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, PartitionId, Request};
 
 use super::session::Session;
-use super::spec::{Categories, Flags};
+use super::spec::{Categories, CommandSpec, Flags};
 use super::table::{self, Command};
 use crate::node::Node;
 use crate::store::{PREFETCH_KEYS, Prefetch};
@@ -27,11 +27,7 @@ pub fn prepare<'a>(
     };
     let (spec, mut partition) = (command.spec, None);
     if let Some(index) = spec.keys.single() {
-        let names_element = spec.flags.contains(Flags::FAST)
-            && spec
-                .categories
-                .intersects(Categories::HASH | Categories::SET);
-        let element = names_element.then(|| request.get(index + 1)).flatten();
+        let element = element_of(spec, request, index);
         partition = request
             .get(index)
             .map(|key| keys.add(database, key, element));
@@ -43,6 +39,19 @@ pub fn prepare<'a>(
     Prepared {
         command: Some(command),
         partition,
+    }
+}
+
+/// Returns the argument that is most likely a field or member of the key at an index.
+#[inline]
+fn element_of<'a>(spec: &CommandSpec, request: Request<'a>, key_at: usize) -> Option<&'a [u8]> {
+    let is =
+        |categories| spec.flags.contains(Flags::FAST) && spec.categories.intersects(categories);
+    match () {
+        () if is(Categories::HASH | Categories::SET) => request.get(key_at + 1),
+        // Options and a score may come before it.
+        () if is(Categories::SORTED_SET) => request.skip(key_at + 1).iter().next_back(),
+        () => None,
     }
 }
 

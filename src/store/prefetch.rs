@@ -2,6 +2,9 @@
 //!
 //! A lookup waits for memory three times: for the partition, the bucket and the entry. Here each of these steps is begun
 //! for all keys before the next one, so that the waits overlap.
+//!
+//! A prefetch itself waits for the translation of its address, and the next lock waits for the prefetch. So a step first
+//! collects its addresses under the locks, and then prefetches them in one [`Burst`], in which translations overlap, too.
 
 use std::cell::RefCell;
 
@@ -9,6 +12,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::collection::Collection;
 use super::table::Table;
 use super::{Entry, Store};
 
@@ -68,8 +72,8 @@ impl<'a> Prefetch<'a> {
         if self.targets.last() != Some(&target) {
             let state = &self.store.partitions[partition.index()];
             let start = std::ptr::from_ref(state).cast::<u8>();
-            for offset in (0..size_of_val(state)).step_by(64) {
-                prefetch_line(start.wrapping_add(offset));
+            for line in 0..size_of_val(state) / 64 {
+                prefetch_line(start.wrapping_add(line * 64));
             }
             self.targets.push(target);
         }
@@ -103,50 +107,90 @@ impl<'a> Prefetch<'a> {
 
 impl Store {
     fn prefetch_all(&self, targets: &mut Targets) {
-        self.step(targets, |keys, same| prefetch_bucket(keys, same[0].hash));
-        self.step(targets, |keys, same| prefetch_entry(keys, same[0].hash));
-        targets.retain(|target| target.element.is_some());
-        self.step(targets, |keys, same| elements(keys, same, prefetch_bucket));
-        self.step(targets, |keys, same| elements(keys, same, prefetch_entry));
+        self.step(targets, [0], |keys, same, burst| {
+            burst.add(keys.bucket_address(same[0].hash));
+        });
+        self.step(targets, ENTRY_LINES, |keys, same, burst| {
+            burst.add_entry(keys, same[0].hash);
+        });
+        if targets.iter().any(|target| target.element.is_some()) {
+            targets.retain(|target| target.element.is_some());
+            self.prefetch_elements(targets);
+        }
         targets.clear();
     }
 
-    /// Calls `load` with the keys of a database, for each run of targets with the same key. Skips partitions that are locked.
-    /// One lock at a time, so that other cores hardly ever wait for a prefetch.
+    fn prefetch_elements(&self, targets: &[Target]) {
+        self.step(targets, [0], |keys, same, burst| {
+            if let Some(collection) = collection_of(keys, same) {
+                let buckets = elements(same).filter_map(|hash| collection.bucket_address(hash));
+                buckets.for_each(|address| burst.add(address));
+            }
+        });
+        self.step(targets, ENTRY_LINES, |keys, same, burst| {
+            if let Some(table) = collection_of(keys, same).and_then(Collection::hash_table) {
+                elements(same).for_each(|hash| burst.add_entry(table, hash));
+            }
+        });
+    }
+
+    /// Calls `find` with the keys of a database, for each run of targets with the same key, and prefetches the `lines` at
+    /// the addresses that it adds. Skips partitions that are locked. One lock at a time, so that other cores hardly ever
+    /// wait for a prefetch.
     #[inline]
-    fn step(&self, targets: &[Target], load: impl Fn(&Table<Entry>, &[Target])) {
+    fn step<const LINES: usize>(
+        &self,
+        targets: &[Target],
+        lines: [usize; LINES],
+        find: impl Fn(&Table<Entry>, &[Target], &mut Burst),
+    ) {
+        let mut burst = Burst::default();
         for same in targets.chunk_by(|one, other| one.hash == other.hash) {
             let (id, database) = same[0].place;
             if let Some(partition) = self.partitions.get(id.index())
                 && let Some(halves) = partition.0.try_lock()
                 && let Some(keyspace) = halves.get(halves.half_of(database)).keyspace(database)
             {
-                load(keyspace.table(), same);
+                find(keyspace.table(), same, &mut burst);
             }
         }
+        burst.load(lines);
     }
 }
 
+/// Returns the collection that targets with the same key probably mean. Another key with a similar hash only wastes a prefetch.
 #[inline]
-fn prefetch_bucket(table: &Table<Entry>, hash: u64) {
-    prefetch_line(table.bucket_address(hash));
+fn collection_of<'t>(keys: &'t Table<Entry>, same: &[Target]) -> Option<&'t Collection> {
+    keys.find(same[0].hash, |_| true)?.collection()
 }
 
-#[inline]
-fn prefetch_entry(table: &Table<Entry>, hash: u64) {
-    table.find(hash, |_| true).inspect(|entry| entry.prefetch());
+fn elements(same: &[Target]) -> impl Iterator<Item = u64> {
+    same.iter().filter_map(|target| target.element)
 }
 
-/// Calls `load` for the elements that are wanted of one key.
-#[inline]
-fn elements(keys: &Table<Entry>, same: &[Target], load: impl Fn(&Table<Entry>, u64)) {
-    // Another key with a similar hash only wastes a prefetch.
-    let collection = keys
-        .find(same[0].hash, |_| true)
-        .and_then(Entry::collection);
-    if let Some(table) = collection.and_then(|it| it.hash_table()) {
-        let hashes = same.iter().filter_map(|target| target.element);
-        hashes.for_each(|hash| load(table, hash));
+/// Addresses to prefetch with nothing in between. They need not be valid any more by then.
+#[derive(Default)]
+pub(super) struct Burst(SmallVec<[*const u8; 2 * PREFETCH_KEYS]>);
+
+impl Burst {
+    #[inline]
+    pub fn add(&mut self, address: *const u8) {
+        self.0.push(address);
+    }
+
+    #[inline(always)]
+    fn add_entry(&mut self, table: &Table<Entry>, hash: u64) {
+        if let Some(entry) = table.find(hash, |_| true) {
+            self.add(entry.start());
+        }
+    }
+
+    /// Prefetches the cache lines at these offsets from each address.
+    #[inline]
+    pub fn load<const LINES: usize>(&self, lines: [usize; LINES]) {
+        for offset in lines {
+            (self.0.iter()).for_each(|address| prefetch_line(address.wrapping_add(offset)));
+        }
     }
 }
 

@@ -314,6 +314,16 @@ impl Elements {
 }
 
 impl super::Collection {
+    /// Returns the address at which the lookup of a field or member begins, to prefetch it.
+    #[inline]
+    pub(in crate::store) fn bucket_address(&self, hash: u64) -> Option<*const u8> {
+        match &self.elements {
+            Elements::Table(table) => Some(table.bucket_address(hash)),
+            Elements::Sorted(sorted) => Some(sorted.bucket_address(hash)),
+            Elements::Sequence(_) | Elements::Blocks(_) => None,
+        }
+    }
+
     /// Returns the table of a hash or a set.
     pub(in crate::store) fn hash_table(&self) -> Option<&Table<Entry>> {
         match &self.elements {

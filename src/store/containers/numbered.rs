@@ -26,6 +26,16 @@ impl<E> Numbered<E> {
         self.length
     }
 
+    /// Returns the number of places, vacant ones included.
+    pub fn places(&self) -> usize {
+        self.places.len()
+    }
+
+    /// Returns the elements in this many places at the end.
+    pub fn last_places(&self, count: usize) -> impl Iterator<Item = &E> + Clone {
+        (self.places().saturating_sub(count)..self.places()).filter_map(|number| self.get(number))
+    }
+
     pub fn allocated_bytes(&self) -> usize {
         self.places.allocated_bytes()
     }

@@ -10,7 +10,7 @@ use std::cmp::Ordering;
 use super::chunked::Chunked;
 use super::numbered::Numbered;
 use super::score_index::{Bound, Entries, Members, ScoreIndex};
-use crate::store::prefetch::prefetch_line;
+use crate::store::prefetch::Burst;
 use crate::store::table::{Hashed, Table, position};
 use std::num::NonZeroU32;
 
@@ -18,7 +18,7 @@ use std::num::NonZeroU32;
 const COMPACTION_STEPS: usize = 12;
 
 /// Number of elements at an end that each step of prefetching takes.
-const AHEAD: usize = 8;
+const AHEAD: usize = 16;
 
 /// An element of a sorted set.
 pub trait Scored: Hashed {
@@ -193,14 +193,30 @@ impl<E: Scored> SortedSet<E> {
         })
         .map(|(_, number)| number as usize);
         let element = |number| self.elements.get(number);
+        let mut burst = Burst::default();
         for soon in next.by_ref().take(AHEAD).filter_map(element) {
-            let slot = Slot::new(soon.hash_with(self.seed), 0);
-            prefetch_line(self.table.bucket_address(slot.spread()));
+            burst.add(self.bucket_address(soon.hash_with(self.seed)));
         }
         let later = next.by_ref().take(AHEAD).filter_map(element);
         later.for_each(E::prefetch_name);
         next.take(AHEAD)
-            .for_each(|number| prefetch_line(self.elements.address(number)));
+            .for_each(|number| burst.add(self.elements.address(number)));
+        burst.load([0]);
+    }
+
+    /// Prepares the compaction of the last places, whose elements may get new numbers in the table.
+    fn prefetch_last_places(&self) {
+        let mut burst = Burst::default();
+        let last = self.elements.last_places(AHEAD);
+        last.clone().for_each(E::prefetch_name);
+        last.for_each(|element| burst.add(self.bucket_address(element.hash_with(self.seed))));
+        burst.load([0]);
+    }
+
+    /// Returns the address at which the lookup of a member begins, to prefetch it.
+    #[inline]
+    pub(in crate::store) fn bucket_address(&self, hash: u64) -> *const u8 {
+        self.table.bucket_address(Slot::new(hash, 0).spread())
     }
 
     /// Removes and returns the element at a rank. O(log n).
@@ -222,6 +238,8 @@ impl<E: Scored> SortedSet<E> {
             if let Some((old, new)) = self.elements.shrink() {
                 let done = self.renumber(old, new);
                 debug_assert!(done.is_some());
+            } else if self.elements.places().is_multiple_of(AHEAD) {
+                self.prefetch_last_places();
             }
         }
         element
