@@ -11,6 +11,8 @@ pub const RETAINED_BYTES: usize = 256 * 1024;
 pub const TURN_BYTES: usize = 256 * 1024;
 /// Free space that a read is offered, in bytes.
 const READ_BYTES: usize = 16 * 1024;
+/// The same after a read that brought at least [`READ_BYTES`].
+const LONG_READ_BYTES: usize = 64 * 1024;
 /// Factor by which the buffer for a long argument grows. Each step copies what has arrived, and needs it twice.
 const LEAP: usize = 16;
 /// Memory of a thread's spare buffers of each kind, in bytes. Many are in use while connections wait for their turn, for
@@ -52,8 +54,10 @@ pub fn take_input() -> BytesMut {
 }
 
 /// Takes an empty buffer that has used up to this much memory. Its capacity does not count what was consumed.
-pub fn return_input(buffer: BytesMut, held_bytes: usize) {
+pub fn return_input(mut buffer: BytesMut, held_bytes: usize) {
     debug_assert!(buffer.is_empty());
+    // The next read gets all of it, and begins where the caches still have it.
+    let _ = buffer.try_reclaim(held_bytes);
     INPUTS.with_borrow_mut(|spares| spares.put(buffer, held_bytes));
 }
 
@@ -80,6 +84,14 @@ pub fn make_room(input: &mut BytesMut, announced: usize) {
         let mut grown = BytesMut::with_capacity(next_size(input.len(), announced));
         grown.extend_from_slice(input);
         *input = grown;
+    }
+}
+
+/// Makes more room after a long read, so that a pipeline of large values takes few system calls.
+#[inline]
+pub fn expect_more(input: &mut BytesMut, last_read_bytes: usize) {
+    if last_read_bytes >= READ_BYTES && input.len() < LONG_READ_BYTES {
+        input.reserve(LONG_READ_BYTES);
     }
 }
 

@@ -69,6 +69,7 @@ pub struct Connection<S> {
     /// Upper bound of the input buffer's memory, in bytes. The buffer's capacity does not count the part that was
     /// consumed already.
     input_held: usize,
+    last_read_bytes: usize,
     output: Output,
     /// Whether replies in the output are still being completed.
     incomplete: bool,
@@ -95,6 +96,7 @@ impl<S: Stream> Connection<S> {
             scanner: Scanner::new(),
             input: BytesMut::new(),
             input_held: 0,
+            last_read_bytes: 0,
             output: Output::default(),
             incomplete: false,
             is_single: false,

@@ -39,6 +39,7 @@ impl<S: Stream> Connection<S> {
     }
 
     pub(super) fn count_read(&mut self, bytes: usize) {
+        self.last_read_bytes = bytes;
         // The limit of a subscriber is checked only when a message comes.
         self.credit = match self.output.unsent() == 0 || self.session.is_subscriber() {
             true => 0,
@@ -87,6 +88,7 @@ impl<S: Stream> Connection<S> {
         if self.input_held == 0 {
             self.input = buffers::take_input();
         }
+        buffers::expect_more(&mut self.input, self.last_read_bytes);
         buffers::make_room(&mut self.input, self.scanner.announced());
         self.input_held = self.input_held.max(self.input.capacity());
         let read = pin!(

@@ -9,6 +9,17 @@ pub(super) enum Buffer {
 }
 
 impl Buffer {
+    /// Replaces the bytes if a new buffer would have the same size. Returns whether it would.
+    pub fn overwrite(&mut self, new: &[u8]) -> bool {
+        match self {
+            Buffer::Growable(old) if old.len() == new.len() && old.capacity() == new.len() => {
+                old.copy_from_slice(new);
+                true
+            }
+            _ => false,
+        }
+    }
+
     pub fn bytes(&self) -> &[u8] {
         match self {
             Buffer::Growable(bytes) => bytes,

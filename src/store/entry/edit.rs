@@ -56,18 +56,24 @@ impl Entry {
         expire_at: Option<u64>,
     ) -> bool {
         let (flags, fields) = (self.flags(), self.fields());
-        let is_same_shape = flags & BOXED == 0
-            && !self.is_object()
-            && (flags & EXPIRES != 0) == expire_at.is_some()
-            && self.inline_length(&fields) == value.len();
-        if is_same_shape {
-            self.write(fields.value_at(), value);
-            if let Some(at) = expire_at {
-                self.write(fields.expiry_at, &at.to_ne_bytes());
-            }
-            self.set_encoding(encoding);
+        if self.is_object() || (flags & EXPIRES != 0) != expire_at.is_some() {
+            return false;
         }
-        is_same_shape
+        if flags & BOXED != 0 {
+            // SAFETY: the flag says that a live buffer's pointer stands here; `&mut self` makes this the only reference.
+            if !unsafe { &mut *self.buffer() }.overwrite(value) {
+                return false;
+            }
+        } else if self.inline_length(&fields) == value.len() {
+            self.write(fields.value_at(), value);
+        } else {
+            return false;
+        }
+        if let Some(at) = expire_at {
+            self.write(fields.expiry_at, &at.to_ne_bytes());
+        }
+        self.set_encoding(encoding);
+        true
     }
 
     /// Like [`Entry::replace`], for an element without a stamp.
