@@ -204,9 +204,12 @@ impl Keyspace {
         if collection.kind() != kind || collection.len() < 2 || collection.next_lapse().is_some() {
             return None;
         }
-        let before = collection.allocated_bytes();
+        let rest = |it: &Collection| it.allocated_bytes() - it.content_bytes();
+        let rest_before = cfg!(debug_assertions).then(|| rest(collection));
+        let before = collection.content_bytes();
         change(collection);
-        let grown = collection.allocated_bytes() as isize - before as isize;
+        debug_assert_eq!(rest_before, Some(rest(collection)));
+        let grown = collection.content_bytes() as isize - before as isize;
         self.entry_bytes = self.entry_bytes.wrapping_add_signed(grown);
         entry.set_version(version);
         if let Some(clock) = access {

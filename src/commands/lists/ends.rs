@@ -42,13 +42,22 @@ fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> Comman
         return Ok(());
     }
     let length = list.map_or(0, ListView::len);
-    let mut values: SmallVec<[&[u8]; 1]> = request.iter().skip(2).collect();
-    if end == End::Left {
-        values.reverse();
+    let (key, count) = (request.arg(1), request.len() - 2);
+    let beyond = |list: ListView<'_>| list.position_beyond(end == End::Left, actor);
+    if let Some(position) = list.filter(|_| count == 1).and_then(beyond) {
+        // The usual push needs no list of changes.
+        let change = ListChange::Set(position, request.arg(2).into());
+        call.transaction.apply(call.database, &change.effect(key));
+        notify_push(call, key, end);
+    } else {
+        let mut values: SmallVec<[&[u8]; 1]> = request.iter().skip(2).collect();
+        if end == End::Left {
+            values.reverse();
+        }
+        let changes = changes_at(list, end, &values, actor);
+        apply_push(call, key, end, &changes)?;
     }
-    let changes = changes_at(list, end, &values, actor);
-    apply_push(call, request.arg(1), end, &changes)?;
-    call.reply.integer((length + values.len()) as i64);
+    call.reply.integer((length + count) as i64);
     Ok(())
 }
 
@@ -86,12 +95,17 @@ fn apply_push(
         call.reserve(&effects, 0)?;
     }
     call.transaction.apply_all(call.database, &effects);
+    notify_push(call, key, end);
+    Ok(())
+}
+
+#[inline]
+fn notify_push(call: &mut Call<'_, '_>, key: &[u8], end: End) {
     let event = match end {
         End::Left => "lpush",
         End::Right => "rpush",
     };
     call.notify(EventClasses::LIST, event, key);
-    Ok(())
 }
 
 /// `LPOP`: removes and returns the first elements.

@@ -48,6 +48,7 @@ impl End {
 }
 
 /// Returns the list at the call's key and counts the access (LRU or LFU).
+#[inline]
 fn list<'t>(call: &'t mut Call<'_, '_>) -> Result<Option<ListView<'t>>, CommandError> {
     list_of(call.transaction.get(call.database, call.request.arg(1)))
 }

@@ -141,8 +141,12 @@ impl Block {
         };
         let (end, length) = (self.bytes.len(), value.len());
         reserve_to_class(&mut self.bytes, length + 1);
-        self.bytes.resize(end + length + 1, 0);
-        self.bytes.copy_within(head_at..end, head_at + length + 1);
+        // Any bytes would do to make it longer.
+        self.bytes.extend_from_slice(value);
+        self.bytes.push(0);
+        if head_at < end {
+            self.bytes.copy_within(head_at..end, head_at + length + 1);
+        }
         self.bytes.copy_within(value_at..head_at, value_at + length);
         self.bytes[value_at..][..length].copy_from_slice(value);
         self.bytes[head_at + length] = (length as u8) << 1;
@@ -183,6 +187,7 @@ impl Block {
     }
 
     /// Replaces the elements from one name to another with nothing, or with one that has the first name.
+    #[inline(never)]
     fn replace(&mut self, first: u128, last: u128, value: Option<&[u8]>) {
         let edit = self.view().edit(first, last, value);
         (self.first, self.last, self.len) = (edit.first, edit.last, edit.len as u16);

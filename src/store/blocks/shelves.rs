@@ -160,6 +160,15 @@ impl Blocks {
         Some((block.view(), index))
     }
 
+    /// The name of the first or of the last element.
+    #[inline]
+    pub fn end(&self, is_front: bool) -> Option<u128> {
+        Some(match is_front {
+            true => self.shelves.first()?.blocks.first()?.first,
+            false => self.shelves.last()?.blocks.last()?.last,
+        })
+    }
+
     /// The element at an index.
     #[inline]
     pub fn get(&self, index: usize) -> Option<Item<'_>> {
@@ -175,7 +184,7 @@ impl Blocks {
     }
 
     /// Numbers of the shelf and of its block in which a name belongs; `None` if there are no elements.
-    #[inline]
+    #[inline(always)]
     fn place_of(&self, name: u128) -> Option<(usize, usize)> {
         let shelf = part_with(&self.shelves, name, |shelf| shelf.blocks[0].first);
         let blocks = &self.shelves.get(shelf)?.blocks;
@@ -228,6 +237,7 @@ impl Blocks {
     }
 
     /// Adds a block that overlaps no other.
+    #[inline(never)]
     fn insert(&mut self, block: Block) {
         match self.place_of(block.first) {
             Some((shelf, at)) => self.change_shelf(shelf, |blocks| {
@@ -317,6 +327,7 @@ impl Blocks {
     }
 
     /// Changes the blocks of a shelf in any way that keeps their order.
+    #[inline(never)]
     fn change_shelf(&mut self, number: usize, change: impl FnOnce(&mut Vec<Block>)) {
         let shelf = &mut self.shelves[number];
         let mut blocks = std::mem::take(Arc::make_mut(&mut shelf.blocks));

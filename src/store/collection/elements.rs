@@ -297,6 +297,7 @@ impl Elements {
     }
 
     /// Memory of the container without its entries' allocations, in bytes.
+    #[inline]
     pub fn allocated_bytes(&self) -> usize {
         match self {
             Elements::Table(table) => {

@@ -125,7 +125,7 @@ impl<'a> ListView<'a> {
             .map(|(position, value)| (position, self.text(value)))
     }
 
-    #[inline]
+    #[inline(always)]
     fn stored_at(self, index: usize) -> Option<(Position, &'a [u8])> {
         if let Some(sequence) = self.sequence() {
             return sequence.get(index).map(element_of);
@@ -135,11 +135,20 @@ impl<'a> ListView<'a> {
         Some((Position::of_name(item.name), item.value))
     }
 
+    /// Returns the position that [`insert_changes`] gives to one new element at an end, if the list is large and has room
+    /// there.
+    #[inline]
+    pub(crate) fn position_beyond(self, is_front: bool, actor: Actor) -> Option<Position> {
+        let end = Position::of_name(self.0.object()?.blocks()?.end(is_front)?);
+        let step = if is_front { -STEP } else { STEP };
+        Some(Position::new(end.order().checked_add(step)?, actor))
+    }
+
     fn order_at(self, index: usize) -> Option<i64> {
         self.position_at(index).map(Position::order)
     }
 
-    #[inline]
+    #[inline(always)]
     fn block_at(self, index: usize) -> Option<(BlockView<'a>, usize)> {
         match self.0 {
             Form::Small(small) => Some((small.block()?, index)),
@@ -422,6 +431,11 @@ mod tests {
                         effect => panic!("{effect:?}"),
                     }
                     prop_assert!(!list.is_empty());
+                }
+                let view = ListView(Form::Object(&list));
+                for (is_front, end) in [(true, 0), (false, view.len())] {
+                    let pushed = ListChange::Set(view.position_beyond(is_front, Actor(1)).unwrap(), b"v".into());
+                    prop_assert_eq!(&insert_changes(Some(view), end, &[b"v"], Actor(1))[0], &pushed);
                 }
                 plain.splice(index..index, values.iter().map(|value| value.to_vec()));
                 prop_assert!(ListView(Form::Object(&list)).values().eq(plain.iter().map(|value| value[..].into())));

@@ -211,13 +211,18 @@ impl Collection {
         })
     }
 
+    /// Memory of the elements and their container, in bytes.
+    #[inline]
+    pub fn content_bytes(&self) -> usize {
+        self.elements.allocated_bytes() + self.element_bytes
+    }
+
     /// Memory of the collection and everything in it, in bytes.
     pub fn allocated_bytes(&self) -> usize {
         let (groups, history) = (self.groups.as_ref(), self.history.as_ref());
         let attributes = self.attributes.as_ref();
         size_class(size_of::<Collection>())
-            + self.elements.allocated_bytes()
-            + self.element_bytes
+            + self.content_bytes()
             + self.expiry_bytes()
             + groups.map_or(0, |groups| {
                 size_class(size_of::<Groups>()) + groups.allocated_bytes()
@@ -232,6 +237,7 @@ impl Collection {
     }
 
     /// Like [`Collection::set`], with an optional time of expiry in Unix milliseconds.
+    #[inline]
     pub fn set_until(&mut self, element: &[u8], value: &[u8], expire_at: Option<u64>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
             if let Some(name) = name_of(self.kind, element) {
@@ -239,6 +245,11 @@ impl Collection {
             }
             return;
         }
+        self.set_entry(element, value, expire_at);
+    }
+
+    #[inline(never)]
+    fn set_entry(&mut self, element: &[u8], value: &[u8], expire_at: Option<u64>) {
         self.keep(element);
         let replaced = self.elements.update(element, |entry| {
             let before = (entry.allocated_bytes(), entry.expire_at());

@@ -242,21 +242,25 @@ impl Entry {
     }
 
     /// The hash, if it is one.
+    #[inline]
     pub fn hash(&self) -> Option<HashView<'_>> {
         self.form_of(Kind::Hash).map(HashView)
     }
 
     /// The set, if it is one.
+    #[inline]
     pub fn set(&self) -> Option<SetView<'_>> {
         self.form_of(Kind::Set).map(SetView)
     }
 
     /// The sorted set, if it is one.
+    #[inline]
     pub fn sorted_set(&self) -> Option<SortedSetView<'_>> {
         self.form_of(Kind::SortedSet).map(SortedSetView)
     }
 
     /// The list, if it is one.
+    #[inline]
     pub fn list(&self) -> Option<ListView<'_>> {
         self.form_of(Kind::List).map(ListView)
     }
@@ -331,8 +335,12 @@ impl Entry {
         collection.flat_map(Collection::iter_attributes)
     }
 
+    #[inline(always)]
     fn form_of(&self, kind: Kind) -> Option<Form<'_>> {
-        self.form().filter(|form| form.kind() == kind)
+        match self.collection() {
+            Some(large) => (large.kind() == kind).then_some(Form::Object(large)),
+            None => self.small().filter(|it| it.kind() == kind).map(Form::Small),
+        }
     }
 
     /// The collection, packed or not; `None` for a string.
