@@ -245,7 +245,7 @@ impl Scanner {
 
     /// Fast path of [`scan_arguments`](Scanner::scan_arguments): consumes complete and valid arguments of at most 999
     /// bytes, and leaves everything else to it.
-    #[inline]
+    #[inline(always)]
     fn take_short_arguments(&mut self, buffer: &[u8], limits: &Limits) {
         if self.state != State::Length {
             return;

@@ -73,6 +73,7 @@ pub(super) fn admit(
 }
 
 /// Checks that memory and the log have room for a command, and evicts keys if necessary.
+#[inline(always)]
 pub(super) fn check_resources(
     node: &Node,
     session: &Session,
@@ -114,6 +115,7 @@ fn surely_fits(node: &Node, request: Request<'_>) -> bool {
 }
 
 /// Returns whether another node can soon execute a request for which the log has no room here.
+#[inline(never)]
 fn is_for_next_leader(
     node: &Node,
     session: &Session,

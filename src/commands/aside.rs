@@ -109,7 +109,7 @@ pub(super) fn needs(
 
 /// Returns how a request keeps out of the way of long commands, or why it is one by its size alone. If it may get along
 /// with those that it meets, notes them in the batch instead.
-#[inline]
+#[inline(always)]
 pub(super) fn delay(
     node: &Node,
     session: &mut Session,
@@ -125,6 +125,17 @@ pub(super) fn delay(
     if !(is_large || node.long_commands.is_any()) || !matches!(session.haste, Haste::Shared) {
         return None;
     }
+    keep_out_of_the_way(node, session, (spec, request), batch, is_large)
+}
+
+#[cold]
+fn keep_out_of_the_way(
+    node: &Node,
+    session: &mut Session,
+    (spec, request): (&CommandSpec, Request<'_>),
+    batch: &mut Batch,
+    is_large: bool,
+) -> Option<Delay> {
     let needs = needs(node, session, spec, request);
     if is_large {
         node.announce(request_bytes(request));

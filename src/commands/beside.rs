@@ -91,12 +91,18 @@ impl Held {
     }
 }
 
+/// Returns whether a request neither meets a long command nor is one.
+#[inline]
+pub(super) fn is_usual(batch: &Batch, haste: &Haste) -> bool {
+    batch.held.is_none() && !matches!(haste, Haste::Aside(_))
+}
+
 /// Begins a request's transaction: beside the long commands that it meets, or with a lock that is narrowed if it is one itself.
 /// `named` is asked only then.
 ///
 /// # Errors
 /// `TakesLong` if a client's request has to wait.
-#[inline]
+#[inline(never)]
 pub(super) fn begin<'n, 'k>(
     node: &'n Node,
     (batch, haste): (&mut Batch, &Haste),
@@ -104,8 +110,7 @@ pub(super) fn begin<'n, 'k>(
     moment: Moment,
     payload: &'n mut Vec<u8>,
 ) -> Result<Transaction<'n>, CommandError> {
-    let is_aside = matches!(haste, Haste::Aside(_));
-    if batch.held.is_none() && !is_aside {
+    if is_usual(batch, haste) {
         return Ok(node.engine.begin(scope, moment, payload));
     }
     let named = named();
@@ -115,7 +120,7 @@ pub(super) fn begin<'n, 'k>(
         .map(|held| held.lock(node, haste, &named));
     let beside = beside.transpose()?.flatten();
     let mut transaction = node.engine.begin_beside(scope, beside, moment, payload);
-    if is_aside {
+    if let Haste::Aside(_) = haste {
         if let Some(keys) = named.keys.filter(|_| named.narrows) {
             transaction.narrow(&keys, named.writes);
         }

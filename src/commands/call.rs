@@ -97,7 +97,7 @@ impl Call<'_, '_> {
     }
 
     /// Executes a handler, unless the values that it goes through are too large for this thread.
-    #[inline]
+    #[inline(always)]
     pub(super) fn handle(
         &mut self,
         spec: &CommandSpec,

@@ -42,7 +42,7 @@ pub(super) enum Routed {
 ///
 /// # Errors
 /// The request can't be executed at the moment. Nothing was done.
-#[inline]
+#[inline(always)]
 pub(super) fn route(
     node: &Node,
     session: &mut Session,

@@ -251,6 +251,7 @@ pub fn execute_prepared(
 }
 
 /// Queues a command for `EXEC`.
+#[inline(never)]
 fn enqueue(
     node: &Node,
     session: &mut Session,
@@ -271,6 +272,7 @@ fn enqueue(
 }
 
 /// Executes a request on another node, or in parts.
+#[inline(never)]
 fn execute_elsewhere(
     node: &Arc<Node>,
     session: &mut Session,
@@ -362,6 +364,7 @@ fn execute_elsewhere(
     }
 }
 
+#[inline(never)]
 fn defer(
     node: &Node,
     session: &mut Session,
@@ -405,6 +408,7 @@ pub(super) fn note_outstanding(
 }
 
 /// Replies to a request with an unknown command or a wrong number of arguments.
+#[cold]
 fn refuse(
     node: &Node,
     session: &mut Session,
@@ -436,6 +440,7 @@ pub(super) fn is_http(request: Request<'_>) -> bool {
 }
 
 /// Replies with an error to a request that is not executed.
+#[cold]
 fn reject(
     node: &Node,
     session: &mut Session,
@@ -464,6 +469,7 @@ fn reject(
 }
 
 /// Appends an error reply, and counts the error.
+#[cold]
 pub(super) fn write_error(node: &Node, resp: RespVersion, error: &CommandError, out: &mut Vec<u8>) {
     let line = error.to_line();
     node.statistics.count_error(&String::from_utf8_lossy(&line));

@@ -16,7 +16,7 @@ pub struct Prepared {
 }
 
 /// Adds the keys of a request to those that are prefetched.
-#[inline]
+#[inline(always)]
 pub fn prepare<'a>(
     keys: &mut Prefetch<'a>,
     database: DatabaseId,

@@ -22,7 +22,7 @@ use crate::node::slowlog::shorten;
 const SCRIPT: &str = "lua";
 
 /// Records a command that this node has just executed.
-#[inline]
+#[inline(always)]
 pub(super) fn finish(
     node: &Node,
     session: &Session,
@@ -69,7 +69,7 @@ pub(super) fn finish_in_script(
 }
 
 /// Returns the duration of the command in nanoseconds.
-#[inline]
+#[inline(always)]
 fn keep(
     node: &Node,
     session: &Session,
@@ -119,6 +119,7 @@ fn is_spike(config: &Config, microseconds: u64) -> bool {
     limit_ms > 0 && microseconds / 1000 >= limit_ms
 }
 
+#[cold]
 fn note_slow(
     node: &Node,
     spec: &CommandSpec,
@@ -170,6 +171,7 @@ pub(super) fn show_script(
     }
 }
 
+#[cold]
 fn show(node: &Node, session: &Session, address: &str, spec: &CommandSpec, request: Request<'_>) {
     let arguments = redacted(spec, request);
     node.monitors.show(

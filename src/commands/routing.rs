@@ -50,6 +50,7 @@ pub struct Levels {
 
 /// Returns whether a request may be executed in a transaction that has begun: the partition may have got another leader since
 /// the request was routed, or the database may be kept in another way.
+#[inline(always)]
 pub(super) fn may_execute(
     transaction: &Transaction<'_>,
     here: Option<&(PartitionId, Levels)>,

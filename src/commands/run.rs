@@ -1,6 +1,7 @@
 //! Executes a command on this node: its locks, its handler, its log record, and the conditions of its reply.
 
 use std::borrow::Cow;
+use std::hint::cold_path;
 use std::time::Duration;
 
 use coterie_protocol::{PartitionId, ReplyWriter, Request};
@@ -25,7 +26,37 @@ use crate::node::outstanding::Outstanding;
 use crate::wal::LogOffset;
 
 /// Executes a command with its handler. Returns its reply if that is deferred.
+#[inline(always)]
 pub(super) fn run(
+    opening: Opening<'_>,
+    spec: &'static CommandSpec,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Deferred>, CommandError> {
+    let Handler::Data(handler) = spec.handler else {
+        return run_other(opening, spec, request, out);
+    };
+    let data = Data {
+        spec,
+        request,
+        handler,
+        here: opening.here,
+        patience: Patience::Allowed,
+    };
+    let (node, session) = (opening.node, opening.session);
+    Ok(match run_data(node, session, &data, out, opening.batch)? {
+        Ran::Parked(waiting, timeout) => {
+            cold_path();
+            let placed = Placed::Here(waiting, timeout);
+            let origin = session.origin.clone();
+            Some(blocking::park(node.clone(), origin, request.into(), placed))
+        }
+        Ran::Replied | Ran::Nothing => None,
+    })
+}
+
+#[inline(never)]
+fn run_other(
     opening: Opening<'_>,
     spec: &'static CommandSpec,
     request: Request<'_>,
@@ -40,26 +71,9 @@ pub(super) fn run(
         node,
         session,
         batch,
-        here,
         unsent_bytes,
+        ..
     } = opening;
-    if let Handler::Data(handler) = spec.handler {
-        let data = Data {
-            spec,
-            request,
-            handler,
-            here,
-            patience: Patience::Allowed,
-        };
-        return Ok(match run_data(node, session, &data, out, batch)? {
-            Ran::Parked(waiting, timeout) => {
-                let placed = Placed::Here(waiting, timeout);
-                let origin = session.origin.clone();
-                Some(blocking::park(node.clone(), origin, request.into(), placed))
-            }
-            Ran::Replied | Ran::Nothing => None,
-        });
-    }
     let is_control = matches!(spec.handler, Handler::Control(_));
     if !is_control || !spec.flags.contains(Flags::FAST) {
         // Statistics that the command reports or resets must include the commands before it.
@@ -150,7 +164,8 @@ pub(super) enum Ran {
     Nothing,
 }
 
-/// Executes a data command under its locks.
+/// Executes a data command, and notes what its reply has to wait for.
+#[inline(always)]
 pub(super) fn run_data(
     node: &Node,
     session: &mut Session,
@@ -158,11 +173,36 @@ pub(super) fn run_data(
     out: &mut Vec<u8>,
     batch: &mut Batch,
 ) -> Result<Ran, CommandError> {
+    match run_locked(node, session, data, out, batch)? {
+        Unlocked::Done(ran) => Ok(ran),
+        Unlocked::Logged { end, synced } => {
+            let (outstanding, record) = (&mut session.outstanding, (Some(end), None));
+            await_record(node, outstanding, data.here, synced, record, batch);
+            Ok(Ran::Replied)
+        }
+    }
+}
+
+/// State of a data command once its locks are released.
+enum Unlocked {
+    Done(Ran),
+    /// The reply is written, and has yet to be held back until the log has reached `end`.
+    Logged {
+        end: LogOffset,
+        synced: bool,
+    },
+}
+
+/// Executes a data command under its locks. The transaction is never moved: that would cost as much as a lookup.
+#[inline(always)]
+fn run_locked(
+    node: &Node,
+    session: &mut Session,
+    data: &Data<'_>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Result<Unlocked, CommandError> {
     let Data { spec, request, .. } = *data;
-    let origin = spec
-        .flags
-        .contains(Flags::BLOCKING)
-        .then(|| session.origin.clone());
     let mut keys;
     let levels = data.here.map(|(_, levels)| levels);
     let once = levels
@@ -195,7 +235,10 @@ pub(super) fn run_data(
         narrows: true,
     };
     let (way, payload) = ((&mut *batch, &session.haste), &mut session.payload);
-    let mut transaction = beside::begin(node, way, (scope, named), moment, payload)?;
+    let mut transaction = match beside::is_usual(way.0, way.1) {
+        true => node.engine.begin_inline(scope, moment, payload),
+        false => beside::begin(node, way, (scope, named), moment, payload)?,
+    };
     if !may_execute(
         &transaction,
         data.here,
@@ -209,13 +252,12 @@ pub(super) fn run_data(
     if let Some(once) = &once
         && let Some(reply) = once.reply(&transaction)?
     {
-        drop(transaction);
+        cold_path();
         out.extend_from_slice(&reply);
-        let record = (Some(node.engine.log().appended()), None);
-        let synced = node.is_synced(&batch.config, database);
-        let outstanding = &mut session.outstanding;
-        await_record(node, outstanding, data.here, synced, record, batch);
-        return Ok(Ran::Replied);
+        return Ok(Unlocked::Logged {
+            end: node.engine.log().appended(),
+            synced: node.is_synced(&batch.config, database),
+        });
     }
     let handled = Call {
         request,
@@ -230,18 +272,22 @@ pub(super) fn run_data(
     if let Err(CommandError::TakesLong) = handled {
         return Err(CommandError::TakesLong);
     }
-    if let (Err(CommandError::Blocked(wait)), Some(origin)) = (&handled, origin) {
-        return Ok(match data.patience {
+    if let Err(CommandError::Blocked(wait)) = &handled
+        && spec.flags.contains(Flags::BLOCKING)
+    {
+        cold_path();
+        return Ok(Unlocked::Done(match data.patience {
             Patience::Used(..) => Ran::Nothing,
             // Registered while the keys are locked, so that no change is missed.
             Patience::Allowed => {
-                let interest = wait.interest(request, origin);
+                let interest = wait.interest(request, session.origin.clone());
                 let waiting = node.blocked.add(interest).until(wait.anew_at());
                 Ran::Parked(waiting, wait.timeout())
             }
-        });
+        }));
     }
     if let Some((partition, quorum)) = data.here.and_then(|(id, levels)| Some((id, levels.read?))) {
+        cold_path();
         batch.seen.clear();
         let seen = spec.keys.of(request).map(|key| ReadKey {
             partition: *partition,
@@ -286,24 +332,18 @@ pub(super) fn run_data(
         outstanding.record_bytes += transaction.changed_bytes();
     }
     // The command's own record comes after everything that it has read.
-    if let Some(offset) = transaction.commit() {
-        batch.tally.changes += 1;
-        session.last_write = Some(offset);
-        await_record(
-            node,
-            outstanding,
-            data.here,
-            synced,
-            (Some(offset), None),
-            batch,
-        );
-    }
-    Ok(Ran::Replied)
+    let Some(end) = transaction.commit_in_place() else {
+        return Ok(Unlocked::Done(Ran::Replied));
+    };
+    batch.tally.changes += 1;
+    session.last_write = Some(end);
+    Ok(Unlocked::Logged { end, synced })
 }
 
 /// Makes a reply wait for the record of its transaction. Without a record, the reply waits for the data that was read:
 /// that may be another connection's write that is not on the disk yet, or not on enough replicas. If it were lost,
 /// every reply based on it would be wrong, even an error or a reply that nothing had to be done.
+#[inline(always)]
 pub(super) fn await_record(
     node: &Node,
     outstanding: &mut Outstanding,
@@ -312,7 +352,23 @@ pub(super) fn await_record(
     (record, seen): (Option<LogOffset>, Option<LogOffset>),
     batch: &mut Batch,
 ) {
-    if let Some((partition, levels)) = here.filter(|(_, levels)| levels.term.is_some())
+    if let Some(here) = here {
+        await_replicas(node, outstanding, here, synced, (record, seen), batch);
+    } else if let Some(end) = record.or_else(|| synced.then(|| node.engine.log().appended())) {
+        outstanding.barrier.add_local(end, synced);
+    }
+}
+
+#[inline(never)]
+fn await_replicas(
+    node: &Node,
+    outstanding: &mut Outstanding,
+    (partition, levels): &(PartitionId, Levels),
+    synced: bool,
+    (record, seen): (Option<LogOffset>, Option<LogOffset>),
+    batch: &mut Batch,
+) {
+    if levels.term.is_some()
         && let Some(replication) = node.replication()
     {
         let leaders = &replication.ordered.leaders;
@@ -339,19 +395,12 @@ pub(super) fn await_record(
             .filter(|term| record.is_none() && !is_leased(*term));
         return;
     }
-    let levels = here.map(|(_, levels)| levels);
     let barrier = &mut outstanding.barrier;
     let offset = || record.unwrap_or_else(|| node.engine.log().appended());
-    match levels {
-        Some(levels) => {
-            for quorum in &levels.write {
-                barrier.add(quorum.synced(synced), offset());
-            }
-            if synced && levels.write.is_empty() {
-                barrier.add_local(offset(), true);
-            }
-        }
-        None if record.is_some() || synced => barrier.add_local(offset(), synced),
-        None => {}
+    for quorum in &levels.write {
+        barrier.add(quorum.synced(synced), offset());
+    }
+    if synced && levels.write.is_empty() {
+        barrier.add_local(offset(), true);
     }
 }

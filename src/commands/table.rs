@@ -148,12 +148,15 @@ pub fn all() -> &'static [Command] {
 /// Finds a command by its name in any case. Subcommands are named `container|subcommand`.
 #[inline]
 pub fn by_name(name: &[u8]) -> Option<&'static Command> {
-    let table = table();
-    let found = packed(name).and_then(|word| table.by_packed.find(mixed(word), |it| it.0 == word));
-    match found {
-        Some((_, index)) => Some(&table.commands[*index]),
-        None => by_any_name(name),
-    }
+    by_short_name(name).or_else(|| by_any_name(name))
+}
+
+/// Finds a command whose name has up to eight letters, and nothing else. That is never a subcommand.
+#[inline(always)]
+fn by_short_name(name: &[u8]) -> Option<&'static Command> {
+    let (table, word) = (table(), packed(name)?);
+    let (_, index) = table.by_packed.find(mixed(word), |it| it.0 == word)?;
+    Some(&table.commands[*index])
 }
 
 fn by_any_name(name: &[u8]) -> Option<&'static Command> {
@@ -186,7 +189,15 @@ pub fn find(request: Request<'_>) -> Result<&'static Command, CommandError> {
 /// Finds the command or subcommand of a request, whatever the number of its arguments.
 #[inline]
 pub fn lookup(request: Request<'_>) -> Result<&'static Command, CommandError> {
-    let command = by_name(request.name()).filter(|command| !command.spec.is_subcommand());
+    match by_short_name(request.name()) {
+        Some(command) if command.spec.subcommands.is_empty() => Ok(command),
+        _ => lookup_any(request),
+    }
+}
+
+#[inline(never)]
+fn lookup_any(request: Request<'_>) -> Result<&'static Command, CommandError> {
+    let command = by_any_name(request.name()).filter(|command| !command.spec.is_subcommand());
     let Some(command) = command else {
         return Err(unknown(request));
     };

@@ -178,11 +178,22 @@ impl Engine {
         moment: Moment,
         payload: &'a mut Vec<u8>,
     ) -> Transaction<'a> {
+        self.begin_beside(scope, None, moment, payload)
+    }
+
+    /// The same without a call, for the path of all data commands.
+    #[inline(always)]
+    pub(crate) fn begin_inline<'a>(
+        &'a self,
+        scope: Scope<'_, '_>,
+        moment: Moment,
+        payload: &'a mut Vec<u8>,
+    ) -> Transaction<'a> {
         Transaction::begin(self, scope, None, moment, payload)
     }
 
     /// The same with the locks of [`Engine::lock_beside`], if there are any.
-    #[inline]
+    #[inline(never)]
     pub(crate) fn begin_beside<'a>(
         &'a self,
         scope: Scope<'_, '_>,

@@ -51,6 +51,7 @@ impl Marks {
 }
 
 /// Returns the actor that made a record's effects, and the effects; `None` for a record without effects.
+#[inline]
 pub fn effects_of(kind: u8, payload: &[u8]) -> Option<(Actor, &[u8])> {
     match kind {
         super::EFFECTS => Some((Actor::default(), payload)),

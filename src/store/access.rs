@@ -56,10 +56,16 @@ impl AccessClock {
     }
 
     /// Returns the bits of an entry after one more access.
+    #[inline]
     pub fn touched(&self, access: u32) -> u32 {
-        let Some(lfu) = self.lfu else {
-            return self.seconds();
-        };
+        match self.lfu {
+            None => self.seconds(),
+            Some(lfu) => self.counted(access, lfu),
+        }
+    }
+
+    #[inline(never)]
+    fn counted(&self, access: u32, lfu: LfuSettings) -> u32 {
         let mut counter = self.frequency(access);
         if counter < 255 {
             let base = counter.saturating_sub(LFU_INITIAL);

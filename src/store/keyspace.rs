@@ -125,6 +125,7 @@ impl Keyspace {
     pub fn find_live(&mut self, key: &[u8], hash: u64, now_ms: u64) -> Option<Lookup<'_>> {
         let place = self.entries.locate(hash, |entry| entry.key() == key)?;
         if self.entries.at_mut(place)?.is_expired(now_ms) {
+            std::hint::cold_path();
             let before = self.allocated_bytes();
             let entry = self.remove(key, hash)?;
             let freed_bytes = before as isize - self.allocated_bytes() as isize;
@@ -176,7 +177,7 @@ impl Keyspace {
 
     /// Replaces a string with one of the same size, neither of which expires: that changes no account and no index.
     /// Returns whether the key has such a string.
-    #[inline]
+    #[inline(always)]
     pub(super) fn overwrite(&mut self, hash: u64, parts: &Parts<'_>, clock: &AccessClock) -> bool {
         let found = (parts.expire_at.is_none())
             .then(|| (self.entries).find_mut(hash, |entry| entry.key() == parts.key));
@@ -345,6 +346,7 @@ impl Keyspace {
     }
 
     /// Records an access to an entry.
+    #[inline]
     pub fn touch(entry: &mut Entry, clock: &AccessClock) {
         let before = entry.access();
         let after = clock.touched(before);

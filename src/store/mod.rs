@@ -232,12 +232,17 @@ impl Store {
 
     /// Locks a partition, and shows the half whose changes have one order. Several partitions must be locked in ascending
     /// order.
-    #[inline]
     pub fn lock(&self, id: PartitionId) -> PartitionGuard<'_> {
+        self.lock_inline(id)
+    }
+
+    /// The same without a call, for the path of all data commands.
+    #[inline(always)]
+    pub(crate) fn lock_inline(&self, id: PartitionId) -> PartitionGuard<'_> {
         self.guard(id, self.partitions[usize::from(id.0)].0.lock_nth(id.0))
     }
 
-    #[inline]
+    #[inline(always)]
     fn guard<'a>(
         &'a self,
         id: PartitionId,
@@ -360,6 +365,7 @@ impl Store {
 }
 
 /// Returns the memory of a partition in bytes, and its next expiry.
+#[inline(always)]
 fn measure(halves: &Halves) -> (usize, u64) {
     let halves = halves.all();
     halves.fold((0, u64::MAX), |(bytes, due_at), half| {
@@ -487,8 +493,10 @@ impl std::ops::DerefMut for PartitionGuard<'_> {
     }
 }
 
-impl Drop for PartitionGuard<'_> {
-    fn drop(&mut self) {
+impl PartitionGuard<'_> {
+    /// Widens a narrowed lock, and passes on what has to be told to Redis replicas and to watchers of expired keys.
+    #[cold]
+    fn hand_over(&mut self) {
         if let Some(rest) = self.rest {
             self.widen(rest);
         }
@@ -500,6 +508,15 @@ impl Drop for PartitionGuard<'_> {
                 let keys = std::mem::take(&mut half.departed);
                 self.departed.add(half.id(), keys);
             }
+        }
+    }
+}
+
+impl Drop for PartitionGuard<'_> {
+    fn drop(&mut self) {
+        let has_news = |half: &Partition| half.is_tapped() || !half.departed.is_empty();
+        if self.rest.is_some() || self.halves.all().any(has_news) {
+            self.hand_over();
         }
         let (before, due_before) = self.before;
         let (after, due_at) = measure(&self.halves);

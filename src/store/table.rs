@@ -123,7 +123,7 @@ impl<T: Hashed> Table<T> {
     }
 
     /// Returns the element with this hash for which `is_it` holds.
-    #[inline]
+    #[inline(always)]
     pub fn find(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&T> {
         Some(
             self.segments[self.index(hash)]

@@ -128,7 +128,7 @@ impl<'a> Draft<'a> {
         Self::of_parts(seed, class, header, [payload, &[]])
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn of_parts(
         seed: u32,
         class: Class,
@@ -185,7 +185,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the complete header for a record at `place`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn place(mut self, place: LogOffset) -> [u8; HEADER_BYTES] {
         self.header[8..16].copy_from_slice(&place.to_u64().to_le_bytes());
         self.checksum.update(&self.header[8..16]);

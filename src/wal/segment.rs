@@ -159,6 +159,7 @@ impl Segment {
     }
 
     /// Like `copy_in`, and keeps little of it mapped.
+    #[cold]
     pub(crate) fn copy_in_large(&self, bytes: &[u8], mut position: u32) {
         for piece in bytes.chunks(LARGE_BYTES) {
             let range = position..position + piece.len() as u32;

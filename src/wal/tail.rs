@@ -251,7 +251,7 @@ impl Tail {
     }
 
     /// Appends a caller's record and returns its end.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn append(&mut self, draft: Draft<'_>, marks: &Marks) -> LogOffset {
         self.append_any(draft, marks);
         let end = self.end();
@@ -270,7 +270,7 @@ impl Tail {
         );
     }
 
-    #[inline]
+    #[inline(always)]
     fn append_any(&mut self, draft: Draft<'_>, marks: &Marks) {
         let size = draft.size() as u64;
         let needed = size + u64::from(SEAL_BYTES);
@@ -286,7 +286,7 @@ impl Tail {
     }
 
     /// Writes a record of `size` bytes, padding included, and moves the end.
-    #[inline]
+    #[inline(always)]
     fn put(&mut self, header: &[u8; HEADER_BYTES], payload: [&[u8]; 2], size: usize) {
         const PADDING: [u8; 8] = [0; 8];
 
@@ -306,20 +306,23 @@ impl Tail {
                 at += part.len() as u32;
             }
         } else {
-            let bytes = &mut self.chunk().bytes;
-            let end = bytes.len() + size;
-            bytes.reserve(size);
-            [header, payload[0], payload[1]]
-                .iter()
-                .for_each(|part| bytes.extend_from_slice(part));
-            bytes.resize(end, 0);
-            self.pending_bytes += size;
+            self.put_in_buffer([header, payload[0], payload[1]], size);
         }
         self.position += size as u32;
         if self.position >= self.warm.trigger && self.mapped {
             self.warm.trigger = u32::MAX;
             self.wake_preparer = true;
         }
+    }
+
+    #[inline(never)]
+    fn put_in_buffer(&mut self, parts: [&[u8]; 3], size: usize) {
+        let bytes = &mut self.chunk().bytes;
+        let end = bytes.len() + size;
+        bytes.reserve(size);
+        parts.iter().for_each(|part| bytes.extend_from_slice(part));
+        bytes.resize(end, 0);
+        self.pending_bytes += size;
     }
 
     /// Returns the next part of the current segment's map to prefault; `None` if enough of it is ready.

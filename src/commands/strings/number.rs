@@ -37,11 +37,15 @@ fn add(call: &mut Call<'_, '_>, increment: i64) -> CommandResult {
     let key = call.request.arg(1);
     let found = string_of(call.transaction.get(call.database, key))?;
     let old = found.map_or(Some(0), |entry| parse_i64(entry.value()));
-    let old = old.ok_or(CommandError::NotInteger)?;
+    let Some(old) = old else {
+        return Err(CommandError::NotInteger);
+    };
     let expire_at = found.and_then(Entry::expire_at);
-    let new = old.checked_add(increment).ok_or(CommandError::line(
-        "ERR increment or decrement would overflow",
-    ))?;
+    let Some(new) = old.checked_add(increment) else {
+        return Err(CommandError::line(
+            "ERR increment or decrement would overflow",
+        ));
+    };
     (call.transaction).count_until(call.database, key, (increment, new), expire_at);
     call.notify(EventClasses::STRING, "incrby", key);
     call.reply.integer(new);

@@ -83,6 +83,24 @@ impl Transaction<'_> {
 
     /// The same for one of several changes that are each complete by themselves, so that none has to be rolled back.
     pub(crate) fn apply_another(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
+        let is_plain = self.undo.is_none() && self.actor.is_none() && self.wanted.is_nothing();
+        let ([effect], [_], true) = (effects, &self.guards[..], is_plain) else {
+            return self.apply_any(database, effects);
+        };
+        // The usual change: one effect, with nothing to save, to merge or to tell.
+        debug_assert!(effect.key().is_some_and(|key| self.covers(key)));
+        let version = self.record(database, effect);
+        let (guard, access) = (&mut *self.guards[0], &self.moment.access);
+        debug_assert!(version >= guard.version());
+        if let Effect::ElementSet { .. } = effect {
+            return guard.set_elements(database, effects, version, access);
+        }
+        guard.apply(database, effect, version, access);
+        0
+    }
+
+    #[inline(never)]
+    fn apply_any(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
         let Some(key) = effects.first().and_then(Effect::key) else {
             debug_assert!(false, "use apply_everywhere");
             return 0;

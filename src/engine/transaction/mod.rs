@@ -73,7 +73,7 @@ pub struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    #[inline]
+    #[inline(always)]
     pub(super) fn begin(
         engine: &'a Engine,
         scope: Scope<'_, '_>,
@@ -81,34 +81,50 @@ impl<'a> Transaction<'a> {
         moment: Moment,
         payload: &'a mut Vec<u8>,
     ) -> Self {
-        payload.clear();
+        let store = &engine.store;
         let undo = matches!(scope, Scope::Keys(_)).then(Vec::new);
-        let (store, is_narrow) = (&engine.store, beside.is_some());
+        let is_narrow = beside.is_some();
         let mut guards = match (beside, scope) {
             (Some(Beside(guards)), _) => guards.into(),
-            (_, Scope::Key(key)) => SmallVec::from_buf([store.lock(store.partition_of(key))]),
-            (_, Scope::Partition(id)) => SmallVec::from_buf([store.lock(id)]),
+            (_, Scope::Key(key)) => {
+                return Self::of_one(engine, store.partition_of(key), moment, payload);
+            }
+            (_, Scope::Partition(id)) => return Self::of_one(engine, id, moment, payload),
             (_, Scope::Keys(keys)) => lock_all(store, &mut keys.map(|key| store.partition_of(key))),
             (_, Scope::All) => lock_all(store, &mut store.ids()),
         };
-        // How a database is kept is only certain once its partition is locked.
-        let mut actor = None;
-        if engine.store.is_merging() {
-            for guard in &mut guards {
-                guard.show(guard.half_of(moment.database));
-                if guard.half() == Half::Merging {
-                    // There is no actor as long as the node has not entered its cluster again.
-                    actor = Some(engine.store.actor().unwrap_or_default());
-                }
-            }
-        }
-        let mut moment = moment;
-        moment.now_ms = engine.held(moment.now_ms);
-        if let [only] = &guards[..]
-            && only.is_ordered()
-        {
-            moment.now_ms = only.next_version(moment.now_ms).millis();
-        }
+        let kept = adapt(engine, &mut guards, moment);
+        Self::of(engine, guards, (undo, is_narrow), kept, payload)
+    }
+
+    /// Begins in one partition. The guard goes straight to its place, which spares the usual command two copies.
+    #[inline(always)]
+    fn of_one(
+        engine: &'a Engine,
+        id: PartitionId,
+        moment: Moment,
+        payload: &'a mut Vec<u8>,
+    ) -> Self {
+        let mut guards = [engine.store.lock_inline(id)];
+        let kept = adapt(engine, &mut guards, moment);
+        Self::of(
+            engine,
+            SmallVec::from_buf(guards),
+            (None, false),
+            kept,
+            payload,
+        )
+    }
+
+    #[inline(always)]
+    fn of(
+        engine: &'a Engine,
+        guards: SmallVec<[PartitionGuard<'a>; 1]>,
+        (undo, is_narrow): (Option<Vec<Undo>>, bool),
+        (actor, moment): (Option<Actor>, Moment),
+        payload: &'a mut Vec<u8>,
+    ) -> Self {
+        payload.clear();
         Transaction {
             engine,
             guards,
@@ -180,11 +196,17 @@ impl<'a> Transaction<'a> {
         self.engine.store.databases()
     }
 
+    #[inline]
     fn guard(&self, key: &[u8]) -> usize {
         debug_assert!(self.covers(key), "a key that is not locked");
         if self.guards.len() == 1 {
             return 0;
         }
+        self.search_guard(key)
+    }
+
+    #[inline(never)]
+    fn search_guard(&self, key: &[u8]) -> usize {
         let id = self.engine.store.partition_of(key);
         let found = self.guards.binary_search_by_key(&id, |guard| guard.id());
         found.unwrap_or(0)
@@ -207,7 +229,8 @@ impl<'a> Transaction<'a> {
     #[inline]
     pub fn is_led(&self) -> bool {
         crate::seams::plant!(FollowerWrites, return true);
-        self.guards.iter().all(|guard| guard.is_led()) && self.takes_writes(self.moment.database)
+        self.guards.iter().all(|guard| guard.is_led())
+            && (!self.is_replicated() || self.takes_writes(self.moment.database))
     }
 
     /// Returns the end of the last change of the locked partition, if this node leads it: what a reply may be based on.
@@ -238,6 +261,33 @@ impl<'a> Transaction<'a> {
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionGuard<'a>> {
         self.guards.iter()
     }
+}
+
+/// Shows the half of each partition that has the moment's database, which is only certain once they are locked. Returns the
+/// actor of changes that replicas merge, and the moment as the partitions see it.
+#[inline(always)]
+fn adapt(
+    engine: &Engine,
+    guards: &mut [PartitionGuard<'_>],
+    mut moment: Moment,
+) -> (Option<Actor>, Moment) {
+    let mut actor = None;
+    if engine.store.is_merging() {
+        for guard in &mut *guards {
+            guard.show(guard.half_of(moment.database));
+            if guard.half() == Half::Merging {
+                // There is no actor as long as the node has not entered its cluster again.
+                actor = Some(engine.store.actor().unwrap_or_default());
+            }
+        }
+    }
+    moment.now_ms = engine.held(moment.now_ms);
+    if let [only] = guards
+        && only.is_ordered()
+    {
+        moment.now_ms = only.next_version(moment.now_ms).millis();
+    }
+    (actor, moment)
 }
 
 /// Locks partitions in ascending order, each once.

@@ -1,5 +1,7 @@
 //! The log record of a transaction's changes: how it is built, and appended or rolled back.
 
+use std::hint::cold_path;
+
 use bytes::Bytes;
 use coterie_protocol::{DatabaseId, Version};
 
@@ -73,10 +75,12 @@ impl Transaction<'_> {
     }
 
     /// Returns the bytes that have to follow the payload.
+    #[inline(always)]
     fn take_large_value(&mut self) -> Option<Box<Bytes>> {
-        self.large_value
-            .take()
-            .inspect(|value| Effect::announce_value(self.payload, value.len()))
+        let bytes = self.large_value.as_ref()?.len();
+        cold_path();
+        Effect::announce_value(self.payload, bytes);
+        self.large_value.take()
     }
 
     /// Returns whether all changes so far are in this database.
@@ -94,6 +98,7 @@ impl Transaction<'_> {
     }
 
     /// Begins the record if necessary, and sets the database of the next effects.
+    #[inline(always)]
     pub(super) fn begin_record(&mut self, database: DatabaseId) {
         if let Some(value) = self.take_large_value() {
             self.payload.extend_from_slice(&value);
@@ -121,6 +126,12 @@ impl Transaction<'_> {
     /// nothing was changed.
     #[inline]
     pub fn commit(mut self) -> Option<LogOffset> {
+        self.commit_in_place()
+    }
+
+    /// The same without a move. The transaction may only be dropped afterwards.
+    #[inline]
+    pub(crate) fn commit_in_place(&mut self) -> Option<LogOffset> {
         if self.undo.is_some() {
             self.keep_changes();
         }
@@ -128,6 +139,7 @@ impl Transaction<'_> {
     }
 
     /// Discards what a rollback would need.
+    #[inline(never)]
     fn keep_changes(&mut self) {
         for change in self.undo.take().into_iter().flatten() {
             match change {
@@ -210,7 +222,20 @@ impl Transaction<'_> {
 }
 
 impl Drop for Transaction<'_> {
+    #[inline]
     fn drop(&mut self) {
+        let is_over = self.undo.is_none() && !self.has_changes();
+        let is_quiet = self.wanted.is_nothing() && self.notices.is_empty();
+        if !(is_over && is_quiet && matches!(&self.guards[..], [only] if !only.has_garbage())) {
+            self.wind_up();
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Rolls back or logs what was not committed, and passes garbage and notices on.
+    #[inline(never)]
+    fn wind_up(&mut self) {
         if let Some(undo) = self.undo.take() {
             for change in undo.into_iter().rev() {
                 self.undo(change);

@@ -48,7 +48,7 @@ impl Entry {
     }
 
     /// Like [`Entry::replace`], but only if that is possible in place. Returns whether it is.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn overwrite(
         &mut self,
         value: &[u8],

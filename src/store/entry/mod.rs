@@ -143,6 +143,7 @@ impl Entry {
     #[inline]
     fn widen(&mut self) {
         if self.is_bare() {
+            std::hint::cold_path();
             self.rebuild(StringEncoding::Raw, self.expire_at(), None);
         }
     }
@@ -310,12 +311,14 @@ impl Entry {
     }
 
     /// Name of the key.
+    #[inline]
     pub fn key(&self) -> &[u8] {
         let fields = self.fields();
         self.slice(fields.key_at, fields.key_length)
     }
 
     /// The value of a string; empty for a collection.
+    #[inline]
     pub fn value(&self) -> &[u8] {
         if self.is_object() {
             return &[];
@@ -336,6 +339,7 @@ impl Entry {
     }
 
     /// Sets the version of the last change.
+    #[inline]
     pub fn set_version(&mut self, version: Version) {
         self.widen();
         self.write(VERSION_AT, &version.to_bits().to_ne_bytes());

@@ -178,7 +178,7 @@ impl Partition {
 
     /// Removes the key or fields that have expired at this version. Removals by expiry are not logged, so a
     /// replay may find what no longer existed when the change was made.
-    #[inline]
+    #[inline(always)]
     pub(super) fn remove_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
         let expires = |keyspace: &Keyspace| keyspace.volatile_len() > 0 || keyspace.has_lapsing();
         if self.keyspace(database).is_some_and(expires) {
@@ -186,6 +186,7 @@ impl Partition {
         }
     }
 
+    #[inline(never)]
     fn remove_if_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
         let (hash, now_ms) = (self.hash(key), self.time_of(version));
         let expired = self.change(database, |keyspace, _| {
@@ -263,6 +264,7 @@ impl Partition {
     }
 
     /// Adds to a collection. A key of another type is replaced.
+    #[inline(never)]
     fn add_to(
         &mut self,
         database: DatabaseId,
@@ -308,6 +310,7 @@ impl Partition {
 
     /// Removes elements from a collection, if the key is one of this kind, and removes the key if it is empty
     /// then.
+    #[inline(never)]
     fn take_from(
         &mut self,
         database: DatabaseId,
@@ -332,13 +335,26 @@ impl Partition {
         });
     }
 
+    #[inline(always)]
     fn put(&mut self, database: DatabaseId, parts: &Parts<'_>, access: &AccessClock) {
-        let (hash, now_ms) = (self.hash(parts.key), self.time_of(parts.version));
+        let hash = self.hash(parts.key);
         if let Some(Some(keyspace)) = self.databases.get_mut(database.index())
             && keyspace.overwrite(hash, parts, access)
         {
             return;
         }
+        self.put_anew(database, hash, parts, access);
+    }
+
+    #[inline(never)]
+    fn put_anew(
+        &mut self,
+        database: DatabaseId,
+        hash: u64,
+        parts: &Parts<'_>,
+        access: &AccessClock,
+    ) {
+        let now_ms = self.time_of(parts.version);
         self.make_keyspace(database);
         let is_new = self.change(database, |keyspace, garbage| {
             let replaced = keyspace.update(parts.key, hash, |entry| {
