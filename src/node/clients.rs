@@ -275,7 +275,14 @@ impl Client {
     /// Disconnects the client if its messages have exceeded the limit for too long.
     pub fn check_outbox(&self, limit: &OutputBufferLimit) {
         let unsent = self.buffers.sizes().output_bytes;
-        if self.outbox.check(limit, unsent) == Err(TooSlow) {
+        // A request moves all messages to the replies. The hard limit was checked when they came.
+        let checked = match unsent > 0 && !self.outbox.is_busy() && self.is_subscriber() {
+            true => {
+                (self.outbox).check_even_if_empty(&OutputBufferLimit { hard: 0, ..*limit }, unsent)
+            }
+            false => self.outbox.check(limit, unsent),
+        };
+        if checked == Err(TooSlow) {
             self.give_up();
         }
     }

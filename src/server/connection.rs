@@ -7,7 +7,7 @@ mod replica;
 
 use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
@@ -24,8 +24,7 @@ use super::turns::{Wakeup, after_others};
 use super::window::Window;
 use crate::commands::session::{ReplyMode, Session};
 use crate::commands::{
-    Batch, Delay, Haste, Outcome, Pending, append_reply, conclude, conclude_commits,
-    execute_prepared,
+    Batch, Delay, Haste, Outcome, Pending, conclude, conclude_commits, execute_prepared,
 };
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
@@ -349,29 +348,45 @@ impl<S: Stream> Connection<S> {
     /// Waits until a request can be executed or answered.
     async fn resume(&mut self, outcome: Outcome) -> Result<(), End> {
         self.session.set_blocked(true);
-        match outcome {
+        let node = self.node.clone();
+        let resumed = match outcome {
             Outcome::Deferred(pending) if pending.waits_for_data() => {
-                self.wait_for_data(pending).await?;
+                self.wait_for_data(pending).await
             }
-            Outcome::Deferred(pending) => {
-                let out = &mut self.output.bytes;
-                append_reply(pending, &self.node, &mut self.session, out).await;
-            }
-            Outcome::Later(delay) if self.output.bytes.is_empty() => delay.over(&self.node).await,
-            Outcome::Later(delay) => {
-                let node = self.node.clone();
-                let mut over = pin!(delay.over(&node));
-                tokio::select! {
-                    () = &mut over => {}
-                    sent = poll_fn(|context| self.poll_send(context)) => {
-                        sent?;
-                        over.await;
-                    }
-                }
-            }
-            Outcome::Replied => {}
-        }
+            Outcome::Deferred(pending) => self.wait_for_reply(pending).await,
+            Outcome::Later(delay) => self.send_during(pin!(delay.over(&node))).await,
+            Outcome::Replied => Ok(()),
+        };
+        // A client that has ended its input stays until it has read its replies.
         self.session.set_blocked(false);
+        resumed
+    }
+
+    /// Goes on sending earlier replies during a wait, which may not end before the client has read them.
+    async fn send_during<T>(
+        &mut self,
+        mut wait: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, End> {
+        if !self.output.bytes.is_empty() {
+            tokio::select! {
+                done = &mut wait => return Ok(done),
+                sent = poll_fn(|context| self.poll_send(context)) => sent?,
+            }
+        }
+        Ok(wait.await)
+    }
+
+    /// Waits for a deferred reply. The command comes to its end even if the connection breaks.
+    async fn wait_for_reply(&mut self, pending: Pending) -> Result<(), End> {
+        // The replicas of partitions may change meanwhile.
+        self.session.outstanding.release();
+        let node = self.node.clone();
+        let mut reply = pin!(pending.wait(&node));
+        let replied = self.send_during(reply.as_mut()).await;
+        if replied.is_err() {
+            reply.await;
+        }
+        self.output.bytes.extend_from_slice(&replied?);
         Ok(())
     }
 
@@ -382,7 +397,7 @@ impl<S: Stream> Connection<S> {
         let reply = loop {
             // The rest of such a pipeline is left in the socket.
             if self.is_over_query_limit() {
-                break reply.await;
+                break self.send_during(reply).await?;
             }
             tokio::select! {
                 biased;

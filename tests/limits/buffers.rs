@@ -188,6 +188,28 @@ fn pipelines_of_any_depth() {
 }
 
 #[test]
+fn replies_are_sent_while_a_later_request_waits() {
+    let server = Server::subject();
+    let [mut c, mut other] = [(); 2].map(|()| server.connect());
+    let (echo, reply) = (
+        encode_command(&["ECHO", &"x".repeat(1000)]),
+        deep_pipeline().1,
+    );
+    // These requests are longer than their replies, so all are executed before the client reads.
+    let pair = [echo, encode_command(&["EXISTS", &"k".repeat(1000)])].concat();
+    c.send(&pair.repeat(DEPTH)).expect("it is all taken");
+    c.send(b"SET last 1\r\nWAIT 9 0\r\n").expect("and its end");
+    wait_until("all is executed", || {
+        other.run("EXISTS last") == Reply::Integer(1)
+    });
+    for _ in 0..DEPTH {
+        assert_eq!(c.read(), reply);
+        assert_eq!(c.read(), Reply::Integer(0));
+    }
+    assert!(c.read().is_ok());
+}
+
+#[test]
 fn a_request_that_arrives_behind_an_unread_reply_is_executed() {
     if !Program::Subject.is_coterie() {
         return eprintln!("not run: a Redis executes it at once");

@@ -117,6 +117,20 @@ fn soft_limit_of_a_silent_channel() {
 }
 
 #[test]
+fn soft_limit_of_messages_that_wait_before_a_reply() {
+    let server = Server::subject();
+    let (mut c, mut lazy) = (server.connect(), server.connect_as(Protocol::Resp3));
+    let set = "CONFIG SET client-output-buffer-limit \"pubsub 0 1mb 1\"";
+    assert!(c.run(set).is_ok());
+    lazy.run("SUBSCRIBE news");
+    let publish = "EVAL \"redis.call('PUBLISH', 'news', string.rep('x', 3e7))\" 0\r\n";
+    lazy.send(publish.as_bytes()).unwrap();
+    wait_until("the listener that does not read is closed", || {
+        info(&mut c, "connected_clients") == 1
+    });
+}
+
+#[test]
 fn a_blocked_client_gets_its_messages_and_holds_up_no_others() {
     let server = Server::start(Options::new(Program::Subject).coterie_flag("threads", "1"));
     let (mut blocked, mut other) = (server.connect_as(Protocol::Resp3), server.connect());

@@ -88,6 +88,15 @@ impl Outbox {
         if !self.is_busy() {
             return Ok(());
         }
+        self.check_even_if_empty(limit, unsent)
+    }
+
+    /// The same for a client whose unsent bytes may be messages.
+    pub(crate) fn check_even_if_empty(
+        &self,
+        limit: &OutputBufferLimit,
+        unsent: usize,
+    ) -> Result<(), TooSlow> {
         let mut queue = self.queue.lock();
         let bytes = self.bytes.load(Ordering::Relaxed);
         if queue.closed || !queue.exceeds(limit, bytes + unsent) {
