@@ -331,6 +331,15 @@ impl<'a> ReplyWriter<'a> {
             self.raw(&[marker, b'0' + number as u8, b'\r', b'\n']);
             return;
         }
+        if let Ok(small @ ..100) = u8::try_from(number) {
+            self.raw(&[marker, b'0' + small / 10, b'0' + small % 10, b'\r', b'\n']);
+            return;
+        }
+        self.long_header(marker, number);
+    }
+
+    #[inline(never)]
+    fn long_header(&mut self, marker: u8, number: i64) {
         self.out.push(marker);
         self.raw(itoa::Buffer::new().format(number).as_bytes());
         self.raw(b"\r\n");

@@ -128,11 +128,18 @@ fn mixed(number: u64) -> u64 {
     mixed ^ mixed >> 32
 }
 
-/// Packs a name of up to eight bytes into a number. That of a word of letters is shared only by its other cases.
+/// Packs a name of three to eight bytes into a number. That of a word of letters is shared only by its other cases.
 #[inline]
 fn packed(name: &[u8]) -> Option<u64> {
-    let lower = name.iter().map(|byte| u64::from(byte | 0x20));
-    (name.len() <= 8).then(|| lower.fold(0, |word, byte| word << 8 | byte))
+    let lower = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes) | 0x2020_2020);
+    match (name, name.first_chunk().zip(name.last_chunk())) {
+        (&[a, b, c], _) => Some(lower(&[a, b, c, 0]) & 0xff_ffff),
+        // Where the two parts overlap, they agree.
+        (_, Some((first, last))) if name.len() <= 8 => {
+            Some(lower(first) | lower(last) << (8 * (name.len() - 4)))
+        }
+        _ => None,
+    }
 }
 
 /// Returns the number of commands, subcommands included.
@@ -151,7 +158,7 @@ pub fn by_name(name: &[u8]) -> Option<&'static Command> {
     by_short_name(name).or_else(|| by_any_name(name))
 }
 
-/// Finds a command whose name has up to eight letters, and nothing else. That is never a subcommand.
+/// Finds a command whose name has three to eight letters, and nothing else. That is never a subcommand.
 #[inline(always)]
 fn by_short_name(name: &[u8]) -> Option<&'static Command> {
     let (table, word) = (table(), packed(name)?);

@@ -17,10 +17,12 @@ macro_rules! views {
     ($($name:ident, $view:ident, $of:ident, $what:literal;)*) => {
         $(
             #[doc = concat!("Returns the entry's ", $what, "; an error if it holds another type.")]
+            #[inline]
             pub fn $name(entry: Option<&Entry>) -> Result<Option<$view<'_>>, CommandError> {
-                entry
-                    .map(|entry| entry.$of().ok_or(CommandError::WrongType))
-                    .transpose()
+                match entry.map(Entry::$of) {
+                    Some(None) => Err(CommandError::WrongType),
+                    found => Ok(found.flatten()),
+                }
             }
         )*
     };

@@ -407,7 +407,7 @@ impl Tally {
     }
 
     /// Adds the duration of the execution that was counted last to its histogram.
-    #[inline]
+    #[inline(always)]
     pub fn took(&mut self, statistics: &Statistics, nanoseconds: u64) {
         let bucket = Histogram::bucket(nanoseconds);
         let place = &mut self.durations[bucket % 8];

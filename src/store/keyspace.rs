@@ -105,7 +105,7 @@ impl Keyspace {
     /// Returns the entry of a key, expired or not.
     #[inline]
     pub fn find(&self, key: &[u8], hash: u64) -> Option<&Entry> {
-        self.entries.find(hash, |entry| entry.key() == key)
+        self.entries.find(hash, |entry| entry.has_key(key))
     }
 
     /// Prefetches what a lookup of this hash will touch into the processor's caches.
@@ -123,7 +123,7 @@ impl Keyspace {
     /// Looks up a key, and removes its entry if it has expired.
     #[inline]
     pub fn find_live(&mut self, key: &[u8], hash: u64, now_ms: u64) -> Option<Lookup<'_>> {
-        let place = self.entries.locate(hash, |entry| entry.key() == key)?;
+        let place = self.entries.locate(hash, |entry| entry.has_key(key))?;
         if self.entries.at_mut(place)?.is_expired(now_ms) {
             std::hint::cold_path();
             let before = self.allocated_bytes();
@@ -149,7 +149,7 @@ impl Keyspace {
 
     /// Removes an entry and returns it.
     pub fn remove(&mut self, key: &[u8], hash: u64) -> Option<Entry> {
-        let entry = self.entries.remove(hash, |entry| entry.key() == key)?;
+        let entry = self.entries.remove(hash, |entry| entry.has_key(key))?;
         self.note_removed(hash, &entry);
         Some(entry)
     }
@@ -166,7 +166,7 @@ impl Keyspace {
         hash: u64,
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
-        let entry = self.entries.find_mut(hash, |entry| entry.key() == key)?;
+        let entry = self.entries.find_mut(hash, |entry| entry.has_key(key))?;
         let (bytes, before) = (entry.allocated_bytes(), Times::of(entry));
         let result = change(entry);
         self.entry_bytes = self.entry_bytes - bytes + entry.allocated_bytes();
@@ -179,16 +179,17 @@ impl Keyspace {
     /// Returns whether the key has such a string.
     #[inline(always)]
     pub(super) fn overwrite(&mut self, hash: u64, parts: &Parts<'_>, clock: &AccessClock) -> bool {
-        let found = (parts.expire_at.is_none())
-            .then(|| (self.entries).find_mut(hash, |entry| entry.key() == parts.key));
-        found.flatten().is_some_and(|entry| {
-            let fits = entry.overwrite(parts.value, parts.encoding, None);
-            if fits {
-                entry.set_version(parts.version);
-                Self::touch(entry, clock);
-            }
-            fits
-        })
+        if parts.expire_at.is_none()
+            && let Some(entry) = self
+                .entries
+                .find_mut(hash, |entry| entry.has_key(parts.key))
+            && entry.overwrite(parts.value, parts.encoding, None)
+        {
+            entry.set_version(parts.version);
+            Self::touch(entry, clock);
+            return true;
+        }
+        false
     }
 
     /// Changes a large collection of a kind without expiring fields, which changes no index. `change` must leave elements in
@@ -200,7 +201,7 @@ impl Keyspace {
         (version, access): (Version, Option<&AccessClock>),
         change: impl FnOnce(&mut Collection),
     ) -> Option<isize> {
-        let entry = self.entries.find_mut(hash, |entry| entry.key() == key)?;
+        let entry = self.entries.find_mut(hash, |entry| entry.has_key(key))?;
         let collection = entry.collection_mut()?;
         if collection.kind() != kind || collection.len() < 2 || collection.next_lapse().is_some() {
             return None;

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use coterie_protocol::{DatabaseId, Stamp, Version};
+use smallvec::SmallVec;
 
 use super::Transaction;
 use super::record::Undo;
@@ -175,7 +176,7 @@ impl Transaction<'_> {
         undo.push(Undo::Key {
             guard: index,
             database,
-            key: effect.key().unwrap_or_default().to_vec(),
+            key: SmallVec::from_slice(effect.key().unwrap_or_default()),
             before,
         });
     }

@@ -4,6 +4,7 @@ use std::hint::cold_path;
 
 use bytes::Bytes;
 use coterie_protocol::{DatabaseId, Version};
+use smallvec::SmallVec;
 
 use super::Transaction;
 use crate::engine::watch::Notice;
@@ -22,7 +23,7 @@ pub(super) enum Undo {
     Key {
         guard: usize,
         database: DatabaseId,
-        key: Vec<u8>,
+        key: SmallVec<[u8; 40]>,
         before: Aside,
     },
     /// Restores the keys of a database that was cleared in one partition.

@@ -50,7 +50,7 @@ impl Shelf {
 }
 
 /// The last of some parts that begins at or before a name, or else the first.
-#[inline]
+#[inline(always)]
 fn part_with<T>(parts: &[T], name: u128, first: impl Fn(&T) -> u128) -> usize {
     match parts {
         [] | [_] => 0,

@@ -143,7 +143,7 @@ impl Elements {
         match self {
             Elements::Table(table) => {
                 let hash = xxh3_64_with_seed(element, table.seed());
-                table.find(hash, |entry| entry.key() == element)
+                table.find(hash, |entry| entry.has_key(element))
             }
             Elements::Sorted(sorted) => {
                 sorted.find(xxh3_64_with_seed(element, sorted.seed()), element)
@@ -161,7 +161,7 @@ impl Elements {
             Elements::Table(table) => {
                 let hash = xxh3_64_with_seed(element, table.seed());
                 table
-                    .find_mut(hash, |entry| entry.key() == element)
+                    .find_mut(hash, |entry| entry.has_key(element))
                     .map(change)
             }
             Elements::Sorted(sorted) => {
@@ -197,7 +197,7 @@ impl Elements {
         match self {
             Elements::Table(table) => {
                 let hash = xxh3_64_with_seed(element, table.seed());
-                table.remove(hash, |entry| entry.key() == element)
+                table.remove(hash, |entry| entry.has_key(element))
             }
             Elements::Sorted(sorted) => {
                 let hash = xxh3_64_with_seed(element, sorted.seed());

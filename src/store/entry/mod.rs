@@ -317,6 +317,23 @@ impl Entry {
         self.slice(fields.key_at, fields.key_length)
     }
 
+    /// Whether it has this key. Short ones are compared without a call.
+    #[inline(always)]
+    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+        fn ends_agree<const N: usize>(one: &[u8], other: &[u8]) -> bool {
+            one.first_chunk::<N>() == other.first_chunk()
+                && one.last_chunk::<N>() == other.last_chunk()
+        }
+        let own = self.key();
+        own.len() == key.len()
+            && match key.len() {
+                4..8 => ends_agree::<4>(own, key),
+                8..16 => ends_agree::<8>(own, key),
+                16..=32 => ends_agree::<16>(own, key),
+                _ => own == key,
+            }
+    }
+
     /// The value of a string; empty for a collection.
     #[inline]
     pub fn value(&self) -> &[u8] {

@@ -125,3 +125,17 @@ fn a_small_key_and_value_share_a_cache_line() {
     });
     assert_eq!(entry.allocated_bytes(), 64);
 }
+
+#[test]
+fn every_byte_of_a_key_counts() {
+    for length in 0..40 {
+        let key = vec![b'k'; length];
+        let entry = Entry::element(&key, b"k", None);
+        assert!(entry.has_key(&key) && !entry.has_key(&vec![b'k'; length + 1]));
+        for at in 0..length {
+            let mut other = key.clone();
+            other[at] = b'x';
+            assert!(!entry.has_key(&other), "byte {at} of {length}");
+        }
+    }
+}
