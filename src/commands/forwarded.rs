@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::OwnedRequest;
 use coterie_protocol::internal::LATE_VERSION;
+use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::task::JoinError;
 use tokio::time::timeout;
 
@@ -109,6 +109,7 @@ impl Forwarded {
         if self.place.is_some() {
             return match self.long_command(node) {
                 Some(end) => Err(Delay::Behind(end)),
+                None if self.locked_partition(node).is_some() => Err(Delay::Aside(None)),
                 None => Ok(Box::pin(self.execute(node)).await),
             };
         }
@@ -126,10 +127,14 @@ impl Forwarded {
 
     /// Executes it however long that takes, on another thread if necessary.
     pub async fn execute(&mut self, node: &Arc<Node>) -> Executed {
+        let (is_unit, mut aside) = (self.may_take_long(), None);
+        // This wait comes first, so that the checks below are not out of date at its end.
+        if !is_unit && let Some(id) = self.locked_partition(node) {
+            wait_for_lock(node.clone(), id).await;
+        }
         if let Some(place) = self.place.clone() {
             return self.execute_blocking(node, place).await;
         }
-        let (is_unit, mut aside) = (self.may_take_long(), None);
         loop {
             if !self.to.0.room_for_replies().await {
                 return Executed::Lost;
@@ -209,7 +214,7 @@ impl Forwarded {
     }
 
     fn attempt_here(&mut self, node: &Arc<Node>) -> Outcome {
-        if has_threads() && self.would_block(node) {
+        if self.locked_partition(node).is_some() {
             return Outcome::Later(Delay::Aside(Some(self.needs(node))));
         }
         self.session.haste = match has_threads() {
@@ -224,12 +229,12 @@ impl Forwarded {
         )
     }
 
-    /// Returns whether its partition stays locked by something that is not known as a long command, such as a script.
-    fn would_block(&self, node: &Node) -> bool {
+    /// Returns its partition if that stays locked by something that is not known as a long command, such as a script.
+    fn locked_partition(&self, node: &Node) -> Option<PartitionId> {
         let store = node.engine.store();
-        let key = (self.spec()).and_then(|spec| spec.keys.of(self.request.request()).next());
-        key.map(|key| store.partition_of(key))
-            .is_some_and(|id| !node.long_commands.holds(id) && store.lock_briefly(id).is_none())
+        let id = store.partition_of(self.spec()?.keys.of(self.request.request()).next()?);
+        (has_threads() && !node.long_commands.holds(id) && store.lock_briefly(id).is_none())
+            .then_some(id)
     }
 
     /// Returns the end of a long command in its partitions.
@@ -295,4 +300,11 @@ impl Forwarded {
         node.announce(self.out.len());
         from.reply_when_writable(call, &self.out).await;
     }
+}
+
+/// Waits on another thread until a partition's lock is released. Its holder counts as a long command meanwhile, so there is
+/// at most one such thread for each partition.
+async fn wait_for_lock(node: Arc<Node>, id: PartitionId) {
+    let _running = node.long_commands.begin_locked(Needs::Some(vec![id]));
+    let _ = tokio::task::spawn_blocking(move || drop(node.engine.store().lock(id))).await;
 }

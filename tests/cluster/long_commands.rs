@@ -379,18 +379,19 @@ fn a_write_without_an_id_is_not_executed_long_after_its_node_fell_silent() {
 #[test]
 fn a_leader_does_not_fall_silent_when_a_forwarded_request_meets_its_script() {
     let mut scene = Scene::of(with_large_set(3, 0));
-    scene.expect("a request behind a script", |scene| {
-        let [mut long, mut other] =
-            [scene.leader, scene.follower].map(|node| scene.cluster.client(node));
-        checked(long.run("DEL a"))?;
-        send(&mut long, &format!("EVAL \"{SCRIPT}\" 1 a"));
-        std::thread::sleep(Duration::from_millis(200));
-        let (second, first) = (other.run("INCR a"), long.read());
-        match [checked(first)?.integer(), checked(second)?.integer()] {
-            [Some(1), Some(2)] => Ok(()),
-            counts => Err(format!("{HELD_UP}: {counts:?}")),
-        }
-    });
+    for request in ["LPOP {a}list 1", "BLPOP {a}list 0"] {
+        scene.expect(request, |scene| {
+            let [mut long, mut other] =
+                [scene.leader, scene.follower].map(|node| scene.cluster.client(node));
+            checked(long.run("RPUSH {a}list job"))?;
+            send(&mut long, &format!("EVAL \"{SCRIPT}\" 1 a"));
+            std::thread::sleep(Duration::from_millis(200));
+            let (popped, counted) = (other.run(request), long.read());
+            checked(counted)?;
+            assert_eq!(checked(popped)?.items().last().unwrap().text(), "job");
+            Ok(())
+        });
+    }
 }
 
 #[test]
@@ -401,8 +402,9 @@ fn long_reads_are_not_executed_while_their_node_takes_no_replies() {
         let hits = || cluster.statistic(scene.leader, "keyspace_hits").unwrap();
         let mut reader = cluster.client(origin);
         checked(reader.run("SETRANGE large 3000000 x"))?;
+        let at_first = hits();
         send(&mut reader, &["GET large"; 300].join("\r\n"));
-        std::thread::sleep(Duration::from_millis(100));
+        wait_until("the reads begin", || hits() > at_first);
         cluster.stop(origin);
         let before = hits();
         std::thread::sleep(Duration::from_secs(1));
@@ -410,6 +412,9 @@ fn long_reads_are_not_executed_while_their_node_takes_no_replies() {
         cluster.cont(origin);
         // Eleven replies fill the link's buffer, and a few more the sockets.
         assert!(executed < 40, "{executed} replies were built");
-        Ok(())
+        match before - at_first < 250 {
+            true => Ok(()),
+            false => Err(format!("{HELD_UP}: too few reads were left")),
+        }
     });
 }
