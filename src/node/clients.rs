@@ -276,7 +276,7 @@ impl Client {
     pub fn check_outbox(&self, limit: &OutputBufferLimit) {
         let unsent = self.buffers.sizes().output_bytes;
         // A request moves all messages to the replies. The hard limit was checked when they came.
-        let checked = match unsent > 0 && !self.outbox.is_busy() && self.is_subscriber() {
+        let checked = match !self.outbox.is_busy() && self.is_subscriber() {
             true => {
                 (self.outbox).check_even_if_empty(&OutputBufferLimit { hard: 0, ..*limit }, unsent)
             }

@@ -468,7 +468,7 @@ impl<S: Stream> Connection<S> {
         Ok(())
     }
 
-    /// Returns the limit of unsent replies. That of a subscriber is checked with each message instead.
+    /// Returns the limit of unsent replies. That of a subscriber is checked with each message and each second instead.
     fn output_limit(&self) -> OutputBufferLimit {
         match self.session.is_subscriber() {
             true => OutputBufferLimit::default(),

@@ -40,7 +40,7 @@ impl<S: Stream> Connection<S> {
 
     pub(super) fn count_read(&mut self, bytes: usize) {
         self.last_read_bytes = bytes;
-        // The limit of a subscriber is checked only when a message comes.
+        // The limit of a subscriber does not bound its replies at once.
         self.credit = match self.output.unsent() == 0 || self.session.is_subscriber() {
             true => 0,
             false => self.query_limit().min(self.credit + bytes),
