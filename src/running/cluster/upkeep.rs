@@ -107,8 +107,6 @@ async fn watch_consensus(upkeep: Upkeep) {
 async fn follow_log(upkeep: Upkeep) {
     let replication = upkeep.replication;
     let mut progress = replication.engine.log().progress_watch();
-    // The replies of a single node wait at the log itself.
-    replication.joined().await;
     while progress.changed().await.is_ok() {
         replication.waiters.marks_moved();
     }
