@@ -139,3 +139,22 @@ fn every_byte_of_a_key_counts() {
         }
     }
 }
+
+#[test]
+fn a_long_value_is_overwritten_in_place_only_if_its_memory_stays_the_same() {
+    let raw = StringEncoding::Raw;
+    let mut entry = Entry::element(b"k", &[1; 4096], Some(5));
+    let before = (entry.address(), entry.allocated_bytes());
+    assert!(entry.overwrite(&[2; 4096], raw, Some(6)));
+    assert!(!entry.overwrite(&[3; 4095], raw, Some(7)));
+    assert!(!entry.overwrite(&[3; 4096], raw, None));
+    assert_eq!(entry.value(), [2; 4096]);
+    assert_eq!(entry.expire_at(), Some(6));
+    assert_eq!((entry.address(), entry.allocated_bytes()), before);
+
+    // Spare capacity would be kept for good, and a received buffer may be shared.
+    entry.splice(4096, &[2]);
+    assert!(!entry.overwrite(&[3; 4097], raw, Some(6)));
+    entry.adopt(vec![4; 4096].into());
+    assert!(!entry.overwrite(&[3; 4096], raw, Some(6)));
+}
