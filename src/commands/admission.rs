@@ -23,6 +23,7 @@ pub(super) const OUT_OF_MEMORY: CommandError =
     CommandError::line("OOM command not allowed when used memory > 'maxmemory'.");
 
 /// Checks whether the session may execute a command now. Looks only at the session and the node's state, not at data.
+#[inline(always)]
 pub(super) fn admit(
     node: &Node,
     session: &Session,
@@ -48,10 +49,7 @@ pub(super) fn admit(
         && session.origin.resp == RespVersion::Resp2
         && !spec.flags.contains(Flags::WHILE_LISTENING)
     {
-        return Err(CommandError::err(format_args!(
-            "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
-            spec.name
-        )));
+        return Err(not_while_subscribed(spec));
     }
     let keys = Flags::READONLY | Flags::WRITE | Flags::MAY_REPLICATE;
     if node.is_removed() && spec.flags.intersects(keys) {
@@ -70,6 +68,14 @@ pub(super) fn admit(
     }
     // `EXEC` is refused for writes that were queued before following began.
     super::following::admit(node, &session.origin, transactions::flags(session, spec))
+}
+
+#[cold]
+fn not_while_subscribed(spec: &CommandSpec) -> CommandError {
+    CommandError::err(format_args!(
+        "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+        spec.name
+    ))
 }
 
 /// Checks that memory and the log have room for a command, and evicts keys if necessary.
@@ -96,7 +102,7 @@ pub(super) fn check_resources(
     if session.origin.forwarded && is_for_next_leader(node, session, spec, request) {
         return Err(MOVING);
     }
-    if spec.flags.contains(Flags::WRITE) && !surely_fits(node, request) {
+    if spec.flags.contains(Flags::WRITE) && !surely_fits(node, request, 0) {
         let bytes = record_bytes(request);
         node.engine
             .log()
@@ -106,12 +112,12 @@ pub(super) fn check_resources(
     Ok(())
 }
 
-/// Returns whether the log has room for more than [`record_bytes`], without a look at the arguments.
+/// Returns whether the log has room for `earlier_bytes` and more than [`record_bytes`], without a look at the arguments.
 #[inline]
-fn surely_fits(node: &Node, request: Request<'_>) -> bool {
+pub(super) fn surely_fits(node: &Node, request: Request<'_>, earlier_bytes: usize) -> bool {
     let (all, each) = (request.bytes_max(), Effect::encoded_bytes_max(0, 0));
     let bytes = Effect::encoded_bytes_max(all, all) + request.len() * each;
-    node.engine.log().has_room(bytes)
+    node.engine.log().has_room(earlier_bytes + bytes)
 }
 
 /// Returns whether another node can soon execute a request for which the log has no room here.

@@ -220,11 +220,7 @@ pub fn execute_prepared(
         }
         Err(error) => {
             out.truncate(start);
-            node.statistics
-                .command(command.index)
-                .failed
-                .fetch_add(1, Relaxed);
-            write_error(node, session.origin.resp, &error, out);
+            write_failure(node, command, session.origin.resp, &error, out);
         }
     }
     debug_assert!(batch.ticks == began || spec.flags.contains(Flags::ADMIN));
@@ -466,6 +462,20 @@ fn reject(
         out.truncate(start);
     }
     Outcome::Replied
+}
+
+/// Appends the error of a command that was executed, and counts the call as failed.
+#[cold]
+pub(super) fn write_failure(
+    node: &Node,
+    command: &Command,
+    resp: RespVersion,
+    error: &CommandError,
+    out: &mut Vec<u8>,
+) {
+    let counters = node.statistics.command(command.index);
+    counters.failed.fetch_add(1, Relaxed);
+    write_error(node, resp, error, out);
 }
 
 /// Appends an error reply, and counts the error.

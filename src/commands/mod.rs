@@ -61,6 +61,7 @@ mod sampling;
 mod scan;
 mod scripts;
 mod sentinel;
+mod series;
 mod server;
 pub mod session;
 mod sets;
@@ -102,6 +103,7 @@ pub use prefetching::{Prepared, prefetch, prepare};
 pub use record::Pending;
 pub use remote::Executors;
 pub use sentinel::announce_masters;
+pub(crate) use series::{execute_series, may_begin_series};
 pub use spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
 };

@@ -19,7 +19,7 @@ use super::spec::{CommandSpec, Flags, Handler, Locks, ScriptHandler};
 use super::unit::{Opening, Reach, Unit};
 use crate::cluster::replication::ReadKey;
 use crate::commands::session::Session;
-use crate::engine::Scope;
+use crate::engine::{Moment, Scope};
 use crate::node::Node;
 use crate::node::blocked::Waiting;
 use crate::node::outstanding::Outstanding;
@@ -183,6 +183,16 @@ pub(super) fn run_data(
     }
 }
 
+/// Returns the batch's moment, as the commands of a session see it.
+#[inline(always)]
+pub(super) fn moment_of(session: &Session, batch: &Batch) -> Moment {
+    let mut moment = batch.moment;
+    moment.touch = !session.origin.no_touch;
+    moment.client = session.origin.client.id;
+    moment.database = session.origin.database;
+    moment
+}
+
 /// State of a data command once its locks are released.
 enum Unlocked {
     Done(Ran),
@@ -223,10 +233,7 @@ fn run_locked(
     };
     let database = session.origin.database;
     let start = out.len();
-    let mut moment = batch.moment;
-    moment.touch = !session.origin.no_touch;
-    moment.client = session.origin.client.id;
-    moment.database = database;
+    let moment = moment_of(session, batch);
     let named = || Named {
         keys: (!spec.locks.covers_everything(request)).then(|| spec.keys.of(request).collect()),
         writes: !spec.flags.contains(Flags::READONLY)

@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker};
 
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, Request};
@@ -13,7 +12,7 @@ use super::beside::{self, Named};
 use super::blocking::Patience;
 use super::call::{Call, Control, Deferred};
 use super::error::CommandError;
-use super::execute::{Batch, write_error};
+use super::execute::{Batch, write_failure};
 use super::once::Once;
 use super::record::{Pending, finish, finish_in_script, show_script};
 use super::routing::{Levels, MOVING, may_execute, not_led};
@@ -341,9 +340,7 @@ impl<'u> Unit<'u> {
             }
             Err(error) => {
                 out.truncate(start);
-                let counters = node.statistics.command(command.index);
-                counters.failed.fetch_add(1, Relaxed);
-                write_error(node, session.origin.resp, &error, out);
+                write_failure(node, command, session.origin.resp, &error, out);
             }
         }
         if command.spec.flags.contains(Flags::ADMIN) {
@@ -373,9 +370,7 @@ impl<'u> Unit<'u> {
             }
             Err(error) => {
                 out.truncate(start);
-                let counters = self.node.statistics.command(command.index);
-                counters.failed.fetch_add(1, Relaxed);
-                write_error(self.node, self.session.origin.resp, &error, out);
+                write_failure(self.node, command, self.session.origin.resp, &error, out);
             }
         }
         let bytes = out.len() - start;

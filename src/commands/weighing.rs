@@ -42,7 +42,7 @@ pub(super) fn is_logged(origin: &Origin, spec: &CommandSpec) -> bool {
 }
 
 /// Logs a command if its request is large, or its reply. The reply's size is `None` if it is still to come.
-#[inline]
+#[inline(always)]
 pub(super) fn note_sizes(
     (node, config): (&Node, &Config),
     origin: &Origin,

@@ -93,10 +93,16 @@ impl WaitedKeys {
         }
     }
 
+    /// Returns whether no client waits for any key.
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Relaxed) == 0
+    }
+
     /// Records the keys that a transaction has changed, if clients wait for them. Their partitions must be locked.
     #[inline]
     pub fn changed(&self, database: DatabaseId, effects: &[u8]) {
-        if self.count.load(Ordering::Relaxed) > 0 {
+        if !self.is_empty() {
             self.note_effects(database, effects);
         }
     }

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod aside;
+mod batch;
 mod input;
 mod replica;
 
@@ -13,29 +14,25 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
-use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Scanner};
+use bytes::BytesMut;
+use coterie_protocol::{ReplyWriter, Scanner};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
-use super::buffers::{self, TURN_BYTES};
+use super::buffers::TURN_BYTES;
 use super::output::Output;
 use super::turns::{Wakeup, after_others};
 use super::window::Window;
-use crate::commands::session::{ReplyMode, Session};
-use crate::commands::{
-    Batch, Delay, Haste, Outcome, Pending, conclude, conclude_commits, execute_prepared,
-};
+use crate::commands::session::Session;
+use crate::commands::{Haste, Outcome, Pending, conclude, conclude_commits};
 use crate::config::OutputBufferLimit;
 use crate::node::Node;
-use crate::node::long_commands::Needs;
 use crate::store::Prefetch;
 use crate::wakeups::without_wakeups;
+use batch::Progress;
 
 /// Replies are flushed when they have grown by this much, in the middle of a pipeline too.
 const FLUSH_BYTES: usize = 256 * 1024;
-/// Highest number of requests executed before other connections of the thread get their turn.
-const BATCH_REQUESTS: usize = 1024;
 
 /// A byte stream to a client: TCP, TLS or a Unix socket.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
@@ -227,121 +224,6 @@ impl<S: Stream> Connection<S> {
             && !self.may_send()
         {
             tokio::task::yield_now().await;
-        }
-    }
-
-    /// Executes requests that see one moment. Their epoch does not last until the client has read its replies: those that
-    /// still need it hold it themselves.
-    fn execute_batch(&mut self) -> Progress {
-        let mut batch = Batch::begin(&self.node);
-        if self.output.bytes.capacity() == 0 {
-            self.output.bytes = buffers::take_output();
-        }
-        // No reply passes a message: to a subscriber, that of `PING` or `UNSUBSCRIBE` says that it has all earlier ones.
-        self.take_messages(usize::MAX);
-        self.flush_at = self.output.unsent() + FLUSH_BYTES;
-        self.show_buffers();
-        let progress = self.execute_windows(&mut batch);
-        batch.tally.flush(&self.node.statistics);
-        self.session.publish(batch.moment.now_ms);
-        if self.input.is_empty() {
-            self.give_back();
-        }
-        self.show_buffers();
-        progress
-    }
-
-    fn execute_windows(&mut self, batch: &mut Batch) -> Progress {
-        let (mut window, mut executed) = (Window::new(), 0);
-        while executed < BATCH_REQUESTS {
-            let limits = self.limits(batch);
-            let data = (self.node.engine.store(), self.session.origin.database);
-            let count = match window.fill(&mut self.scanner, &self.input, &limits, data) {
-                Ok(0) => return Progress::NeedInput,
-                Ok(count) => count,
-                Err(error) => {
-                    self.refuse(&error);
-                    return Progress::Close;
-                }
-            };
-            for index in 0..count {
-                if let Some(progress) = self.execute_one(&window, index, batch) {
-                    return progress;
-                }
-                if self.limits(batch) != limits {
-                    // After a login or a new setting, the rest is scanned again.
-                    break;
-                }
-            }
-            if self.input.is_empty() {
-                return Progress::NeedInput;
-            }
-            executed += count;
-        }
-        Progress::Yield
-    }
-
-    /// Executes the request at the start of the input. Returns why the batch ends, if it does.
-    #[inline]
-    fn execute_one(
-        &mut self,
-        window: &Window,
-        index: usize,
-        batch: &mut Batch,
-    ) -> Option<Progress> {
-        if self.session.origin.client.is_killed() {
-            return Some(Progress::Close);
-        }
-        let (request, prepared, bytes) = window.request(index, &self.scanner, &self.input);
-        if request.is_empty() {
-            // An empty request counts for `CLIENT REPLY SKIP`, too.
-            self.session.end_command();
-        } else {
-            let outcome = execute_prepared(
-                &self.node,
-                &mut self.session,
-                (request, prepared),
-                &mut self.output.bytes,
-                batch,
-            );
-            self.take_messages(usize::MAX);
-            let commands = &self.session.origin.client.traffic.commands;
-            match outcome {
-                Outcome::Replied => commands.add(1),
-                Outcome::Later(Delay::Aside(needs)) => {
-                    commands.add(1);
-                    return Some(Progress::Aside(needs, bytes));
-                }
-                // The request stays in the buffer and is scanned again.
-                Outcome::Later(_) => return Some(Progress::Suspended(outcome)),
-                Outcome::Deferred(_) => {
-                    commands.add(1);
-                    self.input.advance(bytes);
-                    return Some(Progress::Suspended(outcome));
-                }
-            }
-        }
-        self.input.advance(bytes);
-        if self.session.close_after_reply {
-            return Some(Progress::Close);
-        }
-        (self.session.monitor || self.output.unsent() > self.flush_at).then_some(Progress::Flush)
-    }
-
-    fn limits(&self, batch: &Batch) -> Limits {
-        Limits {
-            bulk_bytes: batch.config.proto_max_bulk_len as usize,
-            authenticated: !self.session.needs_password(),
-            ..Limits::default()
-        }
-    }
-
-    fn refuse(&mut self, error: &ProtocolError) {
-        self.node.statistics.protocol_errors.fetch_add(1, Relaxed);
-        tracing::debug!(client = self.session.origin.client.id, %error, "protocol error");
-        if self.session.reply_mode == ReplyMode::On {
-            ReplyWriter::new(&mut self.output.bytes, self.session.origin.resp)
-                .protocol_error(error);
         }
     }
 
@@ -547,15 +429,4 @@ impl<S: Stream> Connection<S> {
         }
         Ok(())
     }
-}
-
-/// Why a batch of requests ended.
-enum Progress {
-    NeedInput,
-    Flush,
-    Yield,
-    Suspended(Outcome),
-    /// The next request, of this many bytes, must move to another thread.
-    Aside(Option<Needs>, usize),
-    Close,
 }

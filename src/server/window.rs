@@ -1,6 +1,7 @@
 //! Scans the next requests of a pipeline before the first is executed, so that their data is prefetched together.
 
 use std::cell::Cell;
+use std::ops::Range;
 
 use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
 
@@ -100,8 +101,36 @@ impl Window {
         true
     }
 
-    /// Returns a request and its size in bytes. `input` begins with it.
     #[inline]
+    pub fn prepared(&self, index: usize) -> Prepared {
+        self.0[index].prepared
+    }
+
+    /// Returns the size of some requests in bytes.
+    pub fn bytes(&self, indices: Range<usize>) -> usize {
+        self.0[indices].iter().map(|scanned| scanned.bytes).sum()
+    }
+
+    /// Returns some requests. `input` begins with the first of them.
+    #[inline]
+    pub fn requests<'a>(
+        &'a self,
+        indices: Range<usize>,
+        first: &'a Scanner,
+        mut input: &'a [u8],
+    ) -> impl Iterator<Item = (Request<'a>, Prepared)> {
+        indices.map(
+            #[inline(always)]
+            move |index| {
+                let (request, prepared, bytes) = self.request(index, first, input);
+                input = &input[bytes..];
+                (request, prepared)
+            },
+        )
+    }
+
+    /// Returns a request and its size in bytes. `input` begins with it.
+    #[inline(always)]
     pub fn request<'a>(
         &'a self,
         index: usize,
@@ -114,7 +143,7 @@ impl Window {
             prepared,
         } = &self.0[index];
         (
-            if index == 0 { first } else { scanner }.request(input),
+            if index == 0 { first } else { scanner }.request(&input[..*bytes]),
             *prepared,
             *bytes,
         )

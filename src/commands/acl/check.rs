@@ -59,20 +59,32 @@ pub fn wrong(session: &Session, request: Request<'_>, error: CommandError) -> Co
 }
 
 /// Admits a client's request, or returns why it is refused.
-#[inline]
+#[inline(always)]
 pub fn admit(
     node: &Node,
     session: &Session,
     command: &Command,
     request: Request<'_>,
 ) -> CommandResult {
-    check_client(session, command, request).map_err(|denied| {
-        if is_withheld(session, command) {
-            return table::unknown(request);
-        }
-        note(node, session, command, request, denied, context(session));
-        no_permission(command, denied)
-    })
+    match check_client(session, command, request) {
+        Ok(()) => Ok(()),
+        Err(denied) => Err(refuse(node, session, command, request, denied)),
+    }
+}
+
+#[cold]
+fn refuse(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    denied: Denied,
+) -> CommandError {
+    if is_withheld(session, command) {
+        return table::unknown(request);
+    }
+    note(node, session, command, request, denied, context(session));
+    no_permission(command, denied)
 }
 
 /// Admits a request that has waited, by the present rules of its user. A deleted user has no permissions.

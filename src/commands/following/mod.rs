@@ -40,7 +40,7 @@ const LOADING: &str = "LOADING The copy from the source is not whole yet: see IN
 const NO_LEASE: &str = "TRYAGAIN This node can't confirm with its cluster that it runs the link";
 
 /// Checks that following lets a request through. One that a node makes for a client was checked before.
-#[inline]
+#[inline(always)]
 pub(super) fn admit(node: &Node, origin: &Origin, flags: Flags) -> CommandResult {
     let refusal = match (origin.is_link, node.following.is_on()) {
         (false, false) => None,

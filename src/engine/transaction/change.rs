@@ -18,7 +18,7 @@ impl Transaction<'_> {
     /// Ensures that the log has room for changes of this many bytes in total. Called before the first change by
     /// commands whose changes are larger than their arguments, such as copying a value.
     pub fn reserve(&mut self, bytes: usize) -> Result<(), NoRoom> {
-        debug_assert!(self.payload.is_empty() || self.undo.is_some());
+        debug_assert!(self.may_change());
         let bytes = self.payload.len() + bytes + self.later_bytes;
         if bytes > self.room {
             self.engine.log.room(bytes)?;
@@ -75,10 +75,7 @@ impl Transaction<'_> {
     /// Like [`Transaction::apply_all`]. Returns how many [`Effect::ElementSet`]s have added an element; 0 where replicas
     /// merge.
     pub(crate) fn apply_counting(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
-        debug_assert!(
-            self.undo.is_some() || self.payload.is_empty(),
-            "one change per single-key transaction"
-        );
+        debug_assert!(self.may_change(), "one change per single-key transaction");
         self.apply_another(database, effects)
     }
 

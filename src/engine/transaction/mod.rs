@@ -46,6 +46,8 @@ pub struct Transaction<'a> {
     /// Version of the next effect. Effects are numbered consecutively.
     next: Version,
     payload: &'a mut Vec<u8>,
+    /// Length of the payload of earlier neighbours: see [`Transaction::begin_neighbour`].
+    settled_bytes: usize,
     /// The value of the last effect, if that is a `Put` which the payload has without it.
     large_value: Option<Box<Bytes>>,
     /// Database of the record, and of the last effect in it.
@@ -136,6 +138,7 @@ impl<'a> Transaction<'a> {
             record_database: DatabaseId(0),
             last_database: DatabaseId(0),
             mixed: false,
+            settled_bytes: 0,
             large_value: None,
             room: 0,
             later_bytes: 0,
@@ -167,6 +170,29 @@ impl<'a> Transaction<'a> {
         self.later_bytes = later_bytes;
         self.lookups = (0, 0);
         self.counts_lookups = false;
+    }
+
+    /// Returns whether nothing has to happen between a command and the next one: no blocked client may be served, and
+    /// nobody is told of changes. For a transaction in one partition, which blocked clients need the lock of.
+    #[inline]
+    pub(crate) fn is_unobserved(&self) -> bool {
+        self.wanted.is_nothing()
+            && self.engine.waited_keys.is_empty()
+            && matches!(&self.guards[..], [only] if !only.is_tapped() && !only.is_ordered())
+    }
+
+    /// Begins another command on a single key. The changes so far are complete, and share their record with its change.
+    #[inline]
+    pub(crate) fn begin_neighbour(&mut self) {
+        debug_assert!(self.undo.is_none() && self.large_value.is_none());
+        self.settled_bytes = self.payload.len();
+        self.lookups = (0, 0);
+        self.counts_lookups = false;
+    }
+
+    /// Returns whether the current command may make a change: its first, or one that can be rolled back with the others.
+    fn may_change(&self) -> bool {
+        self.undo.is_some() || self.payload.len() == self.settled_bytes
     }
 
     /// Returns whether a key is locked.
@@ -226,7 +252,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns whether this node may change the locked partitions. Where their changes have one order, only the leader may;
     /// where replicas merge, nobody while that is about to end.
-    #[inline]
+    #[inline(always)]
     pub fn is_led(&self) -> bool {
         crate::seams::plant!(FollowerWrites, return true);
         self.guards.iter().all(|guard| guard.is_led())

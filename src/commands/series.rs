@@ -1,0 +1,232 @@
+//! Executes a *series*: consecutive requests of a pipeline on a single node, each on one key, that nothing refuses or delays.
+//!
+//! Neighbours in one partition share its lock and one log record, such as many pushes to a queue. A series ends before the
+//! first request that needs anything else, and leaves that one to `execute.rs`.
+
+use std::sync::Arc;
+
+use coterie_protocol::{PartitionId, ReplyWriter, Request};
+
+use super::admission::{admit, surely_fits};
+use super::aside::Haste;
+use super::blocking::{self, Patience};
+use super::call::Call;
+use super::error::{CommandError, CommandResult};
+use super::execute::{Batch, write_failure};
+use super::prefetching::Prepared;
+use super::record::finish;
+use super::routing::may_execute;
+use super::run::{await_record, moment_of};
+use super::session::{ReplyMode, Session};
+use super::spec::{Flags, Handler, Locks};
+use super::table::Command;
+use crate::engine::{Scope, Transaction};
+use crate::node::Node;
+use crate::wal::NoRoom;
+
+/// Size of the longest request in a series. It is far from that of a long command.
+const REQUEST_BYTES_MAX: usize = 16 * 1024;
+/// Size from which a record takes no further request.
+const SHARED_BYTES_MAX: usize = 4096;
+
+/// A data command on one key that never blocks.
+#[derive(Clone, Copy)]
+struct Keyed<'r> {
+    request: Request<'r>,
+    command: &'static Command,
+    handler: fn(&mut Call<'_, '_>) -> CommandResult,
+    partition: PartitionId,
+}
+
+impl<'r> Keyed<'r> {
+    #[inline(always)]
+    fn of((request, prepared): (Request<'r>, Prepared)) -> Option<Self> {
+        let (command, partition) = (prepared.command?, prepared.partition?);
+        let (Handler::Data(handler), Locks::Keys) = (command.spec.handler, command.spec.locks)
+        else {
+            return None;
+        };
+        let is_special = (command.spec.flags).intersects(Flags::BLOCKING | Flags::ADMIN);
+        (!is_special && request.bytes_max() <= REQUEST_BYTES_MAX).then_some(Keyed {
+            request,
+            command,
+            handler,
+            partition,
+        })
+    }
+}
+
+/// Returns whether a series can begin with a request.
+#[inline]
+pub(crate) fn may_begin_series(session: &Session, batch: &Batch, first: Prepared) -> bool {
+    batch.routes.is_none()
+        && (first.command).is_some_and(|it| matches!(it.spec.handler, Handler::Data(_)))
+        && session.queue.is_none()
+        && session.tracking.is_none()
+        && session.reply_mode == ReplyMode::On
+        // A refusal by its rules would be logged twice.
+        && (session.origin.user.as_ref()).is_none_or(|user| user.is_unrestricted())
+}
+
+/// Executes requests after [`may_begin_series`], until `out` is longer than `out_bytes_max` or the client has a message to
+/// take. Returns their number, which may be 0.
+#[inline(never)]
+pub(crate) fn execute_series<'r>(
+    node: &Arc<Node>,
+    session: &mut Session,
+    requests: impl Iterator<Item = (Request<'r>, Prepared)>,
+    (out, out_bytes_max): (&mut Vec<u8>, usize),
+    batch: &mut Batch,
+) -> usize {
+    debug_assert!(matches!(session.haste, Haste::Shared) && !session.origin.forwarded);
+    let mut payload = std::mem::take(&mut session.payload);
+    let mut series = Series {
+        node,
+        session,
+        batch,
+        out,
+        out_bytes_max,
+        executed: 0,
+    };
+    let mut requests = requests.map_while(Keyed::of);
+    let mut next = requests.next();
+    while let Some(first) = next
+        && series.may_lock()
+        && series.admits(&first, 0)
+    {
+        next = series.execute_neighbours(first, &mut requests, &mut payload);
+        if node.engine.waited_keys().has_work() {
+            blocking::serve(node);
+        }
+    }
+    let executed = series.executed;
+    session.payload = payload;
+    if executed > 0 {
+        session.end_command();
+    }
+    executed
+}
+
+struct Series<'s> {
+    node: &'s Node,
+    session: &'s mut Session,
+    batch: &'s mut Batch,
+    out: &'s mut Vec<u8>,
+    out_bytes_max: usize,
+    executed: usize,
+}
+
+impl Series<'_> {
+    /// Returns whether there is nothing to wait for, to evict or to send before the next transaction.
+    #[inline(always)]
+    fn may_lock(&self) -> bool {
+        let (node, batch, client) = (self.node, &self.batch, &self.session.origin.client);
+        !(client.is_killed()
+            || client.outbox.is_busy()
+            || node.long_commands.is_any()
+            || batch.config.maxmemory > 0 && node.is_out_of_memory(&batch.config))
+    }
+
+    /// Returns whether a request may be executed, and may add to a record of `changed_bytes`.
+    #[inline(always)]
+    fn admits(&self, next: &Keyed<'_>, changed_bytes: usize) -> bool {
+        let node = self.node;
+        self.out.len() <= self.out_bytes_max
+            && node.pause.holds(true, self.batch.moment.now_ms).is_none()
+            && surely_fits(node, next.request, changed_bytes)
+            && admit(node, self.session, next.command, next.request).is_ok()
+    }
+
+    /// Executes a request, and those behind it that can share its transaction. Returns the next one, unless the series ends.
+    #[inline(always)]
+    fn execute_neighbours<'r>(
+        &mut self,
+        mut current: Keyed<'r>,
+        rest: &mut impl Iterator<Item = Keyed<'r>>,
+        payload: &mut Vec<u8>,
+    ) -> Option<Keyed<'r>> {
+        let (node, partition) = (self.node, current.partition);
+        let moment = moment_of(self.session, self.batch);
+        let mut transaction =
+            (node.engine).begin_inline(Scope::Partition(partition), moment, payload);
+        // The node may have joined a cluster since the batch began.
+        if !may_execute(&transaction, None, true) {
+            return None;
+        }
+        let next = loop {
+            if !self.execute(&current, &mut transaction) {
+                break None;
+            }
+            match rest.next() {
+                Some(next) if next.partition == partition && self.shares(&next, &transaction) => {
+                    transaction.begin_neighbour();
+                    current = next;
+                }
+                next => break next,
+            }
+        };
+        debug_assert!(transaction.changes_only(moment.database));
+        let record = transaction.commit_in_place();
+        self.session.last_write = record.or(self.session.last_write);
+        let synced = node.is_synced(&self.batch.config, moment.database);
+        let outstanding = &mut self.session.outstanding;
+        await_record(node, outstanding, None, synced, (record, None), self.batch);
+        next
+    }
+
+    /// Returns whether a request can go on in the transaction of those before it.
+    #[inline(always)]
+    fn shares(&self, next: &Keyed<'_>, transaction: &Transaction<'_>) -> bool {
+        let changed_bytes = transaction.changed_bytes();
+        next.command.spec.flags.contains(Flags::FAST)
+            && changed_bytes < SHARED_BYTES_MAX
+            // Memory is counted at the unlock.
+            && self.batch.config.maxmemory == 0
+            && transaction.is_unobserved()
+            && self.admits(next, changed_bytes)
+    }
+
+    /// Executes a request and records it. Returns `false` if it has done nothing, and has to be executed afresh.
+    #[inline(always)]
+    fn execute(&mut self, keyed: &Keyed<'_>, transaction: &mut Transaction<'_>) -> bool {
+        let (node, command, request) = (self.node, keyed.command, keyed.request);
+        let (start, changed_before) = (self.out.len(), transaction.changed_bytes());
+        self.session.last_command = command.spec.name;
+        if command.spec.flags.contains(Flags::READONLY) {
+            transaction.count_lookups();
+        }
+        let origin = &self.session.origin;
+        let handled = Call {
+            request,
+            transaction,
+            reply: &mut ReplyWriter::new(self.out, origin.resp),
+            database: origin.database,
+            patience: Patience::Allowed,
+            haste: &self.session.haste,
+            node,
+        }
+        .handle(command.spec, keyed.handler);
+        if let Err(error) = handled {
+            self.out.truncate(start);
+            if let CommandError::TakesLong | CommandError::NoRoom(NoRoom::Preparing, _) = error {
+                debug_assert_eq!(transaction.changed_bytes(), changed_before);
+                return false;
+            }
+            write_failure(node, command, origin.resp, &error, self.out);
+        } else if transaction.counts_lookups() {
+            self.batch.tally.looked_up(transaction.lookups());
+        }
+        self.batch.tally.changes += u64::from(transaction.changed_bytes() > changed_before);
+        let reply_bytes = self.out.len() - start;
+        finish(
+            node,
+            self.session,
+            command,
+            request,
+            self.batch,
+            reply_bytes,
+        );
+        self.executed += 1;
+        true
+    }
+}

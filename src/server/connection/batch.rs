@@ -1,0 +1,172 @@
+//! Executes the requests in a connection's input, a window at a time.
+
+use std::ops::Range;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Buf;
+use coterie_protocol::{Limits, ProtocolError, ReplyWriter};
+
+use super::{Connection, FLUSH_BYTES, Stream};
+use crate::commands::session::ReplyMode;
+use crate::commands::{Batch, Delay, Outcome, execute_prepared, execute_series, may_begin_series};
+use crate::node::long_commands::Needs;
+use crate::server::buffers;
+use crate::server::window::Window;
+
+/// Highest number of requests executed before other connections of the thread get their turn.
+const BATCH_REQUESTS: usize = 1024;
+
+/// Why a batch of requests ended.
+pub(super) enum Progress {
+    NeedInput,
+    Flush,
+    Yield,
+    Suspended(Outcome),
+    /// The next request, of this many bytes, must move to another thread.
+    Aside(Option<Needs>, usize),
+    Close,
+}
+
+impl<S: Stream> Connection<S> {
+    /// Executes requests that see one moment. Their epoch does not last until the client has read its replies: those that
+    /// still need it hold it themselves.
+    pub(super) fn execute_batch(&mut self) -> Progress {
+        let mut batch = Batch::begin(&self.node);
+        if self.output.bytes.capacity() == 0 {
+            self.output.bytes = buffers::take_output();
+        }
+        // No reply passes a message: to a subscriber, that of `PING` or `UNSUBSCRIBE` says that it has all earlier ones.
+        self.take_messages(usize::MAX);
+        self.flush_at = self.output.unsent() + FLUSH_BYTES;
+        self.show_buffers();
+        let progress = self.execute_windows(&mut batch);
+        batch.tally.flush(&self.node.statistics);
+        self.session.publish(batch.moment.now_ms);
+        if self.input.is_empty() {
+            self.give_back();
+        }
+        self.show_buffers();
+        progress
+    }
+
+    fn execute_windows(&mut self, batch: &mut Batch) -> Progress {
+        let (mut window, mut executed) = (Window::new(), 0);
+        while executed < BATCH_REQUESTS {
+            let limits = self.limits(batch);
+            let data = (self.node.engine.store(), self.session.origin.database);
+            let count = match window.fill(&mut self.scanner, &self.input, &limits, data) {
+                Ok(0) => return Progress::NeedInput,
+                Ok(count) => count,
+                Err(error) => {
+                    self.refuse(&error);
+                    return Progress::Close;
+                }
+            };
+            let mut index = 0;
+            // After a login or a new setting, the rest is scanned again.
+            while index < count && (index == 0 || self.limits(batch) == limits) {
+                let in_series = self.try_series(&window, index..count, batch);
+                let progress = match in_series {
+                    0 => self.execute_one(&window, index, batch),
+                    _ => self.needs_flush().then_some(Progress::Flush),
+                };
+                if let Some(progress) = progress {
+                    return progress;
+                }
+                index += in_series.max(1);
+            }
+            if self.input.is_empty() {
+                return Progress::NeedInput;
+            }
+            executed += count;
+        }
+        Progress::Yield
+    }
+
+    /// Executes the requests at the start of the input as far as they are a series. Returns their number.
+    #[inline]
+    fn try_series(&mut self, window: &Window, indices: Range<usize>, batch: &mut Batch) -> usize {
+        let first = indices.start;
+        if indices.len() < 2 || !may_begin_series(&self.session, batch, window.prepared(first)) {
+            return 0;
+        }
+        let requests = window.requests(indices, &self.scanner, &self.input);
+        let out_bytes_max = self.output.bytes.len() - self.output.unsent() + self.flush_at;
+        let out = (&mut self.output.bytes, out_bytes_max);
+        let count = execute_series(&self.node, &mut self.session, requests, out, batch);
+        if count > 0 {
+            self.input.advance(window.bytes(first..first + count));
+            self.session.origin.client.traffic.commands.add(count);
+            self.take_messages(usize::MAX);
+        }
+        count
+    }
+
+    /// Executes the request at the start of the input. Returns why the batch ends, if it does.
+    #[inline]
+    fn execute_one(
+        &mut self,
+        window: &Window,
+        index: usize,
+        batch: &mut Batch,
+    ) -> Option<Progress> {
+        if self.session.origin.client.is_killed() {
+            return Some(Progress::Close);
+        }
+        let (request, prepared, bytes) = window.request(index, &self.scanner, &self.input);
+        if request.is_empty() {
+            // An empty request counts for `CLIENT REPLY SKIP`, too.
+            self.session.end_command();
+        } else {
+            let outcome = execute_prepared(
+                &self.node,
+                &mut self.session,
+                (request, prepared),
+                &mut self.output.bytes,
+                batch,
+            );
+            self.take_messages(usize::MAX);
+            let commands = &self.session.origin.client.traffic.commands;
+            match outcome {
+                Outcome::Replied => commands.add(1),
+                Outcome::Later(Delay::Aside(needs)) => {
+                    commands.add(1);
+                    return Some(Progress::Aside(needs, bytes));
+                }
+                // The request stays in the buffer and is scanned again.
+                Outcome::Later(_) => return Some(Progress::Suspended(outcome)),
+                Outcome::Deferred(_) => {
+                    commands.add(1);
+                    self.input.advance(bytes);
+                    return Some(Progress::Suspended(outcome));
+                }
+            }
+        }
+        self.input.advance(bytes);
+        if self.session.close_after_reply {
+            return Some(Progress::Close);
+        }
+        self.needs_flush().then_some(Progress::Flush)
+    }
+
+    fn needs_flush(&self) -> bool {
+        self.session.monitor || self.output.unsent() > self.flush_at
+    }
+
+    fn limits(&self, batch: &Batch) -> Limits {
+        Limits {
+            bulk_bytes: batch.config.proto_max_bulk_len as usize,
+            authenticated: !self.session.needs_password(),
+            ..Limits::default()
+        }
+    }
+
+    fn refuse(&mut self, error: &ProtocolError) {
+        self.node.statistics.protocol_errors.fetch_add(1, Relaxed);
+        tracing::debug!(client = self.session.origin.client.id, %error, "protocol error");
+        if self.session.reply_mode == ReplyMode::On {
+            ReplyWriter::new(&mut self.output.bytes, self.session.origin.resp)
+                .protocol_error(error);
+        }
+    }
+}
