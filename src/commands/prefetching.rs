@@ -22,7 +22,7 @@ pub fn prepare<'a>(
     database: DatabaseId,
     request: Request<'a>,
 ) -> Prepared {
-    let Ok(command) = table::find(request) else {
+    let Some(command) = table::find_valid(request) else {
         return Prepared::default();
     };
     let (spec, mut partition) = (command.spec, None);
@@ -30,7 +30,7 @@ pub fn prepare<'a>(
         let element = element_of(spec, request, index);
         partition = request
             .get(index)
-            .map(|key| keys.add(database, key, element));
+            .map(|key| keys.add_kept(database, key, element));
     } else {
         for key in spec.keys.of(request).take(PREFETCH_KEYS) {
             keys.add(database, key, None);

@@ -193,6 +193,14 @@ pub fn find(request: Request<'_>) -> Result<&'static Command, CommandError> {
     }
 }
 
+/// Like [`find`], for a caller that needs no error.
+#[inline(always)]
+pub(super) fn find_valid(request: Request<'_>) -> Option<&'static Command> {
+    let usual = by_short_name(request.name()).filter(|it| it.spec.subcommands.is_empty());
+    let command = usual.or_else(|| lookup_any(request).ok())?;
+    command.spec.accepts(request.len()).then_some(command)
+}
+
 /// Finds the command or subcommand of a request, whatever the number of its arguments.
 #[inline]
 pub fn lookup(request: Request<'_>) -> Result<&'static Command, CommandError> {

@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collection::Collection;
+use super::entry::is_same_key;
 use super::table::Table;
 use super::{Entry, Store};
 
@@ -30,6 +31,8 @@ thread_local!(static POSTPONED: RefCell<Targets> = RefCell::default());
 pub struct Prefetch<'a> {
     store: &'a Store,
     targets: Targets,
+    /// Key of the last target, if that was kept.
+    last_key: Option<&'a [u8]>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -47,6 +50,7 @@ impl<'a> Prefetch<'a> {
         Prefetch {
             store,
             targets: SmallVec::new(),
+            last_key: None,
         }
     }
 
@@ -63,21 +67,53 @@ impl<'a> Prefetch<'a> {
         key: &[u8],
         element: Option<&'a [u8]>,
     ) -> PartitionId {
-        let (partition, seed) = (self.store.partition_of(key), self.store.seed());
-        let target = Target {
+        let partition = self.store.partition_of(key);
+        let state = &self.store.partitions[partition.index()];
+        let start = std::ptr::from_ref(state).cast::<u8>();
+        for line in 0..size_of_val(state) / 64 {
+            prefetch_line(start.wrapping_add(line * 64));
+        }
+        self.last_key = None;
+        self.push(Target {
             place: (partition, database),
-            hash: xxh3_64_with_seed(key, seed),
-            element: element.map(|element| xxh3_64_with_seed(element, seed)),
-        };
-        if self.targets.last() != Some(&target) {
-            let state = &self.store.partitions[partition.index()];
-            let start = std::ptr::from_ref(state).cast::<u8>();
-            for line in 0..size_of_val(state) / 64 {
-                prefetch_line(start.wrapping_add(line * 64));
+            hash: self.hash(key),
+            element: element.map(|element| self.hash(element)),
+        });
+        partition
+    }
+
+    /// Like [`Prefetch::add`]. A key that comes several times in a row is hashed once.
+    #[inline(always)]
+    pub(crate) fn add_kept(
+        &mut self,
+        database: DatabaseId,
+        key: &'a [u8],
+        element: Option<&'a [u8]>,
+    ) -> PartitionId {
+        if self.last_key.is_some_and(|last| is_same_key(last, key))
+            && let Some(&last) = self.targets.last().filter(|last| last.place.1 == database)
+        {
+            if let Some(element) = element {
+                let element = Some(self.hash(element));
+                self.push(Target { element, ..last });
             }
+            return last.place.0;
+        }
+        let partition = self.add(database, key, element);
+        self.last_key = Some(key);
+        partition
+    }
+
+    #[inline(always)]
+    fn hash(&self, name: &[u8]) -> u64 {
+        xxh3_64_with_seed(name, self.store.seed())
+    }
+
+    #[inline(always)]
+    fn push(&mut self, target: Target) {
+        if self.targets.last() != Some(&target) {
             self.targets.push(target);
         }
-        partition
     }
 
     /// Prefetches the buckets and the entries of the keys, then those of their elements. Forgets the keys.
@@ -125,10 +161,17 @@ impl Store {
             if let Some(collection) = collection_of(keys, same) {
                 let buckets = elements(same).filter_map(|hash| collection.bucket_address(hash));
                 buckets.for_each(|address| burst.add(address));
+                if let Some(saved) = collection.saved_elements() {
+                    elements(same).for_each(|hash| burst.add(saved.bucket_address(hash)));
+                }
             }
         });
         self.step(targets, ENTRY_LINES, |keys, same, burst| {
-            if let Some(table) = collection_of(keys, same).and_then(Collection::hash_table) {
+            let Some(collection) = collection_of(keys, same) else {
+                return;
+            };
+            let tables = [collection.hash_table(), collection.saved_elements()];
+            for table in tables.into_iter().flatten() {
                 elements(same).for_each(|hash| burst.add_entry(table, hash));
             }
         });

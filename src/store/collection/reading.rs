@@ -69,7 +69,7 @@ impl Saved {
 
     fn has(&self, element: &[u8]) -> bool {
         let is_it = |entry: &Entry| entry.key() == element;
-        self.0.find(self.hash(element), is_it).is_some()
+        !self.0.is_empty() && self.0.find(self.hash(element), is_it).is_some()
     }
 
     fn add(&mut self, entry: Entry) {
@@ -196,6 +196,12 @@ impl Collection {
         reading.from.is_some()
             || changed.drain(|old| read(old, true))
             || added.drain(|name| read(name, false))
+    }
+
+    /// Returns the old values that are saved for a reader, to prefetch them.
+    #[inline]
+    pub(in crate::store) fn saved_elements(&self) -> Option<&Table<Entry>> {
+        Some(&self.reading.as_ref()?.changed.0)
     }
 
     /// Whether there is a reader, which may have been dropped since.

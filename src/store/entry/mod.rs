@@ -102,6 +102,21 @@ pub struct Parts<'a> {
     pub access: u32,
 }
 
+/// Compares keys. Those of the usual lengths need no call.
+#[inline(always)]
+pub(super) fn is_same_key(one: &[u8], other: &[u8]) -> bool {
+    fn ends_agree<const N: usize>(one: &[u8], other: &[u8]) -> bool {
+        one.first_chunk::<N>() == other.first_chunk() && one.last_chunk::<N>() == other.last_chunk()
+    }
+    one.len() == other.len()
+        && match one.len() {
+            4..8 => ends_agree::<4>(one, other),
+            8..16 => ends_agree::<8>(one, other),
+            16..=32 => ends_agree::<16>(one, other),
+            _ => one == other,
+        }
+}
+
 impl Entry {
     /// Allocates an entry with a string.
     pub fn new(parts: &Parts<'_>) -> Self {
@@ -320,18 +335,7 @@ impl Entry {
     /// Whether it has this key. Short ones are compared without a call.
     #[inline(always)]
     pub(super) fn has_key(&self, key: &[u8]) -> bool {
-        fn ends_agree<const N: usize>(one: &[u8], other: &[u8]) -> bool {
-            one.first_chunk::<N>() == other.first_chunk()
-                && one.last_chunk::<N>() == other.last_chunk()
-        }
-        let own = self.key();
-        own.len() == key.len()
-            && match key.len() {
-                4..8 => ends_agree::<4>(own, key),
-                8..16 => ends_agree::<8>(own, key),
-                16..=32 => ends_agree::<16>(own, key),
-                _ => own == key,
-            }
+        is_same_key(self.key(), key)
     }
 
     /// The value of a string; empty for a collection.
