@@ -138,10 +138,10 @@ impl<'u> Unit<'u> {
         log.room(reach.bytes)
             .map_err(|error| CommandError::NoRoom(error, reach.bytes))?;
         let mut keys = reach.keys.iter().copied();
-        let scope = if reach.everything {
-            Scope::All
-        } else {
-            Scope::Keys(&mut keys)
+        let scope = match reach.keys[..] {
+            _ if reach.everything => Scope::All,
+            [only] => Scope::Key(only),
+            _ => Scope::Keys(&mut keys),
         };
         let mut moment = batch.moment;
         moment.client = session.origin.client.id;

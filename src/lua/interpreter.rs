@@ -1,11 +1,11 @@
 //! Compiles scripts and runs them on behalf of a host.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::fmt::Display;
 use std::hash::{Hash, Hasher};
 
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
+use hashbrown::HashMap;
 use mlua::{Function, IntoLua, Lua, MultiValue, Table, Value};
 use sha1::{Digest as _, Sha1};
 
@@ -114,6 +114,15 @@ pub struct Run<'r> {
     pub may_go_on: MayGoOn,
 }
 
+/// Compiled code with its keys and arguments.
+#[derive(Clone, Copy)]
+pub(super) enum Callee<'c> {
+    Script(&'c Function, &'c [&'c [u8]], &'c [&'c [u8]]),
+    Function(&'c Function, &'c [&'c [u8]], &'c [&'c [u8]]),
+    /// The code that registers the functions of a library.
+    Library(&'c Function),
+}
+
 /// Failure of a script.
 pub struct Ended {
     /// The error reply, without the leading `-`.
@@ -212,11 +221,8 @@ impl Interpreter {
             }
         })?;
         self.watched(run.may_go_on.clone(), reply, |interpreter, reply| {
-            let Sandbox { lua, globals, .. } = &interpreter.sandbox;
-            globals.raw_set("KEYS", list(lua, run.keys)?)?;
-            globals.raw_set("ARGV", list(lua, run.arguments)?)?;
-            let words = MultiValue::from_vec(vec![Value::Function(function)]);
-            interpreter.run_function(words, &run.name, host, reply)
+            let callee = Callee::Script(&function, run.keys, run.arguments);
+            interpreter.run_function(callee, &run.name, host, reply)
         })
     }
 
@@ -252,11 +258,10 @@ impl Interpreter {
         outcome
     }
 
-    /// Calls a function, which is the first of `words` and followed by its arguments. Error messages contain
-    /// `name`.
+    /// Calls Lua code and writes its result. Error messages contain `name`.
     pub(super) fn run_function(
         &self,
-        words: MultiValue,
+        callee: Callee<'_>,
         name: &dyn Display,
         host: &mut dyn Host,
         reply: &mut ReplyWriter<'_>,
@@ -265,7 +270,7 @@ impl Interpreter {
             host: RefCell::new(host),
             resp: Cell::new(RespVersion::Resp2),
         };
-        let (ok, result) = self.answering(words, &session)?;
+        let (ok, result) = self.answering(callee, &session)?;
         let mut host = session.host.borrow_mut();
         if ok {
             let resp = session.resp.get();
@@ -285,10 +290,18 @@ impl Interpreter {
     /// error.
     pub(super) fn answering(
         &self,
-        words: MultiValue,
+        callee: Callee<'_>,
         server: &dyn Server,
     ) -> mlua::Result<(bool, Value)> {
-        let Sandbox { door, run, .. } = &self.sandbox;
+        let Sandbox { lua, door, run, .. } = &self.sandbox;
+        let table = |items| list(lua, items).map(Some);
+        let words = match callee {
+            Callee::Script(code, keys, arguments) => (code, false, table(keys)?, table(arguments)?),
+            Callee::Function(code, keys, arguments) => {
+                (code, true, table(keys)?, table(arguments)?)
+            }
+            Callee::Library(code) => (code, false, None, None),
+        };
         let outcome = door.open(server, || self.sandbox.limited(|| run.call(words)))?;
         match outcome {
             (false, Value::Error(_)) => Err(no_memory()),
@@ -332,7 +345,7 @@ pub(super) fn on_one_line(mut text: Vec<u8>) -> Vec<u8> {
     text
 }
 
-pub(super) fn list(lua: &Lua, items: &[&[u8]]) -> mlua::Result<Table> {
+fn list(lua: &Lua, items: &[&[u8]]) -> mlua::Result<Table> {
     lua.create_sequence_from(items.iter().map(|item| Text(item)))
 }
 

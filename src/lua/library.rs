@@ -10,9 +10,8 @@ use mlua::{Function, Lua, MultiValue, Table, Value};
 
 use super::door::{Answer, Server};
 use super::interpreter::{
-    Ended, Host, Interpreter, body_of, compile_error, list, log, on_one_line,
+    Callee, Ended, Host, Interpreter, body_of, compile_error, log, on_one_line,
 };
-use super::sandbox::Sandbox;
 use super::watch::MayGoOn;
 
 /// Name of the chunks of libraries.
@@ -113,8 +112,7 @@ impl Interpreter {
         let mut reply = ReplyWriter::new(&mut unused, RespVersion::Resp2);
         let loaded = self.watched(may_go_on, &mut reply, |interpreter, _| {
             interpreter.sandbox.set_loading.call::<()>(true)?;
-            let words = MultiValue::from_vec(vec![Value::Function(function)]);
-            let outcome = interpreter.answering(words, &loading);
+            let outcome = interpreter.answering(Callee::Library(&function), &loading);
             interpreter.sandbox.set_loading.call::<()>(false)?;
             let (is_loaded, error) = outcome?;
             Ok(if is_loaded {
@@ -160,18 +158,9 @@ impl Interpreter {
             });
         };
         self.watched(may_go_on, reply, |interpreter, reply| {
-            let Sandbox { lua, globals, .. } = &interpreter.sandbox;
-            // Removes the input of the last script.
-            globals.raw_set("KEYS", Value::Nil)?;
-            globals.raw_set("ARGV", Value::Nil)?;
-            let (keys, arguments) = (list(lua, keys)?, list(lua, arguments)?);
-            let words = MultiValue::from_vec(vec![
-                Value::Function(function),
-                Value::Table(keys),
-                Value::Table(arguments),
-            ]);
+            let callee = Callee::Function(&function, keys, arguments);
             let name = String::from_utf8_lossy(name);
-            interpreter.run_function(words, &name, host, reply)
+            interpreter.run_function(callee, &name, host, reply)
         })
     }
 }

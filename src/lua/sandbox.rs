@@ -22,8 +22,6 @@ type Prelude = (Table, Function, Table, Function, Function);
 /// A Lua interpreter that is prepared for scripts.
 pub(super) struct Sandbox {
     pub lua: Lua,
-    /// The real globals; scripts see a read-only proxy.
-    pub globals: Table,
     /// Runs a script in protected mode.
     pub run: Function,
     /// Globals of function libraries…
@@ -64,7 +62,7 @@ impl Sandbox {
         let (sandbox, run, library_globals, set_loading, set_version): Prelude = lua
             .load(include_str!("prelude.lua"))
             .set_name("=redis")
-            .call((globals.clone(), host))?;
+            .call((globals, host))?;
         lua.set_globals(sandbox)?;
         let watched = watch.clone();
         lua.set_global_hook(
@@ -73,7 +71,6 @@ impl Sandbox {
         )?;
         let sandbox = Sandbox {
             lua,
-            globals,
             run,
             library_globals,
             set_loading,

@@ -1,12 +1,13 @@
 //! Cache of scripts by their digests (`SCRIPT LOAD`, `EVALSHA`), and time limits for running scripts.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
+use hashbrown::HashMap;
 
+use crate::lock::Mutex;
 use crate::lua::Digest;
 
 /// Maximum number of scripts cached by `EVAL`, of which the oldest are evicted. Scripts that were loaded

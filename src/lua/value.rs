@@ -3,6 +3,7 @@
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 use mlua::{LuaString, Table, Value};
+use smallvec::SmallVec;
 
 use super::error::is_marked;
 use super::watch::Budget;
@@ -72,7 +73,10 @@ impl Results<'_, '_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        self.budget.long_step(self.reply.len())?;
+        // Only nested tables can make the work grow beyond the size of the data.
+        if depth > 0 {
+            self.budget.long_step(self.reply.len())?;
+        }
         // Fields are read without metamethods, which scripts could have defined.
         if let Some(text) = string_field(table, "err")? {
             let line = single_line(&text);
@@ -143,7 +147,7 @@ fn string_field(table: &Table, name: &str) -> mlua::Result<Option<LuaString>> {
 }
 
 /// Formats text for a single line of a reply.
-fn single_line(text: &LuaString) -> Vec<u8> {
+fn single_line(text: &LuaString) -> SmallVec<[u8; 32]> {
     let bytes = text.as_bytes();
     let trimmed = bytes
         .iter()

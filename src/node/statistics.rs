@@ -1,5 +1,6 @@
 //! Counters of the server's activity, for `INFO` and `LATENCY`.
 
+use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::lock::Mutex;
@@ -380,12 +381,11 @@ impl Statistics {
 /// Counters of one connection in one batch.
 #[derive(Default)]
 pub struct Tally {
-    command: usize,
-    calls: u64,
-    nanoseconds: u64,
+    /// The last two commands. Pipelines often alternate between two, as a script does with the command that it calls.
+    commands: [Calls; 2],
+    /// Whether the second of them was counted last.
+    is_second: bool,
     total: u64,
-    /// Buckets of the command's histogram, and their counts. All cores would contend for the shared ones.
-    durations: [(u16, u16); 8],
     /// Number of lookups that found a key.
     pub hits: u64,
     /// Number of lookups that did not find a key.
@@ -394,28 +394,68 @@ pub struct Tally {
     pub changes: u64,
 }
 
-impl Tally {
-    /// Counts an execution. Repeated executions of the same command, the usual pipeline, cost only plain additions.
-    #[inline]
-    pub fn call(&mut self, statistics: &Statistics, command: usize, nanoseconds: u64) {
-        if self.command != command {
-            self.add_command(statistics);
-            self.command = command;
+/// Executions of one command.
+#[derive(Default)]
+struct Calls {
+    command: usize,
+    count: u64,
+    nanoseconds: u64,
+    /// Buckets of the command's histogram, and their counts. All cores would contend for the shared ones.
+    durations: [(u16, u16); 8],
+}
+
+impl Calls {
+    /// Moves the counts to the server's counters. Returns the number of calls.
+    fn flush(&mut self, statistics: &Statistics) -> u64 {
+        if self.count == 0 {
+            return 0;
         }
-        self.calls += 1;
-        self.nanoseconds += nanoseconds;
+        let (counters, nanoseconds) = (
+            statistics.command(self.command),
+            take(&mut self.nanoseconds),
+        );
+        counters.calls.fetch_add(self.count, Relaxed);
+        counters.nanoseconds.fetch_add(nanoseconds, Relaxed);
+        for counted in take(&mut self.durations) {
+            counters.durations.add(counted);
+        }
+        take(&mut self.count)
+    }
+}
+
+impl Tally {
+    #[inline(always)]
+    fn last(&mut self) -> &mut Calls {
+        &mut self.commands[usize::from(self.is_second)]
+    }
+
+    /// Counts an execution. That of one of the last two commands costs only plain additions.
+    #[inline(always)]
+    pub fn call(&mut self, statistics: &Statistics, command: usize, nanoseconds: u64) {
+        if self.last().command != command {
+            self.turn_to(statistics, command);
+        }
+        let calls = self.last();
+        calls.count += 1;
+        calls.nanoseconds += nanoseconds;
+    }
+
+    fn turn_to(&mut self, statistics: &Statistics, command: usize) {
+        self.is_second = !self.is_second;
+        if self.last().command != command {
+            self.total += self.last().flush(statistics);
+            self.last().command = command;
+        }
     }
 
     /// Adds the duration of the execution that was counted last to its histogram.
     #[inline(always)]
     pub fn took(&mut self, statistics: &Statistics, nanoseconds: u64) {
-        let bucket = Histogram::bucket(nanoseconds);
-        let place = &mut self.durations[bucket % 8];
+        let (bucket, calls) = (Histogram::bucket(nanoseconds), self.last());
+        let place = &mut calls.durations[bucket % 8];
         if usize::from(place.0) != bucket || place.1 == u16::MAX {
-            statistics
-                .command(self.command)
-                .durations
-                .add(std::mem::replace(place, (bucket as u16, 0)));
+            let counted = std::mem::replace(place, (bucket as u16, 0));
+            statistics.command(calls.command).durations.add(counted);
         }
         place.1 += 1;
     }
@@ -426,22 +466,11 @@ impl Tally {
         self.misses += misses;
     }
 
-    fn add_command(&mut self, statistics: &Statistics) {
-        if self.calls > 0 {
-            let counters = statistics.command(self.command);
-            counters.calls.fetch_add(self.calls, Relaxed);
-            counters.nanoseconds.fetch_add(self.nanoseconds, Relaxed);
-            std::mem::take(&mut self.durations)
-                .into_iter()
-                .for_each(|counted| counters.durations.add(counted));
-            self.total += self.calls;
-            (self.calls, self.nanoseconds) = (0, 0);
-        }
-    }
-
     /// Adds all counts to the server's counters.
     pub fn flush(&mut self, statistics: &Statistics) {
-        self.add_command(statistics);
+        for calls in &mut self.commands {
+            self.total += calls.flush(statistics);
+        }
         let pairs = [
             (&mut self.total, &statistics.commands_processed),
             (&mut self.hits, &statistics.keyspace_hits),
@@ -450,7 +479,7 @@ impl Tally {
         ];
         for (count, counter) in pairs {
             if *count > 0 {
-                counter.fetch_add(std::mem::take(count), Relaxed);
+                counter.fetch_add(take(count), Relaxed);
             }
         }
     }

@@ -332,7 +332,7 @@ impl Entry {
         self.slice(fields.key_at, fields.key_length)
     }
 
-    /// Whether it has this key. Short ones are compared without a call.
+    /// Whether it has this key.
     #[inline(always)]
     pub(super) fn has_key(&self, key: &[u8]) -> bool {
         is_same_key(self.key(), key)
