@@ -40,6 +40,8 @@ struct Warm {
     /// Appending up to this position requests the next stretch; `u32::MAX` while that request is open.
     trigger: u32,
     step: u32,
+    /// End of the part that was unmapped.
+    released: u32,
 }
 
 /// Parts of a segment's map around the tail that need work.
@@ -57,6 +59,7 @@ impl Default for Warm {
             end: 0,
             trigger: 0,
             step: WARM_LEAST,
+            released: 0,
         }
     }
 }
@@ -340,13 +343,14 @@ impl Tail {
             return None;
         }
         let file = file.clone();
+        // A fault may have mapped pages before its own again.
+        let behind = self.warm.released.saturating_sub(2 * WARM_MOST)..self.position;
         self.warm = Warm {
             end,
             trigger: end - self.warm.step.min(end) / 2,
             step: (self.warm.step * 2).min(WARM_MOST),
+            released: self.position,
         };
-        // Whatever is before the last trigger has been appended; a sync in between leaves a little mapped.
-        let behind = self.position.saturating_sub(2 * WARM_MOST)..self.position;
         Some(Stretch {
             segment: file,
             ahead: from..end,
@@ -356,7 +360,10 @@ impl Tail {
 
     /// Starts prefaulting anew after a sync, since the next store to any page faults again.
     pub(crate) fn cool(&mut self) {
-        self.warm = Warm::default();
+        self.warm = Warm {
+            released: self.warm.released,
+            ..Warm::default()
+        };
     }
 
     /// Returns the chunk at the end of the log, for appending to it.
