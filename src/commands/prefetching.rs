@@ -28,6 +28,9 @@ pub fn prepare<'a>(
     let (spec, mut partition) = (command.spec, None);
     if let Some(index) = spec.keys.single() {
         let element = element_of(spec, request, index);
+        if spec.categories.contains(Categories::STRING) {
+            keys.expect_string(request.get(index + 1).map_or(0, <[u8]>::len));
+        }
         partition = request
             .get(index)
             .map(|key| keys.add_kept(database, key, element));

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collection::Collection;
-use super::entry::is_same_key;
+use super::entry::{INLINE_VALUE_BYTES_MAX, is_same_key};
 use super::table::Table;
 use super::{Entry, Store};
 
@@ -33,6 +33,8 @@ pub struct Prefetch<'a> {
     targets: Targets,
     /// Key of the last target, if that was kept.
     last_key: Option<&'a [u8]>,
+    /// Whether the keys probably have strings outside their entries.
+    has_buffers: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -51,6 +53,7 @@ impl<'a> Prefetch<'a> {
             store,
             targets: SmallVec::new(),
             last_key: None,
+            has_buffers: false,
         }
     }
 
@@ -116,8 +119,19 @@ impl<'a> Prefetch<'a> {
         }
     }
 
+    /// Notes the length of a string that is about to be set. The one that it replaces is probably as long.
+    #[inline]
+    pub(crate) fn expect_string(&mut self, bytes: usize) {
+        self.has_buffers |= bytes > INLINE_VALUE_BYTES_MAX;
+    }
+
     /// Prefetches the buckets and the entries of the keys, then those of their elements. Forgets the keys.
     pub fn finish(&mut self) {
+        if std::mem::take(&mut self.has_buffers) {
+            self.store.prefetch_all(&mut self.targets.clone());
+            self.store.prefetch_buffers(&self.targets);
+            return self.targets.clear();
+        }
         self.store.prefetch_all(&mut self.targets);
     }
 
@@ -154,6 +168,19 @@ impl Store {
             self.prefetch_elements(targets);
         }
         targets.clear();
+    }
+
+    /// A long string is two more waits away from its entry. The processor follows its first lines by itself.
+    #[inline(never)]
+    fn prefetch_buffers(&self, targets: &[Target]) {
+        self.step(targets, [0], |keys, same, burst| {
+            let entry = keys.find(same[0].hash, |_| true);
+            burst.0.extend(entry.and_then(Entry::buffer_address));
+        });
+        self.step(targets, [0, 64, 128, 192], |keys, same, burst| {
+            let entry = keys.find(same[0].hash, |_| true);
+            burst.0.extend(entry.map(|entry| entry.value().as_ptr()));
+        });
     }
 
     fn prefetch_elements(&self, targets: &[Target]) {

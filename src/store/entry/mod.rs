@@ -50,7 +50,7 @@ use super::size_class::size_class;
 use crate::store::effect::StringEncoding;
 
 /// Maximum length of an inline value in bytes; longer ones are in a buffer that can grow in place.
-const INLINE_VALUE_BYTES_MAX: usize = 1024;
+pub(super) const INLINE_VALUE_BYTES_MAX: usize = 1024;
 
 /// Larger values are freed by the reclaimer instead of under the partition's lock. The limits are the length of
 /// a string in bytes and the number of elements of a collection.
@@ -259,6 +259,12 @@ impl Entry {
     #[inline]
     pub(super) fn start(&self) -> *const u8 {
         self.0.as_ptr()
+    }
+
+    /// Returns the address of a long string's buffer, without reading it.
+    pub(super) fn buffer_address(&self) -> Option<*const u8> {
+        let is_boxed = !self.is_object() && self.flags() & BOXED != 0;
+        is_boxed.then(|| self.buffer().cast_const().cast())
     }
 
     /// Returns a deep copy.
