@@ -198,6 +198,10 @@ fn elements_take_no_more_memory_than_in_redis() {
         (Kind::SortedSet, 128, "item:", None, 20.6),
         (Kind::SortedSet, 128, "", None, 12.8),
         (Kind::SortedSet, 1000, "item:", None, 95.0),
+        (Kind::List, 5, "", None, 17.3),
+        (Kind::List, 200, "item:", None, 15.8),
+        (Kind::List, 200, "", None, 5.5),
+        (Kind::List, 1000, "", None, 5.3),
         (Kind::List, 100_000, "", None, 5.0),
     ] {
         let bytes = filled(kind, count, prefix, at)
@@ -209,6 +213,42 @@ fn elements_take_no_more_memory_than_in_redis() {
             "{kind:?} of {count} {prefix:?}: {bytes}"
         );
     }
+}
+
+fn values(key: &Key) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut all = Vec::new();
+    let entry = key.entry().unwrap();
+    entry.for_each_element(|position, value, _| all.push((position.to_vec(), value.to_vec())));
+    all
+}
+
+#[test]
+fn a_list_keeps_its_elements_when_it_outgrows_its_entry() {
+    let longest = values(&filled(Kind::List, 1100, "", None));
+    assert_eq!(longest.len(), 1100);
+    for count in [128, 129, 513, 1024, 1025] {
+        assert_eq!(
+            values(&filled(Kind::List, count, "", None)),
+            longest[..count]
+        );
+    }
+}
+
+/// A script would otherwise keep a copy of the list for each of its pushes and pops.
+#[test]
+fn a_rollback_saves_only_one_element_of_a_longer_list() {
+    let mut key = filled(Kind::List, 1000, "", None);
+    let all = values(&key);
+    let pop = Effect::ElementDelete {
+        kind: Kind::List,
+        key: KEY,
+        element: &all[0].0,
+    };
+    let before = (key.0).set_aside(DATABASE, &pop, key.0.version().successor());
+    assert!(!before.is_whole());
+    key.apply(&pop);
+    key.0.undo(DATABASE, KEY, before);
+    assert_eq!(values(&key), all);
 }
 
 #[test]

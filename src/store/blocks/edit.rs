@@ -4,17 +4,15 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::view::{BlockView, Cursor, put_gap, put_header};
+use super::view::{BlockView, Cursor, put_gap};
 use super::{step, varint};
 use crate::store::effect::Kind;
 
 /// A few varints.
-type Bytes = SmallVec<[u8; 64]>;
+pub(super) type Bytes = SmallVec<[u8; 64]>;
 
 /// A change of a block. Its ranges count from the start of the shared names.
 pub struct Edit {
-    kind: Kind,
-    shared_bytes: usize,
     /// Number of elements afterwards.
     pub len: usize,
     pub(super) first: u128,
@@ -26,22 +24,6 @@ pub struct Edit {
     pub old_heads: Range<usize>,
     /// The new heads and gaps.
     pub heads: Bytes,
-}
-
-impl Edit {
-    /// Returns the encoded fields before the shared names, as they are afterwards.
-    #[inline]
-    pub fn header(&self) -> Bytes {
-        let (mut header, parts) = (Bytes::new(), [self.shared_bytes, self.head_bytes]);
-        put_header(
-            &mut header,
-            self.kind,
-            self.len,
-            [self.first, self.last],
-            parts,
-        );
-        header
-    }
 }
 
 impl BlockView<'_> {
@@ -79,8 +61,6 @@ impl BlockView<'_> {
         }
         self.link(new.or(before), after, &mut heads);
         Edit {
-            kind: self.kind,
-            shared_bytes: self.shared.len(),
             len: self.len + usize::from(new.is_some()) - (to.0 - from.0),
             first: before.map_or(new.or(after).unwrap_or(0), |_| self.first),
             last: after.map_or(new.or(before).unwrap_or(0), |_| self.last),

@@ -11,6 +11,7 @@
 mod block;
 mod edit;
 mod fields;
+mod inline;
 mod integers;
 mod items;
 mod shelves;
@@ -24,7 +25,7 @@ pub use fields::Fields;
 pub use integers::{coded, decoded};
 pub use items::{Item, Items};
 pub use shelves::Blocks;
-pub use view::BlockView;
+pub use view::{BlockView, LEN_MAX};
 
 use super::effect::Kind;
 

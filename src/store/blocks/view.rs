@@ -22,7 +22,7 @@ use super::{Item, Items, name_bytes, name_of, step, varint};
 use crate::store::effect::{Effect, Kind};
 
 /// Limits of the format: the number of elements, and the bytes of heads and of shared names.
-const LEN_MAX: usize = 1024;
+pub const LEN_MAX: usize = 1024;
 const PART_BYTES_MAX: usize = 32 << 10;
 
 /// Length of the fields before the shared names, in bytes.
@@ -60,7 +60,7 @@ pub fn put_gap(out: &mut impl Extend<u8>, from: u128, to: u128) {
 
 /// Appends the fields before the shared names. `parts` has the lengths of those and of the heads.
 #[inline]
-pub fn put_header(
+fn put_header(
     out: &mut impl Extend<u8>,
     kind: Kind,
     len: usize,

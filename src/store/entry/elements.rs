@@ -165,6 +165,10 @@ impl Entry {
     pub(in crate::store) fn set_block(&mut self, block: BlockView<'_>, seed: u64) {
         let converted = block.for_memory();
         let block = converted.as_ref().map_or(block, |block| block.view());
+        let is_new_list = (self.small()).is_some_and(|it| it.kind() == Kind::List && it.len() == 0);
+        if is_new_list && SmallMut(self).set_list(block) {
+            return;
+        }
         if let Some(small) = self.small() {
             let mut collection = Box::new(small.unpack(seed));
             collection.set_block(block);

@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, Stamp, Version};
 
 use super::{Partition, discard};
-use crate::store::collection::{Bounds, Collection, Extent, SavedField, Trims};
+use crate::store::collection::{Bounds, Collection, Extent, SavedField, Small, Trims};
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::{Entry, SavedText};
 use crate::store::metadata::Expiry;
@@ -164,6 +164,16 @@ impl Partition {
             return whole(KeyBefore::default());
         };
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
+        let is_long_list = found
+            .and_then(Entry::small)
+            .is_some_and(Small::is_long_list);
+        if is_long_list && !matches!(effect, Effect::Delete { .. } | Effect::Put { .. }) {
+            let seed = self.seed;
+            self.change(database, |keys, _| {
+                keys.update(key, hash, |entry| entry.unpack(seed))
+            });
+            return self.set_aside(database, effect, version);
+        }
         // The change will also remove expired fields, and possibly the key with them.
         let now_ms = self.time_of(version);
         // After an expiry in the past, the next lookup removes the key.

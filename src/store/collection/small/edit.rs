@@ -7,7 +7,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::record::{self, Buffer, RECORD_BYTES_MAX, Record, Shape, integer_of, width_of};
 use super::records::tag_of;
-use super::{COPIED_BYTES_MAX, EXPIRES, HAS_TEXT, HEADER_BYTES, LEN_AT, LEN_MAX, Small, fits};
+use super::{COPIED_BYTES_MAX, EXPIRES, HAS_TEXT, HEADER_BYTES, LEN_AT, LIST_LEN_MAX, Small, fits};
 use crate::store::blocks::{BlockView, coded, name_of};
 use crate::store::collection::{Bounds, Collection, Extent, Score};
 use crate::store::effect::Kind;
@@ -255,7 +255,7 @@ impl SmallMut<'_> {
         if value.is_some() && !is_short_list(edit.len, bytes) {
             return false;
         }
-        let (body_at, header) = (small.0.len() - block.bytes(), edit.header());
+        let (body_at, header) = (small.0.len() - block.bytes(), edit.inline_header());
         let placed = |range: Range<usize>| body_at + range.start..body_at + range.end;
         self.0.splice_packed(placed(edit.old_heads), &edit.heads);
         self.0.splice_packed(placed(edit.old_values), new);
@@ -263,11 +263,12 @@ impl SmallMut<'_> {
         true
     }
 
-    fn set_list(&mut self, block: BlockView<'_>) -> bool {
+    /// Replaces the elements of a list. Returns `false`, and changes nothing, if they exceed the limits.
+    pub fn set_list(&mut self, block: BlockView<'_>) -> bool {
         let fits = is_short_list(block.len(), block.bytes());
         if fits {
             let end = self.view().end();
-            self.0.splice_packed(1..end, &block.encoded(&[]));
+            self.0.splice_packed(1..end, &block.inline(&[]));
         }
         fits
     }
@@ -275,5 +276,5 @@ impl SmallMut<'_> {
 
 /// Whether a list of this many elements and bytes is within the limits.
 fn is_short_list(len: usize, bytes: usize) -> bool {
-    len <= LEN_MAX && bytes <= COPIED_BYTES_MAX
+    len <= LIST_LEN_MAX && bytes <= COPIED_BYTES_MAX
 }

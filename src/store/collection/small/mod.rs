@@ -1,11 +1,11 @@
 //! A small collection, packed into bytes that are stored inline in the entry of its key.
 //!
-//! The limits are those of Redis' listpacks and intsets. A collection that exceeds them is unpacked, and stays unpacked
+//! The limits are about those of Redis' listpacks and intsets. A collection that exceeds them is unpacked, and stays unpacked
 //! until it is loaded again.
 //!
 //! | bytes | field |
 //! | --- | --- |
-//! | 1 | kind, with the flags [`HAS_TEXT`] and [`EXPIRES`]. The rest of a list is one block: [`BlockView`] |
+//! | 1 | kind, with the flags [`HAS_TEXT`] and [`EXPIRES`]. The rest of a list is one block: see `blocks/inline.rs` |
 //! | 1 | length of the longest element or value so far, as in [`Extent`] |
 //! | 2 | highest number of elements so far |
 //! | 2 | number of elements |
@@ -27,13 +27,15 @@ use self::records::Records;
 pub use self::saved::SavedField;
 pub use self::whole::packed;
 use super::{Collection, Extent};
-use crate::store::blocks::BlockView;
+use crate::store::blocks::{self, BlockView};
 use crate::store::effect::Kind;
 
 /// Maximum number of elements.
 const LEN_MAX: usize = if cfg!(test) { 2 } else { 128 };
 /// The same for hashes, and for sets of integers.
 const LONG_LEN_MAX: usize = if cfg!(test) { 2 } else { 512 };
+/// The same for lists: as many as a block may have in the log.
+const LIST_LEN_MAX: usize = if cfg!(test) { 2 } else { blocks::LEN_MAX };
 /// Maximum length of an element or value, in bytes. Not for lists, which are not searched.
 const ELEMENT_BYTES_MAX: usize = 64;
 /// Most bytes that a change moves in a list, or that are copied to undo the change of a hash.
@@ -89,7 +91,10 @@ impl<'a> Small<'a> {
     /// The elements of a list, unless there are none.
     #[inline]
     pub fn block(self) -> Option<BlockView<'a>> {
-        BlockView::of(self.kind(), &self.0[1..])
+        match self.kind() {
+            Kind::List => BlockView::of_inline(&self.0[1..]),
+            _ => None,
+        }
     }
 
     /// The elements of other kinds than lists.
@@ -130,6 +135,11 @@ impl<'a> Small<'a> {
             Kind::List => BlockView::len_of(&self.0[1..]),
             _ => u16::from_le_bytes([self.0[LEN_AT], self.0[LEN_AT + 1]]).into(),
         }
+    }
+
+    /// Whether it is a list that is too long to be copied for each change that may be rolled back.
+    pub fn is_long_list(self) -> bool {
+        self.kind() == Kind::List && self.len() > LEN_MAX
     }
 
     /// Largest size of the collection so far. Lists have one encoding for clients, and need none.

@@ -91,7 +91,7 @@ fn list(pairs: &[Pair<'_>]) -> Option<Buffer> {
     for (position, value) in pairs {
         block.set(name_of(Kind::List, position)?, value);
     }
-    Some(block.view().encoded(&[Kind::List as u8]).into())
+    Some(block.view().inline(&[Kind::List as u8]).into())
 }
 
 #[cfg(test)]

@@ -1,0 +1,113 @@
+//! The header of a list's block that lies in the entry of its key. Only in memory: it usually takes 4 bytes, where that of
+//! the log takes 18.
+//!
+//! | varint | |
+//! | --- | --- |
+//! | number of elements | nothing follows if it is 0 |
+//! | bytes of the heads, beyond one for each element | |
+//! | first name | two: its steps from position 0 in zigzag coding, then the rest with the actor |
+//! | last name | the same. Left out if each head has one byte, since there are no gaps then |
+
+use super::edit::{Bytes, Edit};
+use super::{BlockView, LIST_STEP, step, varint};
+use crate::store::effect::Kind;
+
+/// Low bits of a name that lists don't use, and the bits below a step.
+const UNUSED_BITS: u32 = 48;
+const STEP_BITS: u32 = 64 + LIST_STEP.ilog2();
+/// Name of position 0.
+const MIDDLE: u128 = 1 << 127;
+
+#[inline]
+fn put_name(out: &mut Bytes, name: u128) {
+    let steps = ((name ^ MIDDLE) as i128 >> STEP_BITS) as i64;
+    varint::put(out, ((steps << 1) ^ (steps >> 63)) as u128);
+    varint::put(out, (name % (1 << STEP_BITS)) >> UNUSED_BITS);
+}
+
+#[inline]
+fn name_after(bytes: &[u8], at: &mut usize) -> u128 {
+    let zigzag = varint::after(bytes, at) as i64;
+    let steps = i128::from((zigzag >> 1) ^ -(zigzag & 1));
+    ((steps << STEP_BITS) as u128 ^ MIDDLE) | varint::after(bytes, at) << UNUSED_BITS
+}
+
+#[inline]
+fn header(len: usize, head_bytes: usize, [first, last]: [u128; 2]) -> Bytes {
+    let mut out = Bytes::new();
+    varint::put(&mut out, len as u128);
+    if len > 0 {
+        varint::put(&mut out, (head_bytes - len) as u128);
+        put_name(&mut out, first);
+        if head_bytes > len {
+            put_name(&mut out, last);
+        }
+    }
+    out
+}
+
+impl Edit {
+    /// Returns the header as it is afterwards.
+    #[inline]
+    pub fn inline_header(&self) -> Bytes {
+        header(self.len, self.head_bytes, [self.first, self.last])
+    }
+}
+
+impl<'a> BlockView<'a> {
+    /// Reads a block with this header; `None` if it is empty.
+    #[inline]
+    pub(in crate::store) fn of_inline(bytes: &'a [u8]) -> Option<Self> {
+        let mut at = 0;
+        let len = varint::after(bytes, &mut at) as usize;
+        let steps = len.checked_sub(1)? as u128;
+        let head_bytes = len + varint::after(bytes, &mut at) as usize;
+        let first = name_after(bytes, &mut at);
+        let last = match head_bytes > len {
+            true => name_after(bytes, &mut at),
+            false => first + steps * step(Kind::List),
+        };
+        let (values, heads) = bytes[at..].split_at(bytes.len() - at - head_bytes);
+        Some(BlockView {
+            len,
+            first,
+            last,
+            values,
+            heads,
+            ..BlockView::empty(Kind::List)
+        })
+    }
+
+    /// Returns a list's block with this header, behind some other bytes.
+    pub(in crate::store) fn inline(&self, prefix: &[u8]) -> Vec<u8> {
+        let header = header(self.len, self.heads.len(), [self.first, self.last]);
+        [prefix, &header, self.values, self.heads].concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::store::blocks::Block;
+
+    fn name() -> impl Strategy<Value = u128> {
+        prop_oneof![
+            8 => (0..5u128).prop_map(|steps| MIDDLE + steps * step(Kind::List) - 2 * step(Kind::List)),
+            1 => any::<u128>(),
+            1 => prop::sample::select(&[0, MIDDLE - 1, u128::MAX][..]),
+        ]
+        .prop_map(|name| name >> UNUSED_BITS << UNUSED_BITS)
+    }
+
+    proptest! {
+        #[test]
+        fn a_block_is_read_as_it_was_written(lengths in prop::collection::btree_map(name(), 0..70usize, 1..5)) {
+            let mut block = Block::new(Kind::List);
+            lengths.iter().for_each(|(name, length)| block.set(*name, &vec![b'v'; *length]));
+            let bytes = block.view().inline(&[]);
+            prop_assert_eq!(BlockView::of_inline(&bytes).unwrap().encoded(&[]), block.view().encoded(&[]));
+        }
+    }
+}
