@@ -199,3 +199,23 @@ fn stored_sets_are_whole_also_after_a_kill() {
         assert_eq!(client.run(&common).integer(), Some(size));
     }
 }
+
+#[test]
+fn lists_around_the_limit_of_packing_come_back_from_a_checkpoint_as_they_were() {
+    let mut server = Server::subject();
+    let (mut client, lengths) = (server.connect(), [513, 1024, 1025]);
+    for length in lengths {
+        let push = |number: i32| vec!["RPUSH".into(), format!("q{length}"), number.to_string()];
+        client.pipeline(&Vec::from_iter((0..length).map(push)));
+    }
+    let state = |client: &mut Connection| {
+        let values = lengths.map(|length| client.run(&format!("LRANGE q{length} 0 -1")));
+        (values, client.run("MEMORY USAGE q1024"))
+    };
+    let before = state(&mut client);
+    assert_eq!(before.0[1].items().len(), 1024);
+    assert!(client.run("SAVE").is_ok());
+    server.kill();
+    server.restart();
+    assert_eq!(state(&mut server.connect()), before);
+}
