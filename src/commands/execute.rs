@@ -487,7 +487,7 @@ pub(super) fn write_error(node: &Node, resp: RespVersion, error: &CommandError, 
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use coterie_protocol::{OwnedRequest, Partitions};
 
     use super::*;
@@ -505,17 +505,14 @@ mod tests {
         out
     }
 
-    /// A reader of data that is not durable yet waits for it like the writer.
-    #[test]
-    fn with_always_a_read_waits_for_the_writes_it_saw() {
-        let directory = tempfile::tempdir().unwrap();
+    pub fn durable_node(directory: &std::path::Path) -> Arc<Node> {
         let mut config = Config::default();
         config.durability = Durability::Always;
-        let mut log = wal::Options::new(directory.path());
+        let mut log = wal::Options::new(directory);
         log.segment_bytes = wal::MIN_SEGMENT_BYTES;
         log.durability = wal::Durability::Always;
         let options = EngineOptions {
-            directory: directory.path().to_owned(),
+            directory: directory.to_owned(),
             databases: 1,
             partitions: Partitions::default(),
             seed: None,
@@ -523,16 +520,24 @@ mod tests {
             log,
         };
         let (engine, _) = Engine::open(options).unwrap();
-        let node = Node::new(
+        Node::new(
             engine,
             config,
             Clock::System,
             crate::commands::known_commands(),
-        );
-        let session = |id| {
-            let client = Client::new(id, "a:1".into(), "b:2".into(), true, -1, 0);
-            Session::new(client.into(), true)
-        };
+        )
+    }
+
+    pub fn session(id: u64) -> Session {
+        let client = Client::new(id, "a:1".into(), "b:2".into(), true, -1, 0);
+        Session::new(client.into(), true)
+    }
+
+    /// A reader of data that is not durable yet waits for it like the writer.
+    #[test]
+    fn with_always_a_read_waits_for_the_writes_it_saw() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
         let (mut writer, mut reader) = (session(1), session(2));
         assert_eq!(run(&node, &mut writer, &["SET", "k", "v"]), b"+OK\r\n");
         assert_eq!(run(&node, &mut reader, &["GET", "k"]), b"$1\r\nv\r\n");

@@ -146,49 +146,65 @@ impl Series<'_> {
         payload: &mut Vec<u8>,
     ) -> Option<Keyed<'r>> {
         let (node, partition) = (self.node, current.partition);
-        let moment = moment_of(self.session, self.batch);
-        let mut transaction =
-            (node.engine).begin_inline(Scope::Partition(partition), moment, payload);
-        // The node may have joined a cluster since the batch began.
-        if !may_execute(&transaction, None, true) {
-            return None;
-        }
-        let next = loop {
-            if !self.execute(&current, &mut transaction) {
-                break None;
+        let (scope, moment) = (
+            Scope::Partition(partition),
+            moment_of(self.session, self.batch),
+        );
+        let (last, record) = {
+            let mut transaction = node.engine.begin_inline(scope, moment, payload);
+            // The node may have joined a cluster since the batch began.
+            if !may_execute(&transaction, None, true) {
+                return None;
             }
-            match rest.next() {
-                Some(next) if next.partition == partition && self.shares(&next, &transaction) => {
-                    transaction.begin_neighbour();
-                    current = next;
+            let last = loop {
+                let Some(reply_bytes) = self.execute(&current, &mut transaction) else {
+                    break None;
+                };
+                match rest.next() {
+                    Some(next) if self.shares([&current, &next], &transaction) => {
+                        self.finish(&current, reply_bytes);
+                        transaction.begin_neighbour();
+                        current = next;
+                    }
+                    next => break Some((reply_bytes, next)),
                 }
-                next => break next,
-            }
+            };
+            debug_assert!(transaction.changes_only(moment.database));
+            (last, transaction.commit_in_place())
         };
-        debug_assert!(transaction.changes_only(moment.database));
-        let record = transaction.commit_in_place();
         self.session.last_write = record.or(self.session.last_write);
         let synced = node.is_synced(&self.batch.config, moment.database);
         let outstanding = &mut self.session.outstanding;
         await_record(node, outstanding, None, synced, (record, None), self.batch);
+        // The time of the last one includes the append.
+        let (reply_bytes, next) = last?;
+        self.finish(&current, reply_bytes);
         next
     }
 
-    /// Returns whether a request can go on in the transaction of those before it.
+    /// Returns whether the next request can go on in the transaction of one that was just executed.
     #[inline(always)]
-    fn shares(&self, next: &Keyed<'_>, transaction: &Transaction<'_>) -> bool {
-        let changed_bytes = transaction.changed_bytes();
-        next.command.spec.flags.contains(Flags::FAST)
-            && changed_bytes < SHARED_BYTES_MAX
+    fn shares(&self, [done, next]: [&Keyed<'_>; 2], transaction: &Transaction<'_>) -> bool {
+        next.partition == done.partition
+            && next.command.spec.flags.contains(Flags::FAST)
+            && transaction.changed_bytes() < SHARED_BYTES_MAX
             // Memory is counted at the unlock.
             && self.batch.config.maxmemory == 0
             && transaction.is_unobserved()
-            && self.admits(next, changed_bytes)
+            && (self.node.engine.waited_keys().is_empty() || !self.is_waited_for(*done))
+            && self.admits(next, transaction.changed_bytes())
     }
 
-    /// Executes a request and records it. Returns `false` if it has done nothing, and has to be executed afresh.
+    /// Returns whether a blocked client may have to be served after a request. None begins to wait while its key is locked.
+    #[inline(never)]
+    fn is_waited_for(&self, done: Keyed<'_>) -> bool {
+        let mut keys = done.command.spec.keys.of(done.request);
+        keys.any(|key| self.node.engine.waited_keys().is_waited_for(key))
+    }
+
+    /// Executes a request. Returns the size of its reply; `None` if it has done nothing, and has to be executed afresh.
     #[inline(always)]
-    fn execute(&mut self, keyed: &Keyed<'_>, transaction: &mut Transaction<'_>) -> bool {
+    fn execute(&mut self, keyed: &Keyed<'_>, transaction: &mut Transaction<'_>) -> Option<usize> {
         let (node, command, request) = (self.node, keyed.command, keyed.request);
         let (start, changed_before) = (self.out.len(), transaction.changed_bytes());
         self.session.last_command = command.spec.name;
@@ -210,23 +226,80 @@ impl Series<'_> {
             self.out.truncate(start);
             if let CommandError::TakesLong | CommandError::NoRoom(NoRoom::Preparing, _) = error {
                 debug_assert_eq!(transaction.changed_bytes(), changed_before);
-                return false;
+                return None;
             }
             write_failure(node, command, origin.resp, &error, self.out);
         } else if transaction.counts_lookups() {
             self.batch.tally.looked_up(transaction.lookups());
         }
         self.batch.tally.changes += u64::from(transaction.changed_bytes() > changed_before);
-        let reply_bytes = self.out.len() - start;
+        Some(self.out.len() - start)
+    }
+
+    #[inline(always)]
+    fn finish(&mut self, done: &Keyed<'_>, reply_bytes: usize) {
+        let (node, batch) = (self.node, &mut *self.batch);
         finish(
             node,
             self.session,
-            command,
-            request,
-            self.batch,
+            done.command,
+            done.request,
+            batch,
             reply_bytes,
         );
         self.executed += 1;
-        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::OwnedRequest;
+
+    use super::*;
+    use crate::commands::execute::tests::{durable_node, session};
+    use crate::commands::prepare;
+    use crate::store::Prefetch;
+
+    /// Returns the number of executed requests, and their session.
+    fn run(node: &Arc<Node>, lines: &[&str]) -> (usize, Session) {
+        let owned = |line: &&str| OwnedRequest::new(&Vec::from_iter(line.split(' ')));
+        let owned = Vec::from_iter(lines.iter().map(owned));
+        let (mut session, mut keys) = (session(1), Prefetch::new(node.engine.store()));
+        session.haste = Haste::Shared;
+        let database = session.origin.database;
+        let requests =
+            (owned.iter()).map(|it| (it.request(), prepare(&mut keys, database, it.request())));
+        let (out, batch) = ((&mut Vec::new(), usize::MAX), &mut Batch::begin(node));
+        (
+            execute_series(node, &mut session, requests, out, batch),
+            session,
+        )
+    }
+
+    #[test]
+    fn with_always_replies_wait_for_all_that_they_have_changed_or_seen() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        for lines in [
+            ["INCR a", "INCR a", "GET a"],
+            ["GET a", "INCR b", "LPOP b"],
+            ["GET a"; 3],
+        ] {
+            let (executed, session) = run(&node, &lines);
+            let awaited = session.outstanding.barrier.local().synced;
+            assert_eq!((executed, awaited), (3, Some(node.engine.log().appended())));
+        }
+        node.engine.close().unwrap();
+    }
+
+    #[test]
+    fn it_ends_behind_the_neighbour_that_exceeds_the_memory_limit() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        let mut config = (**node.config.load()).clone();
+        config.maxmemory = node.engine.store().allocated_bytes() as u64 + 1;
+        node.config.store(config.into());
+        assert_eq!(run(&node, &["INCR a"; 3]).0, 1);
+        node.engine.close().unwrap();
     }
 }

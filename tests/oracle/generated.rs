@@ -29,7 +29,7 @@ impl fmt::Debug for Sequence {
 /// Number of sequences that are tried unless `PROPTEST_CASES` says otherwise.
 const DEFAULT_CASES: u32 = 300;
 const FIELDS: [&str; 5] = ["f0", "f1", "f2", "n", ""];
-const KEYS: [&str; 6] = ["k0", "k1", "k2", "{t}a", "{t}b", ""];
+pub const KEYS: [&str; 6] = ["k0", "k1", "k2", "{t}a", "{t}b", ""];
 const DATABASES: [&str; 4] = ["0", "1", "2", "15"];
 
 pub fn config() -> Config {
@@ -80,7 +80,7 @@ pub fn keep_expired(connection: &mut Connection) {
     assert!(reply.is_ok(), "{reply}");
 }
 
-fn compare(
+pub fn compare(
     ours: &mut Connection,
     theirs: &mut Connection,
     commands: &[Command],

@@ -21,6 +21,7 @@ mod newer_data;
 mod newer_dumps;
 mod newer_propagation;
 mod newer_scripts;
+mod pipelines;
 mod raw;
 mod runner;
 mod script;

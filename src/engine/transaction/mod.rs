@@ -34,7 +34,7 @@ pub enum Scope<'i, 'k> {
 ///
 /// Changes are applied at once, so that later reads in the same transaction see them. Nothing is logged before
 /// [`Transaction::commit`]. A transaction over several keys that is dropped before (because of a panic or an error)
-/// rolls its changes back. One over a single key makes at most one change, which is complete by itself.
+/// rolls its changes back. One over a single key makes at most one change for a command, which is complete by itself.
 pub struct Transaction<'a> {
     engine: &'a Engine,
     guards: SmallVec<[PartitionGuard<'a>; 1]>,
@@ -172,12 +172,10 @@ impl<'a> Transaction<'a> {
         self.counts_lookups = false;
     }
 
-    /// Returns whether nothing has to happen between a command and the next one: no blocked client may be served, and
-    /// nobody is told of changes. For a transaction in one partition, which blocked clients need the lock of.
+    /// Returns whether its one partition tells nobody of changes: no subscriber, tracking client or replica.
     #[inline]
     pub(crate) fn is_unobserved(&self) -> bool {
         self.wanted.is_nothing()
-            && self.engine.waited_keys.is_empty()
             && matches!(&self.guards[..], [only] if !only.is_tapped() && !only.is_ordered())
     }
 
