@@ -8,6 +8,8 @@ use std::cell::Cell;
 thread_local! {
     /// While this thread holds wakeups back: whether it owes one.
     static OWED: Cell<Option<bool>> = const { Cell::new(None) };
+    /// Whether a task of this thread is going to make up for all wakeups at its next turn.
+    static IS_PROMISED: Cell<bool> = const { Cell::new(false) };
     static IS_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -30,6 +32,16 @@ pub fn is_held_back() -> bool {
     let is_held = OWED.get().is_some();
     OWED.set(is_held.then_some(true));
     is_held
+}
+
+/// Sets whether a task of this thread is going to make up for all wakeups at its next turn. Returns whether one was.
+pub(crate) fn set_promised(is_promised: bool) -> bool {
+    IS_PROMISED.replace(is_promised)
+}
+
+/// Returns whether a task has promised that.
+pub(crate) fn is_promised() -> bool {
+    IS_PROMISED.get()
 }
 
 /// Declares that every future of this thread is polled when it is woken, so that one may wake the others. A program that

@@ -1,15 +1,10 @@
 //! Lets the connections of a thread do the same thing one after the other, and share its cost.
 
-use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::Poll;
 
 use crate::node::Node;
-
-thread_local! {
-    /// Whether a connection of this thread has a [`Wakeup`], which will do for the others.
-    static IS_WAKING: Cell<bool> = const { Cell::new(false) };
-}
+use crate::wakeups::set_promised;
 
 /// Goes to the end of the thread's queue of tasks. Unlike tokio's `yield_now`, it costs no look at the sockets.
 pub async fn after_others() {
@@ -30,13 +25,13 @@ pub struct Wakeup<'a>(&'a Node);
 impl<'a> Wakeup<'a> {
     /// Returns `None` if another connection of this thread has one.
     pub fn take_on(node: &'a Node) -> Option<Self> {
-        (!IS_WAKING.replace(true)).then(|| Wakeup(node))
+        (!set_promised(true)).then(|| Wakeup(node))
     }
 }
 
 impl Drop for Wakeup<'_> {
     fn drop(&mut self) {
-        IS_WAKING.set(false);
+        set_promised(false);
         self.0.engine.log().wake();
         if let Some(replication) = self.0.replication() {
             replication.peers.wake_links();

@@ -103,7 +103,7 @@ impl Log {
         if self.durable() >= offset {
             return;
         }
-        self.request_sync();
+        self.request_shared_sync();
         self.wait_until(|| self.durable() >= offset).await;
     }
 }

@@ -7,6 +7,18 @@ use super::tail::Tail;
 use crate::lock::MutexGuard;
 
 impl Log {
+    /// Like [`Log::request_sync`], for a task that is going to wait. If another task of its thread has promised a wakeup,
+    /// the sync begins with that, and covers the records of all that come in between.
+    pub(crate) fn request_shared_sync(&self) {
+        if !crate::wakeups::is_promised() {
+            return self.request_sync();
+        }
+        let mut tail = self.shared().tail.lock();
+        tail.sync_requested = true;
+        tail.wake_flusher = true;
+        tail.is_wakeup_owed = true;
+    }
+
     /// Makes up for wakeups that any thread holds back.
     pub fn wake(&self) {
         // It would wait for the lock, and that append wakes them anyway.

@@ -148,7 +148,7 @@ impl Waiters {
             return Ok(());
         }
         if conditions.iter().any(|it| it.quorum.terms.synced) {
-            self.log.request_sync();
+            self.log.request_shared_sync();
         }
         self.thrift.require(&self.peers, conditions);
         let mut entry = Entry {

@@ -106,7 +106,10 @@ async fn watch_consensus(upkeep: Upkeep) {
 /// Wakes waiting replies when this node's log has advanced.
 async fn follow_log(upkeep: Upkeep) {
     let replication = upkeep.replication;
+    // A single node's replies wait for the log itself, and each sync would wake this thread in vain.
+    replication.joined().await;
     let mut progress = replication.engine.log().progress_watch();
+    replication.waiters.marks_moved();
     while progress.changed().await.is_ok() {
         replication.waiters.marks_moved();
     }
