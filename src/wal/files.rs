@@ -2,12 +2,16 @@
 
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use memmap2::{Advice, Mmap, MmapOptions, MmapRaw};
 
 use super::space::{self, Space};
+
+/// Usual size of a write of zeros.
+pub(crate) const ZEROS_BYTES: u64 = 1 << 20;
 
 /// An open file of the log.
 pub trait File: Send + Sync {
@@ -81,12 +85,21 @@ pub(crate) fn write_all_at(file: &dyn File, mut bytes: &[u8], mut offset: u64) -
 /// Overwrites `from..to` with zeros, syncing every few MiB so that no other sync has to wait for
 /// all of it, and once at the end.
 pub(crate) fn fill_with_zeros(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
-    const CHUNK: u64 = 1 << 20;
+    fill_in_pieces(file, from..to, ZEROS_BYTES)
+}
+
+/// The same with writes of a given size.
+pub(crate) fn fill_in_pieces(
+    file: &dyn File,
+    range: Range<u64>,
+    piece_bytes: u64,
+) -> io::Result<()> {
     const SYNC_EVERY: u64 = 8 << 20;
-    let zeros = vec![0; CHUNK.min(to.saturating_sub(from)) as usize];
+    let (from, to) = (range.start, range.end);
+    let zeros = vec![0; piece_bytes.min(to.saturating_sub(from)) as usize];
     let (mut at, mut unsynced) = (from, 0);
     while at < to {
-        let length = CHUNK.min(to - at);
+        let length = piece_bytes.min(to - at);
         write_all_at(file, &zeros[..length as usize], at)?;
         at += length;
         unsynced += length;

@@ -61,6 +61,7 @@ impl Log {
                 files: &*files,
                 directory: &directory,
                 log_id,
+                durability: options.durability,
             },
             rebooted: directory::rebooted(&directory, options.boot.as_deref()),
             lease,

@@ -143,6 +143,7 @@ impl Preparer {
             files: &*shared.files,
             directory: &shared.directory,
             log_id: shared.log_id,
+            durability: shared.durability(),
         };
         // If the free space is unknown, the write itself reports a full disk.
         if !job.owed && !shared.may_grow_by(job.capacity).unwrap_or(true) {

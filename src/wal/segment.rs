@@ -19,7 +19,8 @@ use std::path::{Path, PathBuf};
 use memmap2::{Advice, MmapRaw, UncheckedAdvice};
 
 use super::FORMAT_VERSION;
-use super::files::{File, Files, fill_with_zeros, write_all_at};
+use super::files::{File, Files, ZEROS_BYTES, fill_in_pieces, write_all_at};
+use super::options::Durability;
 use super::record::HEADER_BYTES;
 
 const MAGIC: &[u8; 8] = b"COTERWAL";
@@ -213,6 +214,7 @@ pub(crate) struct Workshop<'a> {
     pub(crate) files: &'a dyn Files,
     pub(crate) directory: &'a Path,
     pub(crate) log_id: u128,
+    pub(crate) durability: Durability,
 }
 
 impl Workshop<'_> {
@@ -223,7 +225,12 @@ impl Workshop<'_> {
     /// Creates a file full of zeros under the temporary name.
     pub(crate) fn fill(&self, capacity: u32) -> io::Result<Box<dyn File>> {
         let file = self.files.create(&self.path(PREPARED_NAME))?;
-        if let Err(error) = fill_with_zeros(&*file, 0, u64::from(capacity)) {
+        // The page cache may keep each piece as one folio, all of whose blocks every later write and sync goes through.
+        let piece_bytes = match self.durability {
+            Durability::Always => 32 << 10,
+            Durability::Everysec | Durability::Os => ZEROS_BYTES,
+        };
+        if let Err(error) = fill_in_pieces(&*file, 0..capacity.into(), piece_bytes) {
             self.discard();
             return Err(error);
         }
