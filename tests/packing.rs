@@ -222,6 +222,39 @@ fn values(key: &Key) -> Vec<(Vec<u8>, Vec<u8>)> {
     all
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// Mostly at the ends, where a list without gaps or long values takes a shorter way.
+    #[test]
+    fn a_list_is_a_sequence_on_both_sides_of_the_limits(
+        count in prop_oneof![6 => 1..5usize, 1 => 60..66usize, 1 => 125..130usize, 1 => 1020..1025usize],
+        steps in prop::collection::vec((0..21, prop::option::of(text())), 1..60),
+    ) {
+        let mut key = filled(Kind::List, count, "", None);
+        let mut model = Vec::from_iter(values(&key).into_iter().map(|(_, value)| value));
+        for (place, value) in steps {
+            let last = model.len() - usize::from(value.is_none());
+            let index = match place { ..10 => 0, 10..20 => last, _ => last / 2 };
+            if let Some(value) = value {
+                for change in insert_changes(key.entry().and_then(Entry::list), index, &[&value], Actor(0)) {
+                    key.apply(&change.effect(KEY));
+                }
+                model.insert(index, value);
+            } else if last > 0 {
+                let element = &values(&key)[index].0;
+                key.apply(&Effect::ElementDelete { kind: Kind::List, key: KEY, element });
+                model.remove(index);
+            }
+            prop_assert!(values(&key).iter().map(|(_, value)| value).eq(&model));
+        }
+        // The account has followed every change.
+        key.apply(&Effect::Delete { key: KEY });
+        let keyspace = key.0.keyspace(DATABASE).unwrap();
+        prop_assert_eq!(key.0.allocated_bytes(), keyspace.table_bytes());
+    }
+}
+
 #[test]
 fn a_list_keeps_its_elements_when_it_outgrows_its_entry() {
     let longest = values(&filled(Kind::List, 1100, "", None));

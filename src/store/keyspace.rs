@@ -4,7 +4,7 @@ use coterie_protocol::Version;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access::AccessClock;
-use super::collection::Collection;
+use super::collection::{Collection, SmallMut};
 use super::deadlines::Deadlines;
 use super::effect::Kind;
 use super::entry::{Entry, Parts};
@@ -192,26 +192,24 @@ impl Keyspace {
         false
     }
 
-    /// Changes a large collection of a kind without expiring fields, which changes no index. `change` must leave elements in
-    /// it and make none expire. Returns by how many bytes it has grown; `None` if the key is something else.
+    /// Changes a collection of a kind without expiring fields, which changes no index. The change must leave elements in it
+    /// and make none expire; that of a packed one may refuse. Returns by how many bytes it has grown; `None` if nothing
+    /// was done.
     #[inline]
     pub(super) fn edit_collection(
         &mut self,
         (key, hash, kind): (&[u8], u64, Kind),
         (version, access): (Version, Option<&AccessClock>),
-        change: impl FnOnce(&mut Collection),
+        change: (
+            impl FnOnce(&mut Collection),
+            impl FnOnce(SmallMut<'_>) -> bool,
+        ),
     ) -> Option<isize> {
         let entry = self.entries.find_mut(hash, |entry| entry.has_key(key))?;
-        let collection = entry.collection_mut()?;
-        if collection.kind() != kind || collection.len() < 2 || collection.next_lapse().is_some() {
-            return None;
-        }
-        let rest = |it: &Collection| it.allocated_bytes() - it.content_bytes();
-        let rest_before = cfg!(debug_assertions).then(|| rest(collection));
-        let before = collection.content_bytes();
-        change(collection);
-        debug_assert_eq!(rest_before, Some(rest(collection)));
-        let grown = collection.content_bytes() as isize - before as isize;
+        let grown = match entry.collection_mut() {
+            Some(collection) => edit_large(collection, kind, change.0)?,
+            None => edit_packed(entry, kind, change.1)?,
+        };
         self.entry_bytes = self.entry_bytes.wrapping_add_signed(grown);
         entry.set_version(version);
         if let Some(clock) = access {
@@ -356,6 +354,34 @@ impl Keyspace {
             entry.set_access(after);
         }
     }
+}
+
+#[inline(always)]
+fn edit_large(
+    collection: &mut Collection,
+    kind: Kind,
+    change: impl FnOnce(&mut Collection),
+) -> Option<isize> {
+    if collection.kind() != kind || collection.len() < 2 || collection.next_lapse().is_some() {
+        return None;
+    }
+    let rest = |it: &Collection| it.allocated_bytes() - it.content_bytes();
+    let rest_before = cfg!(debug_assertions).then(|| rest(collection));
+    let before = collection.content_bytes();
+    change(collection);
+    debug_assert_eq!(rest_before, Some(rest(collection)));
+    Some(collection.content_bytes() as isize - before as isize)
+}
+
+#[inline(never)]
+fn edit_packed(
+    entry: &mut Entry,
+    kind: Kind,
+    change: impl FnOnce(SmallMut<'_>) -> bool,
+) -> Option<isize> {
+    (entry.small()).filter(|small| small.kind() == kind && small.next_lapse().is_none())?;
+    let before = entry.packed_allocation();
+    change(SmallMut(entry)).then(|| entry.packed_allocation() as isize - before as isize)
 }
 
 /// Expiry of an entry, and the earliest expiry of its fields.

@@ -9,7 +9,7 @@ use super::{step, varint};
 use crate::store::effect::Kind;
 
 /// A few varints.
-pub(super) type Bytes = SmallVec<[u8; 64]>;
+type Bytes = SmallVec<[u8; 64]>;
 
 /// A change of a block. Its ranges count from the start of the shared names.
 pub struct Edit {
@@ -24,6 +24,64 @@ pub struct Edit {
     pub old_heads: Range<usize>,
     /// The new heads and gaps.
     pub heads: Bytes,
+}
+
+/// The usual [`Edit`] of a list, which needs no search: at an end of a block in which each element has a head of one byte.
+pub struct EndEdit {
+    pub(super) len: usize,
+    pub(super) first: u128,
+    /// Place of the value.
+    pub old_value: Range<usize>,
+    /// Place of its head.
+    pub old_head: Range<usize>,
+    /// Head of the new value.
+    pub head: Option<u8>,
+}
+
+impl EndEdit {
+    /// Plans to add a value of a length, if it is short and its name is a step beyond an end.
+    #[inline(always)]
+    pub fn push(block: &BlockView<'_>, name: u128, length: usize) -> Option<Self> {
+        let heads_at = block.values.len();
+        let (value_at, head_at) = match step(Kind::List) {
+            _ if block.heads.len() != block.len || length >= 64 => return None,
+            step if name.checked_add(step) == Some(block.first) => (0, heads_at),
+            step if name.checked_sub(step) == Some(block.last) => (heads_at, block.bytes()),
+            _ => return None,
+        };
+        Some(EndEdit {
+            len: block.len + 1,
+            first: name.min(block.first),
+            old_value: value_at..value_at,
+            old_head: head_at..head_at,
+            head: Some((length as u8) << 1),
+        })
+    }
+
+    /// Plans to remove an element, if it is at an end and others remain.
+    #[inline(always)]
+    pub fn pop(block: &BlockView<'_>, name: u128) -> Option<Self> {
+        let (heads_at, length) = (block.values.len(), |head: u8| usize::from(head >> 1));
+        let (first, old_value, head_at) = match *block.heads {
+            _ if block.heads.len() != block.len => return None,
+            [head, _, ..] if name == block.first => {
+                (name + step(Kind::List), 0..length(head), heads_at)
+            }
+            [.., _, head] if name == block.last => (
+                block.first,
+                heads_at - length(head)..heads_at,
+                block.bytes() - 1,
+            ),
+            _ => return None,
+        };
+        Some(EndEdit {
+            len: block.len - 1,
+            first,
+            old_value,
+            old_head: head_at..head_at + 1,
+            head: None,
+        })
+    }
 }
 
 impl BlockView<'_> {

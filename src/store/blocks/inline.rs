@@ -8,7 +8,9 @@
 //! | first name | two: its steps from position 0 in zigzag coding, then the rest with the actor |
 //! | last name | the same. Left out if each head has one byte, since there are no gaps then |
 
-use super::edit::{Bytes, Edit};
+use std::ops::Deref;
+
+use super::edit::{Edit, EndEdit};
 use super::{BlockView, LIST_STEP, step, varint};
 use crate::store::effect::Kind;
 
@@ -18,23 +20,49 @@ const STEP_BITS: u32 = 64 + LIST_STEP.ilog2();
 /// Name of position 0.
 const MIDDLE: u128 = 1 << 127;
 
-#[inline]
-fn put_name(out: &mut Bytes, name: u128) {
+/// An encoded header: two numbers of up to 3 bytes, and two names of up to 13.
+#[derive(Default)]
+pub struct Header {
+    bytes: [u8; 32],
+    length: usize,
+}
+
+impl Extend<u8> for Header {
+    #[inline(always)]
+    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
+        for byte in bytes {
+            self.bytes[self.length] = byte;
+            self.length += 1;
+        }
+    }
+}
+
+impl Deref for Header {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &self.bytes[..self.length]
+    }
+}
+
+#[inline(always)]
+fn put_name(out: &mut Header, name: u128) {
     let steps = ((name ^ MIDDLE) as i128 >> STEP_BITS) as i64;
     varint::put(out, ((steps << 1) ^ (steps >> 63)) as u128);
     varint::put(out, (name % (1 << STEP_BITS)) >> UNUSED_BITS);
 }
 
-#[inline]
+#[inline(always)]
 fn name_after(bytes: &[u8], at: &mut usize) -> u128 {
     let zigzag = varint::after(bytes, at) as i64;
     let steps = i128::from((zigzag >> 1) ^ -(zigzag & 1));
     ((steps << STEP_BITS) as u128 ^ MIDDLE) | varint::after(bytes, at) << UNUSED_BITS
 }
 
-#[inline]
-fn header(len: usize, head_bytes: usize, [first, last]: [u128; 2]) -> Bytes {
-    let mut out = Bytes::new();
+#[inline(always)]
+fn header(len: usize, head_bytes: usize, [first, last]: [u128; 2]) -> Header {
+    let mut out = Header::default();
     varint::put(&mut out, len as u128);
     if len > 0 {
         varint::put(&mut out, (head_bytes - len) as u128);
@@ -49,14 +77,23 @@ fn header(len: usize, head_bytes: usize, [first, last]: [u128; 2]) -> Bytes {
 impl Edit {
     /// Returns the header as it is afterwards.
     #[inline]
-    pub fn inline_header(&self) -> Bytes {
+    pub fn inline_header(&self) -> Header {
         header(self.len, self.head_bytes, [self.first, self.last])
+    }
+}
+
+impl EndEdit {
+    /// Returns the header as it is afterwards.
+    #[inline(always)]
+    pub fn inline_header(&self) -> Header {
+        // The last name is left out.
+        header(self.len, self.len, [self.first; 2])
     }
 }
 
 impl<'a> BlockView<'a> {
     /// Reads a block with this header; `None` if it is empty.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn of_inline(bytes: &'a [u8]) -> Option<Self> {
         let mut at = 0;
         let len = varint::after(bytes, &mut at) as usize;

@@ -21,6 +21,7 @@ mod varint;
 mod view;
 
 pub use block::Block;
+pub use edit::EndEdit;
 pub use fields::Fields;
 pub use integers::{coded, decoded};
 pub use items::{Item, Items};

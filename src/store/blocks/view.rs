@@ -178,6 +178,12 @@ impl<'a> BlockView<'a> {
         self.len
     }
 
+    /// The name of the first or of the last element.
+    #[inline]
+    pub fn end(&self, is_front: bool) -> u128 {
+        if is_front { self.first } else { self.last }
+    }
+
     /// Size of the elements, in bytes.
     pub fn bytes(&self) -> usize {
         self.shared.len() + self.values.len() + self.heads.len()

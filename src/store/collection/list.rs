@@ -135,11 +135,14 @@ impl<'a> ListView<'a> {
         Some((Position::of_name(item.name), item.value))
     }
 
-    /// Returns the position that [`insert_changes`] gives to one new element at an end, if the list is large and has room
+    /// Returns the position that [`insert_changes`] gives to one new element at an end, if the list is in blocks and has room
     /// there.
     #[inline]
     pub(crate) fn position_beyond(self, is_front: bool, actor: Actor) -> Option<Position> {
-        let end = Position::of_name(self.0.object()?.blocks()?.end(is_front)?);
+        let end = Position::of_name(match self.0 {
+            Form::Small(small) => small.block()?.end(is_front),
+            Form::Object(list) => list.blocks()?.end(is_front)?,
+        });
         let step = if is_front { -STEP } else { STEP };
         Some(Position::new(end.order().checked_add(step)?, actor))
     }

@@ -164,6 +164,14 @@ impl Entry {
         allocation_bytes(self.flags(), fields.value_at() + tail)
     }
 
+    /// The same for an entry with a packed collection.
+    #[inline(always)]
+    pub(in crate::store) fn packed_allocation(&self) -> usize {
+        debug_assert!(self.is_packed());
+        let fields = self.fields();
+        size_class(fields.value_at() + self.inline_length(&fields))
+    }
+
     /// The bytes of a packed collection.
     #[inline]
     pub(in crate::store) fn packed_mut(&mut self) -> &mut [u8] {

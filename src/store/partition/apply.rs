@@ -1,12 +1,14 @@
 //! Applies changes to a partition that is not replicated.
 
+use std::cell::Cell;
+
 use coterie_protocol::{Actor, DatabaseId, Version};
 
 use super::{Garbage, Partition, discard, note_gone};
 use crate::store::Half;
 use crate::store::access::AccessClock;
 use crate::store::blocks::BlockView;
-use crate::store::collection::{Bounds, Collection};
+use crate::store::collection::{Bounds, Collection, SmallMut};
 use crate::store::effect::{Effect, Effects, Kind, MalformedEffect, StringEncoding};
 use crate::store::entry::{Entry, Parts};
 use crate::store::keyspace::Keyspace;
@@ -74,6 +76,8 @@ impl Partition {
             Effect::ElementDelete { kind, key, element } => {
                 self.remove_expired(database, key, version);
                 let remove = |collection: &mut Collection| collection.remove(element);
+                let from_packed = |mut small: SmallMut<'_>| small.remove_one_of_several(element);
+                let remove = (remove, from_packed);
                 if !self.edit_collection((database, key, kind), (version, None), remove) {
                     self.take_from(database, key, kind, version, |entry| {
                         entry.remove_element(element);
@@ -134,7 +138,7 @@ impl Partition {
         let Some(&Effect::ElementSet { kind, key, .. }) = effects.first() else {
             return 0;
         };
-        let (seed, mut added) = (self.seed, 0);
+        let (seed, added) = (self.seed, Cell::new(0));
         self.remove_expired(database, key, last);
         if self.is_tapped() {
             return self.set_one_by_one((database, key, kind), effects, (last, access));
@@ -143,29 +147,45 @@ impl Partition {
             Effect::ElementSet { element, value, .. } => Some((*element, *value)),
             _ => None,
         });
-        let is_done = self.edit_collection((database, key, kind), (last, Some(access)), |all| {
+        let in_large = |all: &mut Collection| {
             let before = all.len();
             pairs.clone().for_each(|(name, value)| all.set(name, value));
-            added = all.len() - before;
-        });
-        if !is_done {
+            added.set(all.len() - before);
+        };
+        let in_packed = |mut small: SmallMut<'_>| {
+            let [Effect::ElementSet { element, value, .. }] = effects else {
+                return false;
+            };
+            let before = small.view().len();
+            let is_set = small.set(element, value, None);
+            added.set(small.view().len() - before);
+            is_set
+        };
+        if !self.edit_collection(
+            (database, key, kind),
+            (last, Some(access)),
+            (in_large, in_packed),
+        ) {
             self.add_to(database, key, kind, (last, access), |entry| {
                 let before = entry.element_count();
                 entry.set_elements(pairs.clone(), seed);
-                added = entry.element_count() - before;
+                added.set(entry.element_count() - before);
             });
         }
         self.clock.observe(last);
-        added
+        added.get()
     }
 
-    /// The short way for the usual change of a large collection: see [`Keyspace::edit_collection`]. Returns whether it applies.
+    /// The short way for the usual change of a collection: see [`Keyspace::edit_collection`]. Returns whether it applies.
     #[inline]
     fn edit_collection(
         &mut self,
         (database, key, kind): (DatabaseId, &[u8], Kind),
         stamp: (Version, Option<&AccessClock>),
-        change: impl FnOnce(&mut Collection),
+        change: (
+            impl FnOnce(&mut Collection),
+            impl FnOnce(SmallMut<'_>) -> bool,
+        ),
     ) -> bool {
         let hash = self.hash(key);
         let Some(Some(keyspace)) = self.databases.get_mut(database.index()) else {

@@ -7,8 +7,8 @@ use coterie_protocol::text::parse_i64;
 
 use super::record::{self, Buffer, RECORD_BYTES_MAX, Record, Shape, integer_of, width_of};
 use super::records::tag_of;
-use super::{COPIED_BYTES_MAX, EXPIRES, HAS_TEXT, HEADER_BYTES, LEN_AT, LIST_LEN_MAX, Small, fits};
-use crate::store::blocks::{BlockView, coded, name_of};
+use super::{EXPIRES, HAS_TEXT, HEADER_BYTES, LEN_AT, Small, fits};
+use crate::store::blocks::name_of;
 use crate::store::collection::{Bounds, Collection, Extent, Score};
 use crate::store::effect::Kind;
 use crate::store::entry::Entry;
@@ -29,8 +29,9 @@ fn order(record: Record<'_>, (score, member): (f64, &[u8])) -> Ordering {
 }
 
 impl SmallMut<'_> {
+    /// The collection to read.
     #[inline]
-    fn view(&self) -> Small<'_> {
+    pub fn view(&self) -> Small<'_> {
         Small(self.0.inline())
     }
 
@@ -195,12 +196,22 @@ impl SmallMut<'_> {
     pub fn remove(&mut self, name: &[u8]) {
         let small = self.view();
         if let Some(name) = name_of(small.kind(), name) {
-            self.remove_range(Bounds::Names(name, name));
+            self.edit_element(name, None);
         } else if let Some((index, old)) = small.records().named(name) {
             let at = old.expire_at();
             self.replace(index..index + 1, &[], &[]);
             self.note_expiry(at, None);
         }
+    }
+
+    /// Like [`SmallMut::remove`], unless that might leave no element. Returns whether there were several.
+    #[inline]
+    pub fn remove_one_of_several(&mut self, name: &[u8]) -> bool {
+        let are_several = self.view().len() > 1;
+        if are_several {
+            self.remove(name);
+        }
+        are_several
     }
 
     /// Removes up to `max` expired fields. Returns the number of them.
@@ -234,47 +245,4 @@ impl SmallMut<'_> {
             _ => {}
         }
     }
-
-    fn set_in_list(&mut self, position: &[u8], value: &[u8]) -> bool {
-        let Some(name) = name_of(Kind::List, position).filter(|_| value.len() <= COPIED_BYTES_MAX)
-        else {
-            return false;
-        };
-        self.edit_list(name, name, Some(coded(value).as_deref().unwrap_or(value)))
-    }
-
-    /// Replaces the elements of a list from one name to another with nothing, or with a value as it is stored. Returns `false`,
-    /// and changes nothing, if that value would exceed the limits.
-    fn edit_list(&mut self, first: u128, last: u128, value: Option<&[u8]>) -> bool {
-        let small = self.view();
-        let block = small.block().unwrap_or(BlockView::empty(Kind::List));
-        let (edit, new) = (block.edit(first, last, value), value.unwrap_or_default());
-        let gone = edit.old_values.len() + edit.old_heads.len();
-        let bytes = block.bytes() + new.len() + edit.heads.len() - gone;
-        // No limit applies to a removal: a gap may be longer than the element whose place it takes.
-        if value.is_some() && !is_short_list(edit.len, bytes) {
-            return false;
-        }
-        let (body_at, header) = (small.0.len() - block.bytes(), edit.inline_header());
-        let placed = |range: Range<usize>| body_at + range.start..body_at + range.end;
-        self.0.splice_packed(placed(edit.old_heads), &edit.heads);
-        self.0.splice_packed(placed(edit.old_values), new);
-        self.0.splice_packed(1..body_at, &header);
-        true
-    }
-
-    /// Replaces the elements of a list. Returns `false`, and changes nothing, if they exceed the limits.
-    pub fn set_list(&mut self, block: BlockView<'_>) -> bool {
-        let fits = is_short_list(block.len(), block.bytes());
-        if fits {
-            let end = self.view().end();
-            self.0.splice_packed(1..end, &block.inline(&[]));
-        }
-        fits
-    }
-}
-
-/// Whether a list of this many elements and bytes is within the limits.
-fn is_short_list(len: usize, bytes: usize) -> bool {
-    len <= LIST_LEN_MAX && bytes <= COPIED_BYTES_MAX
 }

@@ -13,6 +13,7 @@
 //! | 8 | with the flag `EXPIRES`, the time at which the first field expires |
 
 mod edit;
+mod list;
 mod record;
 mod records;
 mod saved;
