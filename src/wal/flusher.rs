@@ -213,7 +213,9 @@ impl Flusher {
         if batch.sync {
             self.sync()?;
         }
-        self.note_reached(&batch);
+        self.shared
+            .reached
+            .note_flushed(batch.taken.target, batch.sync);
         if batch.sync {
             self.shared.marks.set_durable(batch.taken.target);
             self.shared.drop_settled_loss();
@@ -224,16 +226,6 @@ impl Flusher {
             self.cache.trim(&self.shared);
         }
         Ok(())
-    }
-
-    fn note_reached(&self, batch: &Batch) {
-        let (shared, end) = (&self.shared, batch.taken.target);
-        // A store that needs disk space may end the process. The lock may be held for a large record.
-        let tail = (batch.sync && !shared.takes_space).then(|| shared.tail.try_lock());
-        match tail.flatten() {
-            Some(_tail) => shared.reached.note_synced_mapped(end),
-            None => shared.reached.note_flushed(end, batch.sync),
-        }
     }
 
     fn note_unsynced(&mut self, segment: Option<Arc<Segment>>) {

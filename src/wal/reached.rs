@@ -45,11 +45,6 @@ impl Reached {
         self.0.copy_in(&end.to_u64().to_le_bytes(), STORED_AT);
     }
 
-    /// Notes the end of synced records without a system call. The caller holds the lock of the log's tail.
-    pub(crate) fn note_synced_mapped(&self, end: LogOffset) {
-        self.0.copy_in(&end.to_u64().to_le_bytes(), SYNCED_AT);
-    }
-
     /// Notes the end of records that the flusher has written, or synced.
     pub(crate) fn note_flushed(&self, end: LogOffset, is_synced: bool) {
         let at = if is_synced { SYNCED_AT } else { STORED_AT };
