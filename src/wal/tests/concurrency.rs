@@ -119,27 +119,31 @@ fn everysec_syncs_without_being_asked() {
     }
 }
 
-#[test]
-fn tasks_that_wait_before_a_promised_wakeup_share_one_sync() {
-    let directory = tempfile::tempdir().unwrap();
-    let options = options(directory.path(), Durability::Always);
-    let (log, _) = Log::open(options, LogOffset::ZERO).unwrap();
+/// Has tasks append and wait one after the other, before a promised wakeup. Returns the number of syncs that they took.
+fn syncs_of_one_turn(log: &Log) -> u64 {
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-    wait_until("the log is at rest", || {
-        let tail = log.shared().tail.lock();
-        tail.spare.is_some() && tail.wake_flusher
-    });
     let before = log.status().syncs;
     crate::wakeups::set_promised(true);
-    for n in 0..20 {
-        let (end, _) = crate::wakeups::without_wakeups(|| append(&log, n, b"x"));
+    for n in 0..10 {
+        let (end, _) = crate::wakeups::without_wakeups(|| append(log, n, b"x"));
         let _ = std::pin::pin!(log.wait_until_synced(end)).poll(&mut context);
         std::thread::sleep(Duration::from_millis(5));
     }
     crate::wakeups::set_promised(false);
     log.wake();
-    acknowledged(&log, log.appended());
-    let syncs = log.status().syncs - before;
-    // The preparer's delivery of the spare segment may still wake the flusher.
-    assert!(syncs <= 3, "{syncs} syncs");
+    wait_until("all is durable", || log.durable() >= log.appended());
+    log.status().syncs - before
+}
+
+#[test]
+fn tasks_that_wait_before_a_promised_wakeup_share_one_sync() {
+    for durability in [Durability::Always, Durability::Os] {
+        let directory = tempfile::tempdir().unwrap();
+        let (log, _) = Log::open(options(directory.path(), durability), LogOffset::ZERO).unwrap();
+        wait_until("a turn takes one sync", || {
+            // A flusher that is awake for another reason takes the records as they come.
+            std::thread::sleep(Duration::from_millis(20));
+            syncs_of_one_turn(&log) == 1
+        });
+    }
 }

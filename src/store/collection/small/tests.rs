@@ -57,14 +57,19 @@ proptest! {
             let access = AccessClock::new(0, None);
             let before = partition.set_aside(DATABASE, &effect, version);
             let seen = partition.find(DATABASE, KEY, 0).map(Contents::of);
-            partition.apply(DATABASE, &effect, version, &access);
+            if value.is_some() && number % 2 == 1 {
+                partition.set_elements(DATABASE, std::slice::from_ref(&effect), version, &access);
+            } else {
+                partition.apply(DATABASE, &effect, version, &access);
+            }
             if number % 3 == 0 {
                 partition.undo(DATABASE, KEY, before);
                 prop_assert_eq!(partition.find(DATABASE, KEY, 0).map(Contents::of), seen);
                 partition.apply(DATABASE, &effect, version, &access);
             }
-            partition.allocated_bytes();
             let entry = partition.find(DATABASE, KEY, 0);
+            let table_bytes = partition.keyspace(DATABASE).map_or(0, |keys| keys.table_bytes());
+            prop_assert_eq!(partition.allocated_bytes(), table_bytes + entry.map_or(0, Entry::allocated_bytes));
             let mut elements: Vec<_> = entry.iter().flat_map(|entry| entry.elements()).collect();
             let mut expected: Vec<_> = plain.iter().collect();
             elements.sort_unstable();
