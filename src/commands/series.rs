@@ -191,7 +191,7 @@ impl Series<'_> {
             // Memory is counted at the unlock.
             && self.batch.config.maxmemory == 0
             && transaction.is_unobserved()
-            && (self.node.engine.waited_keys().is_empty() || !self.is_waited_for(*done))
+            && (self.node.engine.waited_keys().is_empty() || !transaction.has_changes() || !self.is_waited_for(*done))
             && self.admits(next, transaction.changed_bytes())
     }
 
