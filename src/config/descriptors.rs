@@ -7,8 +7,8 @@ use crate::config::Config;
 /// Descriptors that the server needs besides its clients: files of the log, listeners, background threads, links to
 /// other nodes.
 const RESERVED: u64 = 64;
-/// Descriptors that each thread that serves clients needs for its event loop.
-const EACH_THREAD: u64 = 4;
+/// Descriptors that each thread that serves clients needs for its event loop and its `io_uring`.
+const EACH_THREAD: u64 = 5;
 /// Highest number of connections to each address of the HTTP port.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 

@@ -112,6 +112,8 @@ parameters! {
         maxclients: u32 = "10000", integer(1, u32::MAX as i64), Live;
         /// Threads that serve clients; 0 is one for each core.
         threads: usize = "0", integer(0, 1024), AtStart;
+        /// Send to and receive from many clients with one system call, where the system allows io_uring.
+        io_uring: bool = "yes", Kind::Bool, Live;
         /// TCP port for health checks, metrics and the cluster page; 0 for none.
         http_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Addresses to listen on for HTTP, written as those of bind.

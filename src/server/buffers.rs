@@ -10,7 +10,7 @@ pub const RETAINED_BYTES: usize = 256 * 1024;
 /// Bytes that a connection reads or sends before others get their turn.
 pub const TURN_BYTES: usize = 256 * 1024;
 /// Free space that a read is offered, in bytes.
-const READ_BYTES: usize = 16 * 1024;
+pub const READ_BYTES: usize = 16 * 1024;
 /// The same after a read that brought at least [`READ_BYTES`].
 const LONG_READ_BYTES: usize = 64 * 1024;
 /// Factor by which the buffer for a long argument grows. Each step copies what has arrived, and needs it twice.

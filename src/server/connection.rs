@@ -3,6 +3,7 @@
 mod ahead;
 mod aside;
 mod batch;
+mod idle;
 mod input;
 mod replica;
 
@@ -19,9 +20,9 @@ use coterie_protocol::{ReplyWriter, Scanner};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
-use super::buffers::TURN_BYTES;
-use super::output::Output;
-use super::turns::{Wakeup, after_others};
+use super::output::{Output, count_sent};
+use super::socket::Socket;
+use super::turns::{Wakeup, after_others, is_alone};
 use super::window::Window;
 use crate::commands::session::Session;
 use crate::commands::{Haste, Outcome, Pending, conclude, conclude_commits};
@@ -35,8 +36,18 @@ use batch::Progress;
 const FLUSH_BYTES: usize = 256 * 1024;
 
 /// A byte stream to a client: TCP, TLS or a Unix socket.
-pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for T {}
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
+    /// Returns the socket, if it carries the stream's bytes as they are.
+    fn socket(&self) -> Option<&Socket> {
+        None
+    }
+}
+
+impl Stream for Socket {
+    fn socket(&self) -> Option<&Socket> {
+        Some(self)
+    }
+}
 
 /// Why a connection ends.
 enum End {
@@ -69,7 +80,7 @@ pub struct Connection<S> {
     output: Output,
     /// Whether replies in the output are still being completed.
     incomplete: bool,
-    /// Whether the last read has brought just one short request.
+    /// Whether the last read has brought just one short request over TLS.
     is_single: bool,
     /// Whether requests have arrived while replies were sent, which may not have been executed yet.
     has_read_ahead: bool,
@@ -135,11 +146,13 @@ impl<S: Stream> Connection<S> {
     async fn run(&mut self) -> Result<(), End> {
         loop {
             self.execute_input().await?;
+            if self.may_idle() {
+                self.idle().await?;
+                continue;
+            }
+            self.reply().await?;
             if self.session.close_after_reply {
                 return Err(End::Finished);
-            }
-            if self.input.len() >= TURN_BYTES {
-                tokio::task::yield_now().await;
             }
             if self.session.monitor {
                 Box::pin(self.monitor()).await?;
@@ -149,12 +162,14 @@ impl<S: Stream> Connection<S> {
                 return Box::pin(self.feed(stream)).await;
             }
             self.fill().await?;
-            self.gather().await;
+            if self.stream.socket().is_none() {
+                self.gather().await;
+            }
         }
     }
 
     /// A single request has no pipeline to share its waits for memory with. It lets the thread's other connections read
-    /// theirs first, and their data is prefetched together.
+    /// theirs first, and their data is prefetched together. Rounds do that for connections without TLS.
     async fn gather(&mut self) {
         let store = self.node.engine.store();
         self.is_single = Window::announce(&self.input, (store, self.session.origin.database));
@@ -165,6 +180,12 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Executes every whole request in the input buffer and flushes the replies.
+    async fn execute_and_reply(&mut self) -> Result<(), End> {
+        self.execute_input().await?;
+        self.reply().await
+    }
+
+    /// Executes every whole request in the input buffer. The last replies stay in the output.
     async fn execute_input(&mut self) -> Result<(), End> {
         while !self.input.is_empty() {
             let (progress, owes_wakeup) = without_wakeups(|| self.execute_batch());
@@ -195,7 +216,16 @@ impl<S: Stream> Connection<S> {
                 }
             }
         }
-        if !self.is_single && self.output.unsent() > 0 && self.may_send() {
+        Ok(())
+    }
+
+    /// Flushes the replies after the thread's other connections have had a turn.
+    async fn reply(&mut self) -> Result<(), End> {
+        let has_company = !self.is_single && !is_alone(self.session.origin.client.id);
+        if self.is_flooded() {
+            // Its next read may not have to wait, so the thread looks at the other sockets now.
+            tokio::task::yield_now().await;
+        } else if has_company && self.output.unsent() > 0 && self.may_send() {
             // Replies that leave together wake a client with several connections once.
             after_others().await;
         }
@@ -222,6 +252,7 @@ impl<S: Stream> Connection<S> {
     async fn wake_others(&mut self) {
         if let Some(_wakeup) = Wakeup::take_on(&self.node)
             && !self.may_send()
+            && !is_alone(self.session.origin.client.id)
         {
             tokio::task::yield_now().await;
         }
@@ -301,6 +332,13 @@ impl<S: Stream> Connection<S> {
         if self.incomplete {
             return Ok(());
         }
+        self.settle().await;
+        self.take_messages(FLUSH_BYTES);
+        self.send().await
+    }
+
+    /// Waits until the replies are complete and may be sent.
+    async fn settle(&mut self) {
         if let Some(local) = self.session.outstanding.only_local() {
             // Cleared only once it is reached: a connection that is killed while it waits flushes once more.
             let log = self.node.engine.log();
@@ -333,7 +371,10 @@ impl<S: Stream> Connection<S> {
             // There are only local reads, which wait for nothing. Their epoch may end.
             self.session.outstanding.release();
         }
-        self.take_messages(FLUSH_BYTES);
+    }
+
+    /// Sends settled replies, or as many as the client's limits ask for.
+    async fn send(&mut self) -> Result<(), End> {
         let unsent = self.output.unsent();
         if unsent == 0 {
             return Ok(());
@@ -395,10 +436,7 @@ impl<S: Stream> Connection<S> {
     /// Counts the bytes sent since `unsent_before` bytes were unsent.
     fn count_sent(&self, unsent_before: usize) {
         let sent = unsent_before - self.output.unsent();
-        let statistics = &self.node.statistics;
-        statistics.output_bytes.fetch_add(sent as u64, Relaxed);
-        statistics.writes.fetch_add(u64::from(sent > 0), Relaxed);
-        self.session.origin.client.traffic.output_bytes.add(sent);
+        count_sent(&self.node, &self.session.origin.client, &self.output, sent);
         self.show_buffers();
     }
 
@@ -416,7 +454,7 @@ impl<S: Stream> Connection<S> {
                 }
                 filled = self.fill() => {
                     filled?;
-                    self.execute_input().await?;
+                    self.execute_and_reply().await?;
                     if self.session.close_after_reply {
                         return Err(End::Closed);
                     }

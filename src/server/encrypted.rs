@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
 use super::admission::{Arrival, PROTECTED, Registered, is_denied};
+use super::connection::Stream;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -30,6 +31,8 @@ pub struct Encryption {
     /// When each kind of failure was last warned of. A client that retries in a loop must not flood the log.
     warned: Mutex<HashMap<Discriminant<Failure>, Instant>>,
 }
+
+impl Stream for Box<TlsStream<TcpStream>> {}
 
 impl Encryption {
     /// Serves clients with these certificates.

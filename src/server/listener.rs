@@ -2,16 +2,17 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 
 use super::admission::{Arrival, serve};
 use super::encrypted::Encryption;
+use super::socket::Socket;
 use super::workers::Workers;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
@@ -104,17 +105,19 @@ async fn serve_tcp(
     id: u64,
     addresses: (SocketAddr, SocketAddr),
 ) {
-    match TcpStream::from_std(stream) {
-        Ok(stream) => {
-            let arrival = Arrival::over_tcp(id, addresses, stream.as_raw_fd());
-            match encryption {
-                // Boxed, so that the tasks of other clients keep no room for TLS.
-                Some(encryption) => Box::pin(encryption.serve(stream, node, arrival)).await,
-                None => serve(stream, node, arrival).await,
-            }
-        }
-        Err(error) => tracing::debug!(%error, "connection lost before a worker could serve it"),
-    }
+    let arrival = Arrival::over_tcp(id, addresses, stream.as_raw_fd());
+    let error = match encryption {
+        Some(encryption) => match TcpStream::from_std(stream) {
+            // Boxed, so that the tasks of other clients keep no room for TLS.
+            Ok(stream) => return Box::pin(encryption.serve(stream, node, arrival)).await,
+            Err(error) => error,
+        },
+        None => match Socket::new(stream) {
+            Ok(socket) => return serve(socket, node, arrival).await,
+            Err(error) => error,
+        },
+    };
+    tracing::debug!(%error, "connection lost before a worker could serve it");
 }
 
 fn prepare_tcp(stream: TcpStream, node: &Node) -> io::Result<(std::net::TcpStream, SocketAddr)> {
@@ -149,13 +152,13 @@ pub async fn accept_unix(
                 let (node, address) = (node.clone(), format!("{path}:0"));
                 let is_busy = node.scripts.is_busy();
                 let served = async move {
-                    if let Ok(stream) = UnixStream::from_std(stream) {
+                    if let Ok(stream) = Socket::new(stream) {
                         let arrival = Arrival {
                             id,
                             local_address: address.clone(),
                             address,
                             is_local: true,
-                            descriptor: stream.as_raw_fd(),
+                            descriptor: stream.as_fd().as_raw_fd(),
                         };
                         serve(stream, node, arrival).await;
                     }

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use tokio::time::Instant;
 
 use super::buffers::{self, TURN_BYTES};
 use crate::config::OutputBufferLimit;
+use crate::node::Node;
+use crate::node::clients::Client;
 
 /// Buffer of encoded replies, of which the first part may have been sent.
 ///
@@ -31,6 +34,23 @@ impl Output {
         self.bytes.len() - self.sent
     }
 
+    /// Returns those bytes.
+    pub fn rest(&self) -> &[u8] {
+        &self.bytes[self.sent..]
+    }
+
+    /// Notes that the caller has sent this many of them.
+    pub fn advance(&mut self, sent: usize) {
+        self.sent += sent;
+        if self.unsent() == 0 {
+            self.clear();
+        }
+    }
+
+    fn clear(&mut self) {
+        buffers::return_output(std::mem::take(self).bytes);
+    }
+
     /// Sends as much as the socket accepts. Becomes ready when everything is sent.
     pub fn poll_send<S: AsyncWrite + Unpin>(
         &mut self,
@@ -38,8 +58,7 @@ impl Output {
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         while self.unsent() > 0 {
-            let rest = &self.bytes[self.sent..];
-            let sent = ready!(Pin::new(&mut *stream).poll_write(context, rest))?;
+            let sent = ready!(Pin::new(&mut *stream).poll_write(context, self.rest()))?;
             if sent == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -47,9 +66,7 @@ impl Output {
         }
         // TLS keeps back what the socket has not taken. Other streams have nothing to flush.
         ready!(Pin::new(stream).poll_flush(context))?;
-        self.sent = 0;
-        self.above_soft_since = None;
-        buffers::return_output(std::mem::take(&mut self.bytes));
+        self.clear();
         Poll::Ready(Ok(()))
     }
 
@@ -118,6 +135,15 @@ impl Output {
     pub fn deadline(&self, limit: &OutputBufferLimit) -> Option<Instant> {
         Some(self.above_soft_since? + Duration::from_secs(limit.soft_seconds.into()))
     }
+}
+
+/// Counts bytes that were sent to a client, and shows what is left of its output.
+pub fn count_sent(node: &Node, client: &Client, output: &Output, sent: usize) {
+    let statistics = &node.statistics;
+    statistics.output_bytes.fetch_add(sent as u64, Relaxed);
+    statistics.writes.fetch_add(u64::from(sent > 0), Relaxed);
+    client.traffic.output_bytes.add(sent);
+    (client.buffers).set_output(output.unsent(), output.bytes.capacity());
 }
 
 /// Returns the error for a client that is disconnected because of a limit.

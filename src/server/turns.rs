@@ -1,10 +1,31 @@
 //! Lets the connections of a thread do the same thing one after the other, and share its cost.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::Poll;
 
 use crate::node::Node;
 use crate::wakeups::set_promised;
+
+/// Number of reads in a row after which a client counts as the only active one of its thread.
+const ALONE_AFTER: u32 = 8;
+
+thread_local! {
+    /// The client whose requests this thread has read last, and how many times in a row.
+    static LAST_READ: Cell<(u64, u32)> = const { Cell::new((0, 0)) };
+}
+
+/// Notes that this thread has read requests of a client.
+pub fn note_read(client: u64) {
+    let (last, reads) = LAST_READ.get();
+    let reads = if last == client { reads } else { 0 };
+    LAST_READ.set((client, ALONE_AFTER.min(reads + 1)));
+}
+
+/// Returns whether a client would probably wait for others in vain.
+pub fn is_alone(client: u64) -> bool {
+    LAST_READ.get() == (client, ALONE_AFTER)
+}
 
 /// Goes to the end of the thread's queue of tasks. Unlike tokio's `yield_now`, it costs no look at the sockets.
 pub async fn after_others() {

@@ -11,8 +11,8 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Number of task polls after which a busy worker checks its sockets.
-const EVENT_INTERVAL: u32 = 31;
+/// Number of task polls after which a busy worker checks its sockets. Sooner would cut its rounds into pieces.
+const EVENT_INTERVAL: u32 = 127;
 /// Time within which a worker answers, unless a task blocks it.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(20);
 /// Highest number of spare workers. Clients stay on their worker, where a later script may block them.

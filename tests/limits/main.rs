@@ -13,6 +13,7 @@ mod keyspace;
 mod listeners;
 mod long_commands;
 mod progress;
+mod rounds;
 mod scripts;
 
 use common::{Connection, Options, Program, Server};

@@ -13,7 +13,8 @@ use tokio::time::timeout_at;
 
 use super::{Connection, End, Stream};
 use crate::config::OutputBufferLimit;
-use crate::server::buffers::{self, RETAINED_BYTES, TURN_BYTES};
+use crate::server::buffers::{self, READ_BYTES, RETAINED_BYTES, TURN_BYTES};
+use crate::server::turns::note_read;
 
 impl<S: Stream> Connection<S> {
     /// Reads more input. Returns without any if there are messages to send.
@@ -40,6 +41,7 @@ impl<S: Stream> Connection<S> {
 
     pub(super) fn count_read(&mut self, bytes: usize) {
         self.last_read_bytes = bytes;
+        note_read(self.session.origin.client.id);
         // The limit of a subscriber does not bound its replies at once.
         self.credit = match self.output.unsent() == 0 || self.session.is_subscriber() {
             true => 0,
@@ -49,6 +51,11 @@ impl<S: Stream> Connection<S> {
         statistics.input_bytes.fetch_add(bytes as u64, Relaxed);
         statistics.reads.fetch_add(1, Relaxed);
         self.session.origin.client.traffic.input_bytes.add(bytes);
+    }
+
+    /// Returns whether the client seems to have sent more than one turn has taken.
+    pub(super) fn is_flooded(&self) -> bool {
+        self.last_read_bytes >= READ_BYTES || self.input.len() >= TURN_BYTES
     }
 
     fn query_limit(&self) -> usize {

@@ -24,7 +24,7 @@ impl<S: Stream> Connection<S> {
                 filled = self.fill() => {
                     filled?;
                     silent_since = None;
-                    self.execute_input().await?;
+                    self.execute_and_reply().await?;
                 }
                 _ = looks.tick() => self.check_silence(&mut silent_since)?,
                 bytes = stream.recv() => self.send_whole(&bytes.ok_or(End::Closed)?).await?,
