@@ -213,9 +213,11 @@ impl Flusher {
         if batch.sync {
             self.sync()?;
         }
-        self.shared
-            .reached
-            .note_flushed(batch.taken.target, batch.sync);
+        // A sync mark alone reaches no further than the note of its sync.
+        if batch.taken.target > self.shared.marks.durable() {
+            let reached = &self.shared.reached;
+            reached.note_flushed(batch.taken.target, batch.sync);
+        }
         if batch.sync {
             self.shared.marks.set_durable(batch.taken.target);
             self.shared.drop_settled_loss();
