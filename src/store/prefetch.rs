@@ -23,6 +23,10 @@ pub const PREFETCH_KEYS: usize = 32;
 /// Offsets in the first cache lines of an entry. A third one costs small entries more than it saves large ones.
 pub(super) const ENTRY_LINES: [usize; 2] = [0, 64];
 
+/// Number of times that a [`Burst`] asks for each line. A processor may drop prefetches while it has many under way, and one
+/// for a line that is coming costs next to nothing.
+const PASSES: usize = 3;
+
 type Targets = SmallVec<[Target; PREFETCH_KEYS]>;
 
 thread_local!(static POSTPONED: RefCell<Targets> = RefCell::default());
@@ -258,8 +262,10 @@ impl Burst {
     /// Prefetches the cache lines at these offsets from each address.
     #[inline]
     pub fn load<const LINES: usize>(&self, lines: [usize; LINES]) {
-        for offset in lines {
-            (self.0.iter()).for_each(|address| prefetch_line(address.wrapping_add(offset)));
+        for _ in 0..PASSES {
+            for offset in lines {
+                (self.0.iter()).for_each(|address| prefetch_line(address.wrapping_add(offset)));
+            }
         }
     }
 }
