@@ -6,11 +6,12 @@ use std::hash::{Hash, Hasher};
 
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use hashbrown::HashMap;
-use mlua::{Function, IntoLua, Lua, MultiValue, Table, Value};
+use mlua::{Function, Lua, MultiValue, Value};
 use sha1::{Digest as _, Sha1};
 
 use super::door::{Answer, Server};
 use super::error::{SCRIPT_SOURCE, is_marked};
+use super::launcher::{Callee, Returned};
 use super::library::Callbacks;
 use super::request;
 use super::sandbox::Sandbox;
@@ -112,15 +113,6 @@ pub struct Run<'r> {
     pub arguments: &'r [&'r [u8]],
     /// Called regularly; stops the script if it returns an error.
     pub may_go_on: MayGoOn,
-}
-
-/// Compiled code with its keys and arguments.
-#[derive(Clone, Copy)]
-pub(super) enum Callee<'c> {
-    Script(&'c Function, &'c [&'c [u8]], &'c [&'c [u8]]),
-    Function(&'c Function, &'c [&'c [u8]], &'c [&'c [u8]]),
-    /// The code that registers the functions of a library.
-    Library(&'c Function),
 }
 
 /// Failure of a script.
@@ -270,46 +262,39 @@ impl Interpreter {
             host: RefCell::new(host),
             resp: Cell::new(RespVersion::Resp2),
         };
-        let (ok, result) = self.answering(callee, &session)?;
+        let outcome = self.answering(callee, &session)?;
         let mut host = session.host.borrow_mut();
-        if ok {
-            let resp = session.resp.get();
-            let bytes_max = reply.len() + MEMORY_BYTES_MAX;
-            let budget = Budget::of_bytes(&self.sandbox.lua, bytes_max);
-            let mut failed = |line: &[u8], is_new| host.failed(line, is_new);
-            value::to_reply(&result, resp, budget, reply, &mut failed)?;
-            return Ok(Ok(()));
-        }
-        let text = error_text(&result, name)?;
-        let is_marked = result.as_table().map_or(Ok(false), is_marked)?;
+        let error = match outcome {
+            Ok(result) => {
+                let bytes_max = reply.len() + MEMORY_BYTES_MAX;
+                let budget = Budget::of_bytes(&self.sandbox.lua, bytes_max);
+                let mut failed = |line: &[u8], is_new| host.failed(line, is_new);
+                value::to_reply(&result, session.resp.get(), budget, reply, &mut failed)?;
+                return Ok(Ok(()));
+            }
+            Err(error) => error,
+        };
+        let text = error_text(&error, name)?;
+        let is_marked = error.as_table().map_or(Ok(false), is_marked)?;
         host.failed(&text, !is_marked);
         Ok(Err(text))
     }
 
-    /// Calls a function while `server` answers its requests. Returns whether it succeeded, and its result or
-    /// error.
+    /// Calls a function while `server` answers its requests. Returns its result or error.
     pub(super) fn answering(
         &self,
         callee: Callee<'_>,
         server: &dyn Server,
-    ) -> mlua::Result<(bool, Value)> {
-        let Sandbox { lua, door, run, .. } = &self.sandbox;
-        let table = |items| list(lua, items).map(Some);
-        let words = match callee {
-            Callee::Script(code, keys, arguments) => (code, false, table(keys)?, table(arguments)?),
-            Callee::Function(code, keys, arguments) => {
-                (code, true, table(keys)?, table(arguments)?)
-            }
-            Callee::Library(code) => (code, false, None, None),
-        };
-        let outcome = door.open(server, || self.sandbox.limited(|| run.call(words)))?;
+    ) -> mlua::Result<Result<Returned, Value>> {
+        let Sandbox { door, launcher, .. } = &self.sandbox;
+        let outcome = door.open(server, || self.sandbox.limited(|| launcher.call(callee)))?;
         match outcome {
-            (false, Value::Error(_)) => Err(no_memory()),
+            Err(Value::Error(_)) => Err(no_memory()),
             // Lua raises a lack of memory as this string, without calling the error handler.
-            (false, Value::String(text)) if text.as_bytes() == *b"not enough memory" => {
+            Err(Value::String(text)) if text.as_bytes() == *b"not enough memory" => {
                 Err(no_memory())
             }
-            (false, Value::String(text)) => Err(mlua::Error::RuntimeError(text.to_string_lossy())),
+            Err(Value::String(text)) => Err(mlua::Error::RuntimeError(text.to_string_lossy())),
             outcome => Ok(outcome),
         }
     }
@@ -343,19 +328,6 @@ pub(super) fn on_one_line(mut text: Vec<u8>) -> Vec<u8> {
         }
     }
     text
-}
-
-fn list(lua: &Lua, items: &[&[u8]]) -> mlua::Result<Table> {
-    lua.create_sequence_from(items.iter().map(|item| Text(item)))
-}
-
-/// Bytes that are converted to a Lua string.
-struct Text<'t>(&'t [u8]);
-
-impl IntoLua for Text<'_> {
-    fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
-        lua.create_string(self.0).map(Value::String)
-    }
 }
 
 /// Builds the error reply for a script that has failed.

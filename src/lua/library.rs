@@ -9,9 +9,8 @@ use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use mlua::{Function, Lua, MultiValue, Table, Value};
 
 use super::door::{Answer, Server};
-use super::interpreter::{
-    Callee, Ended, Host, Interpreter, body_of, compile_error, log, on_one_line,
-};
+use super::interpreter::{Ended, Host, Interpreter, body_of, compile_error, log, on_one_line};
+use super::launcher::Callee;
 use super::watch::MayGoOn;
 
 /// Name of the chunks of libraries.
@@ -114,11 +113,9 @@ impl Interpreter {
             interpreter.sandbox.set_loading.call::<()>(true)?;
             let outcome = interpreter.answering(Callee::Library(&function), &loading);
             interpreter.sandbox.set_loading.call::<()>(false)?;
-            let (is_loaded, error) = outcome?;
-            Ok(if is_loaded {
-                Ok(())
-            } else {
-                Err(text_of(&error)?)
+            Ok(match outcome? {
+                Ok(_) => Ok(()),
+                Err(error) => Err(text_of(&error)?),
             })
         });
         loaded.map_err(|ended| LoadError::Failed(one_line(ended.text)))?;

@@ -9,6 +9,7 @@ mod garbage;
 mod generated;
 mod guards;
 mod interpreter;
+mod launcher;
 mod libraries;
 mod library;
 mod random;

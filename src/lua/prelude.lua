@@ -419,17 +419,4 @@ local function set_loading(is_loading)
     seen.__index = is_loading and nonexistent or sandbox
 end
 
--- Runs a compiled script, which finds its keys and arguments in globals, or a library function, which is passed them.
-local failed = host.failed
-local function run(script, is_function, keys, arguments)
-    if not is_function then
-        globals.KEYS, globals.ARGV = keys, arguments
-        return xpcall(script, failed)
-    end
-    globals.KEYS, globals.ARGV = nil, nil
-    return xpcall(function()
-        return script(keys, arguments)
-    end, failed)
-end
-
-return sandbox, run, library_globals, set_loading, set_version
+return sandbox, library_globals, set_loading, set_version

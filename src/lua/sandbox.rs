@@ -7,6 +7,7 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, V
 
 use super::door::{self, CLOSED, Door};
 use super::error::{self, Raised};
+use super::launcher::Launcher;
 use super::random::Random;
 use super::version::RedisVersion;
 use super::watch::{MEMORY_BYTES_MAX, Watch};
@@ -17,13 +18,13 @@ use super::{garbage, guards, libraries};
 const INSTRUCTIONS_PER_LOOK: u32 = 1_000;
 
 /// Return values of `prelude.lua`.
-type Prelude = (Table, Function, Table, Function, Function);
+type Prelude = (Table, Table, Function, Function);
 
 /// A Lua interpreter that is prepared for scripts.
 pub(super) struct Sandbox {
     pub lua: Lua,
     /// Runs a script in protected mode.
-    pub run: Function,
+    pub launcher: Launcher,
     /// Globals of function libraries…
     pub library_globals: Table,
     /// … most of which are hidden while a library is loaded: takes whether one is.
@@ -59,7 +60,10 @@ impl Sandbox {
         guards::install(&lua, &globals, &proxies, &host.raw_get("look")?)?;
         host.raw_set("proxies", proxies)?;
         define_server(&lua, &host, &door)?;
-        let (sandbox, run, library_globals, set_loading, set_version): Prelude = lua
+        // Before the prelude replaces `xpcall`.
+        let (xpcall, failed) = (globals.raw_get("xpcall")?, host.raw_get("failed")?);
+        let launcher = Launcher::new(&lua, xpcall, failed, &globals)?;
+        let (sandbox, library_globals, set_loading, set_version): Prelude = lua
             .load(include_str!("prelude.lua"))
             .set_name("=redis")
             .call((globals, host))?;
@@ -71,7 +75,7 @@ impl Sandbox {
         )?;
         let sandbox = Sandbox {
             lua,
-            run,
+            launcher,
             library_globals,
             set_loading,
             set_version,
@@ -100,8 +104,7 @@ impl Sandbox {
 
 impl Sandbox {
     /// Runs something with the memory limit. The limit is not permanent: while it is set, mlua wraps every
-    /// small operation in a protected call. What native code allocates without the limit is either small or
-    /// part of a request.
+    /// small operation in a protected call. What native code allocates without the limit is small.
     ///
     /// # Errors
     /// The error of `run`.

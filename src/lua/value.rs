@@ -6,6 +6,7 @@ use mlua::{LuaString, Table, Value};
 use smallvec::SmallVec;
 
 use super::error::is_marked;
+use super::launcher::Returned;
 use super::watch::Budget;
 
 /// Maximum depth of nested tables; deeper ones are replaced by an error.
@@ -18,7 +19,7 @@ const TOO_DEEP: &[u8] = b"ERR reached lua stack limit";
 /// # Errors
 /// The interpreter has failed, or the budget is exceeded. The reply is incomplete then.
 pub(super) fn to_reply(
-    value: &Value,
+    result: &Returned,
     resp: RespVersion,
     budget: Budget,
     reply: &mut ReplyWriter<'_>,
@@ -30,7 +31,12 @@ pub(super) fn to_reply(
         reply,
         failed,
     };
-    results.value(value, 0)
+    match result {
+        Returned::Status(text) => results.reply.simple(single_line(text)),
+        Returned::Array(items) => results.array(items, 0)?,
+        Returned::Any(value) => results.value(value, 0)?,
+    }
+    Ok(())
 }
 
 /// Converter with the state that all nested values share.
@@ -77,7 +83,7 @@ impl Results<'_, '_> {
         if depth > 0 {
             self.budget.long_step(self.reply.len())?;
         }
-        // Fields are read without metamethods, which scripts could have defined.
+        // Fields are read without metamethods, which scripts could have defined. `launcher.rs` lists them, too.
         if let Some(text) = string_field(table, "err")? {
             let line = single_line(&text);
             (self.failed)(&line, !is_marked(table)?);
