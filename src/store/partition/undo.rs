@@ -17,7 +17,8 @@ pub struct Aside(Before);
 
 enum Before {
     /// With the number of creations, so that one that is undone does not abort the transactions that watch the key.
-    Key(KeyBefore, u32),
+    /// Without it if the change creates nothing.
+    Key(KeyBefore, Option<u32>),
     Elements(Box<ElementsBefore>),
     Field(Box<SavedField>),
     Text(Box<SavedText>),
@@ -157,12 +158,10 @@ impl Partition {
         effect: &Effect<'_>,
         version: Version,
     ) -> Aside {
-        let hash = self.hash(effect.key().unwrap_or_default());
-        let births = self.births[super::birth_counter(database, hash)];
-        let whole = |before| Aside(Before::Key(before, births));
         let Some(key) = effect.key() else {
-            return whole(KeyBefore::default());
+            return Aside(Before::Key(KeyBefore::default(), None));
         };
+        let hash = self.hash(key);
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         let is_long_list = found
             .and_then(Entry::small)
@@ -193,34 +192,21 @@ impl Partition {
         let beside = self.replica.as_ref().and_then(|r| r.get(database));
         let remembered = beside.and_then(|beside| beside.remembered.find(key, hash));
         let remembered = remembered.map(Entry::duplicate);
-        let Some(entry) = found else {
-            let live = None;
-            return whole(KeyBefore { live, remembered });
-        };
-        let is_dispensable = match effect {
-            _ if self.is_replicated() => false,
-            Effect::Delete { .. } => true,
-            Effect::Put { .. } | Effect::PutPadded { .. } => {
-                entry.is_costly_to_free() || entry.kind() != Kind::String
-            }
-            // The key is of another type, which the change replaces.
-            Effect::ElementSet { kind, .. } | Effect::BlockSet { kind, .. } => {
-                entry.kind() != *kind
-            }
-            Effect::FieldUntil { .. } => entry.kind() != Kind::Hash,
-            Effect::AttributeSet { .. } => entry.kind() != Kind::Stream,
-            _ => false,
-        };
-        let live = if is_dispensable {
+        let is_moved = !self.is_replicated() && found.is_some_and(|it| is_dispensable(it, effect));
+        let overwrites =
+            !is_moved && found_unexpired.is_some() && matches!(effect, Effect::Put { .. });
+        // Reading the counter usually means a wait for memory.
+        let births = (!overwrites).then(|| self.births[super::birth_counter(database, hash)]);
+        let live = if is_moved {
             if self.is_tapped() {
                 self.tell(database, &Effect::Delete { key });
             }
             let removed = self.change(database, |keyspace, _| keyspace.remove(key, hash));
             removed.flatten()
         } else {
-            Some(entry.duplicate())
+            found.map(Entry::duplicate)
         };
-        whole(KeyBefore { live, remembered })
+        Aside(Before::Key(KeyBefore { live, remembered }, births))
     }
 
     /// Undoes the changes of a key, given the state that [`Partition::set_aside`] has saved.
@@ -230,7 +216,9 @@ impl Partition {
         match before.0 {
             Before::Key(before, _) if is_replicated => self.undo_merge(database, key, before),
             Before::Key(before, births) => {
-                self.births[super::birth_counter(database, hash)] = births;
+                if let Some(births) = births {
+                    self.births[super::birth_counter(database, hash)] = births;
+                }
                 self.change(database, |keyspace, _| {
                     keyspace.remove(key, hash);
                     if let Some(entry) = before.live {
@@ -275,6 +263,21 @@ impl Partition {
         {
             discard(&mut self.garbage, entry);
         }
+    }
+}
+
+/// Returns whether a change needs nothing of an entry, which is then better moved aside than copied.
+fn is_dispensable(entry: &Entry, effect: &Effect<'_>) -> bool {
+    match effect {
+        Effect::Delete { .. } => true,
+        Effect::Put { .. } | Effect::PutPadded { .. } => {
+            entry.is_costly_to_free() || entry.kind() != Kind::String
+        }
+        // The key is of another type, which the change replaces.
+        Effect::ElementSet { kind, .. } | Effect::BlockSet { kind, .. } => entry.kind() != *kind,
+        Effect::FieldUntil { .. } => entry.kind() != Kind::Hash,
+        Effect::AttributeSet { .. } => entry.kind() != Kind::Stream,
+        _ => false,
     }
 }
 

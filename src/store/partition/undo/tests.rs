@@ -57,6 +57,24 @@ fn seen(partition: &Partition) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 #[test]
+fn a_put_that_is_undone_does_not_count_as_a_creation() {
+    let put = |key, expire_at| Effect::Put {
+        key,
+        value: b"v",
+        encoding: StringEncoding::Raw,
+        expire_at,
+    };
+    let mut partition = with_large_keys(false);
+    change(&mut partition, &put(b"expired", Some(NOW_MS - 1)));
+    for key in [TEXT, SET, b"expired", b"new"] {
+        let births = partition.births(DATABASE, key);
+        let before = change(&mut partition, &put(key, None));
+        partition.undo(DATABASE, key, before);
+        assert_eq!(partition.births(DATABASE, key), births);
+    }
+}
+
+#[test]
 fn neither_an_expiry_nor_an_edit_copies_the_key() {
     let expiry = |key| Effect::ExpireAt {
         key,
