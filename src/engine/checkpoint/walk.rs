@@ -13,9 +13,9 @@ use crate::engine::{Engine, Modes};
 use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Slice, Sliced, Slices};
 use crate::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 
-/// Number of entries encoded under one lock, which takes some tens of microseconds unless they are large. Small in
-/// tests.
-const SLICE_ENTRIES: usize = if cfg!(test) { 2 } else { 64 };
+/// Number of entries encoded under one lock, which takes some tens of microseconds unless they are large. About a
+/// segment of the table, all of which each slice hashes and sorts. Small in tests.
+const SLICE_ENTRIES: usize = if cfg!(test) { 2 } else { 256 };
 /// Size in bytes above which a slice ends and its block is written.
 const BLOCK_BYTES: usize = if cfg!(test) { 128 } else { 128 * 1024 };
 /// Memory in bytes above which a collection is encoded in slices of its own, of about this size.
