@@ -1,5 +1,6 @@
 //! Many clients of one thread, whose requests and replies share system calls.
 
+use io_uring::IoUring;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::{Connection, Options, Program, Server, encode_command, wait_until};
@@ -33,6 +34,14 @@ fn connect(server: &Server, count: usize) -> Vec<Connection> {
 fn at_once(server: &Server, write: impl FnOnce()) {
     let pid = Pid::from_raw(server.pid().cast_signed()).expect("a process");
     kill_process(pid, Signal::STOP).expect("it runs");
+    wait_until("the freeze", || {
+        let threads =
+            std::fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it is there");
+        let mut states = threads
+            .flatten()
+            .flat_map(|it| std::fs::read_to_string(it.path().join("stat")));
+        states.all(|state| state.contains(") T ") || state.contains(") t "))
+    });
     write();
     kill_process(pid, Signal::CONT).expect("it is there");
 }
@@ -58,6 +67,15 @@ fn echo(server: &Server, clients: &mut [Connection]) {
     }
 }
 
+fn is_ring_offered() -> bool {
+    let ring: std::io::Result<IoUring> = IoUring::builder()
+        .setup_single_issuer()
+        .setup_defer_taskrun()
+        .build(1);
+    ring.inspect_err(|error| eprintln!("not run with io_uring: {error}"))
+        .is_ok()
+}
+
 fn has_ring(server: &Server) -> bool {
     let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs");
     let mut files = open.flatten().flat_map(|it| it.path().read_link());
@@ -71,17 +89,22 @@ fn each_client_gets_its_own_replies_and_a_ring_is_opened_only_if_wanted() {
     }
     let server = Server::start(one_thread().flag("io-uring", "no"));
     let mut clients = connect(&server, CLIENTS);
-    let has_tried = || has_ring(&server) || server.log_tail().contains("goes without io_uring");
     echo(&server, &mut clients);
-    assert!(!has_tried());
+    assert!(!has_ring(&server));
     assert!(clients[0].run("CONFIG SET io-uring yes").is_ok());
     echo(&server, &mut clients);
-    assert!(has_tried());
+    assert_eq!(has_ring(&server), is_ring_offered());
 }
 
 #[test]
 fn a_system_that_refuses_io_uring_costs_no_request() {
-    for call in ["io_uring_setup", "io_uring_enter"] {
+    if !(Program::Subject.is_coterie() && is_ring_offered()) {
+        return;
+    }
+    for (call, message) in [
+        ("io_uring_setup", "goes without"),
+        ("io_uring_enter", "goes on without"),
+    ] {
         let (trace, fault) = (
             format!("--trace={call}"),
             format!("--inject={call}:error=EPERM"),
@@ -91,11 +114,7 @@ fn a_system_that_refuses_io_uring_costs_no_request() {
         echo(&server, &mut connect(&server, 20));
         assert!(!has_ring(&server));
         let log = server.log_tail();
-        assert_eq!(
-            log.contains("without io_uring"),
-            Program::Subject.is_coterie(),
-            "{log}"
-        );
+        assert!(log.contains(message), "{log}");
     }
 }
 
@@ -112,8 +131,7 @@ fn clients_that_leave_or_are_killed_in_a_round_are_closed_and_the_others_served(
                     (ids.iter()).for_each(|id| send(&mut killer, &["CLIENT", "KILL", "ID", id]));
                 }
                 send(&mut leaves, &["PING"]);
-                // The freeze may not have begun yet.
-                let _ = killed[index].send(b"PING\r\n");
+                send(&mut killed[index], &["PING"]);
                 send(&mut staying[index], &["INCR", "count"]);
                 send(&mut ending[index], &["INCR", "count"]);
                 ending[index].shutdown_write();
@@ -140,14 +158,14 @@ fn short_replies_that_fill_a_socket_arrive_whole_and_are_counted_once() {
         let (mut late, mut prompt) = (connect(server, 2), server.connect());
         let value = String::from_iter((0..3_000).map(|number| format!("{number:05}")));
         assert!(prompt.call(&["SET", "k", &value]).is_ok());
-        let before = info(&mut prompt, "total_net_output_bytes");
+        assert!(prompt.run("CONFIG RESETSTAT").is_ok());
         for start in 0..REQUESTS {
             for client in &mut late {
                 send(client, &["GETRANGE", "k", &start.to_string(), "-1"]);
             }
             assert_eq!(prompt.run("PING").text(), "PONG");
         }
-        let mut bytes = REQUESTS * "+PONG\r\n".len();
+        let mut bytes = "+OK\r\n".len() + REQUESTS * "+PONG\r\n".len();
         for client in &mut late {
             for start in 0..REQUESTS {
                 let (reply, raw) = client.read_raw().expect("a reply");
@@ -155,12 +173,7 @@ fn short_replies_that_fill_a_socket_arrive_whole_and_are_counted_once() {
                 bytes += raw.len();
             }
         }
-        // The rest is the reply of the first INFO.
-        let counted = (info(&mut prompt, "total_net_output_bytes") - before) as usize;
-        assert!(
-            (bytes..bytes + 13_000).contains(&counted),
-            "{counted} of {bytes}"
-        );
+        assert_eq!(info(&mut prompt, "total_net_output_bytes"), bytes as u64);
     });
 }
 

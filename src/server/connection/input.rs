@@ -30,6 +30,7 @@ impl<S: Stream> Connection<S> {
             Box::pin(buffers::grow(&mut self.input, self.scanner.announced())).await;
         }
         let Some(read) = self.read_while_sending().await? else {
+            self.last_read_bytes = 0;
             return Ok(());
         };
         if read == 0 {
