@@ -152,7 +152,13 @@ impl Control {
 
     /// Takes a snapshot (Coterie: a checkpoint) in the background and waits for its success.
     pub fn background_save(&mut self) -> Result<()> {
-        self.status(&[b"BGSAVE"])?;
+        // The server may have begun one by itself.
+        while let Err(error) = self.status(&[b"BGSAVE"]) {
+            if !error.to_string().contains("already in progress") {
+                return Err(error);
+            }
+            self.wait_for_zero("rdb_bgsave_in_progress")?;
+        }
         self.wait_for_zero("rdb_bgsave_in_progress")?;
         match self.persistence("rdb_last_bgsave_status")?.as_str() {
             "ok" => Ok(()),

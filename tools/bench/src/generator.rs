@@ -35,8 +35,8 @@ pub enum Pacing {
     Closed { pipeline: usize },
     /// Open loop: requests are due at this rate per second over all connections. Latency counts
     /// from when a request was due, not from when it could be sent, so a stalled server is charged
-    /// for the requests it held up (no coordinated omission).
-    Fixed { rate: f64 },
+    /// for the requests it held up (no coordinated omission). The requests of each `tick` are all due at its beginning.
+    Fixed { rate: f64, tick: Duration },
 }
 
 /// End of a run. Every run also ends once the workload is exhausted and all replies have arrived.
@@ -303,8 +303,8 @@ impl Generator {
                 return Ok(tally);
             }
             interrupt::check()?;
-            if let Pacing::Fixed { rate } = pacing {
-                self.send_due(workload, rate)?;
+            if let Pacing::Fixed { rate, tick } = pacing {
+                self.send_due(workload, rate, tick)?;
             }
             self.wait()?;
             let events = std::mem::take(&mut self.events);
@@ -390,11 +390,13 @@ impl Generator {
     }
 
     /// Sends every request that is due, round robin, and sets the timer for the next one.
-    fn send_due(&mut self, workload: &mut dyn Workload, rate: f64) -> Result<()> {
+    fn send_due(&mut self, workload: &mut dyn Workload, rate: f64, tick: Duration) -> Result<()> {
         let now = self.now();
         let interval = 1e9 / rate;
-        let mut due = self.next_due.unwrap_or(now as f64);
-        while due <= now as f64 && !self.exhausted {
+        let tick = (tick.as_nanos() as u64).max(1);
+        let at_tick = |due: f64| due as u64 / tick * tick;
+        let mut due = self.next_due.unwrap_or(now.next_multiple_of(tick) as f64);
+        while at_tick(due) <= now && !self.exhausted {
             // As in a client's pool, a request takes a connection that is free, if there is one.
             let mut turns = (self.turn..self.connections.len()).chain(0..self.turn);
             self.turn = turns
@@ -407,7 +409,7 @@ impl Generator {
             match workload.next(&mut connection.out) {
                 None => self.exhausted = true,
                 Some(expected) => {
-                    let since = due as u64;
+                    let since = at_tick(due);
                     connection.in_flight.push_back(Pending { expected, since });
                     connection.flush()?;
                     self.turn = (self.turn + 1) % self.connections.len();
@@ -417,7 +419,7 @@ impl Generator {
         }
         self.next_due = Some(due);
         // epoll_wait's own timeout is too coarse: at 50,000 requests a second one is due every 20 us.
-        let ahead = (due - self.now() as f64).max(1.0) as i64;
+        let ahead = at_tick(due).saturating_sub(self.now()).max(1) as i64;
         let timer = Itimerspec {
             it_interval: Timespec {
                 tv_sec: 0,

@@ -82,6 +82,10 @@ struct Args {
     /// Print the figures as Markdown tables at the end.
     #[arg(long)]
     markdown: bool,
+    /// In the cases stall-*, *-beside-* and checkpoint, send the requests of this many milliseconds together. Cores of
+    /// a virtual machine that are woken more often never sleep, and its host may then pause them for disk I/O.
+    #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=100))]
+    tick: u64,
     /// Requests per second in the case timeline, of all clients together.
     #[arg(long, value_name = "NUMBER", default_value_t = 6000.0, value_parser = rate)]
     timeline_rate: f64,
@@ -196,6 +200,7 @@ fn settings(args: &Args) -> Result<Settings> {
         many_keys: args
             .keys
             .unwrap_or(if args.quick { 50_000 } else { 1_000_000 }),
+        tick: std::time::Duration::from_millis(args.tick),
         timeline_rate: args.timeline_rate,
         picture: args.picture.clone(),
         scenarios: args.scenarios.clone(),

@@ -49,7 +49,7 @@ fn number(cell: &str) -> f64 {
 fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = bench(dir.path(), &["--subject", "redis", "--markdown"]);
-    command.args(["--seconds", "0.2", "--keys", "2000"]);
+    command.args(["--seconds", "0.2", "--keys", "2000", "--tick", "1"]);
     let cases = [
         "mixed-p30",
         "set-always-1",
@@ -60,6 +60,7 @@ fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
         "memory-blocked",
         "sizes-hash-ttl",
         "stall-ltrim",
+        "stall-checkpoint",
         "cluster-set-beside-sunionstore",
         "restart-log",
         "restart-checkpoint",

@@ -84,7 +84,10 @@ impl Case for Checkpoint {
         let mut load = Load {
             generator: Generator::connect(server.port(), CONNECTIONS)?,
             workload: Random::set(settings.many_keys, VALUE),
-            pacing: Pacing::Fixed { rate: self.rate },
+            pacing: Pacing::Fixed {
+                rate: self.rate,
+                tick: settings.tick,
+            },
         };
         load.run(Until::Elapsed(seconds / 4))?;
         let others = Others::watch([server.pid()]);

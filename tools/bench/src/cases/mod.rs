@@ -35,6 +35,8 @@ pub struct Settings {
     pub max_other: Option<f64>,
     /// Number of keys or elements in the cases with one server.
     pub many_keys: u64,
+    /// Interval at which the cases with a fixed rate send what is due; zero for each request by itself.
+    pub tick: std::time::Duration,
     /// Requests per second in the case timeline.
     pub timeline_rate: f64,
     /// Path of the chart of the case timeline. Its figures are written to a CSV file beside it.

@@ -35,6 +35,8 @@ enum Work {
     Command(Words, Words),
     /// All keys expire in the same millisecond.
     Expiry,
+    /// A checkpoint of all keys.
+    Checkpoint,
     /// A SET of 100 bytes for each key.
     LargeValue,
 }
@@ -52,7 +54,7 @@ pub fn entries() -> Vec<Entry> {
         (SADD, &[b"SMEMBERS", b"set"]),
     ];
     let mut works = Vec::from(commands.map(|(fill, words)| Work::Command(fill, words)));
-    works.extend([Work::Expiry, Work::LargeValue]);
+    works.extend([Work::Expiry, Work::Checkpoint, Work::LargeValue]);
     let mut entries = Vec::from_iter(works.into_iter().map(|work| entry(work, 1, false)));
     let in_cluster = [
         Work::Command(SADD, &[b"SUNIONSTORE", b"{set}copy", b"set"]),
@@ -73,6 +75,7 @@ fn entry(work: Work, nodes: usize, writes: bool) -> Entry {
             String::from_utf8_lossy(&words.join(&b' ')).into_owned(),
         ),
         Work::Expiry => ("expiry".into(), "the expiry of all keys".into()),
+        Work::Checkpoint => ("checkpoint".into(), "BGSAVE".into()),
         Work::LargeValue => ("value".into(), "one SET of 100 bytes times --keys".into()),
     };
     let small = if writes { "SET" } else { "GET" };
@@ -130,6 +133,10 @@ impl Case for Stall {
                 send_all(server, Sequence::of(fill, keys))?;
                 words
             }
+            Work::Checkpoint => {
+                send_all(server, Sequence::of(SET, keys))?;
+                &[]
+            }
             Work::LargeValue => &[b"SET", b"large", &value(100 * keys as usize)],
             Work::Expiry => {
                 let due = SystemTime::now() + Duration::from_micros(5 * keys);
@@ -152,7 +159,11 @@ impl Case for Stall {
         let (tally, took) = std::thread::scope(|scope| {
             let took = scope.spawn(|| {
                 let began = Instant::now();
-                let took = control.discard(command).map(|()| began.elapsed());
+                let done = match self.work {
+                    Work::Checkpoint => control.background_save(),
+                    _ => control.discard(command),
+                };
+                let took = done.map(|()| began.elapsed());
                 // Replicas may take as long again to apply it.
                 let applying = began.elapsed() * u32::from(self.nodes > 1);
                 std::thread::sleep(AFTERMATH + applying);
@@ -161,7 +172,10 @@ impl Case for Stall {
             });
             let tally = generator.run(
                 &mut small,
-                Pacing::Fixed { rate: RATE },
+                Pacing::Fixed {
+                    rate: RATE,
+                    tick: settings.tick,
+                },
                 Until::Set(&is_over),
             );
             (tally, took.join().expect("sending does not panic"))
