@@ -118,7 +118,11 @@ pub(crate) fn seed(log_id: u128) -> u32 {
 
 /// A record without its position: everything that can be computed before taking the lock.
 pub(crate) struct Draft<'a> {
-    header: [u8; HEADER_BYTES],
+    // Numbers instead of bytes: a processor has to wait when it loads at once what it has just stored in pieces.
+    length: u32,
+    version: u64,
+    /// Bytes 24..32 of the header.
+    about: u64,
     checksum: Hasher,
     payload: [&'a [u8]; 2],
 }
@@ -141,25 +145,26 @@ impl<'a> Draft<'a> {
             "the caller asked `room`, which refuses this"
         );
         let length = (HEADER_BYTES + payload_bytes) as u32;
-        let mut bytes = [0; HEADER_BYTES];
-        bytes[0..4].copy_from_slice(&length.to_le_bytes());
-        bytes[16..24].copy_from_slice(&header.version.to_bits().to_le_bytes());
-        bytes[24..26].copy_from_slice(&header.partition.0.to_le_bytes());
-        bytes[26..28].copy_from_slice(&header.database.0.to_le_bytes());
-        bytes[28] = header.kind;
-        bytes[29] = class as u8;
+        let version = header.version.to_bits();
+        let about = u64::from(header.partition.0)
+            | u64::from(header.database.0) << 16
+            | u64::from(header.kind) << 32
+            | (class as u64) << 40;
+        // Each update has a fixed cost that is most of it at this size.
+        let mut rest = [0; 20];
+        rest[..8].copy_from_slice(&version.to_le_bytes());
+        rest[8..16].copy_from_slice(&about.to_le_bytes());
+        rest[16..].copy_from_slice(&length.to_le_bytes());
         let mut checksum = Hasher::new_with_initial(seed);
         payload
             .iter()
             .filter(|part| !part.is_empty())
             .for_each(|part| checksum.update(part));
-        // Each update has a fixed cost that is most of it at this size.
-        let mut rest = [0; 20];
-        rest[..16].copy_from_slice(&bytes[16..32]);
-        rest[16..].copy_from_slice(&bytes[0..4]);
         checksum.update(&rest);
         Self {
-            header: bytes,
+            length,
+            version,
+            about,
             checksum,
             payload,
         }
@@ -177,7 +182,7 @@ impl<'a> Draft<'a> {
 
     /// Returns the size of the record in bytes, padding included.
     pub(crate) fn size(&self) -> usize {
-        padded(announced_length(&self.header, 0))
+        padded(self.length as usize)
     }
 
     pub(crate) fn payload(&self) -> [&'a [u8]; 2] {
@@ -187,10 +192,12 @@ impl<'a> Draft<'a> {
     /// Returns the complete header for a record at `place`.
     #[inline(always)]
     pub(crate) fn place(mut self, place: LogOffset) -> [u8; HEADER_BYTES] {
-        self.header[8..16].copy_from_slice(&place.to_u64().to_le_bytes());
-        self.checksum.update(&self.header[8..16]);
-        self.header[4..8].copy_from_slice(&self.checksum.finalize().to_le_bytes());
-        self.header
+        self.checksum.update(&place.to_u64().to_le_bytes());
+        let first = u64::from(self.length) | u64::from(self.checksum.finalize()) << 32;
+        let words = [first, place.to_u64(), self.version, self.about].map(u64::to_le_bytes);
+        let mut header = [0; HEADER_BYTES];
+        header.copy_from_slice(words.as_flattened());
+        header
     }
 }
 
