@@ -194,6 +194,7 @@ impl Node {
             .map(|_| char::from(b"0123456789abcdef"[rand::random_range(0..16)]))
             .collect();
         config.redis_version.show_to_scripts();
+        engine.log().allow_direct_io(config.direct_io);
         let node = Arc::new(Node {
             blocked: BlockedClients::new(engine.waited_keys().clone()),
             long_commands: engine.long_commands().clone(),
@@ -429,6 +430,7 @@ impl Node {
             }
         }
         config.redis_version.show_to_scripts();
+        self.engine.log().allow_direct_io(config.direct_io);
         self.engine.count_uses(uses_counted(&config));
         self.set_overhead(self.overhead(memory::allocated_bytes()));
         // In a cluster, the new password comes with the agreed default user.

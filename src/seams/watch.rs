@@ -34,6 +34,10 @@ impl<T> Sender<T> {
         }
     }
 
+    pub fn receiver_count(&self) -> usize {
+        self.value.receiver_count()
+    }
+
     pub fn send_modify(&self, modify: impl FnOnce(&mut T)) {
         self.value.send_modify(modify);
         self.bell.0.notify_waiters();

@@ -9,6 +9,7 @@
 //! | `LOSS`                      | why records may be missing (`loss.rs`)                      |
 //! | `segment-<20 digits>.log`   | the segments                                                |
 //! | `free-<20 digits>.log`      | old segments to recycle                                     |
+//! | `hot-<20 digits>.tmp`       | copy of a hot segment, or its former file (`hot.rs`)        |
 //! | `prepare.tmp`               | a segment that is being prepared                            |
 //! | `reserve.tmp`               | reserved disk space (`reserve.rs`)                          |
 
@@ -240,6 +241,7 @@ pub(crate) fn list(files: &dyn Files, directory: &Path) -> Result<Listing, OpenE
         } else if name.starts_with("free-") && name.ends_with(".log") {
             listing.free.push(path);
         } else if name == super::segment::PREPARED_NAME
+            || super::segment::is_hot_name(&path)
             || name == super::reserve::RESERVE_NAME
             || super::checkpoint::is_temporary(&name)
         {

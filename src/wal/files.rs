@@ -7,11 +7,16 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use memmap2::{Advice, Mmap, MmapOptions, MmapRaw};
+use rustix::fs::{CWD, OFlags, RenameFlags, fcntl_setfl, renameat_with};
 
 use super::space::{self, Space};
 
 /// Usual size of a write of zeros.
 pub(crate) const ZEROS_BYTES: u64 = 1 << 20;
+/// Address, length and offset of a direct write are multiples of this.
+pub(crate) const DIRECT_ALIGNMENT: usize = 4096;
+/// Usual size of a huge page. Only speed depends on it.
+pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// An open file of the log.
 pub trait File: Send + Sync {
@@ -35,6 +40,19 @@ pub trait File: Send + Sync {
     }
     /// Takes its pages out of the page cache, as far as they are synced and not mapped.
     fn uncache(&self) {}
+    /// Whether any process has opened it anew and called [`File::map_for_reading`], and still has the file or the map.
+    fn is_mapped_for_reading(&self) -> bool {
+        false
+    }
+    /// Like [`File::sync`], but may leave out what lies after the first `length` bytes.
+    fn sync_before(&self, _length: usize) -> io::Result<()> {
+        self.sync()
+    }
+    /// Writes all of `bytes` without the page cache (`O_DIRECT`). Their address, their length and `offset` are multiples of
+    /// 4096, and nothing else writes to the file meanwhile. A sync is still needed.
+    fn write_direct(&self, _bytes: &[u8], _offset: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// The directory operations of the log.
@@ -63,6 +81,14 @@ pub trait Files: Send + Sync {
     /// Returns the size and the free space of a directory's file system.
     fn space(&self, directory: &Path) -> io::Result<Space> {
         space::space(directory)
+    }
+    /// Whether [`File::write_direct`] and [`Files::exchange`] are worth trying in a directory.
+    fn has_direct_io(&self, _directory: &Path) -> bool {
+        false
+    }
+    /// Gives two files each other's names, atomically.
+    fn exchange(&self, _one: &Path, _other: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 
@@ -157,12 +183,37 @@ impl File for SystemFile {
         let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
     }
 
+    fn sync_before(&self, length: usize) -> io::Result<()> {
+        // On Linux, `msync` is `fdatasync` for a range of the file, through whatever map that was written.
+        match self.map(length) {
+            Ok(map) => map.flush(),
+            Err(_) => self.sync(),
+        }
+    }
+
+    fn write_direct(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        fcntl_setfl(&self.0, OFlags::DIRECT).map_err(|_| io::ErrorKind::Unsupported)?;
+        let written = write_all_at(self, bytes, offset);
+        fcntl_setfl(&self.0, OFlags::empty())?;
+        written.map_err(|error| match error.kind() {
+            // The disk has larger blocks.
+            io::ErrorKind::InvalidInput => io::Error::new(io::ErrorKind::Unsupported, error),
+            _ => error,
+        })
+    }
+
     fn map(&self, length: usize) -> io::Result<MmapRaw> {
         MmapOptions::new().len(length).map_raw(&self.0)
     }
 
+    fn is_mapped_for_reading(&self) -> bool {
+        self.0.try_lock().is_err() || self.0.unlock().is_err()
+    }
+
     #[allow(unsafe_code)]
     fn map_for_reading(&self, length: usize) -> io::Result<Mmap> {
+        // The map keeps the lock after the file is closed. Without locks, nobody takes the file for unread.
+        let _ = self.0.try_lock_shared();
         // SAFETY: a map is sound as long as nobody changes the mapped bytes. The directory is locked
         // by this process (or only inspected by a tool), and this process appends only behind
         // what it maps for reading; it recycles no file that is still mapped (see `Recovery`).
@@ -217,5 +268,14 @@ impl Files for SystemFiles {
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
         fs::File::open(directory)?.sync_all()
+    }
+
+    fn has_direct_io(&self, directory: &Path) -> bool {
+        // Others have no disk below them, or would go without their compression.
+        matches!(space::kind_of(directory), Some(space::EXT4 | space::XFS))
+    }
+
+    fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
+        Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
     }
 }

@@ -14,7 +14,7 @@ use super::files::is_out_of_space;
 use super::log::Shared;
 use super::options::Durability;
 use super::reserve::Reserve;
-use super::segment::Segment;
+use super::segment::{SEGMENT_HEADER_BYTES, Segment};
 use super::tail::{Chunk, Tail, Taken};
 
 /// Time between syncs with [`Durability::Everysec`]: a power loss loses at most the writes of this time and of the sync
@@ -30,6 +30,8 @@ const LOOK_FRACTION: u64 = 16;
 pub(super) struct Batch {
     taken: Taken,
     sync: bool,
+    /// Whether the sync leaves out the current segment.
+    is_partial: bool,
 }
 
 pub(super) enum Step {
@@ -43,6 +45,8 @@ pub(crate) struct Flusher {
     last_sync: Instant,
     /// Segments that were written to or filled since the last sync. The next one syncs them and the current segment.
     unsynced: Vec<Arc<Segment>>,
+    /// Number of the last segment of which anything was synced. Only later ones are replaced by copies.
+    last_synced: u32,
     reserve: Reserve,
     cache: Cache,
     last_look: Option<Instant>,
@@ -50,6 +54,15 @@ pub(crate) struct Flusher {
     free_bytes: u64,
     /// Bytes written since the last check.
     written: u64,
+}
+
+/// Returns whether a durability asks for a sync this long after the last one.
+fn is_due(durability: Durability, elapsed: Duration) -> bool {
+    match durability {
+        Durability::Always => true,
+        Durability::Everysec => elapsed >= SYNC_INTERVAL,
+        Durability::Os => false,
+    }
 }
 
 impl Flusher {
@@ -60,6 +73,7 @@ impl Flusher {
             shared,
             last_sync: Instant::now(),
             unsynced: Vec::new(),
+            last_synced: 0,
             last_look: None,
             free_bytes: 0,
             written: 0,
@@ -136,18 +150,26 @@ impl Flusher {
             tail.start_mapping(marks);
         }
         self.unsynced.append(&mut tail.sealed);
-        let taken = tail.take_chunks(marks);
-        let behind = taken.target > marks.durable();
         let elapsed = self.last_sync.elapsed();
-        let is_full = |segment: &Arc<Segment>| segment.number < tail.segment;
-        let requested = tail.sync_requested || tail.stopping || self.unsynced.iter().any(is_full);
-        let due = match durability {
-            Durability::Always => true,
-            Durability::Everysec => elapsed >= SYNC_INTERVAL,
-            Durability::Os => false,
-        };
-        let sync = behind && (due || requested);
-        if sync {
+        let has_only_sync_mark = !tail.pending.is_empty() && marks.durable() >= marks.appended();
+        if durability == Durability::Always
+            && has_only_sync_mark
+            && !tail.stopping
+            && elapsed < SYNC_INTERVAL
+        {
+            // It goes with the next write, if one comes soon.
+            return Step::Wait(Some(SYNC_INTERVAL - elapsed));
+        }
+        let mut taken = tail.take_chunks(marks);
+        let behind = taken.target > marks.durable();
+        let has_full = self.unsynced.iter().any(|it| it.number < tail.segment);
+        let due = tail.sync_requested || tail.stopping || is_due(durability, elapsed);
+        let sync = behind && (due || has_full);
+        let is_partial = sync && !due && tail.is_hot();
+        if is_partial {
+            let start = LogOffset::new(tail.segment, SEGMENT_HEADER_BYTES);
+            taken.target = start.clamp(marks.durable(), taken.target);
+        } else if sync {
             // Must happen under the same lock as reading `target`: the log may continue in the next segment any time
             // after.
             self.note_unsynced(tail.file.clone());
@@ -156,7 +178,11 @@ impl Flusher {
             if tail.pending.is_empty() {
                 tail.sync_requested = false;
             }
-            return Step::Work(Batch { taken, sync });
+            return Step::Work(Batch {
+                taken,
+                sync,
+                is_partial,
+            });
         }
         // Records that wait for their segment still need the sync.
         if !behind && tail.pending.is_empty() {
@@ -211,12 +237,15 @@ impl Flusher {
             }
         }
         if batch.sync {
-            self.sync()?;
+            self.sync(&batch)?;
         }
         // A sync mark alone reaches no further than the note of its sync.
         if batch.taken.target > self.shared.marks.durable() {
             let reached = &self.shared.reached;
-            reached.note_flushed(batch.taken.target, batch.sync);
+            match batch.sync && !self.shared.takes_space {
+                true => reached.note_synced(batch.taken.target),
+                false => reached.note_flushed(batch.taken.target, batch.sync),
+            }
         }
         if batch.sync {
             self.shared.marks.set_durable(batch.taken.target);
@@ -276,22 +305,37 @@ impl Flusher {
         }
     }
 
-    fn sync(&mut self) -> io::Result<()> {
-        let started = Instant::now();
-        for segment in &self.unsynced {
-            segment.sync()?;
+    fn sync(&mut self, batch: &Batch) -> io::Result<()> {
+        let (started, written) = (Instant::now(), batch.taken.written);
+        self.unsynced.sort_unstable_by_key(|segment| segment.number);
+        self.unsynced.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        for segment in self.unsynced.drain(..) {
+            if segment.number == written.segment() {
+                segment.sync_before(written.position())?;
+            } else if segment.is_hot
+                && (self.last_synced + 1..written.segment()).contains(&segment.number)
+            {
+                self.shared.replace_by_copy(&segment)?;
+            } else {
+                segment.sync()?;
+            }
+            self.last_synced = self.last_synced.max(segment.number);
+            if segment.number < written.segment() {
+                self.shared.tail.lock().synced_segment = segment.number;
+                self.shared.prepare.notify_one();
+            }
         }
-        self.unsynced.clear();
-        self.last_sync = Instant::now();
-        self.shared.note_sync(self.last_sync - started);
+        let ended = Instant::now();
+        // The records that were left out may have waited for the sync before this one already.
+        self.last_sync = if batch.is_partial { started } else { ended };
+        self.shared.note_sync(ended - started);
         Ok(())
     }
 
     /// Finishes a batch: moves the marks and wakes everything that waits for them.
-    fn settle(&mut self, Batch { taken, sync }: Batch) {
+    fn settle(&mut self, Batch { taken, sync, .. }: Batch) {
         let shared = &self.shared;
         let grew;
-        // `Log::room` may have published already that the buffer is empty, without waking those that wait.
         let wrote = !taken.chunks.is_empty();
         {
             let mut tail = shared.tail.lock();
@@ -307,10 +351,12 @@ impl Flusher {
                 tail.cool();
                 tail.append_sync_mark(taken.target, &shared.marks);
             }
-            grew = tail.publish_room(&shared.marks);
+            // `Log::room` may have published already that the buffer is empty, without waking those that wait.
+            let is_awaited = wrote && std::mem::take(&mut tail.is_room_awaited);
+            grew = tail.publish_room(&shared.marks) || is_awaited;
         }
         shared.publish_progress();
-        if grew || wrote {
+        if grew {
             shared.room_changed();
         }
     }

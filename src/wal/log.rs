@@ -73,6 +73,20 @@ pub(crate) struct Catalog {
     /// Old segments of normal size that wait for reuse.
     pub(crate) free: Vec<PathBuf>,
     pub(crate) free_limit: usize,
+    /// Former files of hot segments that wait for reuse (`hot.rs`).
+    pub(crate) hot: Vec<PathBuf>,
+}
+
+impl Catalog {
+    /// Returns whether another old segment is to be kept for reuse.
+    pub(crate) fn wants_free(&self) -> bool {
+        self.free.len() < self.free_limit
+    }
+
+    /// Returns the number of files that wait for reuse.
+    pub(crate) fn recyclable(&self) -> u64 {
+        (self.free.len() + self.hot.len()) as u64
+    }
 }
 
 /// State that the log's threads share.
@@ -101,7 +115,9 @@ pub(crate) struct Shared {
     /// Wakes the preparer when a segment is needed.
     pub(crate) prepare: Condvar,
     pub(crate) durability: AtomicU8,
-    pub(crate) catalog: Mutex<Catalog, { place::TABLE }>,
+    pub(crate) catalog: Mutex<Catalog>,
+    /// Held while old segments are removed.
+    pub(super) removal: Mutex<(), { place::TABLE }>,
     pub(crate) retention: Mutex<Retention>,
     /// See [`Log::keep_free`].
     pub(crate) kept_free: Mutex<KeptFree, { place::ENTRY }>,
@@ -117,6 +133,8 @@ pub(crate) struct Shared {
     pub(crate) pace: Mutex<Pace>,
     /// See [`Log::can_grow`].
     pub(crate) can_grow: AtomicBool,
+    /// See [`Log::allow_direct_io`].
+    pub(super) allows_direct_io: AtomicBool,
     durable: watch::Sender<LogOffset>,
     progress: watch::Sender<u64>,
     /// Wakes threads in [`Log::wait_until_durable`] and [`Log::block_for_room`].
@@ -172,6 +190,7 @@ impl Shared {
             prepare: Condvar::default(),
             durability: AtomicU8::new(parts.durability as u8),
             catalog: Mutex::new(parts.catalog),
+            removal: Mutex::new(()),
             retention: Mutex::new(retention),
             kept_free: Mutex::new(Box::new(|| 0)),
             short: Notify::new(),
@@ -182,6 +201,7 @@ impl Shared {
             statistics: Mutex::default(),
             pace: Mutex::default(),
             can_grow: AtomicBool::new(true),
+            allows_direct_io: AtomicBool::new(false),
             durable: watch::Sender::new(end),
             progress: watch::Sender::new(0),
             advanced: Condvar::default(),
@@ -200,7 +220,13 @@ impl Shared {
 
     /// Takes an old segment to recycle, if there is one.
     pub(crate) fn take_free(&self) -> Option<PathBuf> {
-        self.catalog.lock().free.pop()
+        let mut catalog = self.catalog.lock();
+        catalog.hot.pop().or_else(|| catalog.free.pop())
+    }
+
+    /// Returns the number of completed syncs.
+    pub(super) fn syncs(&self) -> u64 {
+        self.statistics.lock().syncs
     }
 
     pub(crate) fn note_sync(&self, duration: Duration) {
@@ -212,8 +238,10 @@ impl Shared {
     /// Wakes everything that waits for the marks to move.
     pub(crate) fn publish_progress(&self) {
         let durable = self.marks.durable();
-        self.durable
-            .send_if_modified(|last| std::mem::replace(last, durable) != durable);
+        // Usually there is no receiver, and one that comes now reads the new value.
+        self.durable.send_if_modified(|last| {
+            std::mem::replace(last, durable) != durable && self.durable.receiver_count() > 0
+        });
         self.progress.send_modify(|count| *count += 1);
         self.advanced.notify_all();
     }
@@ -346,6 +374,7 @@ impl Log {
         if (bytes as u64) < self.shared.marks.room() {
             return Ok(());
         }
+        tail.is_room_awaited = true;
         match tail.refusal(bytes) {
             Some(reason) => {
                 let refused = Err(NoRoom::Failed(reason));
@@ -498,7 +527,7 @@ impl Log {
         let shared = &self.shared;
         let (segments, bytes_on_disk) = {
             let catalog = shared.catalog.lock();
-            let free = catalog.free.len() as u64 * u64::from(shared.segment_bytes);
+            let free = catalog.recyclable() * u64::from(shared.segment_bytes);
             let used: u64 = catalog
                 .segments
                 .values()
@@ -545,6 +574,7 @@ impl Log {
                 .join()
                 .map_err(|_| io::Error::other("a thread of the log panicked"))?;
         }
+        self.shared.remove_hot_files();
         self.lock.lock().take();
         let mut tail = self.shared.tail.lock();
         let reason = tail.refusal(0);

@@ -17,6 +17,7 @@ mod directory;
 mod error;
 mod files;
 mod flusher;
+mod hot;
 mod inspect;
 mod log;
 mod loss;

@@ -45,11 +45,7 @@ impl Log {
         let lock = DirectoryLock::acquire(&directory)?;
         let log_id = identify(&options, start)?;
         let listing = directory::list(&*files, &directory)?;
-        for path in &listing.temporary {
-            files
-                .remove(path)
-                .map_err(OpenError::io("removing", path))?;
-        }
+        remove_temporary(&*files, &directory, &listing)?;
         let seed = record::seed(log_id);
         let lease = Lease::new(());
         let readers = Arc::downgrade(&lease);
@@ -62,6 +58,7 @@ impl Log {
                 directory: &directory,
                 log_id,
                 durability: options.durability,
+                is_hot: false,
             },
             rebooted: directory::rebooted(&directory, options.boot.as_deref()),
             lease,
@@ -100,6 +97,7 @@ impl Log {
             segments,
             free,
             free_limit: options.recycled_segments,
+            hot: Vec::new(),
         };
         let parts = Parts {
             directory: directory.clone(),
@@ -121,6 +119,21 @@ impl Log {
             .map_err(OpenError::io("starting the threads of", &directory))?;
         Ok((log, recovery))
     }
+}
+
+/// Removes the files that the previous run had not finished with.
+fn remove_temporary(
+    files: &dyn Files,
+    directory: &Path,
+    listing: &Listing,
+) -> Result<(), OpenError> {
+    if !listing.temporary.is_empty() {
+        // A power loss must not give the name of a segment back to its hot file, which was never synced.
+        let synced = files.sync_directory(directory);
+        synced.map_err(OpenError::io("syncing", directory))?;
+    }
+    let remove = |path: &PathBuf| files.remove(path).map_err(OpenError::io("removing", path));
+    listing.temporary.iter().try_for_each(remove)
 }
 
 /// Marks a directory with this program's format and this boot of the machine. Returns why records may be missing.

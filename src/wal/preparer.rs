@@ -10,8 +10,9 @@ use super::options::Durability;
 use crate::lock::MutexGuard;
 
 use super::files::is_out_of_space;
+use super::hot::HOT_FILES;
 use super::log::Shared;
-use super::segment::{SEGMENT_HEADER_BYTES, Segment, Workshop};
+use super::segment::{SEGMENT_HEADER_BYTES, Segment, Workshop, is_hot_name};
 use super::tail::Tail;
 
 /// The first pause after a failure; it doubles up to [`LONGEST_PAUSE`].
@@ -57,6 +58,7 @@ pub(super) fn next_job(tail: &Tail, segment_bytes: u32) -> Option<Job> {
     }
     let number = tail.segment + 1;
     match &tail.spare {
+        None if tail.is_hot() && number > tail.synced_segment + HOT_FILES => None,
         None => Some(Job {
             number,
             capacity: segment_bytes.max(tail.wanted),
@@ -79,6 +81,8 @@ pub(crate) struct Preparer {
     /// Time of the first failure since the last success.
     short_since: Option<Instant>,
     last_prepared: Option<Instant>,
+    /// Number of the log's syncs at that time.
+    syncs_before: u64,
 }
 
 impl Preparer {
@@ -88,6 +92,7 @@ impl Preparer {
             pause: FIRST_PAUSE,
             short_since: None,
             last_prepared: None,
+            syncs_before: 0,
         }
     }
 
@@ -104,6 +109,7 @@ impl Preparer {
                     self.pause = FIRST_PAUSE;
                     self.short_since = None;
                     self.last_prepared = Some(Instant::now());
+                    self.syncs_before = self.shared.syncs();
                 }
                 Err(error) => {
                     if !self.failed(job, &error) {
@@ -139,29 +145,33 @@ impl Preparer {
 
     pub(super) fn prepare(&self, job: Job) -> io::Result<()> {
         let shared = &self.shared;
+        let lasted = self.last_prepared.map_or(Duration::MAX, |at| at.elapsed());
         let workshop = Workshop {
             files: &*shared.files,
             directory: &shared.directory,
             log_id: shared.log_id,
             durability: shared.durability(),
+            is_hot: job.capacity == shared.segment_bytes
+                && shared.is_hot(lasted, shared.syncs() - self.syncs_before),
         };
+        if !workshop.is_hot {
+            shared.remove_hot_files();
+        }
         // If the free space is unknown, the write itself reports a full disk.
         if !job.owed && !shared.may_grow_by(job.capacity).unwrap_or(true) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, KEPT));
         }
         // Zeros double what the disk has to write, and writers would wait for them.
-        let is_fast = self
-            .last_prepared
-            .is_some_and(|at| at.elapsed() < FILLED_FAST)
-            && shared.durability() != Durability::Always;
+        let is_fast = lasted < FILLED_FAST && shared.durability() != Durability::Always;
         if job.capacity == shared.segment_bytes
             && let Some(old) = shared.take_free()
         {
             match workshop.reopen(&old) {
                 Ok(file) => {
-                    // Its pages have left the cache (`cache.rs`), and would be read before they are overwritten.
+                    // Unless it was hot, its pages have left the cache (`cache.rs`), and would be read before they are overwritten.
                     if is_fast
                         && !shared.takes_space
+                        && !(workshop.is_hot && is_hot_name(&old))
                         && let Err(error) = file.blank()
                         && error.kind() != io::ErrorKind::Unsupported
                     {

@@ -45,7 +45,12 @@ impl Reached {
         self.0.copy_in(&end.to_u64().to_le_bytes(), STORED_AT);
     }
 
-    /// Notes the end of records that the flusher has written, or synced.
+    /// Notes the end of records that the flusher has synced. Not where a store to a map may take disk space.
+    pub(crate) fn note_synced(&self, end: LogOffset) {
+        self.0.copy_in(&end.to_u64().to_le_bytes(), SYNCED_AT);
+    }
+
+    /// Notes the end of records that the flusher has written, or synced, with a system call.
     pub(crate) fn note_flushed(&self, end: LogOffset, is_synced: bool) {
         let at = if is_synced { SYNCED_AT } else { STORED_AT };
         // A failure leaves an earlier offset, which is still true.

@@ -120,10 +120,10 @@ impl Log {
     pub fn remove_before(&self, offset: LogOffset) -> io::Result<usize> {
         let shared = self.shared();
         let limit = offset.segment().min(shared.marks.durable().segment());
-        let mut catalog = shared.catalog.lock();
+        // The catalog is not locked during I/O, since the log's threads and `INFO` need it.
+        let _one_at_a_time = shared.removal.lock();
         let limit = shared.retention.lock().give_up(limit);
-        let old: Vec<_> = catalog
-            .segments
+        let old: Vec<_> = (shared.catalog.lock().segments)
             .range(..limit)
             .map(|(&n, &bytes)| (n, bytes))
             .collect();
@@ -132,15 +132,21 @@ impl Log {
             // A segment that is still being read may be unlinked, but not overwritten.
             let read = self.readers.strong_count() > 0 || shared.retention.lock().is_open(number);
             let reusable = bytes == shared.segment_bytes && !read;
-            let is_wanted = catalog.free.len() < catalog.free_limit;
+            let is_wanted = shared.catalog.lock().wants_free();
             if reusable && is_wanted && shared.leaves_enough().unwrap_or(true) {
                 let free = shared.directory.join(free_name(number));
                 shared.files.rename(&path, &free)?;
-                catalog.free.push(free);
+                // Nothing may overwrite it while a power loss can bring its old name back.
+                let synced = shared.files.sync_directory(&shared.directory);
+                shared
+                    .catalog
+                    .lock()
+                    .free
+                    .extend(synced.ok().map(|()| free));
             } else {
                 shared.files.remove(&path)?;
             }
-            catalog.segments.remove(&number);
+            shared.catalog.lock().segments.remove(&number);
         }
         if !old.is_empty() {
             shared.files.sync_directory(&shared.directory)?;

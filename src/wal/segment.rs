@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use memmap2::{Advice, MmapRaw, UncheckedAdvice};
 
 use super::FORMAT_VERSION;
-use super::files::{File, Files, ZEROS_BYTES, fill_in_pieces, write_all_at};
+use super::files::{File, Files, HUGE_PAGE_BYTES, ZEROS_BYTES, fill_in_pieces, write_all_at};
 use super::options::Durability;
 use super::record::HEADER_BYTES;
 
@@ -41,6 +41,18 @@ pub(crate) fn segment_name(number: u32) -> String {
 /// Returns the file name of an old segment that is kept to be recycled.
 pub(crate) fn free_name(number: u32) -> String {
     format!("free-{number:020}.log")
+}
+
+/// Returns the name of the copy of a hot segment, which the segment's own file gets in exchange. It must not be recycled after
+/// a restart: a repair may have cut the log before its records, which would then be valid again.
+pub(crate) fn hot_name(number: u32) -> String {
+    format!("hot-{number:020}.tmp")
+}
+
+/// Returns whether a path ends in a name made by [`hot_name`].
+pub(crate) fn is_hot_name(path: &Path) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str());
+    name.is_some_and(|name| name.starts_with("hot-") && name.ends_with(".tmp"))
 }
 
 /// Returns the number from a name made by [`segment_name`].
@@ -110,6 +122,8 @@ pub(crate) struct Segment {
     pub(crate) number: u32,
     /// The length of the file in bytes; all of it is allocated.
     pub(crate) capacity: u32,
+    /// Whether it is mapped in huge pages, which may be dirty from an earlier use (`hot.rs`).
+    pub(crate) is_hot: bool,
     file: Box<dyn File>,
     map: MmapRaw,
 }
@@ -122,6 +136,7 @@ impl Segment {
         Ok(Self {
             number,
             capacity,
+            is_hot: false,
             file,
             map,
         })
@@ -135,6 +150,19 @@ impl Segment {
         self.file.sync()
     }
 
+    /// Syncs at least the bytes before a position.
+    pub(crate) fn sync_before(&self, end: u32) -> io::Result<()> {
+        match self.is_hot {
+            true => self.file.sync_before(end as usize),
+            false => self.sync(),
+        }
+    }
+
+    /// Returns whether a tool is reading its file.
+    pub(crate) fn is_inspected(&self) -> bool {
+        self.file.is_mapped_for_reading()
+    }
+
     /// Prefaults the pages of a range for writing, so that `copy_in` is fast. Their contents don't change.
     pub(crate) fn warm(&self, range: Range<u32>) {
         let (start, length) = (range.start as usize, range.len());
@@ -145,9 +173,9 @@ impl Segment {
     /// Unmaps the whole pages of a range whose records are appended. They stay in the page cache.
     #[allow(unsafe_code)]
     pub(crate) fn release(&self, range: Range<u32>) {
-        const PAGE_BYTES: usize = 4096;
-        let start = (range.start as usize).next_multiple_of(PAGE_BYTES);
-        let end = range.end as usize / PAGE_BYTES * PAGE_BYTES;
+        let page_bytes = if self.is_hot { HUGE_PAGE_BYTES } else { 4096 };
+        let start = (range.start as usize).next_multiple_of(page_bytes);
+        let end = range.end as usize / page_bytes * page_bytes;
         if start >= end {
             return;
         }
@@ -175,7 +203,7 @@ impl Segment {
     ///
     /// # Safety
     ///
-    /// While the returned slice exists, nobody may write to this range of the file or call `release` on it.
+    /// While the returned slice exists, nobody may write to this range of the file.
     #[allow(unsafe_code)]
     pub(crate) unsafe fn bytes(&self, range: Range<u32>) -> &[u8] {
         let (start, end) = (range.start as usize, range.end as usize);
@@ -185,8 +213,8 @@ impl Segment {
         unsafe { std::slice::from_raw_parts(self.map.as_ptr().add(start), end - start) }
     }
 
-    /// Copies `bytes` into the page cache at `position`. The caller holds the lock of the log's
-    /// tail, and only it writes at or after the tail.
+    /// Copies `bytes` into the page cache at `position`. Nobody else may use that range meanwhile: in a segment of the
+    /// log, the caller holds the lock of the tail.
     #[inline]
     #[allow(unsafe_code)]
     pub(crate) fn copy_in(&self, bytes: &[u8], position: u32) {
@@ -196,7 +224,7 @@ impl Segment {
             .is_some_and(|end| end <= self.map.len());
         assert!(fits, "a record that doesn't fit goes to the next segment");
         // SAFETY: the range is inside the map, just checked; the map lives as long as `self`; nobody
-        // reads or writes these bytes of the map at the same time, as the tail's lock is held and
+        // reads or writes these bytes of the map at the same time, as the caller sees to that and
         // recovery maps only what is before the tail. The file is as long as the map and its blocks
         // are allocated (since it was prepared), so that the copy can't fault.
         unsafe {
@@ -215,6 +243,8 @@ pub(crate) struct Workshop<'a> {
     pub(crate) directory: &'a Path,
     pub(crate) log_id: u128,
     pub(crate) durability: Durability,
+    /// See [`Segment::is_hot`].
+    pub(crate) is_hot: bool,
 }
 
 impl Workshop<'_> {
@@ -264,9 +294,14 @@ impl Workshop<'_> {
             log_id: self.log_id,
             recycled,
         };
-        write_all_at(&*file, &header.encode(), 0)?;
-        file.sync()?;
-        let segment = Segment::open(number, file)?;
+        let mut segment = Segment::open(number, file)?;
+        if self.is_hot {
+            segment.is_hot = true;
+            // It is only advice.
+            let _ = segment.map.advise(Advice::HugePage);
+        }
+        segment.write(&header.encode(), 0)?;
+        segment.sync_before(SEGMENT_HEADER_BYTES)?;
         self.files
             .rename(&self.path(PREPARED_NAME), &self.path(&segment_name(number)))?;
         self.files.sync_directory(self.directory)?;

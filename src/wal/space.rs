@@ -13,28 +13,28 @@ use rustix::io::Errno;
 
 use super::log::{Log, Shared};
 
-/// `statfs` types of file systems that write allocated blocks in place and can't share them.
-const IN_PLACE: [u64; 2] = [
-    0xEF53,      // ext2, ext3, ext4
-    0x0102_1994, // tmpfs
-];
-/// `statfs` types of file systems that do the same unless they support clones, which was decided when they were
-/// created.
-const IN_PLACE_IF_NOT_CLONED: [u64; 2] = [
-    0x5846_5342, // XFS
-    0x794C_7630, // overlayfs: what is below it decides
-];
+/// Types of file systems, as `statfs` tells them. That of ext4 is also that of ext2 and ext3.
+pub(super) const EXT4: u32 = 0xEF53;
+pub(super) const XFS: u32 = 0x5846_5342;
+const TMPFS: u32 = 0x0102_1994;
+const OVERLAYFS: u32 = 0x794C_7630;
+
+/// Returns the type of the file system that holds a path.
+pub(super) fn kind_of(path: &Path) -> Option<u32> {
+    // The type's own width differs between machines.
+    statfs(path).ok().map(|answer| answer.f_type as u32)
+}
 
 /// Whether overwriting allocated blocks in the directory of `original` may take new space. If the type of the file
 /// system doesn't tell, tries to clone `original` to `copy`, which is removed again.
 pub(super) fn takes_space_again(original: &Path, copy: &Path) -> bool {
-    let kind = match statfs(original) {
-        // The type's own width differs between machines.
-        Ok(answer) => answer.f_type as u32 as u64,
-        Err(_) => return true,
-    };
-    !IN_PLACE.contains(&kind)
-        && (!IN_PLACE_IF_NOT_CLONED.contains(&kind) || can_clone(original, copy))
+    match kind_of(original) {
+        // They write allocated blocks in place and can't share them.
+        Some(EXT4 | TMPFS) => false,
+        // The same, unless it was created with clones, or lies on one that has them.
+        Some(XFS | OVERLAYFS) => can_clone(original, copy),
+        _ => true,
+    }
 }
 
 /// Whether the file system supports clones; `true` if that can't be found out.
@@ -147,7 +147,7 @@ impl Shared {
 
     /// Returns the bytes that are free or in recycled segments.
     fn available(&self) -> io::Result<u64> {
-        let recycled = self.catalog.lock().free.len() as u64;
+        let recycled = self.catalog.lock().recyclable();
         let space = self.files.space(&self.directory)?;
         let recycled = recycled * u64::from(self.segment_bytes);
         Ok(space.free.saturating_add(recycled))

@@ -189,6 +189,10 @@ pub(crate) struct Tail {
     warm: Warm,
     /// Smallest size wanted for the next spare segment, for a large record; 0 if none was requested.
     pub(crate) wanted: u32,
+    /// Number of the last full segment that is synced.
+    pub(crate) synced_segment: u32,
+    /// Whether somebody has found no room since the flusher last wrote.
+    pub(crate) is_room_awaited: bool,
     pub(crate) sync_requested: bool,
     pub(crate) stopping: bool,
     /// Reason why no segment can be prepared at the moment.
@@ -235,6 +239,8 @@ impl Tail {
             wake_preparer: false,
             warm: Warm::default(),
             wanted: 0,
+            synced_segment: end.segment().saturating_sub(1),
+            is_room_awaited: false,
             sync_requested: false,
             stopping: false,
             failure: None,
@@ -251,6 +257,11 @@ impl Tail {
 
     pub(crate) fn is_mapped(&self) -> bool {
         self.mapped
+    }
+
+    /// Returns whether records are copied into a hot segment (`hot.rs`).
+    pub(crate) fn is_hot(&self) -> bool {
+        self.mapped && self.file.as_ref().is_some_and(|file| file.is_hot)
     }
 
     /// Appends a caller's record and returns its end.
@@ -309,7 +320,8 @@ impl Tail {
                 at += part.len() as u32;
             }
         } else {
-            self.put_in_buffer([header, payload[0], payload[1]], size);
+            // A copy, so that the header of a mapped record can stay in registers.
+            self.put_in_buffer([&{ *header }, payload[0], payload[1]], size);
         }
         self.position += size as u32;
         if self.position >= self.warm.trigger && self.mapped {

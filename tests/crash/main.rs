@@ -5,6 +5,7 @@ mod common;
 
 mod clocks;
 mod clones;
+mod direct_io;
 mod directory;
 mod fields;
 mod full_disk;

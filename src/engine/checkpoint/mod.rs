@@ -199,6 +199,9 @@ impl Engine {
         let metadata = self.checkpoint_metadata();
         let mut writer =
             CheckpointWriter::create(&self.checkpoints.directory, id, log_start, &metadata)?;
+        if self.log.has_direct_io() {
+            writer.use_direct_io();
+        }
         for partition in self.store.ids() {
             // Removes recycled segments if the checkpoint needs their space, since data may have grown meanwhile.
             if let Err(error) = self.log.give_back() {

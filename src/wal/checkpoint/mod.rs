@@ -15,6 +15,7 @@
 //! A block's checksum covers its payload, length, position and the checkpoint's id. Blocks that the index doesn't list
 //! are ignored: this is how the first blocks of a restarted partition are discarded.
 
+mod output;
 mod reader;
 mod writer;
 

@@ -5,18 +5,13 @@ use std::sync::Arc;
 
 use coterie_protocol::{PartitionId, Version};
 
+use super::output::Output;
 use super::{
     BLOCK_HEADER_BYTES, CheckpointError, END_MAGIC, FORMAT_VERSION, MAGIC, MAX_BLOCK_BYTES,
     MAX_METADATA_BYTES, block_checksum, file_name,
 };
-use crate::wal::files::{File, Files, SystemFiles, write_all_at};
+use crate::wal::files::{Files, SystemFiles};
 use crate::wal::offset::LogOffset;
-
-/// Small blocks are buffered up to this size before they are written.
-const BUFFER_BYTES: usize = 1 << 20;
-/// A sync after this many bytes keeps the dirty pages few, so that no sync of the log has to wait
-/// for the whole checkpoint.
-const SYNC_BYTES: u64 = 8 << 20;
 
 struct Part {
     partition: PartitionId,
@@ -31,11 +26,7 @@ pub struct CheckpointWriter {
     directory: PathBuf,
     temporary: PathBuf,
     id: u64,
-    file: Box<dyn File>,
-    buffer: Vec<u8>,
-    /// Bytes written to the file, without those in the buffer.
-    written: u64,
-    unsynced: u64,
+    output: Output,
     parts: Vec<Part>,
     current: Option<Part>,
     finished: bool,
@@ -79,10 +70,11 @@ impl CheckpointWriter {
             .create_directory(directory)
             .map_err(CheckpointError::io("creating", directory))?;
         let temporary = directory.join(format!("{}.tmp", file_name(id)));
-        let file = files
+        let output = files
             .create(&temporary)
+            .and_then(Output::new)
             .map_err(CheckpointError::io("creating", &temporary))?;
-        let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+        let mut buffer = Vec::new();
         buffer.extend_from_slice(MAGIC);
         buffer.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
         buffer.extend_from_slice(&(metadata.len() as u32).to_le_bytes());
@@ -94,19 +86,23 @@ impl CheckpointWriter {
         buffer.extend_from_slice(&checksum.finalize().to_le_bytes());
         buffer.extend_from_slice(&[0; 4]);
         buffer.extend_from_slice(metadata);
-        Ok(Self {
+        let mut writer = Self {
             files,
             directory: directory.to_owned(),
             temporary,
             id,
-            file,
-            buffer,
-            written: 0,
-            unsynced: 0,
+            output,
             parts: Vec::new(),
             current: None,
             finished: false,
-        })
+        };
+        writer.write(&buffer)?;
+        Ok(writer)
+    }
+
+    /// Bypasses the page cache from now on, which saves its CPU time and its memory.
+    pub(crate) fn use_direct_io(&mut self) {
+        self.output.use_direct_io();
     }
 
     /// Begins a partition whose blocks will hold at least everything up to version `start`.
@@ -182,7 +178,7 @@ impl CheckpointWriter {
 
     /// Returns the number of bytes written so far.
     pub fn position(&self) -> u64 {
-        self.written + self.buffer.len() as u64
+        self.output.position()
     }
 
     /// Makes the checkpoint durable and gives it its name. Returns its path and size in bytes.
@@ -197,8 +193,7 @@ impl CheckpointWriter {
             ));
         }
         self.write_index()?;
-        self.flush()?;
-        self.file.sync().map_err(self.io("syncing"))?;
+        self.output.finish().map_err(self.io("finishing"))?;
         let path = self.directory.join(file_name(self.id));
         self.files
             .rename(&self.temporary, &path)
@@ -206,7 +201,7 @@ impl CheckpointWriter {
         self.finished = true;
         let synced = self.files.sync_directory(&self.directory);
         synced.map_err(CheckpointError::io("syncing", &self.directory))?;
-        Ok((path, self.written))
+        Ok((path, self.position()))
     }
 
     fn write_index(&mut self) -> Result<(), CheckpointError> {
@@ -234,37 +229,8 @@ impl CheckpointWriter {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
-        if self.buffer.len() + bytes.len() <= BUFFER_BYTES {
-            self.buffer.extend_from_slice(bytes);
-            return Ok(());
-        }
-        self.flush()?;
-        if bytes.len() < BUFFER_BYTES {
-            self.buffer.extend_from_slice(bytes);
-            return Ok(());
-        }
-        self.write_through(bytes)
-    }
-
-    fn flush(&mut self) -> Result<(), CheckpointError> {
-        let mut buffer = std::mem::take(&mut self.buffer);
-        self.write_through(&buffer)?;
-        buffer.clear();
-        self.buffer = buffer;
-        Ok(())
-    }
-
-    fn write_through(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
-        for bytes in bytes.chunks(SYNC_BYTES as usize) {
-            write_all_at(&*self.file, bytes, self.written).map_err(self.io("writing"))?;
-            self.written += bytes.len() as u64;
-            self.unsynced += bytes.len() as u64;
-            if self.unsynced >= SYNC_BYTES {
-                self.file.sync().map_err(self.io("syncing"))?;
-                self.unsynced = 0;
-            }
-        }
-        Ok(())
+        let appended = self.output.append(bytes);
+        appended.map_err(|error| self.io("writing")(error))
     }
 
     fn io(&self, action: &'static str) -> impl FnOnce(std::io::Error) -> CheckpointError + use<> {

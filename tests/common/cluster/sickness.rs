@@ -37,9 +37,9 @@ impl Cluster {
         let flusher = threads.find(|thread| read(thread, "comm") == "wal-flush\n");
         let flusher = flusher.expect("a thread that syncs the log");
         let strace = Command::new("strace")
-            .args(["-qq", "--output=/dev/null", "--trace=fdatasync"])
+            .args(["-qq", "--output=/dev/null", "--trace=fdatasync,msync"])
             .arg(format!(
-                "--inject=fdatasync:delay_enter={}",
+                "--inject=fdatasync,msync:delay_enter={}",
                 delay.as_micros()
             ))
             .arg("-p")

@@ -122,9 +122,9 @@ impl Node {
             return Ok(());
         };
         let mut strace = command("strace");
-        strace.args(["-qq", "--output=/dev/null", "--trace=fsync,fdatasync"]);
+        strace.args(["-qq", "--output=/dev/null", "--trace=fsync,fdatasync,msync"]);
         strace.arg(format!(
-            "--inject=fsync,fdatasync:delay_enter={}",
+            "--inject=fsync,fdatasync,msync:delay_enter={}",
             milliseconds * 1000
         ));
         for thread in entries(Path::new(&format!("/proc/{}/task", pid.as_raw_pid())), "") {
