@@ -27,6 +27,8 @@ use crate::wal::checkpoint::{Checkpoint, CheckpointError as FileError, Checkpoin
 const REST_FACTOR: u32 = 1;
 /// Time that the writer works before it rests.
 const WORK: Duration = Duration::from_micros(500);
+/// Longest rest. A longer burst has mostly waited for the disk or the core.
+const REST_MAX: Duration = Duration::from_millis(4);
 
 pub(super) use blocks::{begin_plain, encode_entry, restore_block, restore_plain};
 pub(super) use walk::{Sink, write_partition};
@@ -281,7 +283,7 @@ impl Pace {
     pub(super) fn rest(&mut self) {
         let worked = self.since.elapsed();
         if worked >= WORK {
-            std::thread::sleep(worked * REST_FACTOR);
+            std::thread::sleep(REST_MAX.min(worked * REST_FACTOR));
             self.since = Instant::now();
         }
     }

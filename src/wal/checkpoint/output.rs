@@ -6,8 +6,8 @@ use memmap2::{Advice, MmapMut};
 
 use crate::wal::files::{File, HUGE_PAGE_BYTES, write_all_at};
 
-/// Size of each write but the last.
-const BUFFER_BYTES: usize = 1 << 20;
+/// Size of each write but the last. With smaller ones than those of hot segments, a checkpoint would get little of a busy disk.
+const BUFFER_BYTES: usize = 4 << 20;
 /// A sync after this many bytes keeps the dirty pages few, so that no sync of the log has to wait for the whole checkpoint.
 const SYNC_BYTES: u64 = 8 << 20;
 
@@ -23,7 +23,7 @@ pub(super) struct Output {
 
 impl Output {
     pub fn new(file: Box<dyn File>) -> io::Result<Self> {
-        let memory = MmapMut::map_anon(2 * HUGE_PAGE_BYTES)?;
+        let memory = MmapMut::map_anon(BUFFER_BYTES + HUGE_PAGE_BYTES)?;
         // A disk takes direct writes much faster from contiguous memory. It is only advice.
         let _ = memory.advise(Advice::HugePage);
         let address = memory.as_ptr().addr();
