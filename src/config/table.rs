@@ -234,7 +234,7 @@ parameters! {
             Alias { name: "appendfsync", spellings: &[("no", "os")] };
         /// Size of one segment file of the log; on a small disk, a 32nd of that if it is less.
         log_segment_size: u64 = "64mb", memory(MEGABYTE, GIGABYTE), AtStart;
-        /// Write checkpoints and a very fast log without the page cache, where the file system suits that.
+        /// Write checkpoints and the log without the page cache where that saves time.
         direct_io: bool = "yes", Kind::Bool, Live;
         /// A checkpoint starts when the log since the last one is larger than this, or the disk has no more space for
         /// it than the checkpoint needs; 0 starts none for these reasons. From 256mb on, the log must also be larger than

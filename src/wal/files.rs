@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use memmap2::{Advice, Mmap, MmapOptions, MmapRaw};
 use rustix::fs::{CWD, OFlags, RenameFlags, fcntl_setfl, renameat_with};
@@ -15,8 +16,6 @@ use super::space::{self, Space};
 pub(crate) const ZEROS_BYTES: u64 = 1 << 20;
 /// Address, length and offset of a direct write are multiples of this.
 pub(crate) const DIRECT_ALIGNMENT: usize = 4096;
-/// Usual size of a huge page. Only speed depends on it.
-pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// An open file of the log.
 pub trait File: Send + Sync {
@@ -149,7 +148,27 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemFiles;
 
-struct SystemFile(fs::File);
+/// A file, and whether it has `O_DIRECT` at the moment.
+struct SystemFile(fs::File, AtomicBool);
+
+impl SystemFile {
+    fn boxed(file: fs::File) -> Box<dyn File> {
+        Box::new(SystemFile(file, AtomicBool::new(false)))
+    }
+
+    fn set_direct(&self, is_direct: bool) -> io::Result<()> {
+        if self.1.load(Relaxed) != is_direct {
+            let flags = if is_direct {
+                OFlags::DIRECT
+            } else {
+                OFlags::empty()
+            };
+            fcntl_setfl(&self.0, flags)?;
+            self.1.store(is_direct, Relaxed);
+        }
+        Ok(())
+    }
+}
 
 impl File for SystemFile {
     fn size(&self) -> io::Result<u64> {
@@ -157,6 +176,7 @@ impl File for SystemFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        self.set_direct(false)?;
         self.0.write_at(bytes, offset)
     }
 
@@ -192,11 +212,11 @@ impl File for SystemFile {
     }
 
     fn write_direct(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        fcntl_setfl(&self.0, OFlags::DIRECT).map_err(|_| io::ErrorKind::Unsupported)?;
-        let written = write_all_at(self, bytes, offset);
-        fcntl_setfl(&self.0, OFlags::empty())?;
+        let written = self
+            .set_direct(true)
+            .and_then(|()| self.0.write_all_at(bytes, offset));
         written.map_err(|error| match error.kind() {
-            // The disk has larger blocks.
+            // The file system has no direct I/O, or the disk has larger blocks.
             io::ErrorKind::InvalidInput => io::Error::new(io::ErrorKind::Unsupported, error),
             _ => error,
         })
@@ -215,7 +235,7 @@ impl File for SystemFile {
         // The map keeps the lock after the file is closed. Without locks, nobody takes the file for unread.
         let _ = self.0.try_lock_shared();
         // SAFETY: a map is sound as long as nobody changes the mapped bytes. The directory is locked
-        // by this process (or only inspected by a tool), and this process appends only behind
+        // by this process (or only inspected by a tool), and this process changes bytes only behind
         // what it maps for reading; it recycles no file that is still mapped (see `Recovery`).
         let map = unsafe { MmapOptions::new().len(length).map(&self.0)? };
         let _ = map.advise(Advice::Sequential);
@@ -236,16 +256,16 @@ impl Files for SystemFiles {
             .create(true)
             .truncate(true)
             .open(path)?;
-        Ok(Box::new(SystemFile(file)))
+        Ok(SystemFile::boxed(file))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
-        Ok(Box::new(SystemFile(file)))
+        Ok(SystemFile::boxed(file))
     }
 
     fn open_for_reading(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(SystemFile(fs::File::open(path)?)))
+        Ok(SystemFile::boxed(fs::File::open(path)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

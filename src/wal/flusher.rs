@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::LogOffset;
 use super::cache::Cache;
+use super::direct::LastBlock;
 use super::files::is_out_of_space;
 use super::log::Shared;
 use super::options::Durability;
@@ -49,6 +50,7 @@ pub(crate) struct Flusher {
     last_synced: u32,
     reserve: Reserve,
     cache: Cache,
+    last_block: LastBlock,
     last_look: Option<Instant>,
     /// Free bytes of the file system at the last check.
     free_bytes: u64,
@@ -70,6 +72,7 @@ impl Flusher {
         Self {
             reserve: Reserve::new(&shared.directory),
             cache: Cache::default(),
+            last_block: LastBlock::new(),
             shared,
             last_sync: Instant::now(),
             unsynced: Vec::new(),
@@ -269,7 +272,7 @@ impl Flusher {
     fn write(&mut self, file: &Segment, chunk: &Chunk) -> io::Result<()> {
         let mut failed = false;
         loop {
-            match file.write(&chunk.bytes, chunk.position) {
+            match self.write_once(file, chunk) {
                 Err(error) if is_out_of_space(&error) => {
                     let mut tail = self.shared.tail.lock();
                     if tail.stopping {
@@ -302,6 +305,14 @@ impl Flusher {
                     return result;
                 }
             }
+        }
+    }
+
+    fn write_once(&mut self, file: &Segment, chunk: &Chunk) -> io::Result<()> {
+        let is_always = self.shared.durability() == Durability::Always;
+        match is_always && !chunk.was_mapped && self.shared.may_bypass_cache() {
+            true => self.last_block.write(file, &chunk.bytes, chunk.position),
+            false => file.write(&chunk.bytes, chunk.position),
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::files::{DIRECT_ALIGNMENT, File};
-use super::log::{Log, Shared};
+use super::log::Shared;
 use super::options::Durability;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, hot_name, segment_name};
 
@@ -32,42 +32,22 @@ pub(super) const HOT_FILES: u32 = 4;
 /// Bytes that are copied with one write, and mapped meanwhile.
 const PIECE_BYTES: u32 = 4 << 20;
 
-impl Log {
-    /// Sets whether a very fast log may use direct I/O, where the file system is known to do that well. At first it may not.
-    pub(crate) fn allow_direct_io(&self, is_allowed: bool) {
-        self.shared().allows_direct_io.store(is_allowed, Relaxed);
-    }
-
-    /// Returns whether direct I/O is allowed, and worth it in the log's directory. Does I/O.
-    pub(crate) fn has_direct_io(&self) -> bool {
-        self.shared().has_direct_io()
-    }
-}
-
 impl Shared {
-    fn has_direct_io(&self) -> bool {
-        self.allows_direct_io.load(Relaxed) && self.files.has_direct_io(&self.directory)
-    }
-
     /// Returns whether the next segment is to be hot, after one that took this time and this many syncs.
     pub(super) fn is_hot(&self, time: Duration, syncs: u64) -> bool {
         time < FILLED_WITHIN
             && syncs <= SYNCS_MAX
-            && !self.takes_space
             && self.durability() != Durability::Always
             && (SEGMENT_BYTES_MIN..).contains(&self.segment_bytes)
             && (self.segment_bytes as usize).is_multiple_of(DIRECT_ALIGNMENT)
-            && self.has_direct_io()
-            // Other nodes would have to read the copies from the disk.
-            && self.retention.lock().first_needed().is_none()
+            && self.may_bypass_cache()
     }
 
     /// Makes a full hot segment durable: as a copy, or else in place. All its records must be in its file, and it must not
     /// have been replaced before. Earlier segments must be durable: a power loss may leave the copy under the name of a free
     /// file, whose records would be valid again if the log was cut before them.
     pub(super) fn replace_by_copy(&self, segment: &Segment) -> io::Result<()> {
-        if !self.allows_direct_io.load(Relaxed)
-            || !self.may_grow_by(segment.capacity).unwrap_or(true)
+        if !self.has_direct_io.load(Relaxed) || !self.may_grow_by(segment.capacity).unwrap_or(true)
         {
             return segment.sync();
         }
@@ -85,7 +65,7 @@ impl Shared {
             Err(error) => {
                 tracing::warn!(%error, "can't copy a segment; syncing it in place");
                 if let io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput = error.kind() {
-                    self.allows_direct_io.store(false, Relaxed);
+                    self.has_direct_io.store(false, Relaxed);
                 }
                 // If the names were exchanged, both files are durable after this.
                 segment.sync()?;

@@ -133,8 +133,10 @@ pub(crate) struct Shared {
     pub(crate) pace: Mutex<Pace>,
     /// See [`Log::can_grow`].
     pub(crate) can_grow: AtomicBool,
-    /// See [`Log::allow_direct_io`].
-    pub(super) allows_direct_io: AtomicBool,
+    /// See [`Files::has_direct_io`].
+    suits_direct_io: bool,
+    /// See [`Log::has_direct_io`].
+    pub(super) has_direct_io: AtomicBool,
     durable: watch::Sender<LogOffset>,
     progress: watch::Sender<u64>,
     /// Wakes threads in [`Log::wait_until_durable`] and [`Log::block_for_room`].
@@ -172,6 +174,7 @@ impl Shared {
         let oldest = parts.catalog.segments.keys().next().copied();
         let retention = Retention::new(oldest.unwrap_or_else(|| end.segment()));
         Self {
+            suits_direct_io: parts.files.has_direct_io(&parts.directory),
             directory: parts.directory,
             files: parts.files,
             log_id: parts.log_id,
@@ -201,7 +204,7 @@ impl Shared {
             statistics: Mutex::default(),
             pace: Mutex::default(),
             can_grow: AtomicBool::new(true),
-            allows_direct_io: AtomicBool::new(false),
+            has_direct_io: AtomicBool::new(false),
             durable: watch::Sender::new(end),
             progress: watch::Sender::new(0),
             advanced: Condvar::default(),
@@ -222,6 +225,13 @@ impl Shared {
     pub(crate) fn take_free(&self) -> Option<PathBuf> {
         let mut catalog = self.catalog.lock();
         catalog.hot.pop().or_else(|| catalog.free.pop())
+    }
+
+    /// Returns whether records may go to the disk without staying in the page cache, where readers would look for them.
+    pub(super) fn may_bypass_cache(&self) -> bool {
+        self.has_direct_io.load(Ordering::Relaxed)
+            && !self.takes_space
+            && self.retention.lock().first_needed().is_none()
     }
 
     /// Returns the number of completed syncs.
@@ -477,6 +487,17 @@ impl Log {
     /// When writes are acknowledged.
     pub fn durability(&self) -> Durability {
         self.shared.durability()
+    }
+
+    /// Sets whether direct I/O may be used, where the file system is known to do that well. At first it may not.
+    pub(crate) fn allow_direct_io(&self, is_allowed: bool) {
+        let has_it = is_allowed && self.shared.suits_direct_io;
+        self.shared.has_direct_io.store(has_it, Ordering::Relaxed);
+    }
+
+    /// Returns whether direct I/O is allowed, and worth it in the log's directory.
+    pub(crate) fn has_direct_io(&self) -> bool {
+        self.shared.has_direct_io.load(Ordering::Relaxed)
     }
 
     /// Requests a sync of everything appended so far, at any durability, and returns immediately;

@@ -13,11 +13,13 @@
 
 mod cache;
 pub mod checkpoint;
+mod direct;
 mod directory;
 mod error;
 mod files;
 mod flusher;
 mod hot;
+mod huge_page;
 mod inspect;
 mod log;
 mod loss;

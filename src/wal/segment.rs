@@ -19,7 +19,8 @@ use std::path::{Path, PathBuf};
 use memmap2::{Advice, MmapRaw, UncheckedAdvice};
 
 use super::FORMAT_VERSION;
-use super::files::{File, Files, HUGE_PAGE_BYTES, ZEROS_BYTES, fill_in_pieces, write_all_at};
+use super::files::{File, Files, ZEROS_BYTES, fill_in_pieces, write_all_at};
+use super::huge_page::HUGE_PAGE_BYTES;
 use super::options::Durability;
 use super::record::HEADER_BYTES;
 
@@ -146,6 +147,11 @@ impl Segment {
         write_all_at(&*self.file, bytes, u64::from(position))
     }
 
+    /// See [`File::write_direct`].
+    pub(crate) fn write_direct(&self, bytes: &[u8], position: u32) -> io::Result<()> {
+        self.file.write_direct(bytes, u64::from(position))
+    }
+
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }
@@ -203,7 +209,7 @@ impl Segment {
     ///
     /// # Safety
     ///
-    /// While the returned slice exists, nobody may write to this range of the file.
+    /// While the returned slice exists, nobody may change this range of the file.
     #[allow(unsafe_code)]
     pub(crate) unsafe fn bytes(&self, range: Range<u32>) -> &[u8] {
         let (start, end) = (range.start as usize, range.end as usize);

@@ -131,6 +131,8 @@ pub(crate) struct Chunk {
     /// Smallest size that the segment may have.
     pub(crate) capacity: u32,
     pub(crate) bytes: Vec<u8>,
+    /// Whether the segment's map may have been stored to, or prefaulted.
+    pub(crate) was_mapped: bool,
     /// `None` until the segment has been prepared.
     pub(crate) file: Option<Arc<Segment>>,
 }
@@ -170,6 +172,8 @@ pub(crate) struct Tail {
     /// The next segment, if prepared.
     pub(crate) spare: Option<Arc<Segment>>,
     mapped: bool,
+    /// Number of the last segment in which appending was mapped before it became buffered; 0 if none.
+    last_mapped: u32,
     reached: Arc<Reached>,
     pub(crate) pending: VecDeque<Chunk>,
     /// Chunks that are being written now; they stay readable meanwhile.
@@ -227,6 +231,7 @@ impl Tail {
             file,
             spare,
             mapped: false,
+            last_mapped: 0,
             reached,
             pending: VecDeque::new(),
             writing: Vec::new(),
@@ -393,6 +398,7 @@ impl Tail {
                 position,
                 capacity,
                 bytes,
+                was_mapped: segment <= self.last_mapped,
                 file,
             });
         }
@@ -437,6 +443,7 @@ impl Tail {
 
     fn use_buffer(&mut self, stored: LogOffset, marks: &Marks) {
         self.mapped = false;
+        self.last_mapped = self.segment;
         #[cfg(test)]
         if is_planted(Flaw::StoredWithoutSegment) {
             return;

@@ -368,7 +368,7 @@ impl std::fmt::Debug for TailReader {
 /// The bytes of a range that is before `Marks::stored`, or in a segment that was sealed before that.
 #[allow(unsafe_code)]
 fn written(segment: &Segment, range: Range<u32>) -> &[u8] {
-    // SAFETY: nobody writes to these bytes while the segment is open here: appending and flushing happen
+    // SAFETY: nobody changes these bytes while the segment is open here: appending and flushing change bytes
     // only at or after `stored`, which was read after the end of the log, and a segment that is entered in
     // `Retention::open` is not recycled. No file of the log is truncated while it has its name.
     unsafe { segment.bytes(range) }

@@ -1,4 +1,4 @@
-//! Checkpoints and very fast logs, which bypass the page cache.
+//! Checkpoints and logs that bypass the page cache.
 
 use std::fs;
 
@@ -61,7 +61,7 @@ fn a_kill_loses_nothing_while_segments_are_copied() {
 }
 
 #[test]
-fn checkpoints_follow_the_setting_and_load_either_way() {
+fn always_and_checkpoints_follow_the_setting_and_load_either_way() {
     if !is_possible() {
         return;
     }
@@ -69,7 +69,6 @@ fn checkpoints_follow_the_setting_and_load_either_way() {
         let trace = tempfile::NamedTempFile::new().unwrap();
         let output = format!("-o{}", trace.path().display());
         let strace = ["strace", "-Df", "--trace=fcntl", &output];
-        // With `always`, the log itself makes no direct writes.
         let options = Options::new(Program::Subject).durability("always");
         let mut server = Server::start(options.launcher(&strace));
         let mut client = server.connect();
@@ -79,9 +78,18 @@ fn checkpoints_follow_the_setting_and_load_either_way() {
                 .is_ok()
         );
         (0..KEYS).for_each(|number| set(&mut client, number));
+        let direct_files = || {
+            fs::read_to_string(&trace)
+                .unwrap()
+                .matches("|O_DIRECT")
+                .count()
+        };
+        let of_the_log = direct_files();
         assert!(client.run("SAVE").is_ok());
-        let is_direct = fs::read_to_string(&trace).unwrap().contains("|O_DIRECT");
-        assert_eq!(is_direct, setting == "yes");
+        assert_eq!(
+            [of_the_log > 0, direct_files() > of_the_log],
+            [setting == "yes"; 2]
+        );
         assert_survives_a_kill(&mut server, KEYS);
     }
 }

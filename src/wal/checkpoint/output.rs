@@ -2,20 +2,15 @@
 
 use std::io;
 
-use memmap2::{Advice, MmapMut};
+use crate::wal::files::{File, write_all_at};
+use crate::wal::huge_page::{HUGE_PAGE_BYTES, HugePage};
 
-use crate::wal::files::{File, HUGE_PAGE_BYTES, write_all_at};
-
-/// Size of each write but the last. With smaller ones than those of hot segments, a checkpoint would get little of a busy disk.
-const BUFFER_BYTES: usize = 4 << 20;
 /// A sync after this many bytes keeps the dirty pages few, so that no sync of the log has to wait for the whole checkpoint.
 const SYNC_BYTES: u64 = 8 << 20;
 
 pub(super) struct Output {
     file: Box<dyn File>,
-    /// Has the buffer at `start`, the beginning of a huge page.
-    memory: MmapMut,
-    start: usize,
+    buffer: HugePage,
     buffered: usize,
     written: u64,
     is_direct: bool,
@@ -23,14 +18,9 @@ pub(super) struct Output {
 
 impl Output {
     pub fn new(file: Box<dyn File>) -> io::Result<Self> {
-        let memory = MmapMut::map_anon(BUFFER_BYTES + HUGE_PAGE_BYTES)?;
-        // A disk takes direct writes much faster from contiguous memory. It is only advice.
-        let _ = memory.advise(Advice::HugePage);
-        let address = memory.as_ptr().addr();
         Ok(Output {
             file,
-            start: address.next_multiple_of(HUGE_PAGE_BYTES) - address,
-            memory,
+            buffer: HugePage::new()?,
             buffered: 0,
             written: 0,
             is_direct: false,
@@ -49,11 +39,11 @@ impl Output {
 
     pub fn append(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let (now, later) = bytes.split_at(bytes.len().min(BUFFER_BYTES - self.buffered));
-            self.memory[self.start + self.buffered..][..now.len()].copy_from_slice(now);
+            let (now, later) = bytes.split_at(bytes.len().min(HUGE_PAGE_BYTES - self.buffered));
+            self.buffer.bytes()[self.buffered..][..now.len()].copy_from_slice(now);
             self.buffered += now.len();
             bytes = later;
-            if self.buffered == BUFFER_BYTES {
+            if self.buffered == HUGE_PAGE_BYTES {
                 self.write_buffer()?;
                 if self.written.is_multiple_of(SYNC_BYTES) {
                     self.file.sync()?;
@@ -71,7 +61,7 @@ impl Output {
     }
 
     fn write_buffer(&mut self) -> io::Result<()> {
-        let bytes = &self.memory[self.start..][..self.buffered];
+        let bytes = &self.buffer.bytes()[..self.buffered];
         match self
             .is_direct
             .then(|| self.file.write_direct(bytes, self.written))

@@ -32,6 +32,8 @@ pub struct State {
     pub crashes: Vec<Remains>,
     /// An operation that fails once, when the flusher does it.
     pub failing: Option<&'static str>,
+    pub removed_by_flusher: Vec<PathBuf>,
+    pub direct_writes: usize,
     /// Direct writes wait while this is held.
     pub gate: Arc<Mutex<()>>,
     /// Inodes that have lost their names to copies.
@@ -73,6 +75,10 @@ impl State {
     }
 }
 
+fn is_flusher() -> bool {
+    std::thread::current().name() == Some("wal-flush")
+}
+
 fn inode(path: &Path) -> u64 {
     fs::metadata(path).unwrap().ino()
 }
@@ -97,8 +103,7 @@ impl Crashing {
     fn begin(&self, operation: &str) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state();
         state.crash();
-        let is_flusher = std::thread::current().name() == Some("wal-flush");
-        match state.failing.take_if(|it| is_flusher && *it == operation) {
+        match state.failing.take_if(|it| is_flusher() && *it == operation) {
             Some(_) => Err(io::Error::other("injected")),
             None => Ok(state),
         }
@@ -144,7 +149,8 @@ impl File for CrashingFile {
     fn write_direct(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let gate = self.disk.state().gate.clone();
         drop(gate.lock());
-        let _state = self.disk.begin("write_direct")?;
+        let mut state = self.disk.begin("write_direct")?;
+        state.direct_writes += 1;
         let numbers = [bytes.as_ptr().addr(), bytes.len(), offset as usize];
         assert_eq!(numbers.map(|it| it % DIRECT_ALIGNMENT), [0; 3]);
         write_all_at(&*self.file, bytes, offset)
@@ -204,7 +210,10 @@ impl Files for Crashing {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let _state = self.begin("remove")?;
+        let mut state = self.begin("remove")?;
+        state
+            .removed_by_flusher
+            .extend(is_flusher().then(|| path.to_owned()));
         SystemFiles.remove(path)
     }
 

@@ -10,7 +10,7 @@ use super::crashing::{Crashing, Remains, State};
 use super::*;
 use crate::wal::hot::HOT_FILES;
 use crate::wal::preparer::next_job;
-use crate::wal::segment::is_hot_name;
+use crate::wal::segment::{hot_name, is_hot_name};
 
 fn payload(n: u64) -> Vec<u8> {
     vec![n as u8; 5000 + n as usize % 7 * 100]
@@ -161,21 +161,19 @@ fn a_file_that_is_being_read_is_not_recycled() {
     let mut fast = Fast::open();
     fast.replace(2);
     let mut reader = fast.log.tail(LogOffset::ZERO).unwrap();
-    let mut found = Vec::new();
-    for _ in 0..2 {
-        let visit = |record: &Record<'_>| {
-            found.push(record.payload.to_vec());
-            true
-        };
-        reader.read(visit).unwrap();
-        assert!(
-            found
-                .iter()
-                .cloned()
-                .eq((0..fast.ends.len() as u64).map(payload))
-        );
-        (0..60).for_each(|_| fast.append());
+    let number = reader.read(|_| true).unwrap().segment();
+    while fast.log.appended().segment() == number {
+        fast.append();
     }
+    // The preparer would remove it, too, but it may come too early to see the reader.
+    let is_removed = fast
+        .disk
+        .state()
+        .removed_by_flusher
+        .contains(&fast.directory.path().join(hot_name(number)));
+    assert!(is_removed || fast.disk.state().replaced.len() == 2);
+    let end = reader.read(|record| record.payload == payload(record.version.to_bits()));
+    assert!(end.unwrap() >= fast.log.appended());
 }
 
 #[test]
@@ -234,12 +232,14 @@ fn copies_overwrite_old_segments_on_a_real_disk() {
     }
     let mut ends = Vec::new();
     let mut go_on = || ends.push(append(&log, ends.len() as u64, &payload(ends.len() as u64)));
-    wait_until("a file waits to be recycled", || {
+    wait_until("a segment is hot", || {
         go_on();
-        !log.shared().catalog.lock().hot.is_empty()
+        log.shared().tail.lock().is_hot()
     });
+    log.wait_until_durable(log.appended()).unwrap();
     assert!(log.remove_before(log.appended()).unwrap() > 0);
     (0..200).for_each(|_| go_on());
+    assert!(log.has_direct_io(), "the file system has refused a step");
     let start = log.oldest();
     drop(log);
     let kept = ends.partition_point(|end| *end <= start) as u64..ends.len() as u64;

@@ -6,6 +6,7 @@ mod codec;
 mod concurrency;
 mod crash;
 mod crashing;
+mod direct;
 mod failures;
 mod faults;
 mod hot;

@@ -135,6 +135,8 @@ impl Case for Stall {
             }
             Work::Checkpoint => {
                 send_all(server, Sequence::of(SET, keys))?;
+                // Coterie may be in the middle of a checkpoint of its own. None is due after this one.
+                control.background_save()?;
                 &[]
             }
             Work::LargeValue => &[b"SET", b"large", &value(100 * keys as usize)],
