@@ -136,17 +136,16 @@ impl Log {
             if reusable && is_wanted && shared.leaves_enough().unwrap_or(true) {
                 let free = shared.directory.join(free_name(number));
                 shared.files.rename(&path, &free)?;
+                shared.catalog.lock().segments.remove(&number);
                 // Nothing may overwrite it while a power loss can bring its old name back.
-                let synced = shared.files.sync_directory(&shared.directory);
-                shared
-                    .catalog
-                    .lock()
-                    .free
-                    .extend(synced.ok().map(|()| free));
+                if let Err(error) = shared.files.sync_directory(&shared.directory) {
+                    return shared.files.remove(&free).and(Err(error));
+                }
+                shared.catalog.lock().free.push(free);
             } else {
                 shared.files.remove(&path)?;
+                shared.catalog.lock().segments.remove(&number);
             }
-            shared.catalog.lock().segments.remove(&number);
         }
         if !old.is_empty() {
             shared.files.sync_directory(&shared.directory)?;

@@ -62,13 +62,14 @@ impl Output {
 
     fn write_buffer(&mut self) -> io::Result<()> {
         let bytes = &self.buffer.bytes()[..self.buffered];
-        match self
-            .is_direct
-            .then(|| self.file.write_direct(bytes, self.written))
-        {
-            Some(Ok(())) => {}
-            Some(Err(error)) if error.kind() != io::ErrorKind::Unsupported => return Err(error),
-            _ => write_all_at(&*self.file, bytes, self.written)?,
+        if self.is_direct {
+            match self.file.write_direct(bytes, self.written) {
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => self.is_direct = false,
+                written => written?,
+            }
+        }
+        if !self.is_direct {
+            write_all_at(&*self.file, bytes, self.written)?;
         }
         self.written += std::mem::take(&mut self.buffered) as u64;
         Ok(())

@@ -285,6 +285,28 @@ fn room_for_a_large_record_fails_without_harm_to_others() {
 }
 
 #[test]
+fn an_old_segment_whose_new_name_is_not_durable_is_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (options, faults) = faulty(directory.path(), Durability::Os);
+    let log = Log::open(options, START).unwrap().0;
+    (0..1500).for_each(|n| _ = append(&log, n, &[1; 100]));
+    let (first, end) = (log.oldest().segment(), log.appended());
+    log.wait_until_durable(end).unwrap();
+    *faults.directory_sync_fails.lock().unwrap() = Some(std::thread::current().id());
+    assert!(log.remove_before(end).is_err());
+    assert!(
+        !directory
+            .path()
+            .join(crate::wal::segment::free_name(first))
+            .exists()
+    );
+    assert_eq!(
+        log.remove_before(end).unwrap() as u32,
+        end.segment() - first - 1
+    );
+}
+
+#[test]
 fn what_is_still_read_is_not_overwritten() {
     let directory = tempfile::tempdir().unwrap();
     let (log, _) = Log::open(options(directory.path(), Durability::Os), START).unwrap();

@@ -2,8 +2,9 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{ThreadId, current};
 
 use memmap2::{Mmap, MmapRaw};
 
@@ -16,6 +17,8 @@ pub struct Faults {
     pub no_space: AtomicBool,
     /// Syncs fail with EIO.
     pub sync_fails: AtomicBool,
+    /// The next sync of a directory by this thread fails.
+    pub directory_sync_fails: Mutex<Option<ThreadId>>,
     /// Syncs do not end while this is set.
     pub syncs_hang: AtomicBool,
     /// Writes write at most this many bytes at a time; 0 = no limit.
@@ -113,6 +116,15 @@ impl Files for FaultyFiles {
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        let failing = &self.0.directory_sync_fails;
+        if failing
+            .lock()
+            .unwrap()
+            .take_if(|it| *it == current().id())
+            .is_some()
+        {
+            return Err(io::Error::other("injected"));
+        }
         SystemFiles.sync_directory(directory)
     }
 
