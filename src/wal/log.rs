@@ -1,6 +1,5 @@
 //! Public interface of the log, and the state that its threads share.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -14,11 +13,13 @@ use crate::lock::{Condvar, Mutex, place};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::catalog::Catalog;
 use super::directory::DirectoryLock;
 use super::error::NoRoom;
 use super::files::Files;
 use super::flusher::Flusher;
 use super::loss::Loss;
+use super::marks::Marks;
 use super::offset::LogOffset;
 use super::options::{Durability, SyncFailureHook};
 use super::pace::Pace;
@@ -30,64 +31,11 @@ use super::retention::Retention;
 use super::scheduled::{JoinHandle, vital_thread};
 use super::segment::LARGE_BYTES;
 use super::space::KeptFree;
-use super::tail::{Marks, Tail};
+use super::status::SyncStatistics;
+use super::tail::Tail;
 #[cfg(not(test))]
 use crate::lasting::vital_thread;
 use crate::seams::{self, watch};
-
-/// The state of a log, for `INFO` and metrics.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogStatus {
-    /// The end of the last record.
-    pub appended: LogOffset,
-    /// End of the part that survives a power loss.
-    pub durable: LogOffset,
-    /// When writes are acknowledged.
-    pub durability: Durability,
-    /// Segment files in use, the spare included.
-    pub segments: usize,
-    /// Bytes on disk, recycled segments included.
-    pub bytes_on_disk: u64,
-    /// Bytes in memory that wait to be written to a file.
-    pub pending_bytes: usize,
-    /// Completed syncs since the log was opened.
-    pub syncs: u64,
-    /// How long the last sync took.
-    pub last_sync: Option<Duration>,
-    /// Why the log can't grow at the moment.
-    pub room_failure: Option<String>,
-    /// Why the log has stopped for good.
-    pub stopped: Option<String>,
-}
-
-#[derive(Default)]
-struct SyncStatistics {
-    syncs: u64,
-    last: Option<Duration>,
-}
-
-/// Segment files of the log.
-pub(crate) struct Catalog {
-    /// Size of each segment in bytes, by its number.
-    pub(crate) segments: BTreeMap<u32, u32>,
-    /// Old segments of normal size that wait for reuse.
-    pub(crate) free: Vec<PathBuf>,
-    pub(crate) free_limit: usize,
-    /// Former files of hot segments that wait for reuse (`hot.rs`).
-    pub(crate) hot: Vec<PathBuf>,
-}
-
-impl Catalog {
-    /// Returns whether another old segment is to be kept for reuse.
-    pub(crate) fn wants_free(&self) -> bool {
-        self.free.len() < self.free_limit
-    }
-
-    /// Returns the number of files that wait for reuse.
-    pub(crate) fn recyclable(&self) -> u64 {
-        (self.free.len() + self.hot.len()) as u64
-    }
-}
 
 /// State that the log's threads share.
 pub(crate) struct Shared {
@@ -129,7 +77,7 @@ pub(crate) struct Shared {
     pub(crate) growth_is_news: AtomicBool,
     pub(super) heralds: Heralds,
     pub(crate) on_sync_failure: Mutex<SyncFailureHook>,
-    statistics: Mutex<SyncStatistics>,
+    pub(super) statistics: Mutex<SyncStatistics>,
     pub(crate) pace: Mutex<Pace>,
     /// See [`Log::can_grow`].
     pub(crate) can_grow: AtomicBool,
@@ -541,38 +489,6 @@ impl Log {
     /// Returns whether a write or a sync takes unusually long, or did so lately.
     pub fn is_slow(&self) -> bool {
         self.shared.pace.lock().is_slow(Instant::now())
-    }
-
-    /// Returns the current state of the log.
-    pub fn status(&self) -> LogStatus {
-        let shared = &self.shared;
-        let (segments, bytes_on_disk) = {
-            let catalog = shared.catalog.lock();
-            let free = catalog.recyclable() * u64::from(shared.segment_bytes);
-            let used: u64 = catalog
-                .segments
-                .values()
-                .map(|&bytes| u64::from(bytes))
-                .sum();
-            (catalog.segments.len(), used + free)
-        };
-        let (syncs, last_sync) = {
-            let statistics = shared.statistics.lock();
-            (statistics.syncs, statistics.last)
-        };
-        let tail = shared.tail.lock();
-        LogStatus {
-            appended: shared.marks.appended(),
-            durable: shared.marks.durable(),
-            durability: shared.durability(),
-            segments,
-            bytes_on_disk,
-            pending_bytes: tail.pending_bytes + tail.writing_bytes(),
-            syncs,
-            last_sync,
-            room_failure: tail.shortage.as_ref().or(tail.failure.as_ref()).cloned(),
-            stopped: tail.stopped.clone(),
-        }
     }
 
     /// Syncs everything, ends the log's threads and releases the directory. Idempotent, and also done on drop. Nothing

@@ -12,6 +12,7 @@
 //! those of a segment's header in `segment.rs`, and checkpoints in [`checkpoint`].
 
 mod cache;
+mod catalog;
 pub mod checkpoint;
 mod direct;
 mod directory;
@@ -23,6 +24,7 @@ mod huge_page;
 mod inspect;
 mod log;
 mod loss;
+mod marks;
 mod offset;
 mod open;
 mod options;
@@ -42,6 +44,7 @@ mod segment;
 #[cfg(test)]
 pub(crate) mod simulated;
 mod space;
+mod status;
 mod tail;
 mod tail_reader;
 #[cfg(test)]
@@ -53,7 +56,7 @@ pub(crate) use directory::is_unused;
 pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
 pub use inspect::{Inspection, inspect};
-pub use log::{Log, LogStatus};
+pub use log::Log;
 pub use loss::Loss;
 pub use offset::{LogOffset, ParseLogOffsetError};
 pub use options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options, SyncFailureHook};
@@ -62,6 +65,7 @@ pub use recovery::{Recovery, SegmentReader, TornTail};
 pub use repair::{RepairError, RepairStep, repair};
 pub use retention::Hold;
 pub use space::{KeptFree, Space};
+pub use status::LogStatus;
 pub use tail_reader::{TailError, TailReader};
 
 /// The version of the format that this program writes, and the newest that it reads. It stands for the whole

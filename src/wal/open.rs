@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::catalog::Catalog;
 use super::directory::{self, DirectoryLock, Listing};
 use super::error::OpenError;
 use super::files::{File, Files, fill_with_zeros};
-use super::log::{Catalog, Log, Parts};
+use super::log::{Log, Parts};
 use super::loss::Loss;
 use super::offset::LogOffset;
 use super::options::{MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options};

@@ -8,16 +8,14 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-#[cfg(not(test))]
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
 
+use super::marks::Marks;
 use super::offset::LogOffset;
 use super::reached::Reached;
 use super::record::{Class, Draft, HEADER_BYTES};
 use super::segment::{LARGE_BYTES, SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment};
 #[cfg(test)]
-use crate::lock::schedule::{AtomicU64, Flaw, is_planted};
+use crate::lock::schedule::{Flaw, is_planted};
 
 /// Largest flushed buffer that is kept for reuse.
 const KEPT_BUFFER_BYTES: usize = 4 << 20;
@@ -61,54 +59,6 @@ impl Default for Warm {
             step: WARM_LEAST,
             released: 0,
         }
-    }
-}
-
-/// Progress of the log, readable without the lock.
-pub(crate) struct Marks {
-    /// The end of the last record of a caller.
-    appended: AtomicU64,
-    /// Records that end here or before are in the page cache.
-    stored: AtomicU64,
-    /// Records that end here or before are synced.
-    durable: AtomicU64,
-    /// There is certainly room for a payload of fewer bytes than this.
-    room: AtomicU64,
-}
-
-impl Marks {
-    pub(crate) fn new(end: LogOffset) -> Self {
-        Self {
-            appended: AtomicU64::new(end.to_u64()),
-            stored: AtomicU64::new(end.to_u64()),
-            durable: AtomicU64::new(end.to_u64()),
-            room: AtomicU64::new(0),
-        }
-    }
-
-    pub(crate) fn appended(&self) -> LogOffset {
-        LogOffset::from_u64(self.appended.load(Ordering::Acquire))
-    }
-
-    pub(crate) fn stored(&self) -> LogOffset {
-        LogOffset::from_u64(self.stored.load(Ordering::Acquire))
-    }
-
-    pub(crate) fn durable(&self) -> LogOffset {
-        LogOffset::from_u64(self.durable.load(Ordering::Acquire))
-    }
-
-    pub(crate) fn room(&self) -> u64 {
-        self.room.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn set_stored(&self, offset: LogOffset) {
-        self.stored.store(offset.to_u64(), Ordering::Release);
-    }
-
-    pub(crate) fn set_durable(&self, offset: LogOffset) {
-        debug_assert!(offset >= self.durable());
-        self.durable.store(offset.to_u64(), Ordering::Release);
     }
 }
 
@@ -277,7 +227,7 @@ impl Tail {
         if self.mapped {
             self.reached.note_mapped(end);
         }
-        marks.appended.store(end.to_u64(), Ordering::Release);
+        marks.set_appended(end);
         end
     }
 
@@ -596,6 +546,6 @@ impl Tail {
     /// Publishes the room for checks without the lock; returns whether it grew.
     pub(crate) fn publish_room(&self, marks: &Marks) -> bool {
         let room = self.certain_room();
-        marks.room.swap(room, Ordering::AcqRel) < room
+        marks.set_room(room)
     }
 }
