@@ -8,8 +8,8 @@ use super::size_class::size_class;
 const SLOTS: usize = 7;
 /// Number of low bits of a hash that choose the bucket. The others make the position and the tag.
 const HOME_BITS: u32 = 19;
-/// Number of elements in two buckets of a full table. Few have to leave their home bucket at this load.
-const IN_TWO_BUCKETS: usize = 11;
+/// Number of elements in four buckets of a full table. Few have to leave their home bucket at this load.
+const IN_FOUR_BUCKETS: usize = 23;
 
 #[repr(C, align(64))]
 struct Bucket<T> {
@@ -78,7 +78,7 @@ impl<T> Default for Buckets<T> {
 impl<T> Buckets<T> {
     /// Creates a table for this many elements, or as many more as its allocation has room for.
     pub fn with_capacity(elements: usize) -> Self {
-        let bytes = (elements * 2).div_ceil(IN_TWO_BUCKETS) * size_of::<Bucket<T>>();
+        let bytes = (elements * 4).div_ceil(IN_FOUR_BUCKETS) * size_of::<Bucket<T>>();
         let count = size_class(bytes) / size_of::<Bucket<T>>();
         Buckets {
             all: (0..count).map(|_| Bucket::EMPTY).collect(),
@@ -88,7 +88,7 @@ impl<T> Buckets<T> {
 
     /// Returns the number of elements that tables of this total size have room for.
     pub fn capacity_of(bytes: usize) -> usize {
-        bytes / size_of::<Bucket<T>>() * IN_TWO_BUCKETS / 2
+        bytes / size_of::<Bucket<T>>() * IN_FOUR_BUCKETS / 4
     }
 
     pub fn len(&self) -> usize {
@@ -101,7 +101,7 @@ impl<T> Buckets<T> {
 
     /// Returns whether the next insertion makes the table grow.
     pub fn is_full(&self) -> bool {
-        self.length >= self.all.len() * IN_TWO_BUCKETS / 2
+        self.length >= self.all.len() * IN_FOUR_BUCKETS / 4
     }
 
     pub fn allocated_bytes(&self) -> usize {
@@ -149,6 +149,12 @@ impl<T> Buckets<T> {
         None
     }
 
+    /// Returns what is at a spot, which may be outdated.
+    #[inline]
+    pub fn at(&self, (index, slot): Spot) -> Option<&T> {
+        self.all.get(index)?.slots[slot].as_ref()
+    }
+
     #[inline]
     pub fn at_mut(&mut self, (index, slot): Spot) -> Option<&mut T> {
         self.all[index].slots[slot].as_mut()
@@ -157,8 +163,8 @@ impl<T> Buckets<T> {
     /// Adds an element that is not in the table. Hashes all others again if the table has to grow.
     pub fn insert(&mut self, hash: u64, element: T, hash_of: impl Fn(&T) -> u64) {
         if self.is_full() {
-            // Where memory counts, the steps are 32, 40, 48 and 64 buckets.
-            let more = self.length / if self.length < 128 { 2 } else { 5 };
+            // Where memory counts, the steps are 24, 32, 40, 48 and 64 buckets.
+            let more = self.length / if self.length < 100 { 2 } else { 5 };
             self.resize(self.length + more.max(1), hash_of);
         }
         self.place(hash, element);

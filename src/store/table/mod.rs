@@ -1,22 +1,24 @@
 //! A hash table that grows a segment at a time and can be walked in hash order.
 //!
-//! Extendible hashing (Fagin et al., 1979): a directory indexed by leading bits of an element's *position*
+//! Extendible hashing (Fagin et al., 1979): a directory indexed by the prefix of an element's *position*
 //! points to small segments. A full segment splits in two, so no insert ever moves more than a few hundred
 //! elements and there is no rehash pause. An element's position depends on its key alone, which makes a
 //! position a cursor that stays valid while the table grows, shrinks and changes: whatever is there during a
 //! whole walk is visited exactly once.
 
-use smallvec::{SmallVec, smallvec};
+mod positions;
+#[cfg(test)]
+mod tests;
 
+use std::ops::Range;
+
+pub use self::positions::{POSITION_BITS, position};
+use self::positions::{first_with_prefix, prefix_of};
 use super::buckets::{Buckets, Spot};
 use super::size_class::size_class;
 
-/// Positions are this many bits wide, so that a position and a partition number share one `SCAN` cursor
-/// below 2^53, which every client can hold.
-pub const POSITION_BITS: u32 = 38;
-
 /// A segment with more elements splits: they fill 64 buckets. Halves of this size fit their tables without growing at once.
-const SPLIT_ABOVE: usize = 352;
+const SPLIT_ABOVE: usize = 368;
 
 /// Two sibling segments with fewer elements in total are merged.
 const MERGE_BELOW: usize = 100;
@@ -24,7 +26,7 @@ const MERGE_BELOW: usize = 100;
 /// Highest average number of elements in reserved segments: hardly any of them then has to split.
 const RESERVED_MAX: usize = 300;
 
-/// Deepest directory; beyond it segments just grow. 2^20 segments hold 370 million elements.
+/// Deepest directory; beyond it segments just grow. The first ones do at 250 million elements.
 const DEPTH_MAX: u32 = 20;
 
 /// An element that can compute its own hash.
@@ -36,16 +38,9 @@ pub trait Hashed {
     fn prefetch_name(&self) {}
 }
 
-/// Returns the position of a hash in the table's order, below 2^[`POSITION_BITS`]. A segment keeps the top 7 bits as a
-/// tag and starts probing at the low ones; positions are cut from between.
-pub fn position(hash: u64) -> u64 {
-    hash << 7 >> (64 - POSITION_BITS)
-}
-
 /// Extendible hash table whose positions serve as cursors.
 pub struct Table<T> {
-    /// A short one is inline, which spares each lookup a cache miss.
-    directory: SmallVec<[u32; 16]>,
+    directory: Box<[u32]>,
     depth: u32,
     segments: Vec<Segment<T>>,
     length: usize,
@@ -57,7 +52,7 @@ pub struct Table<T> {
 }
 
 /// Location of an element, valid until the table next changes.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Place {
     segment: usize,
     spot: Spot,
@@ -65,10 +60,10 @@ pub struct Place {
 
 struct Segment<T> {
     elements: Buckets<T>,
-    /// Number of leading position bits that all its elements share.
+    /// Number of bits of the prefix that all its elements share.
     depth: u32,
     /// Value of those bits.
-    prefix: u64,
+    prefix: u32,
 }
 
 impl<T: Hashed> Table<T> {
@@ -80,12 +75,12 @@ impl<T: Hashed> Table<T> {
             prefix: 0,
         };
         Table {
-            directory: smallvec![0],
+            directory: [0].into(),
             depth: 0,
             segments: vec![first],
             length: 0,
             slot_bytes: 0,
-            index_bytes: size_class(size_of::<Segment<T>>()),
+            index_bytes: size_class(size_of::<Segment<T>>()) + size_class(size_of::<u32>()),
             seed,
         }
     }
@@ -112,13 +107,12 @@ impl<T: Hashed> Table<T> {
     }
 
     fn measure_index(&mut self) {
-        let directory = self.directory.spilled().then(|| self.directory.capacity());
         self.index_bytes = size_class(self.segments.capacity() * size_of::<Segment<T>>())
-            + size_class(directory.unwrap_or(0) * size_of::<u32>());
+            + size_class(size_of_val(&*self.directory));
     }
 
     fn index(&self, hash: u64) -> usize {
-        let slot = position(hash) >> (POSITION_BITS - self.depth);
+        let slot = prefix_of(position(hash), self.depth);
         self.directory[slot as usize] as usize
     }
 
@@ -151,6 +145,12 @@ impl<T: Hashed> Table<T> {
         let segment = self.index(hash);
         let (spot, _) = self.segments[segment].elements.find(hash, is_it)?;
         Some(Place { segment, spot })
+    }
+
+    /// Returns what is at a location, which may be outdated.
+    #[inline]
+    pub fn at(&self, place: Place) -> Option<&T> {
+        self.segments.get(place.segment)?.elements.at(place.spot)
     }
 
     /// Returns the element at a location. The table must not have changed since [`Table::locate`] returned it.
@@ -190,30 +190,32 @@ impl<T: Hashed> Table<T> {
         if capacity / 2 <= Buckets::<T>::capacity_of(self.slot_bytes) {
             return;
         }
-        let count = capacity.div_ceil(RESERVED_MAX).next_power_of_two();
-        let depth = count.ilog2().min(DEPTH_MAX);
-        let segment = |prefix| Segment {
-            elements: Buckets::with_capacity(capacity >> depth),
-            depth,
-            prefix,
-        };
-        let segments: Vec<_> = (0..1 << depth).map(segment).collect();
-        let reserved = Table {
-            directory: (0..1 << depth).collect(),
-            depth,
-            slot_bytes: segments.iter().map(Segment::allocated_bytes).sum(),
-            segments,
-            length: 0,
-            ..*self
-        };
+        let reserved = Table::with_capacity(capacity, self.seed);
         for segment in std::mem::replace(self, reserved).segments {
             segment.elements.iter().for_each(T::prefetch_name);
             for element in segment.elements.into_elements() {
                 self.insert(element.hash_with(self.seed), element);
             }
         }
-        self.measure_index();
         self.check();
+    }
+
+    fn with_capacity(capacity: usize, seed: u64) -> Self {
+        let share = |segment: &Segment<T>| {
+            let Range { start, end } = segment.positions();
+            ((u128::from(end - start) * capacity as u128) >> POSITION_BITS) as usize
+        };
+        let (mut table, mut index) = (Table::new(seed), 0);
+        while let Some(segment) = table.segments.get_mut(index) {
+            if share(segment) > RESERVED_MAX && segment.depth < DEPTH_MAX {
+                table.split(index);
+            } else {
+                segment.elements = Buckets::with_capacity(share(segment));
+                table.slot_bytes += segment.allocated_bytes();
+                index += 1;
+            }
+        }
+        table
     }
 
     /// Removes an element and returns it. `is_it` must hold for none with another hash.
@@ -276,7 +278,7 @@ impl<T: Hashed> Table<T> {
     /// Returns the elements at or after a position that share its segment, with their positions and unsorted, and the
     /// position at which the next segment begins.
     fn due(&self, from: u64) -> (Vec<(u64, &T)>, u64) {
-        let slot = from >> (POSITION_BITS - self.depth);
+        let slot = prefix_of(from, self.depth);
         let segment = &self.segments[self.directory[slot as usize] as usize];
         let mut due = Vec::with_capacity(segment.elements.len());
         segment.prefetched().for_each(|element| {
@@ -285,7 +287,7 @@ impl<T: Hashed> Table<T> {
                 due.push((at, element));
             }
         });
-        (due, (segment.prefix + 1) << (POSITION_BITS - segment.depth))
+        (due, segment.positions().end)
     }
 
     /// Visits elements near a random point, for sampling: up to `count` in bucket order, from a segment
@@ -295,7 +297,7 @@ impl<T: Hashed> Table<T> {
             return;
         }
         let slots = self.directory.len();
-        let mut slot = random as usize % slots;
+        let mut slot = prefix_of(random << 32 >> (64 - POSITION_BITS), self.depth) as usize;
         // Segments may be empty, but not all are.
         while self.segments[self.directory[slot] as usize]
             .elements
@@ -353,7 +355,7 @@ impl<T: Hashed> Table<T> {
         let seed = self.seed;
         for element in elements.into_elements() {
             let hash = element.hash_with(seed);
-            let bit = position(hash) >> (POSITION_BITS - depth) & 1;
+            let bit = prefix_of(position(hash), depth) & 1;
             let half = if bit == 0 { &mut low } else { &mut high };
             half.insert(hash, element, |e| e.hash_with(seed));
         }
@@ -372,7 +374,7 @@ impl<T: Hashed> Table<T> {
     }
 
     /// Points the directory entries of a prefix to a segment.
-    fn point(&mut self, prefix: u64, depth: u32, segment: u32) {
+    fn point(&mut self, prefix: u32, depth: u32, segment: u32) {
         let shift = self.depth - depth;
         let slots = (prefix << shift) as usize..((prefix + 1) << shift) as usize;
         self.directory[slots].fill(segment);
@@ -449,12 +451,16 @@ impl<T: Hashed> Table<T> {
         );
         debug_assert!(self.directory.iter().enumerate().all(|(slot, &index)| {
             let segment = &self.segments[index as usize];
-            slot as u64 >> (self.depth - segment.depth) == segment.prefix
+            slot as u32 >> (self.depth - segment.depth) == segment.prefix
         }));
     }
 }
 
 impl<T: Hashed> Segment<T> {
+    fn positions(&self) -> Range<u64> {
+        first_with_prefix(self.prefix, self.depth)..first_with_prefix(self.prefix + 1, self.depth)
+    }
+
     /// Iterates over the elements. They lie all over the memory, so the waits for them are made to overlap.
     fn prefetched(&self) -> impl Iterator<Item = &T> {
         self.elements.iter().for_each(T::prefetch_name);
@@ -463,107 +469,5 @@ impl<T: Hashed> Segment<T> {
 
     fn allocated_bytes(&self) -> usize {
         self.elements.allocated_bytes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-    use std::collections::BTreeSet;
-
-    #[derive(Clone, Copy, PartialEq, Debug)]
-    struct Number(u64);
-
-    impl Hashed for Number {
-        fn hash_with(&self, seed: u64) -> u64 {
-            xxhash_rust::xxh3::xxh3_64_with_seed(&self.0.to_le_bytes(), seed)
-        }
-    }
-
-    fn insert(table: &mut Table<Number>, n: u64) {
-        let hash = Number(n).hash_with(1);
-        if table.find(hash, |e| e.0 == n).is_none() {
-            table.insert(hash, Number(n));
-        }
-    }
-
-    fn remove(table: &mut Table<Number>, n: u64) {
-        table.remove(Number(n).hash_with(1), |e| e.0 == n);
-    }
-
-    #[test]
-    fn grows_and_shrinks() {
-        let mut table = Table::new(1);
-        (0..50_000).for_each(|n| insert(&mut table, n));
-        assert_eq!(table.len(), 50_000);
-        assert!(table.segments.len() > 64);
-        assert!((0..50_000).all(|n| table.find(Number(n).hash_with(1), |e| e.0 == n).is_some()));
-        (0..49_990).for_each(|n| remove(&mut table, n));
-        assert_eq!(table.iter().count(), 10);
-        assert!(
-            table.segments.len() <= 2,
-            "{} segments",
-            table.segments.len()
-        );
-    }
-
-    #[test]
-    fn reserved_room_is_filled_with_little_growth_and_keeps_cursors_valid() {
-        let mut table = Table::new(1);
-        (0..1000).for_each(|n| insert(&mut table, n));
-        let mut seen = Vec::new();
-        let cursor = table.scan(0, 400, |e| seen.push(e.0)).unwrap();
-        table.reserve(8000);
-        assert_eq!(table.scan(cursor, usize::MAX, |e| seen.push(e.0)), None);
-        seen.sort_unstable();
-        assert!(seen.into_iter().eq(0..1000));
-        let (segments, bytes) = (table.segments.len(), table.allocated_bytes());
-        (1000..8000).for_each(|n| insert(&mut table, n));
-        assert_eq!((table.len(), table.segments.len()), (8000, segments));
-        assert!(table.allocated_bytes() < bytes / 10 * 11);
-        (0..8000).for_each(|n| remove(&mut table, n));
-        assert_eq!(table.segments.len(), 1);
-    }
-
-    proptest! {
-        /// SCAN's guarantee: an element that is present during the whole walk is visited exactly once.
-        #[test]
-        fn a_walk_sees_what_stays(stays in 0u64..2000, churn in prop::collection::vec((2000u64..6000, any::<bool>()), 0..3000), count in 1usize..300, until in any::<bool>()) {
-            let mut table = Table::new(1);
-            (0..stays).for_each(|n| insert(&mut table, n));
-            let mut churn = churn.into_iter();
-            let mut seen = Vec::new();
-            let mut cursor = Some(0);
-            while let Some(from) = cursor {
-                let before = seen.len();
-                cursor = if until {
-                    table.scan_until(from, |e| {
-                        seen.push(e.0);
-                        seen.len() - before >= count
-                    })
-                } else {
-                    table.scan(from, count, |e| seen.push(e.0))
-                };
-                prop_assert!(seen.len() - before >= count || cursor.is_none());
-                for (n, add) in churn.by_ref().take(count) {
-                    if add { insert(&mut table, n) } else { remove(&mut table, n) }
-                }
-            }
-            let stayed: Vec<u64> = seen.iter().copied().filter(|n| *n < 2000).collect();
-            prop_assert_eq!(stayed.len() as u64, stays);
-            prop_assert_eq!(stayed.into_iter().collect::<BTreeSet<_>>().len() as u64, stays);
-        }
-
-        #[test]
-        fn samples_come_from_the_table(numbers in prop::collection::btree_set(any::<u64>(), 1..1000), random in any::<u64>()) {
-            let mut table = Table::new(1);
-            numbers.iter().for_each(|n| insert(&mut table, *n));
-            let mut sampled = Vec::new();
-            table.sample(random, 5, |e| sampled.push(e.0));
-            prop_assert!(!sampled.is_empty() && sampled.len() <= 5);
-            prop_assert!(sampled.iter().all(|n| numbers.contains(n)));
-            prop_assert!((0..=numbers.len()).filter_map(|index| table.nth(index)).eq(table.iter()));
-        }
     }
 }
