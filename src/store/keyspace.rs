@@ -8,7 +8,7 @@ use super::collection::{Collection, SmallMut};
 use super::deadlines::Deadlines;
 use super::effect::Kind;
 use super::entry::{Entry, Parts};
-use super::table::{Hashed, Table};
+use super::table::{Hashed, Place, Table};
 
 impl Hashed for Entry {
     fn hash_with(&self, seed: u64) -> u64 {
@@ -45,6 +45,8 @@ pub struct Keyspace {
     /// Hashes with expiring fields, by the earliest expiry of a field.
     lapsing: Deadlines,
     entry_bytes: usize,
+    /// Hash and location of the key that was looked up last. Most commands go on to change that key.
+    last_found: (u64, Place),
     seed: u64,
 }
 
@@ -56,6 +58,7 @@ impl Keyspace {
             volatile: Deadlines::default(),
             lapsing: Deadlines::default(),
             entry_bytes: 0,
+            last_found: Default::default(),
             seed,
         }
     }
@@ -131,7 +134,18 @@ impl Keyspace {
             let freed_bytes = before as isize - self.allocated_bytes() as isize;
             return Some(Lookup::Expired { entry, freed_bytes });
         }
+        self.last_found = (hash, place);
         self.entries.at_mut(place).map(Lookup::Live)
+    }
+
+    /// Returns the entry of a key, without a search if it is still where it was just found.
+    #[inline(always)]
+    fn find_again(&mut self, key: &[u8], hash: u64) -> Option<&mut Entry> {
+        let (last_hash, place) = self.last_found;
+        if last_hash == hash && self.entries.at(place).is_some_and(|it| it.has_key(key)) {
+            return self.entries.at_mut(place);
+        }
+        self.entries.find_mut(hash, |entry| entry.has_key(key))
     }
 
     /// Adds an entry. Its key must not be present.
@@ -180,9 +194,7 @@ impl Keyspace {
     #[inline(always)]
     pub(super) fn overwrite(&mut self, hash: u64, parts: &Parts<'_>, clock: &AccessClock) -> bool {
         if parts.expire_at.is_none()
-            && let Some(entry) = self
-                .entries
-                .find_mut(hash, |entry| entry.has_key(parts.key))
+            && let Some(entry) = self.find_again(parts.key, hash)
             && entry.overwrite(parts.value, parts.encoding, None)
         {
             entry.set_version(parts.version);
