@@ -29,7 +29,7 @@ pub fn prepare<'a>(
     if let Some(index) = spec.keys.single() {
         let element = element_of(spec, request, index);
         if spec.categories.contains(Categories::STRING) {
-            keys.expect_string(request.get(index + 1).map_or(0, <[u8]>::len));
+            keys.expect_string();
         }
         partition = request
             .get(index)

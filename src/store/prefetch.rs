@@ -13,7 +13,8 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collection::Collection;
-use super::entry::{INLINE_VALUE_BYTES_MAX, is_same_key};
+use super::entry::is_same_key;
+use super::keyspace::Keyspace;
 use super::table::Table;
 use super::{Entry, Store};
 
@@ -27,6 +28,9 @@ pub(super) const ENTRY_LINES: [usize; 2] = [0, 64];
 /// for a line that is coming costs next to nothing.
 const PASSES: usize = 3;
 
+/// Average memory of a database's keys above which many strings lie outside their entries, or beyond [`ENTRY_LINES`].
+const LONG_KEY_BYTES: usize = 200;
+
 type Targets = SmallVec<[Target; PREFETCH_KEYS]>;
 
 thread_local!(static POSTPONED: RefCell<Targets> = RefCell::default());
@@ -37,8 +41,8 @@ pub struct Prefetch<'a> {
     targets: Targets,
     /// Key of the last target, if that was kept.
     last_key: Option<&'a [u8]>,
-    /// Whether the keys probably have strings outside their entries.
-    has_buffers: bool,
+    /// Whether some keys are wanted for their strings.
+    wants_strings: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -57,7 +61,7 @@ impl<'a> Prefetch<'a> {
             store,
             targets: SmallVec::new(),
             last_key: None,
-            has_buffers: false,
+            wants_strings: false,
         }
     }
 
@@ -123,17 +127,17 @@ impl<'a> Prefetch<'a> {
         }
     }
 
-    /// Notes the length of a string that is about to be set. The one that it replaces is probably as long.
+    /// Notes that a string is about to be read or set.
     #[inline]
-    pub(crate) fn expect_string(&mut self, bytes: usize) {
-        self.has_buffers |= bytes > INLINE_VALUE_BYTES_MAX;
+    pub(crate) fn expect_string(&mut self) {
+        self.wants_strings = true;
     }
 
     /// Prefetches the buckets and the entries of the keys, then those of their elements. Forgets the keys.
     pub fn finish(&mut self) {
-        if std::mem::take(&mut self.has_buffers) {
+        if std::mem::take(&mut self.wants_strings) && self.store.has_long_values(&self.targets) {
             self.store.prefetch_all(&mut self.targets.clone());
-            self.store.prefetch_buffers(&self.targets);
+            self.store.prefetch_strings(&self.targets);
             return self.targets.clear();
         }
         self.store.prefetch_all(&mut self.targets);
@@ -174,13 +178,29 @@ impl Store {
         targets.clear();
     }
 
-    /// A long string is two more waits away from its entry. The processor follows its first lines by itself.
+    /// Guesses from the partition of the first target. For a single one, there are no waits to overlap.
+    fn has_long_values(&self, targets: &[Target]) -> bool {
+        let [first, _, ..] = targets else {
+            return false;
+        };
+        let is_long = |keys: &Keyspace| keys.allocated_bytes() > keys.len() * LONG_KEY_BYTES;
+        self.with_keyspace(first, is_long) == Some(true)
+    }
+
+    /// Returns `None` if the partition is locked, or has no such database.
+    #[inline(always)]
+    fn with_keyspace<R>(&self, target: &Target, read: impl FnOnce(&Keyspace) -> R) -> Option<R> {
+        let (id, database) = target.place;
+        let halves = self.partitions.get(id.index())?.0.try_lock()?;
+        halves
+            .get(halves.half_of(database))
+            .keyspace(database)
+            .map(read)
+    }
+
+    /// A long string takes another wait after its entry. The processor follows its first lines by itself.
     #[inline(never)]
-    fn prefetch_buffers(&self, targets: &[Target]) {
-        self.step(targets, [0], |keys, same, burst| {
-            let entry = keys.find(same[0].hash, |_| true);
-            burst.0.extend(entry.and_then(Entry::buffer_address));
-        });
+    fn prefetch_strings(&self, targets: &[Target]) {
         self.step(targets, [0, 64, 128, 192], |keys, same, burst| {
             let entry = keys.find(same[0].hash, |_| true);
             burst.0.extend(entry.map(|entry| entry.value().as_ptr()));
@@ -220,13 +240,7 @@ impl Store {
     ) {
         let mut burst = Burst::default();
         for same in targets.chunk_by(|one, other| one.hash == other.hash) {
-            let (id, database) = same[0].place;
-            if let Some(partition) = self.partitions.get(id.index())
-                && let Some(halves) = partition.0.try_lock()
-                && let Some(keyspace) = halves.get(halves.half_of(database)).keyspace(database)
-            {
-                find(keyspace.table(), same, &mut burst);
-            }
+            self.with_keyspace(&same[0], |keys| find(keys.table(), same, &mut burst));
         }
         burst.load(lines);
     }

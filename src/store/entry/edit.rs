@@ -3,7 +3,7 @@
 use coterie_protocol::Stamp;
 
 use super::buffer::Buffer;
-use super::raw::{ACTOR, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT};
+use super::raw::{ACTOR, BOXED, Boxed, ENCODING_MASK, EXPIRES, FLAGS_AT};
 use super::{Entry, INLINE_VALUE_BYTES_MAX, Parts, Tail};
 use crate::store::effect::StringEncoding;
 
@@ -59,15 +59,17 @@ impl Entry {
         if self.is_object() || (flags & EXPIRES != 0) != expire_at.is_some() {
             return false;
         }
-        if flags & BOXED != 0 {
-            // SAFETY: the flag says that a live buffer's pointer stands here; `&mut self` makes this the only reference.
-            if !unsafe { &mut *self.buffer() }.overwrite(value) {
-                return false;
+        match self.boxed() {
+            Some(Boxed::Buffer(buffer)) => {
+                // SAFETY: see `Boxed`; `&mut self` makes this the only reference.
+                if !unsafe { &mut *buffer }.overwrite(value) {
+                    return false;
+                }
             }
-        } else if self.inline_length(&fields) == value.len() {
-            self.write(fields.value_at(), value);
-        } else {
-            return false;
+            _ if self.inline_length(&fields) != value.len() => return false,
+            // SAFETY: likewise.
+            Some(Boxed::Exact(bytes)) => unsafe { &mut *bytes }.copy_from_slice(value),
+            None => self.write(fields.value_at(), value),
         }
         if let Some(at) = expire_at {
             self.write(fields.expiry_at, &at.to_ne_bytes());
@@ -113,31 +115,34 @@ impl Entry {
         }
         // An end that wraps around would pass the checks before the raw writes.
         let end = offset.strict_add(bytes.len());
-        if self.flags() & BOXED == 0 {
-            let fields = self.fields();
-            if end <= self.inline_length(&fields) {
-                self.write(fields.value_at() + offset, bytes);
-                self.set_encoding(StringEncoding::Raw);
-                return;
+        let length = self.value().len();
+        match self.boxed() {
+            // SAFETY: see `Boxed`; `&mut self` makes this the only reference.
+            Some(Boxed::Buffer(buffer)) => unsafe { &mut *buffer }.splice(offset, bytes),
+            Some(Boxed::Exact(text)) if end <= length => {
+                // SAFETY: likewise.
+                let text = unsafe { &mut *text };
+                text[offset..end].copy_from_slice(bytes);
             }
-            let length = self.value().len();
-            if end <= INLINE_VALUE_BYTES_MAX {
+            None if end <= length => self.write(self.fields().value_at() + offset, bytes),
+            _ if end <= INLINE_VALUE_BYTES_MAX => {
                 let mut value = [0; INLINE_VALUE_BYTES_MAX];
                 value[..length].copy_from_slice(self.value());
                 value[offset..end].copy_from_slice(bytes);
-                let expire_at = self.expire_at();
-                self.replace(&value[..end], StringEncoding::Raw, expire_at);
-                return;
+                self.replace(&value[..end], StringEncoding::Raw, self.expire_at());
             }
-            let mut buffer = Vec::with_capacity(end);
-            buffer.extend_from_slice(self.value());
-            let expire_at = self.expire_at();
-            let tail = Some(Tail::Buffer(Box::new(Buffer::Growable(buffer))));
-            self.rebuild(StringEncoding::Raw, expire_at, tail);
+            _ => {
+                let mut text = self.take_text();
+                text.reserve_exact(end - length);
+                let mut buffer = Box::new(Buffer::Growable(text));
+                buffer.splice(offset, bytes);
+                self.rebuild(
+                    StringEncoding::Raw,
+                    self.expire_at(),
+                    Some(Tail::Buffer(buffer)),
+                );
+            }
         }
-        // SAFETY: the flag BOXED is set on both paths to here; `&mut self` makes this the only reference.
-        let buffer = unsafe { &mut *self.buffer() };
-        buffer.splice(offset, bytes);
         self.set_encoding(StringEncoding::Raw);
     }
 
@@ -163,16 +168,16 @@ impl Entry {
     /// Removes and returns what the entry points to, and leaves a dummy inline value; `None` if the value is
     /// inline.
     pub(super) fn take_tail(&mut self) -> Option<Tail<'static>> {
-        let pointed = self.is_boxed_collection() || self.flags() & BOXED != 0;
-        if !pointed {
-            return None;
-        }
-        let tail = if self.is_boxed_collection() {
-            // SAFETY: made by Box::into_raw in `build`, and not reachable from the entry once the flags say so.
-            Tail::Collection(unsafe { Box::from_raw(self.collection_pointer()) })
-        } else {
-            // SAFETY: likewise.
-            Tail::Buffer(unsafe { Box::from_raw(self.buffer()) })
+        // SAFETY: each was made by Box::into_raw in `build`, and is not reachable from the entry once the flags say so.
+        let tail = unsafe {
+            match self.boxed() {
+                Some(Boxed::Exact(bytes)) => Tail::Exact(Box::from_raw(bytes)),
+                Some(Boxed::Buffer(buffer)) => Tail::Buffer(Box::from_raw(buffer)),
+                None if self.is_boxed_collection() => {
+                    Tail::Collection(Box::from_raw(self.collection_pointer()))
+                }
+                None => return None,
+            }
         };
         // The bytes of the pointer become an inline value, so that the computed size still matches the
         // allocation.

@@ -7,15 +7,15 @@
 //! | 1..4 | access: 24 bits of LRU or LFU state |
 //! | 4..12 | version of the last change |
 //! | 12.. | key length: 1 byte, or 4 when the flag `WIDE` is set |
-//! | +2 | length of an inline value |
+//! | +2 | length of the value; 0 for a growable buffer or a collection that is not packed |
 //! | +8 | expiry, Unix milliseconds, only with the flag `EXPIRES` |
 //! | +2 | actor of the last change, only with the flag `ACTOR` |
 //! | +8 | pointer to the metadata of a replicated key, only with the flag `METADATA` |
 //! | … | the key |
-//! | … | the value inline, or a pointer: to a growable buffer (flag `BOXED`) or a collection (encoding `OBJECT`) |
+//! | … | the value inline, or a pointer: to its bytes or a growable buffer (flag `BOXED`), or to a collection (encoding `OBJECT`) |
 //!
-//! An element of a collection needs no version unless replicas merge it. If its name and value are short, its entry is
-//! *bare*: flags, a byte for the length of the name, one for that of the value unless it is empty, expiry, name, value.
+//! An element of a collection needs no version unless replicas merge it. If its value is short, its entry is
+//! *bare*: flags, 1 or 3 bytes for the length of the name, one for that of the value unless it is empty, expiry, name, value.
 //!
 //! A small collection is not a separate object: with the flag `PACKED` it is stored inline like a string.
 //!
@@ -29,6 +29,7 @@ mod edit;
 mod elements;
 mod raw;
 mod saved;
+mod tail;
 #[cfg(test)]
 mod tests;
 
@@ -39,18 +40,19 @@ use std::ptr::NonNull;
 use coterie_protocol::{Actor, Stamp, Version};
 
 use self::raw::{
-    ACCESS_AT, ACTOR, BARE, BOXED, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, KEY_LENGTH_AT,
-    METADATA, OBJECT, PACKED, VALUED, VERSION_AT, WIDE, allocate, allocation_bytes,
+    ACCESS_AT, ACTOR, BARE, BOXED, Boxed, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, KEY_LENGTH_AT,
+    LONG_NAME, METADATA, VALUED, VERSION_AT, WIDE, allocate, allocation_bytes,
 };
 pub(super) use self::saved::SavedText;
+use self::tail::Tail;
 use super::collection::{Collection, Small};
 use super::metadata::Metadata;
 use super::prefetch::{ENTRY_LINES, prefetch_line};
 use super::size_class::size_class;
 use crate::store::effect::StringEncoding;
 
-/// Maximum length of an inline value in bytes; longer ones are in a buffer that can grow in place.
-pub(super) const INLINE_VALUE_BYTES_MAX: usize = 1024;
+/// Maximum length of an inline value in bytes; longer ones have an allocation of their own.
+const INLINE_VALUE_BYTES_MAX: usize = 1024;
 
 /// Larger values are freed by the reclaimer instead of under the partition's lock. The limits are the length of
 /// a string in bytes and the number of elements of a collection.
@@ -64,25 +66,6 @@ pub struct Entry(NonNull<u8>);
 unsafe impl Send for Entry {}
 // SAFETY: `&Entry` only reads.
 unsafe impl Sync for Entry {}
-
-/// The part of an entry after the key: the value or a pointer to it.
-enum Tail<'a> {
-    Inline(&'a [u8]),
-    Packed(&'a [u8]),
-    Buffer(Box<Buffer>),
-    Collection(Box<Collection>),
-}
-
-impl Tail<'_> {
-    /// Copies a long text into a buffer; a short one stays borrowed, to be stored inline.
-    fn of(text: &[u8]) -> Tail<'_> {
-        if text.len() > INLINE_VALUE_BYTES_MAX {
-            Tail::Buffer(Box::new(Buffer::Growable(text.to_vec())))
-        } else {
-            Tail::Inline(text)
-        }
-    }
-}
 
 /// Fields of a new entry.
 pub struct Parts<'a> {
@@ -126,7 +109,7 @@ impl Entry {
     /// Allocates the entry of an element without a stamp.
     pub(super) fn element(key: &[u8], value: &[u8], expire_at: Option<u64>) -> Self {
         let encoding = StringEncoding::Raw;
-        let (Ok(key_length), Ok(length)) = (u8::try_from(key.len()), u8::try_from(value.len()))
+        let (Ok(key_length), Ok(length)) = (u16::try_from(key.len()), u8::try_from(value.len()))
         else {
             return Self::new(&Parts {
                 key,
@@ -142,7 +125,10 @@ impl Entry {
         let flags = encoding as u8 | BARE | valued | expire_at.map_or(0, |_| EXPIRES);
         let fields = Fields::bare(flags, key.len());
         let entry = Entry(allocate(fields.value_at() + value.len()));
-        entry.write(FLAGS_AT, &[flags, key_length]);
+        match key_length.to_ne_bytes() {
+            _ if key_length < LONG_NAME.into() => entry.write(FLAGS_AT, &[flags, key_length as u8]),
+            [first, second] => entry.write(FLAGS_AT, &[flags, LONG_NAME, first, second]),
+        }
         if let Some(at) = expire_at {
             entry.write(fields.expiry_at, &at.to_ne_bytes());
         }
@@ -170,11 +156,7 @@ impl Entry {
         metadata: Option<Box<Metadata>>,
     ) -> Self {
         if text.len() > INLINE_VALUE_BYTES_MAX {
-            Self::build(
-                parts,
-                Tail::Buffer(Box::new(Buffer::Growable(text))),
-                metadata,
-            )
+            Self::build(parts, Tail::of_long(text), metadata)
         } else {
             Self::build(parts, Tail::Inline(&text), metadata)
         }
@@ -191,12 +173,7 @@ impl Entry {
 
     fn build(parts: &Parts<'_>, tail: Tail<'_>, metadata: Option<Box<Metadata>>) -> Self {
         debug_assert!(u32::try_from(parts.key.len()).is_ok());
-        let mut flags = match &tail {
-            Tail::Inline(_) => parts.encoding as u8,
-            Tail::Buffer(_) => parts.encoding as u8 | BOXED,
-            Tail::Packed(_) => OBJECT | PACKED,
-            Tail::Collection(_) => OBJECT,
-        };
+        let mut flags = 0;
         if parts.expire_at.is_some() {
             flags |= EXPIRES;
         }
@@ -210,8 +187,11 @@ impl Entry {
             flags |= METADATA;
         }
         let fields = Fields::new(flags, parts.key.len());
+        let tail = tail.placed_after(fields.value_at());
+        let (flags, length) = (flags | tail.flags(parts.encoding), tail.length());
         let (inline, pointer) = match tail {
             Tail::Inline(value) | Tail::Packed(value) => (value, None),
+            Tail::Exact(bytes) => (&[][..], Some(Box::into_raw(bytes).cast::<u8>() as usize)),
             Tail::Buffer(buffer) => (&[][..], Some(Box::into_raw(buffer) as usize)),
             Tail::Collection(collection) => (&[][..], Some(Box::into_raw(collection) as usize)),
         };
@@ -227,7 +207,7 @@ impl Entry {
         } else {
             entry.write(KEY_LENGTH_AT, &[parts.key.len() as u8]);
         }
-        entry.write(fields.value_length_at, &(inline.len() as u16).to_ne_bytes());
+        entry.write(fields.value_length_at, &length.to_ne_bytes());
         if let Some(at) = parts.expire_at {
             entry.write(fields.expiry_at, &at.to_ne_bytes());
         }
@@ -259,12 +239,6 @@ impl Entry {
     #[inline]
     pub(super) fn start(&self) -> *const u8 {
         self.0.as_ptr()
-    }
-
-    /// Returns the address of a long string's buffer, without reading it.
-    pub(super) fn buffer_address(&self) -> Option<*const u8> {
-        let is_boxed = !self.is_object() && self.flags() & BOXED != 0;
-        is_boxed.then(|| self.buffer().cast_const().cast())
     }
 
     /// Returns a deep copy.
@@ -305,6 +279,7 @@ impl Entry {
     /// The bytes after the key, whether they are a string or a packed collection.
     #[inline]
     pub(super) fn inline(&self) -> &[u8] {
+        assert!(self.flags() & BOXED == 0);
         let fields = self.fields();
         self.slice(fields.value_at(), self.inline_length(&fields))
     }
@@ -350,11 +325,13 @@ impl Entry {
         if self.is_object() {
             return &[];
         }
-        if self.flags() & BOXED != 0 {
-            // SAFETY: the flag says that a live buffer's pointer stands here; only `take_tail` gives it away.
-            return unsafe { &*self.buffer() }.bytes();
+        match self.boxed() {
+            None => self.inline(),
+            // SAFETY: see `Boxed`.
+            Some(Boxed::Exact(bytes)) => unsafe { &*bytes },
+            // SAFETY: likewise.
+            Some(Boxed::Buffer(buffer)) => unsafe { &*buffer }.bytes(),
         }
-        self.inline()
     }
 
     /// Version of the last change.
@@ -409,7 +386,13 @@ impl Entry {
 
     /// Consumes the entry and returns its string, without copying it if it is in a buffer.
     pub(super) fn into_text(mut self) -> Vec<u8> {
+        self.take_text()
+    }
+
+    /// The same for an entry that is then rebuilt.
+    fn take_text(&mut self) -> Vec<u8> {
         match self.take_tail() {
+            Some(Tail::Exact(bytes)) => bytes.into(),
             Some(Tail::Buffer(buffer)) => buffer.into_vec(),
             Some(_) => Vec::new(),
             None => self.value().to_vec(),
@@ -462,11 +445,14 @@ impl Entry {
     /// Memory of the entry and everything it owns, in bytes.
     pub fn allocated_bytes(&self) -> usize {
         let mut bytes = size_class(self.size());
-        if self.flags() & BOXED != 0 {
-            // SAFETY: as in `value`.
-            let buffer = unsafe { &*self.buffer() };
-            bytes += size_class(size_of::<Buffer>()) + size_class(buffer.capacity());
-        }
+        bytes += match self.boxed() {
+            None => 0,
+            Some(Boxed::Exact(text)) => size_class(text.len()),
+            Some(Boxed::Buffer(buffer)) => {
+                // SAFETY: see `Boxed`.
+                size_class(size_of::<Buffer>()) + size_class(unsafe { &*buffer }.capacity())
+            }
+        };
         if let Some(collection) = self.collection() {
             bytes += collection.allocated_bytes();
         }

@@ -27,10 +27,20 @@ pub(super) const BARE: u8 = PACKED;
 /// With the flag `BARE`: the value is not empty, and has a length.
 pub(super) const VALUED: u8 = WIDE;
 
+/// A bare entry has this byte in place of the length of a name that is no shorter. The length follows in two bytes.
+pub(super) const LONG_NAME: u8 = u8::MAX;
+
 pub(super) const FLAGS_AT: usize = 0;
 pub(super) const ACCESS_AT: usize = 1;
 pub(super) const VERSION_AT: usize = 4;
 pub(super) const KEY_LENGTH_AT: usize = 12;
+
+/// A string in an allocation of its own, from `Box::into_raw`. It is live until `take_tail` gives it away.
+pub(super) enum Boxed {
+    /// The entry has its length, which is not 0.
+    Exact(*mut [u8]),
+    Buffer(*mut Buffer),
+}
 
 /// Offsets of the fields of an entry, which depend on its flags and the length of its key.
 pub(super) struct Fields {
@@ -62,10 +72,11 @@ impl Fields {
     /// The fields of a bare entry.
     #[inline]
     pub fn bare(flags: u8, key_length: usize) -> Self {
-        let expiry_at = 2 + usize::from(flags & VALUED != 0);
+        let value_length_at = if key_length < LONG_NAME.into() { 2 } else { 4 };
+        let expiry_at = value_length_at + usize::from(flags & VALUED != 0);
         let key_at = expiry_at + if flags & EXPIRES != 0 { 8 } else { 0 };
         Fields {
-            value_length_at: 2,
+            value_length_at,
             expiry_at,
             actor_at: key_at,
             metadata_at: key_at,
@@ -122,7 +133,11 @@ impl Entry {
     pub(super) fn fields(&self) -> Fields {
         let flags = self.flags();
         if self.is_bare() {
-            return Fields::bare(flags, self.read::<1>(1)[0].into());
+            let key_length = match self.read(1) {
+                [LONG_NAME] => u16::from_ne_bytes(self.read(2)),
+                [short] => short.into(),
+            };
+            return Fields::bare(flags, key_length.into());
         }
         let key_length = if flags & WIDE != 0 {
             u32::from_ne_bytes(self.read(KEY_LENGTH_AT)) as usize
@@ -143,9 +158,21 @@ impl Entry {
         usize::from(u16::from_ne_bytes(self.read(fields.value_length_at)))
     }
 
-    pub(super) fn buffer(&self) -> *mut Buffer {
-        debug_assert!(self.flags() & BOXED != 0);
-        usize::from_ne_bytes(self.read(self.fields().value_at())) as *mut Buffer
+    /// Returns where a string is that is not inline.
+    #[inline]
+    pub(super) fn boxed(&self) -> Option<Boxed> {
+        if self.flags() & BOXED == 0 {
+            return None;
+        }
+        let fields = self.fields();
+        let address = usize::from_ne_bytes(self.read(fields.value_at()));
+        Some(match self.inline_length(&fields) {
+            0 => Boxed::Buffer(address as *mut Buffer),
+            length => Boxed::Exact(std::ptr::slice_from_raw_parts_mut(
+                address as *mut u8,
+                length,
+            )),
+        })
     }
 
     pub(super) fn collection_pointer(&self) -> *mut Collection {

@@ -2,7 +2,6 @@
 
 use coterie_protocol::Version;
 
-use super::buffer::Buffer;
 use super::{Entry, INLINE_VALUE_BYTES_MAX, Tail};
 use crate::store::effect::{Effect, StringEncoding};
 
@@ -44,13 +43,11 @@ impl SavedText {
         if !self.bytes.is_empty() {
             entry.splice(self.offset, &self.bytes);
         }
-        if entry.value().len() > self.length
-            && let Some(Tail::Buffer(buffer)) = entry.take_tail()
-        {
-            let mut text = buffer.into_vec();
+        if entry.value().len() > self.length {
+            let mut text = entry.take_text();
             text.truncate(self.length);
             text.shrink_to_fit();
-            let tail = Tail::Buffer(Box::new(Buffer::Growable(text)));
+            let tail = Tail::of_long(text);
             entry.rebuild(StringEncoding::Raw, self.expire_at, Some(tail));
         }
         entry.set_expire_at(self.expire_at);

@@ -18,6 +18,7 @@ fn edit() -> impl Strategy<Value = Edit> {
     let value = || {
         prop_oneof![
             prop::collection::vec(any::<u8>(), 0..40),
+            prop::collection::vec(any::<u8>(), 280..330),
             prop::collection::vec(any::<u8>(), 1000..1100),
         ]
     };
@@ -33,15 +34,15 @@ fn edit() -> impl Strategy<Value = Edit> {
 proptest! {
     #[test]
     fn an_element_keeps_its_contents_in_either_header(
-        key in prop_oneof![0..3usize, 254..258usize],
-        values in prop::collection::vec((prop_oneof![0..3usize, 254..258usize, Just(2000)], any::<Option<u64>>()), 1..9),
+        key in prop_oneof![0..3usize, 254..258usize, 65_535..65_537usize],
+        values in prop::collection::vec((prop_oneof![0..3usize, 254..258usize, Just(2000), 65_535..65_537usize], any::<Option<u64>>()), 1..9),
     ) {
         let key = vec![b'k'; key];
         let mut entry = Entry::element(&key, b"", None);
         for (number, (length, at)) in values.into_iter().enumerate() {
             let value = vec![number as u8; length];
             entry.replace_element(&value, at);
-            prop_assert_eq!(entry.is_bare(), key.len().max(length) < 256);
+            prop_assert_eq!(entry.is_bare(), key.len() < 65_536 && length < 256);
             let (mut stamped, stamp) = (entry.duplicate(), Stamp::new(Version::from_bits(7), Actor(3)));
             prop_assert_eq!(stamped.allocated_bytes(), entry.allocated_bytes());
             stamped.set_stamp(stamp);
@@ -126,6 +127,23 @@ fn a_small_key_and_value_share_a_cache_line() {
     assert_eq!(entry.allocated_bytes(), 64);
 }
 
+/// Redis has 40 bytes for such a key, and an allocation for the value.
+#[test]
+fn a_longer_value_takes_no_more_than_its_own_size_class() {
+    let key = Entry::element(&[b'k'; 16], b"", None);
+    for length in (129..5000).chain([65_535]) {
+        let value = &vec![b'v'; length];
+        let entry = Entry::new(&Parts {
+            value,
+            ..key.parts()
+        });
+        assert!(
+            entry.allocated_bytes() <= 40 + size_class(length),
+            "{length}"
+        );
+    }
+}
+
 #[test]
 fn every_byte_of_a_key_counts() {
     for length in 0..40 {
@@ -154,7 +172,10 @@ fn a_long_value_is_overwritten_in_place_only_if_its_memory_stays_the_same() {
 
     // Spare capacity would be kept for good, and a received buffer may be shared.
     entry.splice(4096, &[2]);
-    assert!(!entry.overwrite(&[3; 4097], raw, Some(6)));
+    assert!(entry.overwrite(&[5; 4097], raw, Some(6)));
+    assert_eq!(entry.value(), [5; 4097]);
+    entry.splice(4097, &[2]);
+    assert!(!entry.overwrite(&[3; 4098], raw, Some(6)));
     entry.adopt(vec![4; 4096].into());
     assert!(!entry.overwrite(&[3; 4096], raw, Some(6)));
 }
