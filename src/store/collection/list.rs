@@ -226,7 +226,7 @@ fn element_of(entry: &Entry) -> (Position, &[u8]) {
 
 /// Returns the changes that insert values, in this order, before the element at an index, or at the end if the
 /// index is the length. `list` is the current value of the key. All changes must be applied at once, as one
-/// change of the key.
+/// change of the key. Those at the front of a list begin with the last value.
 pub fn insert_changes<'v>(
     list: Option<ListView<'_>>,
     index: usize,
@@ -235,12 +235,17 @@ pub fn insert_changes<'v>(
 ) -> SmallVec<[ListChange<'v>; 1]> {
     let order = |index: Option<usize>| list?.order_at(index?);
     let (low, high) = (order(index.checked_sub(1)), order(Some(index)));
-    match orders(low, high, values.len()) {
-        Some(orders) => (values.iter().zip(orders))
-            .map(|(value, order)| set(order, actor, Cow::Borrowed(*value)))
-            .collect(),
-        None => renumbered(list, index, values, actor),
+    let Some(orders) = orders(low, high, values.len()) else {
+        return renumbered(list, index, values, actor);
+    };
+    let mut changes: SmallVec<_> = (values.iter().zip(orders))
+        .map(|(value, order)| set(order, actor, Cow::Borrowed(*value)))
+        .collect();
+    if low.is_none() && high.is_some() {
+        // Each is then a push. As insertions behind the first, they would split blocks and leave them half full.
+        changes.reverse();
     }
+    changes
 }
 
 fn set(order: i64, actor: Actor, value: Cow<'_, [u8]>) -> ListChange<'_> {

@@ -42,18 +42,8 @@ impl Partition {
             (entry.filter(|entry| entry.kind() == kind)).map_or(0, Entry::element_count)
         };
         let before = count(self);
-        let list = self.find(database, key, 0).and_then(Entry::list);
-        let head = list.and_then(|list| list.position_at(0));
-        let is_before_head = |effect: &Effect<'_>| match (effect, &head) {
-            (Effect::ElementSet { element, .. }, Some(head)) => *element < head.as_bytes(),
-            _ => false,
-        };
-        // Pushes at the head come lowest first. In that order, all but the first would be insertions in the middle.
-        let is_reversed = effects.iter().all(is_before_head);
-        let apply = |effect| self.apply(database, effect, version, access);
-        match is_reversed {
-            true => effects.iter().rev().for_each(apply),
-            false => effects.iter().for_each(apply),
+        for effect in effects {
+            self.apply(database, effect, version, access);
         }
         count(self).saturating_sub(before)
     }
