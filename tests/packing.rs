@@ -108,6 +108,7 @@ fn text() -> impl Strategy<Value = Vec<u8>> {
         10 => prop::sample::select(near_integers.to_vec()).prop_map(Vec::from),
         10 => prop::collection::vec(any::<u8>(), 0..=64),
         3 => (63..66usize).prop_map(|length| vec![b'x'; length]),
+        5 => prop_oneof![244..258usize, 2000..2003usize, 8150..8200usize].prop_map(|length| vec![b'y'; length]),
     ]
 }
 
@@ -185,8 +186,13 @@ fn filled(kind: Kind, count: usize, prefix: &str, at: Option<u64>) -> Key {
 
 #[test]
 fn elements_take_no_more_memory_than_in_redis() {
-    // Bytes an element in Redis 8.2.3, from `coterie-bench --case 'sizes-*'`.
+    let long = &"x".repeat(193)[..];
+    // Bytes an element in Redis 8.2.3: the growth of its `used_memory`.
     for (kind, count, prefix, at, most) in [
+        (Kind::Hash, 1, long, None, 390.9),
+        (Kind::Hash, 4, long, None, 289.7),
+        (Kind::Set, 1, long, None, 358.9),
+        (Kind::Set, 16, long, None, 245.4),
         (Kind::Hash, 512, "item:", None, 28.2),
         (Kind::Hash, 512, "", None, 16.2),
         (Kind::Hash, 1000, "item:", None, 64.4),
@@ -238,6 +244,7 @@ proptest! {
             let index = match place { ..10 => 0, 10..20 => last, _ => last / 2 };
             if let Some(value) = value {
                 for change in insert_changes(key.entry().and_then(Entry::list), index, &[&value], Actor(0)) {
+                    key.apply_and_undo(&change.effect(KEY));
                     key.apply(&change.effect(KEY));
                 }
                 model.insert(index, value);
@@ -267,21 +274,79 @@ fn a_list_keeps_its_elements_when_it_outgrows_its_entry() {
     }
 }
 
-/// A script would otherwise keep a copy of the list for each of its pushes and pops.
+/// A scan takes one step as long as a collection is packed.
 #[test]
-fn a_rollback_saves_only_one_element_of_a_longer_list() {
-    let mut key = filled(Kind::List, 1000, "", None);
-    let all = values(&key);
-    let pop = Effect::ElementDelete {
-        kind: Kind::List,
-        key: KEY,
-        element: &all[0].0,
-    };
-    let before = (key.0).set_aside(DATABASE, &pop, key.0.version().successor());
-    assert!(!before.is_whole());
-    key.apply(&pop);
-    key.0.undo(DATABASE, KEY, before);
-    assert_eq!(values(&key), all);
+fn long_members_are_packed_up_to_8_kib() {
+    for (count, is_packed) in [(8, true), (9, false)] {
+        let key = filled(Kind::Set, count, &"x".repeat(1000), None);
+        let set = key.entry().and_then(Entry::set).unwrap();
+        assert_eq!(set.scan(0, 1, |_| {}).is_none(), is_packed);
+    }
+}
+
+#[test]
+fn pushes_of_several_values_fill_blocks_at_either_end() {
+    let [left, right] = [0, 50].map(|step| {
+        let mut key = Key::new();
+        for round in 0..100 {
+            let list = key.entry().and_then(Entry::list);
+            for change in insert_changes(list, round * step, &[&[b'v'; 70][..]; 50], Actor(0)) {
+                key.apply(&change.effect(KEY));
+            }
+        }
+        key.entry().unwrap().allocated_bytes()
+    });
+    assert_eq!(left, right);
+}
+
+/// A script would otherwise keep a copy of the collection for each of its changes.
+#[test]
+fn a_rollback_saves_only_the_changed_elements_of_a_longer_packed_collection() {
+    let long = &"x".repeat(300)[..];
+    for (kind, count, prefix) in [
+        (Kind::List, 1000, ""),
+        (Kind::Hash, 9, long),
+        (Kind::Set, 9, long),
+    ] {
+        let mut key = filled(kind, count, prefix, None);
+        let state = |key: &Key| {
+            let entry = key.entry().unwrap();
+            (
+                BTreeMap::from_iter(values(key)),
+                key.facts(),
+                entry.expire_at(),
+                entry.allocated_bytes(),
+            )
+        };
+        let (all, before) = (values(&key), state(&key));
+        let (first, last) = (&all[1].0[..], &all[5].0[..]);
+        let effects = [
+            Effect::ElementDelete {
+                kind,
+                key: KEY,
+                element: first,
+            },
+            element_effect(kind, KEY, (last, b"", None)),
+            element_effect(kind, KEY, (&[1; 10], b"", None)),
+            Effect::ExpireAt {
+                key: KEY,
+                at: Some(99),
+            },
+        ];
+        let trim = (kind == Kind::List).then_some(Effect::RangeDelete {
+            kind,
+            key: KEY,
+            first,
+            last,
+        });
+        for effect in effects.iter().chain(&trim) {
+            let aside = (key.0).set_aside(DATABASE, effect, key.0.version().successor());
+            assert!(!aside.is_whole());
+            key.apply(effect);
+            key.0.undo(DATABASE, KEY, aside);
+            assert!(state(&key) == before, "{effect:?}");
+        }
+    }
 }
 
 #[test]

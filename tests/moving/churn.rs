@@ -13,7 +13,7 @@ use crate::common::{Connection, DEADLINE, Reply, seed};
 const WRITES: &str = "\
 SET {@}s v#|SET {@}s # PX ~|SET {@}s # EX 9000|INCR {@}s|APPEND {@}s #|SETRANGE {@}s 1# x|SETBIT {@}s #0 1|PFADD {@}p ##
 HSET {@}h f# # f# #|HDEL {@}h f#|HINCRBY {@}h f# 1|HPEXPIRE {@}h ~ FIELDS 1 f#|HEXPIRE {@}h 9000 FIELDS 1 f#|HPERSIST {@}h FIELDS 1 f#
-HPEXPIRE {0}wide ~ FIELDS 2 ## ##|HSET {0}wide ## a-value-that-is-too-long-for-a-packed-hash-which-takes-64-bytes-at-most
+HPEXPIRE {0}wide ~ FIELDS 2 ## ##|HSET {0}wide ## v a-field-that-is-too-long-for-a-packed-hash-which-takes-64-bytes-at-most v
 SADD {@}e # m#|SREM {@}e #|SPOP {@}e|SMOVE {1}e {1}e2 #|SUNIONSTORE {2}e2 {2}e
 ZADD {@}z # m# #.5 m#|ZADD {@}z # m## -inf m##|ZINCRBY {@}z 1 m#|ZPOPMIN {@}z|ZREM {@}z m#|ZREMRANGEBYSCORE {@}z 3 #|ZREMRANGEBYRANK {@}z 2 #
 LPUSH {@}l # ## x#|RPUSH {@}l # ## y#|LPUSH {@}l #|RPUSH {@}l # # # #|LPOP {@}l|RPOP {@}l 2|LPOP {@}l 2|LSET {@}l # z|LINSERT {@}l BEFORE # i#

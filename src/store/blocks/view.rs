@@ -318,6 +318,15 @@ impl<'a> BlockView<'a> {
         }
     }
 
+    /// The indices of the elements from one name to another, both included.
+    pub fn indices(&self, first: u128, last: u128) -> Range<usize> {
+        let start = self.seek(first).map_or(self.len, |found| found.index);
+        let end = (self.seek(last)).map_or(self.len, |found| {
+            found.index + usize::from(found.name == last)
+        });
+        start..end.max(start)
+    }
+
     /// The last element with a lower name.
     #[inline]
     pub(super) fn before(&self, name: u128) -> Option<Cursor> {

@@ -42,7 +42,7 @@ pub use list::{ListChange, ListView, Position, insert_changes};
 pub use producers::{Idempotence, Producers, Receipts};
 pub(super) use ranges::Bounds;
 pub use reading::{Reader, Slice};
-pub(super) use small::{SavedField, Small, SmallMut, can_be_small, packed};
+pub(super) use small::{SavedElements, Small, SmallMut, can_be_small, packed};
 pub use stream::{
     Attribute, ConsumerState, GroupState, PendingState, StreamId, StreamMark, StreamView,
     decode_fields, encode_fields,

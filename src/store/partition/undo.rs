@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, Stamp, Version};
 
 use super::{Partition, discard};
-use crate::store::collection::{Bounds, Collection, Extent, SavedField, Small, Trims};
+use crate::store::collection::{Bounds, Collection, Extent, SavedElements, Trims};
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::{Entry, SavedText};
 use crate::store::metadata::Expiry;
@@ -20,7 +20,7 @@ enum Before {
     /// Without it if the change creates nothing.
     Key(KeyBefore, Option<u32>),
     Elements(Box<ElementsBefore>),
-    Field(Box<SavedField>),
+    Packed(Box<SavedElements>),
     Text(Box<SavedText>),
 }
 
@@ -163,16 +163,6 @@ impl Partition {
         };
         let hash = self.hash(key);
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
-        let is_long_list = found
-            .and_then(Entry::small)
-            .is_some_and(Small::is_long_list);
-        if is_long_list && !matches!(effect, Effect::Delete { .. } | Effect::Put { .. }) {
-            let seed = self.seed;
-            self.change(database, |keys, _| {
-                keys.update(key, hash, |entry| entry.unpack(seed))
-            });
-            return self.set_aside(database, effect, version);
-        }
         // The change will also remove expired fields, and possibly the key with them.
         let now_ms = self.time_of(version);
         // After an expiry in the past, the next lookup removes the key.
@@ -182,8 +172,8 @@ impl Partition {
         if let Some(before) = found_unexpired.and_then(|entry| ElementsBefore::of(entry, effect)) {
             return Aside(Before::Elements(Box::new(before)));
         }
-        if let Some(before) = found_unexpired.and_then(|entry| SavedField::of(entry, effect)) {
-            return Aside(Before::Field(Box::new(before)));
+        if let Some(before) = found_unexpired.and_then(|entry| SavedElements::of(entry, effect)) {
+            return Aside(Before::Packed(Box::new(before)));
         }
         let found_plain = found_unexpired.filter(|_| !self.is_replicated());
         if let Some(before) = found_plain.and_then(|entry| SavedText::of(entry, effect)) {
@@ -226,7 +216,7 @@ impl Partition {
                     }
                 });
             }
-            Before::Field(before) => {
+            Before::Packed(before) => {
                 let seed = self.seed;
                 self.change(database, |keyspace, _| {
                     keyspace.update(key, hash, |entry| before.put_back(entry, seed))

@@ -7,14 +7,16 @@ use coterie_protocol::text::parse_i64;
 
 use super::record::{self, Buffer, RECORD_BYTES_MAX, Record, Shape, integer_of, width_of};
 use super::records::tag_of;
-use super::{EXPIRES, HAS_TEXT, HEADER_BYTES, LEN_AT, Small, fits};
+use super::{
+    COPIED_BYTES_MAX, ELEMENT_BYTES_MAX, EXPIRES, HAS_TEXT, HEADER_BYTES, LEN_AT, Small, WIDE, fits,
+};
 use crate::store::blocks::name_of;
 use crate::store::collection::{Bounds, Collection, Extent, Score};
 use crate::store::effect::Kind;
 use crate::store::entry::Entry;
 
 /// An entry has 16 bits for the length, and a change may add a record, its size and tag, and a time.
-const BYTES_MAX: usize = u16::MAX as usize - RECORD_BYTES_MAX - 2 - size_of::<u64>();
+const BYTES_MAX: usize = u16::MAX as usize - RECORD_BYTES_MAX - 3 - size_of::<u64>();
 
 /// An entry whose collection is packed.
 pub struct SmallMut<'a>(pub &'a mut Entry);
@@ -58,7 +60,7 @@ impl SmallMut<'_> {
             Kind::List => return self.set_in_list(name, value),
             Kind::Set => value.is_empty(),
             Kind::SortedSet => Score::encode(Score::decode(value)) == value,
-            _ => true,
+            _ => name.len() <= ELEMENT_BYTES_MAX,
         };
         if is_valid
             && small.shape() == Shape::Integers
@@ -66,15 +68,18 @@ impl SmallMut<'_> {
         {
             return self.add_integer(number, name.len());
         }
-        let old = small
-            .records()
-            .named(name)
-            .map(|(index, old)| (index, old.expire_at()));
+        let old = small.records().named(name);
+        let kept_bytes = small.0.len() - old.map_or(0, |(_, old)| old.bytes.len());
+        let old = old.map(|(index, old)| (index, old.expire_at()));
         extent.note(kind, name, value);
         extent.peak_len = extent
             .peak_len
             .max(small.len() as u32 + u32::from(old.is_none()));
-        if !is_valid || !fits(kind, extent) || small.0.len() > BYTES_MAX {
+        let has_room = match extent.has_long() {
+            true => kept_bytes + name.len() + value.len() <= COPIED_BYTES_MAX,
+            false => small.0.len() <= BYTES_MAX,
+        };
+        if !is_valid || !fits(kind, extent) || !has_room {
             return false;
         }
         if small.shape() == Shape::Integers {
@@ -152,6 +157,10 @@ impl SmallMut<'_> {
 
     /// Replaces the records at some indices with one that has a tag, or with none.
     fn replace(&mut self, indices: Range<usize>, record: &[u8], tag: &[u8]) {
+        let [low, high] = (record.len() as u16).to_le_bytes();
+        if high > 0 && !self.view().is_wide() {
+            self.widen();
+        }
         let small = self.view();
         let (records, len, end) = (small.records(), small.len(), small.end());
         let bytes = HEADER_BYTES + records.offset(indices.start)
@@ -160,18 +169,29 @@ impl SmallMut<'_> {
             let column = |start: usize| start + indices.start..start + indices.end;
             self.0.splice_packed(column(end - len), tag);
             self.0
-                .splice_packed(column(end - 2 * len), &[record.len() as u8][..tag.len()]);
+                .splice_packed(column(end - 2 * len), &[low][..tag.len()]);
+            if self.view().is_wide() {
+                self.0
+                    .splice_packed(column(end - 3 * len), &[high][..tag.len()]);
+            }
         }
         self.0.splice_packed(bytes, record);
         let len = (len + tag.len() - indices.len()) as u16;
         self.0.packed_mut()[LEN_AT..HEADER_BYTES].copy_from_slice(&len.to_le_bytes());
     }
 
+    /// Adds the high bytes of the sizes.
+    fn widen(&mut self) {
+        let len = self.view().len();
+        let at = self.view().end() - 2 * len;
+        self.0.splice_packed(at..at, &vec![0; len]);
+        self.0.packed_mut()[0] |= WIDE;
+    }
+
     pub(super) fn set_extent(&mut self, extent: Extent) {
-        let header = self.0.packed_mut();
-        header[0] |= if extent.has_text { HAS_TEXT } else { 0 };
-        header[1] = extent.longest_bytes as u8;
-        header[2..LEN_AT].copy_from_slice(&(extent.peak_len as u16).to_le_bytes());
+        let bytes = self.0.packed_mut();
+        let header = extent.header(bytes[0]);
+        bytes[..LEN_AT].copy_from_slice(&header);
     }
 
     /// Updates the time of the first expiry after that of a field has changed.

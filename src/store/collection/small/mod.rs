@@ -1,13 +1,12 @@
 //! A small collection, packed into bytes that are stored inline in the entry of its key.
 //!
-//! The limits are about those of Redis' listpacks and intsets. A collection that exceeds them is unpacked, and stays unpacked
-//! until it is loaded again.
+//! The limits are about those of Redis' listpacks and intsets, but a few long values or members stay packed, too: a table
+//! would double their memory. A collection that exceeds the limits is unpacked, and stays unpacked until it is loaded again.
 //!
 //! | bytes | field |
 //! | --- | --- |
-//! | 1 | kind, with the flags [`HAS_TEXT`] and [`EXPIRES`]. The rest of a list is one block: see `blocks/inline.rs` |
-//! | 1 | length of the longest element or value so far, as in [`Extent`] |
-//! | 2 | highest number of elements so far |
+//! | 1 | kind, with the flags [`HAS_TEXT`], [`EXPIRES`] and [`WIDE`]. The rest of a list is one block: see `blocks/inline.rs` |
+//! | 3 | the [`Extent`]: length of the longest element or value so far, and in 10 bits the highest number of elements |
 //! | 2 | number of elements |
 //! | … | the elements: [`Records`] |
 //! | 8 | with the flag `EXPIRES`, the time at which the first field expires |
@@ -25,7 +24,7 @@ pub use self::edit::SmallMut;
 pub use self::record::Record;
 use self::record::Shape;
 use self::records::Records;
-pub use self::saved::SavedField;
+pub use self::saved::SavedElements;
 pub use self::whole::packed;
 use super::{Collection, Extent};
 use crate::store::blocks::{self, BlockView};
@@ -37,9 +36,9 @@ const LEN_MAX: usize = if cfg!(test) { 2 } else { 128 };
 const LONG_LEN_MAX: usize = if cfg!(test) { 2 } else { 512 };
 /// The same for lists: as many as a block may have in the log.
 const LIST_LEN_MAX: usize = if cfg!(test) { 2 } else { blocks::LEN_MAX };
-/// Maximum length of an element or value, in bytes. Not for lists, which are not searched.
+/// Maximum length of a field, or of a sorted set's member, in bytes. Values and other members that exceed it are *long*.
 const ELEMENT_BYTES_MAX: usize = 64;
-/// Most bytes that a change moves in a list, or that are copied to undo the change of a hash.
+/// Most bytes that a change moves in a list or among long elements, or that are copied to undo the change of a hash.
 const COPIED_BYTES_MAX: usize = 8 << 10;
 
 const HEADER_BYTES: usize = 6;
@@ -48,6 +47,10 @@ const LEN_AT: usize = 4;
 const HAS_TEXT: u8 = 0x80;
 /// A hash has a field that expires.
 const EXPIRES: u8 = 0x40;
+/// The sizes of the records have two bytes.
+const WIDE: u8 = 0x20;
+const PEAK_BITS: u32 = 10;
+const _: () = assert!(LONG_LEN_MAX < 1 << PEAK_BITS && COPIED_BYTES_MAX < 1 << (24 - PEAK_BITS));
 
 /// Read-only view of a packed collection in borrowed bytes.
 #[derive(Clone, Copy)]
@@ -60,9 +63,25 @@ pub fn can_be_small(kind: Kind) -> bool {
 
 /// Whether a collection of this extent is within the limits.
 fn fits(kind: Kind, extent: Extent) -> bool {
-    let is_long = kind == Kind::Hash || kind == Kind::Set && !extent.has_text;
-    let most = if is_long { LONG_LEN_MAX } else { LEN_MAX };
-    extent.peak_len as usize <= most && extent.longest_bytes as usize <= ELEMENT_BYTES_MAX
+    let takes_more = kind == Kind::Hash || kind == Kind::Set && !extent.has_text;
+    let most = if takes_more { LONG_LEN_MAX } else { LEN_MAX };
+    let longest = match kind {
+        Kind::Hash | Kind::Set => COPIED_BYTES_MAX,
+        _ => ELEMENT_BYTES_MAX,
+    };
+    extent.peak_len as usize <= most && extent.longest_bytes as usize <= longest
+}
+
+impl Extent {
+    fn has_long(self) -> bool {
+        self.longest_bytes as usize > ELEMENT_BYTES_MAX
+    }
+
+    /// Returns the bytes of the header before the number of elements, given kind and flags.
+    fn header(self, flags: u8) -> [u8; LEN_AT] {
+        let flags = flags | if self.has_text { HAS_TEXT } else { 0 };
+        ((self.longest_bytes << PEAK_BITS | self.peak_len) << 8 | u32::from(flags)).to_le_bytes()
+    }
 }
 
 impl<'a> Small<'a> {
@@ -102,9 +121,19 @@ impl<'a> Small<'a> {
     #[inline]
     pub fn records(self) -> Records<'a> {
         match self.kind() {
-            Kind::List => Records::new(Shape::Members, 0, &[]),
-            _ => Records::new(self.shape(), self.len(), &self.0[HEADER_BYTES..self.end()]),
+            Kind::List => Records::new(Shape::Members, 0, false, &[]),
+            _ => Records::new(
+                self.shape(),
+                self.len(),
+                self.is_wide(),
+                &self.0[HEADER_BYTES..self.end()],
+            ),
         }
+    }
+
+    #[inline]
+    fn is_wide(self) -> bool {
+        self.0[0] & WIDE != 0
     }
 
     /// Offset of the end of the elements.
@@ -126,7 +155,7 @@ impl<'a> Small<'a> {
     /// Type of the key's value.
     #[inline]
     pub fn kind(self) -> Kind {
-        Kind::from_u8(self.0[0] & !(HAS_TEXT | EXPIRES)).unwrap_or(Kind::Hash)
+        Kind::from_u8(self.0[0] & !(HAS_TEXT | EXPIRES | WIDE)).unwrap_or(Kind::Hash)
     }
 
     /// Number of elements.
@@ -138,19 +167,17 @@ impl<'a> Small<'a> {
         }
     }
 
-    /// Whether it is a list that is too long to be copied for each change that may be rolled back.
-    pub fn is_long_list(self) -> bool {
-        self.kind() == Kind::List && self.len() > LEN_MAX
-    }
-
     /// Largest size of the collection so far. Lists have one encoding for clients, and need none.
     pub fn extent(self) -> Extent {
         match *self.0 {
-            [flags, longest, low, high, ..] if self.kind() != Kind::List => Extent {
-                peak_len: u16::from_le_bytes([low, high]).into(),
-                longest_bytes: longest.into(),
-                has_text: flags & HAS_TEXT != 0,
-            },
+            [flags, low, middle, high, ..] if self.kind() != Kind::List => {
+                let both = u32::from_le_bytes([low, middle, high, 0]);
+                Extent {
+                    peak_len: both % (1 << PEAK_BITS),
+                    longest_bytes: both >> PEAK_BITS,
+                    has_text: flags & HAS_TEXT != 0,
+                }
+            }
             _ => Extent::default(),
         }
     }

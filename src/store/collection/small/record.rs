@@ -26,7 +26,7 @@ const SHORT_END: i64 = ((TIMED - SHORT) as i64) << 8;
 const INTEGER_VALUE: u8 = 0x80;
 const THOUSAND: f64 = 1000.0;
 
-/// Length of the longest record.
+/// Length of the longest record without a long value.
 pub const RECORD_BYTES_MAX: usize = 10 + 2 * ELEMENT_BYTES_MAX;
 
 /// A record that is being written.

@@ -2,7 +2,8 @@
 //!
 //! The [`Record`]s come first, then a byte with the size of each, then a *tag* for each: a byte of its name's hash. So a
 //! lookup searches the tags and adds up sizes, many in one instruction, and reads about one record. Integers need
-//! neither: they have one width, and are sorted.
+//! neither: they have one width, and are sorted. Once a record exceeds 255 bytes, the high bytes of all sizes come before the
+//! low ones.
 
 use std::ops::Range;
 
@@ -19,6 +20,7 @@ pub struct Records<'a> {
     bytes: &'a [u8],
     indices: Range<usize>,
     sizes: &'a [u8],
+    high_sizes: &'a [u8],
     tags: &'a [u8],
     /// Size of each integer.
     pub(super) width: usize,
@@ -30,18 +32,20 @@ pub fn tag_of(name: &[u8]) -> u8 {
 
 impl<'a> Records<'a> {
     #[inline]
-    pub(super) fn new(shape: Shape, len: usize, body: &'a [u8]) -> Self {
+    pub(super) fn new(shape: Shape, len: usize, is_wide: bool, body: &'a [u8]) -> Self {
         let (column, width) = match shape {
             Shape::Integers => (0, body.len() / len.max(1)),
             _ => (len, 0),
         };
         let (bytes, columns) = body.split_at(body.len() - 2 * column);
+        let (bytes, high_sizes) = bytes.split_at(bytes.len() - if is_wide { column } else { 0 });
         let (sizes, tags) = columns.split_at(column);
         Records {
             shape,
             bytes,
             indices: 0..len,
             sizes,
+            high_sizes,
             tags,
             width,
         }
@@ -50,21 +54,20 @@ impl<'a> Records<'a> {
     /// Total size of the records at these indices.
     #[inline]
     fn bytes_of(&self, indices: Range<usize>) -> usize {
+        let sum = |sizes: &[u8]| usize::from(sizes.iter().map(|it| u16::from(*it)).sum::<u16>());
         match self.shape {
             Shape::Integers => indices.len() * self.width,
-            _ => self.sizes[indices]
-                .iter()
-                .map(|size| u16::from(*size))
-                .sum::<u16>()
-                .into(),
+            _ if self.high_sizes.is_empty() => sum(&self.sizes[indices]),
+            _ => sum(&self.sizes[indices.clone()]) + (sum(&self.high_sizes[indices]) << 8),
         }
     }
 
     #[inline]
     fn size(&self, index: usize) -> usize {
+        let high = self.high_sizes.get(index).copied().unwrap_or(0);
         self.sizes
             .get(index)
-            .map_or(self.width, |size| usize::from(*size))
+            .map_or(self.width, |low| u16::from_le_bytes([*low, high]).into())
     }
 
     /// Offset of a record, counted from the nearer end.

@@ -29,7 +29,7 @@ fn value_of(kind: Kind, value: u8) -> Vec<u8> {
     match kind {
         Kind::Set => Vec::new(),
         Kind::SortedSet => Score::encode(f64::from(value / 64)).to_vec(),
-        _ => vec![b'v'; usize::from(value) % 70],
+        _ => vec![b'v'; usize::from(value).pow(2) / 100],
     }
 }
 
@@ -41,7 +41,7 @@ proptest! {
         steps in prop::collection::vec((0..10u8, prop::option::weighted(0.6, any::<u8>())), 1..30),
     ) {
         let mut partition = Partition::new(PartitionId(0), 7);
-        let mut plain = Collection::new(kind, 7);
+        let (mut plain, mut has_had_long_name) = (Collection::new(kind, 7), false);
         for (number, (name, value)) in steps.iter().enumerate() {
             let element = &name_of(kind, *name)[..];
             let value = value.map(|value| value_of(kind, value));
@@ -76,13 +76,13 @@ proptest! {
             expected.sort_unstable();
             prop_assert_eq!(elements, expected);
             let Some(entry) = entry else {
-                plain = Collection::new(kind, 7);
+                (plain, has_had_long_name) = (Collection::new(kind, 7), false);
                 continue;
             };
             Contents::of(entry);
             let extent = plain.extent();
-            let is_small = extent.peak_len as usize <= LEN_MAX
-                && extent.longest_bytes as usize <= ELEMENT_BYTES_MAX;
+            has_had_long_name |= plain.iter().any(|(name, _)| name.len() > ELEMENT_BYTES_MAX);
+            let is_small = extent.peak_len as usize <= LEN_MAX && (kind == Kind::Set || !has_had_long_name);
             if kind == Kind::Hash || !is_small {
                 prop_assert_eq!(entry.small().is_some(), is_small);
             }

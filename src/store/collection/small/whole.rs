@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use super::record::{self, Buffer, Shape, width_of};
 use super::records::tag_of;
-use super::{COPIED_BYTES_MAX, HAS_TEXT, LEN_MAX, fits};
+use super::{COPIED_BYTES_MAX, LEN_MAX, fits};
 use crate::store::blocks::{Block, name_of};
 use crate::store::collection::{Extent, Score};
 use crate::store::effect::Kind;
@@ -13,8 +13,8 @@ use crate::store::effect::Kind;
 /// An element with its value.
 type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// Returns the bytes that setting these elements one by one would result in. `None` if they exceed the limits, or don't come
-/// each once and in the order in which they are stored.
+/// Returns the bytes that setting these elements one by one would result in. `None` if they exceed the limits, are long, or
+/// don't come each once and in the order in which they are stored.
 pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<Buffer> {
     let pairs: SmallVec<[Pair<'a>; 16]> = pairs.take(LEN_MAX + 1).collect();
     let (first, _) = pairs.first().filter(|_| pairs.len() <= LEN_MAX)?;
@@ -28,7 +28,7 @@ pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<B
     (pairs.iter()).for_each(|(name, value)| extent.note(kind, name, value));
     let is_plain = kind == Kind::Set && pairs.iter().all(|(_, value)| value.is_empty());
     let shape = match kind {
-        _ if !fits(kind, extent) => return None,
+        _ if !fits(kind, extent) || extent.has_long() => return None,
         Kind::Hash => Shape::Fields,
         Kind::SortedSet if are_ranked(&pairs) => Shape::Scored,
         Kind::Set if is_plain && !extent.has_text => Shape::Integers,
@@ -36,9 +36,8 @@ pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<B
         Kind::Set if is_plain && parse_i64(first).is_none() => Shape::Members,
         _ => return None,
     };
-    let flags = kind as u8 | if extent.has_text { HAS_TEXT } else { 0 };
-    let [low, high] = (pairs.len() as u16).to_le_bytes();
-    let mut out = Buffer::from_slice(&[flags, extent.longest_bytes as u8, low, high, low, high]);
+    let mut out = Buffer::from_slice(&extent.header(kind as u8));
+    out.extend_from_slice(&(pairs.len() as u16).to_le_bytes());
     match shape {
         Shape::Integers => put_integers(&pairs, &mut out)?,
         _ => put_records(shape, &pairs, &mut out)?,
