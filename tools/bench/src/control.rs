@@ -138,7 +138,7 @@ impl Control {
     }
 
     /// Waits until `field` of INFO persistence is 0.
-    fn wait_for_zero(&mut self, field: &str) -> Result<()> {
+    pub(crate) fn wait_for_zero(&mut self, field: &str) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
         while self.persistence(field)? != "0" {
             interrupt::check()?;

@@ -228,5 +228,8 @@ fn facts(args: &Args, settings: &Settings) -> Result<Vec<(String, String)>> {
         "median of {rounds} interleaved rounds of {seconds} s; {keys} keys in the cases with one server"
     );
     facts.push(("runs".into(), runs));
+    if !settings.tick.is_zero() {
+        facts.push(("tick".into(), format!("{:?}", settings.tick)));
+    }
     Ok(facts)
 }

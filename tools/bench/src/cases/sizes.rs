@@ -44,15 +44,21 @@ enum Contents {
     Integers,
     Counts,
     Long,
+    Varied,
     Ttl,
     FieldTtl,
 }
 
-const CONTENTS: [(Contents, &str, &str); 6] = [
+const CONTENTS: [(Contents, &str, &str); 7] = [
     (Contents::Text, "text", "12 bytes"),
     (Contents::Integers, "integers", "integers of 7 digits"),
     (Contents::Counts, "counts", "integers from 0 up"),
     (Contents::Long, "long", "64 bytes"),
+    (
+        Contents::Varied,
+        "varied",
+        "12 to 1,035 bytes, 270 on average",
+    ),
     (Contents::Ttl, "ttl", "12 bytes, keys expire"),
     (Contents::FieldTtl, "field-ttl", "12 bytes, fields expire"),
 ];
@@ -155,6 +161,8 @@ fn settled_memory(server: &Server) -> Result<[f64; 2]> {
 /// Returns `used_memory` and the anonymous resident memory without the allocator's unused pages, in bytes.
 fn memory(server: &Server) -> Result<[f64; 2]> {
     let mut control = server.control()?;
+    // A checkpoint remembers the elements that change while it writes a collection.
+    control.wait_for_zero("rdb_bgsave_in_progress")?;
     control.status(&[b"MEMORY", b"PURGE"])?;
     let info = control.text(&[b"INFO", b"memory"])?;
     let used = info
@@ -198,7 +206,7 @@ impl Requests {
                 Type::Stream => words.extend(["*".into(), field(0)]),
                 _ => {}
             }
-            words.push(value(contents, index).into());
+            words.push(value(contents, self.keys.start, index).into());
         }
         self.done = indices.end % self.size;
         self.keys.start += u64::from(self.done == 0);
@@ -238,11 +246,15 @@ fn scattered(index: u64) -> u64 {
     1_000_000 + (index + 1) * 4_326_239 % 7_000_000
 }
 
-fn value(contents: Contents, index: u64) -> String {
+fn value(contents: Contents, key: u64, index: u64) -> String {
     match contents {
         Contents::Integers => scattered(index).to_string(),
         Contents::Counts => index.to_string(),
         Contents::Long => format!("item:{index:059}"),
+        Contents::Varied => {
+            let random = scattered(key * 1009 + index).pow(2) % 65_521;
+            format!("item:{index:07}") + &"x".repeat((random.pow(3) >> 38) as usize)
+        }
         _ => format!("item:{index:07}"),
     }
 }
