@@ -350,6 +350,48 @@ fn a_rollback_saves_only_the_changed_elements_of_a_longer_packed_collection() {
 }
 
 #[test]
+fn changes_of_a_list_are_undone_across_its_unpacking() {
+    let (kind, all) = (Kind::List, values(&filled(Kind::List, 1050, "", None)));
+    let trim = |first: usize, last: usize| Effect::RangeDelete {
+        kind,
+        key: KEY,
+        first: &all[first].0,
+        last: &all[last].0,
+    };
+    for trimmed in [1, 16, 17, 1020] {
+        let mut key = filled(kind, 1020, "", None);
+        key.apply(&Effect::ExpireAt {
+            key: KEY,
+            at: Some(99),
+        });
+        let mut effects = vec![
+            Effect::ExpireAt { key: KEY, at: None },
+            trim(0, trimmed - 1),
+        ];
+        effects.extend(
+            all[1020..]
+                .iter()
+                .map(|(position, value)| element_effect(kind, KEY, (position, value, None))),
+        );
+        effects.push(trim(1018, 1022));
+        let mut saved = Vec::new();
+        for effect in &effects {
+            saved.push(
+                key.0
+                    .set_aside(DATABASE, effect, key.0.version().successor()),
+            );
+            key.apply(effect);
+        }
+        saved
+            .into_iter()
+            .rev()
+            .for_each(|aside| key.0.undo(DATABASE, KEY, aside));
+        assert_eq!(values(&key), all[..1020]);
+        assert_eq!(key.entry().unwrap().expire_at(), Some(99));
+    }
+}
+
+#[test]
 #[expect(deprecated, reason = "programs may still call them")]
 fn integers_can_still_be_read_as_slices() {
     let keys =

@@ -418,3 +418,23 @@ impl Times {
 fn entry_of(entries: &Table<Entry>, seed: u64, hash: u64) -> Option<&Entry> {
     entries.find(hash, |entry| entry.hash_with(seed) == hash)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_found_again_after_it_has_moved() {
+        let mut keys = Keyspace::new(7);
+        let entry = |number: u32| Entry::element(&number.to_le_bytes(), b"", None);
+        let hash = |number| entry(number).hash_with(7);
+        let found = |keys: &mut Keyspace| Some(keys.find_again(&[0; 4], hash(0))?.key().to_vec());
+        (0..3000).for_each(|number| keys.insert(hash(number), entry(number)));
+        assert!(keys.find_live(&[0; 4], hash(0), 0).is_some());
+        for number in (0..3000).rev() {
+            assert_eq!(found(&mut keys), Some(vec![0; 4]));
+            keys.remove(entry(number).key(), hash(number));
+        }
+        assert_eq!(found(&mut keys), None);
+    }
+}

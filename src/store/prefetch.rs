@@ -198,7 +198,7 @@ impl Store {
             .map(read)
     }
 
-    /// A long string takes another wait after its entry. The processor follows its first lines by itself.
+    /// A long string takes at least one more wait after its entry. The processor follows its first lines by itself.
     #[inline(never)]
     fn prefetch_strings(&self, targets: &[Target]) {
         self.step(targets, [0, 64, 128, 192], |keys, same, burst| {
