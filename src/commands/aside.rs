@@ -19,6 +19,7 @@ use super::time_limit::request_bytes;
 use super::transactions;
 use crate::node::Node;
 use crate::node::long_commands::{Needs, Running};
+use crate::store::Weighed;
 
 /// A worker goes through this many elements, or bytes, in about a millisecond.
 const ELEMENTS_MAX: usize = 16 * 1024;
@@ -50,6 +51,13 @@ impl Haste {
     #[inline]
     pub fn allow_bytes(&self, count: usize) -> CommandResult {
         self.allow(count <= BYTES_MAX)
+    }
+
+    /// Asks to copy this many elements of a collection, before anything is changed.
+    #[inline]
+    pub(super) fn allow_part(&self, of: impl Weighed, count: usize) -> CommandResult {
+        self.allow_elements(count)?;
+        self.allow_bytes(count.saturating_mul(of.element_bytes()))
     }
 
     /// Asks to read files, before anything is changed.
@@ -201,4 +209,71 @@ pub async fn run_aside<R: Send + 'static>(
     let (lent, result) = done.await?;
     (*session, *out) = *lent;
     Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::OwnedRequest;
+
+    use super::*;
+    use crate::commands::execute::tests::{durable_node, session};
+    use crate::commands::execute::{Outcome, execute};
+
+    /// A word that ends with `#` has 100,000 bytes more, and `##` has 2 MB.
+    fn is_moved(node: &Arc<Node>, haste: Haste, line: &str) -> bool {
+        let line = line
+            .replace("##", &"#".repeat(20))
+            .replace('#', &"x".repeat(100_000));
+        let request = OwnedRequest::new(&Vec::from_iter(line.split(' ')));
+        let (mut session, mut out) = (session(1), Vec::new());
+        session.haste = haste;
+        loop {
+            match execute(
+                node,
+                &mut session,
+                request.request(),
+                &mut out,
+                &mut Batch::begin(node),
+            ) {
+                Outcome::Later(Delay::Room(bytes)) => {
+                    node.engine
+                        .log()
+                        .block_for_room(bytes, std::time::Duration::from_secs(1));
+                }
+                Outcome::Later(Delay::Aside(_)) => return true,
+                _ => break,
+            }
+        }
+        assert!(out[0] != b'-', "{}", out.escape_ascii());
+        false
+    }
+
+    #[test]
+    fn a_few_elements_make_a_long_command_if_they_are_large() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        let each = "RPUSH l @#|SADD s @#|HSET h @ #|ZADD z @ @#|XADD x @ f #|";
+        let fill = String::from_iter((1..30).map(|n| each.replace('@', &n.to_string())))
+            + "RPUSH L ##|HSET H f ##|ZADD Z 1 ##|XGROUP CREATE x g 0|XREADGROUP GROUP g c STREAMS x >|XGROUP CREATE x new 0";
+        fill.split('|')
+            .for_each(|line| assert!(!is_moved(&node, Haste::None, line)));
+        let counted = "LRANGE l 1 @|LPOP l @|SRANDMEMBER s -@|SPOP s @|SSCAN s 0 COUNT @|HRANDFIELD h @ WITHVALUES|\
+            HSCAN h 0 COUNT @|ZRANGE z 1 @|ZRANGESTORE to z 1 @|ZRANDMEMBER z @|ZPOPMIN z @|XRANGE x - + COUNT @|\
+            XREAD COUNT @ STREAMS x 0|XREADGROUP GROUP new c COUNT @ STREAMS x >|XAUTOCLAIM x g c 0 0 COUNT @";
+        for line in counted.split('|') {
+            let moved =
+                ["20", "2"].map(|count| is_moved(&node, Haste::Shared, &line.replace('@', count)));
+            assert_eq!(moved, [true, false], "{line}");
+        }
+        for line in "LINDEX L 0|RPOP L|BLPOP L 0|LMOVE L l LEFT LEFT|HGET H f|HMGET H g f|ZPOPMAX Z"
+            .split('|')
+        {
+            assert!(is_moved(&node, Haste::Shared, line), "{line}");
+            assert!(
+                !is_moved(&node, Haste::Shared, &line.to_lowercase()),
+                "{line}"
+            );
+        }
+        node.engine.close().unwrap();
+    }
 }

@@ -6,8 +6,9 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use hashbrown::HashSet;
 
+use super::aside::Haste;
 use super::{CommandError, CommandResult};
-use crate::store::{HashView, Score, SetView, SortedSetView};
+use crate::store::{HashView, Score, SetView, SortedSetView, Weighed};
 
 /// A collection is sampled if it has more than this many times the requested elements. Otherwise it is listed.
 const SAMPLED_SHARE: usize = 3;
@@ -19,7 +20,7 @@ const ELEMENT_BYTES_MIN: u64 = 6;
 pub type Pair<'h> = (Cow<'h, [u8]>, Cow<'h, [u8]>);
 
 /// A collection to draw elements from.
-pub trait Sampled<'h>: Copy {
+pub(super) trait Sampled<'h>: Weighed {
     /// Returns the number of elements.
     fn len(self) -> usize;
     /// Returns all elements.
@@ -117,7 +118,7 @@ impl<'h, E: Sampled<'h>> Urn<'h, E> {
 }
 
 /// Returns `count` different elements, or all if there are fewer.
-pub fn distinct<'h, E: Sampled<'h>>(elements: E, count: usize) -> Vec<Pair<'h>> {
+pub(super) fn distinct<'h, E: Sampled<'h>>(elements: E, count: usize) -> Vec<Pair<'h>> {
     if count < elements.len()
         && let urn @ Urn::Sampled(_) = Urn::new(elements, count)
     {
@@ -148,9 +149,14 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// Returns the number of elements that are asked for.
-    pub fn wanted(self) -> usize {
-        usize::try_from(self.count.unsigned_abs()).unwrap_or(usize::MAX)
+    /// Returns the number of elements in the reply, given that in the collection.
+    fn drawn_from(self, len: usize) -> usize {
+        let wanted = usize::try_from(self.count.unsigned_abs()).unwrap_or(usize::MAX);
+        if self.count < 0 {
+            wanted
+        } else {
+            wanted.min(len)
+        }
     }
 
     /// Parses the arguments; `None` if there are none. `word` is the option that requests the values.
@@ -178,13 +184,19 @@ impl Choice {
 }
 
 /// Replies with random elements. The reply may have up to `limit` bytes.
-pub fn answer<'h>(
+pub(super) fn answer<'h>(
     reply: &mut ReplyWriter<'_>,
-    limit: u64,
+    (limit, haste): (u64, &Haste),
     elements: Option<impl Sampled<'h>>,
     choice: Option<Choice>,
     write_value: fn(&mut ReplyWriter<'_>, &[u8]),
 ) -> CommandResult {
+    if let Some(elements) = elements {
+        haste.allow_part(
+            elements,
+            choice.map_or(1, |it| it.drawn_from(elements.len())),
+        )?;
+    }
     let Some(choice @ Choice { count, with_values }) = choice else {
         match elements.and_then(|elements| Urn::new(elements, 1).draw()) {
             Some((element, _)) => reply.bulk(&element),
@@ -200,7 +212,7 @@ pub fn answer<'h>(
         reply,
         write_value: with_values.then_some(write_value),
     };
-    let wanted = choice.wanted();
+    let wanted = choice.drawn_from(elements.len());
     if count > 0 {
         let chosen = distinct(elements, wanted);
         answer.begin(chosen.len());

@@ -52,6 +52,7 @@ use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
 pub use blocks::Fields;
 pub use checksum::Checksum;
+pub(crate) use collection::Weighed;
 pub use collection::{
     Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
     ListView, Pending, PendingState, Position, Producers, Receipts, Score, SetView, Slice,

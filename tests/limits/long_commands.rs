@@ -121,6 +121,18 @@ fn work_that_begins_again_on_another_thread_has_its_effect_once() {
     });
 }
 
+#[test]
+fn large_elements_are_taken_once() {
+    let fill = r#"EVAL "for i = 1, 6 do local v = string.rep(i, 1100000) redis.call('RPUSH', 'l', v) redis.call('HSET', 'h', i, v) redis.call('ZADD', 'z', i, v) end" 3 l h z"#;
+    same_on_both(one_worker, |server| {
+        let mut c = server.connect();
+        assert!(!c.run(fill).is_error(""));
+        let requests = "LPOP l|BRPOP none l 0|BLMOVE l m LEFT LEFT 0|MULTI|INCR n|LMOVE l m LEFT LEFT|EXEC|\
+            LLEN l|LRANGE m 0 -1|HMGET h none 1|HSCAN h 0 MATCH 2 COUNT 99|ZPOPMIN z|BZPOPMAX z 0|ZCARD z";
+        Vec::from_iter(requests.split('|').map(|request| c.run(request)))
+    });
+}
+
 fn peak_bytes(server: &Server) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
     let line = status

@@ -69,7 +69,10 @@ pub fn hmget(call: &mut Call<'_, '_>) -> CommandResult {
     call.reply.array(call.request.len() - 2);
     for field in call.request.iter().skip(2) {
         match hash.and_then(|hash| hash.value(field)) {
-            Some(value) => call.reply.bulk(&value),
+            Some(value) => {
+                call.haste.allow_bytes(call.reply.len() + value.len())?;
+                call.reply.bulk(&value);
+            }
             None => call.reply.null(),
         }
     }

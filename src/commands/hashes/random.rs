@@ -7,12 +7,16 @@ use crate::commands::{Call, CommandResult};
 /// `HRANDFIELD`: returns random fields, with their values on request.
 pub fn hrandfield(call: &mut Call<'_, '_>) -> CommandResult {
     let choice = Choice::parse(call.request, b"withvalues")?;
-    call.haste
-        .allow_elements(choice.map_or(1, Choice::wanted))?;
     let limit = call.node.config.load().proto_max_bulk_len;
     let entry = call.transaction.get(call.database, call.request.arg(1));
     let hash = hash_of(entry)?;
-    answer(call.reply, limit, hash, choice, |reply, value| {
-        reply.bulk(value);
-    })
+    answer(
+        call.reply,
+        (limit, call.haste),
+        hash,
+        choice,
+        |reply, value| {
+            reply.bulk(value);
+        },
+    )
 }

@@ -9,7 +9,10 @@ pub fn hget(call: &mut Call<'_, '_>) -> CommandResult {
     let field = call.request.arg(2);
     let entry = call.transaction.get(call.database, call.request.arg(1));
     match hash_of(entry)?.and_then(|hash| hash.value(field)) {
-        Some(value) => call.reply.bulk(&value),
+        Some(value) => {
+            call.haste.allow_bytes(value.len())?;
+            call.reply.bulk(&value);
+        }
         None => call.reply.null(),
     }
     Ok(())

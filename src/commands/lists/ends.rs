@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::removal::Removal;
 use super::{End, list, removed};
+use crate::commands::aside::Haste;
 use crate::commands::spec::Positions;
 use crate::commands::value::list_of;
 use crate::commands::{Call, CommandError, CommandResult};
@@ -133,7 +134,7 @@ fn pop_argument(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     if let Some(count) = count {
         return pop_many(call, key, end, count);
     }
-    let position = write_end(call.reply, list, end);
+    let position = write_end(call.reply, call.haste, list, end)?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -149,7 +150,7 @@ fn request_name(end: End) -> &'static str {
 /// Removes the element at an end of the list at a key, and writes it to the reply.
 pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
     let list = list_of(call.transaction.peek(call.database, key))?;
-    let position = write_end(call.reply, list, end);
+    let position = write_end(call.reply, call.haste, list, end)?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -157,15 +158,17 @@ pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
 /// Writes the value at an end of a list, or null. Returns its position.
 fn write_end(
     reply: &mut ReplyWriter<'_>,
+    haste: &Haste,
     list: Option<ListView<'_>>,
     end: End,
-) -> Option<Position> {
+) -> Result<Option<Position>, CommandError> {
     let Some((position, value)) = list.and_then(|list| list.value_at(end.index(list.len()))) else {
         reply.null();
-        return None;
+        return Ok(None);
     };
+    haste.allow_bytes(value.len())?;
     reply.bulk(&value);
-    Some(position)
+    Ok(Some(position))
 }
 
 /// Removes the element that was popped from an end, if there is one.
@@ -185,7 +188,7 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
         return Ok(());
     };
     let count = count.min(list.len());
-    call.haste.allow_elements(count)?;
+    call.haste.allow_part(list, count)?;
     let indices = match end {
         End::Left => 0..count,
         End::Right => list.len() - count..list.len(),

@@ -8,6 +8,7 @@ use crate::commands::aside::{BULK_BYTES, Haste};
 use crate::commands::value::list_of;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::ListView;
+use crate::store::Weighed;
 
 /// `LLEN`: returns the number of elements.
 pub fn llen(call: &mut Call<'_, '_>) -> CommandResult {
@@ -25,9 +26,9 @@ pub fn lrange(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     };
     let range = indices(first, last, list.len());
-    call.haste.allow_elements(range.len())?;
-    if let (Haste::Aside(_), Some(entry)) = (call.haste, entry) {
-        let each = entry.allocated_bytes() / list.len() + BULK_BYTES;
+    call.haste.allow_part(list, range.len())?;
+    if let Haste::Aside(_) = call.haste {
+        let each = list.element_bytes() + BULK_BYTES;
         call.reply.reserve(range.len() * each);
     }
     call.reply.array(range.len());
@@ -45,6 +46,8 @@ pub fn lindex(call: &mut Call<'_, '_>) -> CommandResult {
         Some(list) => index_of(index?, list.len()).and_then(|index| list.value_at(index)),
         None => None,
     };
+    call.haste
+        .allow_bytes(value.map_or(0, |(_, value)| value.len()))?;
     match value {
         Some((_, value)) => call.reply.bulk(&value),
         None => call.reply.null(),

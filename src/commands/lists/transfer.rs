@@ -43,9 +43,10 @@ pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool,
     let Some(list) = list_of(entry)? else {
         return Ok(false);
     };
-    let value = list
-        .value_at(from.index(list.len()))
-        .map_or_else(Vec::new, |(_, value)| value.to_vec());
+    let found = list.value_at(from.index(list.len()));
+    let value = found.map(|(_, value)| value).unwrap_or_default();
+    call.haste.allow_bytes(value.len())?;
+    let value = value.to_vec();
     list_of(call.transaction.get(database, destination))?;
     reserve(call, &value)?;
     push(call, destination, to, &[value.as_slice()])?;

@@ -39,7 +39,7 @@ where
     haste.allow_elements(options.count)?;
     let mut found = Vec::new();
     let mut writer = ReplyWriter::new(&mut found, reply.version());
-    let mut length = 0;
+    let (mut length, mut bytes) = (0, 0);
     let next = walk(options.count, &mut |parts| {
         let name = parts.first().copied().unwrap_or_default();
         if options
@@ -51,10 +51,14 @@ where
             } else {
                 parts
             };
-            parts.iter().for_each(|part| writer.bulk(part));
+            bytes += parts.iter().map(|part| part.len()).sum::<usize>();
+            if haste.allow_bytes(bytes).is_ok() {
+                parts.iter().for_each(|part| writer.bulk(part));
+            }
             length += parts.len();
         }
     });
+    haste.allow_bytes(bytes)?;
     reply.array(2);
     reply.bulk_display(next.unwrap_or(0));
     reply.array(length);

@@ -19,10 +19,13 @@ pub fn spop(call: &mut Call<'_, '_>) -> CommandResult {
         }
         _ => return Err(CommandError::Syntax),
     };
-    call.haste.allow_elements(count.unwrap_or(1))?;
+    let (haste, wanted) = (call.haste, count.unwrap_or(1));
     call.transaction.count_lookups();
     let chosen = match set(call)? {
-        Some(set) => owned(distinct(set, count.unwrap_or(1))),
+        Some(set) => {
+            haste.allow_part(set, wanted.min(set.len()))?;
+            owned(distinct(set, wanted))
+        }
         None => Vec::new(),
     };
     let key = call.request.arg(1);
@@ -54,10 +57,8 @@ pub fn srandmember(call: &mut Call<'_, '_>) -> CommandResult {
         return Err(CommandError::Syntax);
     }
     let choice = Choice::parse(request, b"")?;
-    call.haste
-        .allow_elements(choice.map_or(1, Choice::wanted))?;
     let limit = call.node.config.load().proto_max_bulk_len;
     let set = set_of(call.transaction.get(call.database, request.arg(1)))?;
     // Members of a set have no values.
-    answer(call.reply, limit, set, choice, |_, _| {})
+    answer(call.reply, (limit, call.haste), set, choice, |_, _| {})
 }

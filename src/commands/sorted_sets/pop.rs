@@ -66,6 +66,8 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         End::Min => set.member_at(0),
         End::Max => set.member_at(set.len().checked_sub(1)?),
     });
+    call.haste
+        .allow_bytes(found.map_or(0, |(member, _)| member.len()))?;
     Form::Flat.write(call.reply, found.iter().len(), found.into_iter());
     if let Some((member, _)) = found {
         let member = SmallVec::<[u8; 64]>::from_slice(&member);
@@ -83,8 +85,9 @@ pub fn pop(
     count: usize,
 ) -> Result<Vec<Scored>, CommandError> {
     let set = sorted_set_of(call.transaction.get(call.database, key))?;
-    call.haste
-        .allow_elements(set.map_or(0, |set| set.len().min(count)))?;
+    set.map_or(Ok(()), |set| {
+        call.haste.allow_part(set, set.len().min(count))
+    })?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
         let owned = |(member, score): (Text<'_>, f64)| (member.to_vec(), score);
         match end {

@@ -8,11 +8,15 @@ use crate::store::Score;
 /// `ZRANDMEMBER`: returns random members, with their scores on request.
 pub fn zrandmember(call: &mut Call<'_, '_>) -> CommandResult {
     let choice = Choice::parse(call.request, b"withscores")?;
-    call.haste
-        .allow_elements(choice.map_or(1, Choice::wanted))?;
     let limit = call.node.config.load().proto_max_bulk_len;
     let set = sorted_set_of(call.transaction.get(call.database, call.request.arg(1)))?;
-    answer(call.reply, limit, set, choice, |reply, score| {
-        reply.double(Score::decode(score));
-    })
+    answer(
+        call.reply,
+        (limit, call.haste),
+        set,
+        choice,
+        |reply, score| {
+            reply.double(Score::decode(score));
+        },
+    )
 }

@@ -72,7 +72,7 @@ fn answer(call: &mut Call<'_, '_>, preset: Preset) -> CommandResult {
         return Ok(());
     };
     let ranks = query.ranks(set, is_compact_sorted_set(set, &config));
-    call.haste.allow_elements(ranks.len())?;
+    call.haste.allow_part(set, ranks.len())?;
     let form = Form::new(query.with_scores, call.reply.version());
     let (count, members) = (ranks.len(), set.members_at(ranks));
     if query.reverse {
@@ -93,7 +93,7 @@ pub fn zrangestore(call: &mut Call<'_, '_>) -> CommandResult {
     let ranks = set.map_or(0..0, |set| {
         query.ranks(set, is_compact_sorted_set(set, &config))
     });
-    call.haste.allow_elements(ranks.len())?;
+    set.map_or(Ok(()), |set| call.haste.allow_part(set, ranks.len()))?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {
         let members = set.members_at(ranks);
         members

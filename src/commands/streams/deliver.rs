@@ -162,7 +162,7 @@ impl Delivery<'_> {
         if wanted == Wanted::New && !is_behind && idle.is_empty() {
             return Ok(false);
         }
-        if call.haste.allow_elements(self.limit).is_err() {
+        if call.haste.allow_part(stream, self.limit).is_err() {
             let available = match wanted {
                 Wanted::History(_) => group.pending().len(),
                 _ => stream
@@ -170,7 +170,7 @@ impl Delivery<'_> {
                     .len(),
             };
             // Deliveries from the streams before this one are undone.
-            call.haste.allow_elements(available)?;
+            call.haste.allow_part(stream, available + idle.len())?;
         }
         reply.bulk(key);
         let known = seen_consumer(group, self.consumer);

@@ -51,7 +51,7 @@ fn range(call: &mut Call<'_, '_>, (first, last): (usize, usize), reverse: bool) 
     }
     let (first, last) = between(first, last);
     let (indices, count) = (stream.indices(first, last), count.unwrap_or(usize::MAX));
-    call.haste.allow_elements(indices.len().min(count))?;
+    call.haste.allow_part(stream, indices.len().min(count))?;
     let entries = stream.entries(indices);
     if reverse {
         write_entries(call.reply, entries.rev().take(count));

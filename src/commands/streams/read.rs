@@ -222,7 +222,7 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         if new.is_empty() {
             return Ok(false);
         }
-        call.haste.allow_elements(new.len().min(limit))?;
+        call.haste.allow_part(stream, new.len().min(limit))?;
         reply.bulk(key);
         write_entries(reply, stream.entries(new).take(limit));
         Ok::<bool, CommandError>(true)

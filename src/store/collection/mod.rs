@@ -19,6 +19,7 @@ mod small;
 mod stream;
 mod telling;
 mod views;
+mod weight;
 
 use coterie_protocol::Stamp;
 use coterie_protocol::text::parse_i64;
@@ -49,6 +50,7 @@ pub use stream::{
 };
 pub use telling::Told;
 pub use views::{HashView, Score, SetView, SortedSetView};
+pub(crate) use weight::Weighed;
 
 /// The elements of a key that is not a string, with everything that belongs to them.
 pub(super) struct Collection {

@@ -167,6 +167,11 @@ impl<'a> Small<'a> {
         }
     }
 
+    /// Size of the packed form.
+    pub fn bytes(self) -> usize {
+        self.0.len()
+    }
+
     /// Largest size of the collection so far. Lists have one encoding for clients, and need none.
     pub fn extent(self) -> Extent {
         match *self.0 {
