@@ -65,6 +65,8 @@ impl From<io::Error> for End {
     }
 }
 
+type Resuming<'c> = Pin<Box<dyn Future<Output = Result<(), End>> + Send + 'c>>;
+
 /// A connection and all its state.
 pub struct Connection<S> {
     node: Arc<Node>,
@@ -201,7 +203,7 @@ impl<S: Stream> Connection<S> {
                 }
                 Progress::Suspended(outcome) => {
                     self.flush().await?;
-                    Box::pin(self.resume(outcome)).await?;
+                    self.resume(outcome).await?;
                 }
                 Progress::Aside(needs, bytes) => {
                     self.flush().await?;
@@ -261,18 +263,25 @@ impl<S: Stream> Connection<S> {
     /// Waits until a request can be executed or answered.
     async fn resume(&mut self, outcome: Outcome) -> Result<(), End> {
         self.session.set_blocked(true);
-        let node = self.node.clone();
-        let resumed = match outcome {
-            Outcome::Deferred(pending) if pending.waits_for_data() => {
-                self.wait_for_data(pending).await
-            }
-            Outcome::Deferred(pending) => self.wait_for_reply(pending).await,
-            Outcome::Later(delay) => self.send_during(pin!(delay.over(&node))).await,
-            Outcome::Replied => Ok(()),
-        };
+        let resumed = self.wait_for(outcome).await;
         // A client that has ended its input stays until it has read its replies.
         self.session.set_blocked(false);
         resumed
+    }
+
+    /// Boxes each kind of wait by itself, so that a blocked client keeps no room for the others.
+    fn wait_for(&mut self, outcome: Outcome) -> Resuming<'_> {
+        match outcome {
+            Outcome::Deferred(pending) if pending.waits_for_data() => {
+                Box::pin(self.wait_for_data(pending))
+            }
+            Outcome::Deferred(pending) => Box::pin(self.wait_for_reply(pending)),
+            Outcome::Later(delay) => Box::pin(async move {
+                let node = self.node.clone();
+                self.send_during(pin!(delay.over(&node))).await
+            }),
+            Outcome::Replied => Box::pin(async { Ok(()) }),
+        }
     }
 
     /// Goes on sending earlier replies during a wait, which may not end before the client has read them.

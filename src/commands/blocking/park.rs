@@ -38,17 +38,15 @@ pub enum Placed {
 
 /// Waits until a request is served or times out. Returns the encoded reply.
 pub fn park(node: Arc<Node>, origin: Origin, request: OwnedRequest, placed: Placed) -> Deferred {
-    Box::pin(async move {
-        let client = Parked {
-            node,
-            origin,
-            request: Mutex::new(request),
-            since: Instant::now(),
-            tries: AtomicU8::new(0),
-            operation: Mutex::default(),
-        };
-        client.wait(placed).await
-    })
+    let client = Parked {
+        node,
+        origin,
+        request: Mutex::new(request),
+        since: Instant::now(),
+        tries: AtomicU8::new(0),
+        operation: Mutex::default(),
+    };
+    Box::pin(async move { client.wait(placed).await })
 }
 
 /// A waiting client. There may be many, and nearly all of them do nothing else, so futures for the time after waiting
@@ -284,7 +282,8 @@ enum Turn {
 /// Waits until a deadline; forever if there is none.
 pub async fn until(deadline: Option<Instant>) {
     match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        // Boxed, so that a wait without a deadline keeps no room for a timer.
+        Some(deadline) => Box::pin(tokio::time::sleep_until(deadline)).await,
         None => std::future::pending().await,
     }
 }
