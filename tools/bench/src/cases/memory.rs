@@ -91,6 +91,8 @@ impl Case for Memory {
                     request.map(|words| client.send(words)).transpose()?;
                     clients.push(client);
                 }
+                // Redis takes some 20 seconds to give back the reply buffers of silent clients.
+                std::thread::sleep(std::time::Duration::from_secs_f64(settings.seconds));
             }
         }
         let after = resident(server.pid());
