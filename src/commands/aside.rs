@@ -259,7 +259,7 @@ mod tests {
             .for_each(|line| assert!(!is_moved(&node, Haste::None, line)));
         let counted = "LRANGE l 1 @|LPOP l @|SRANDMEMBER s -@|SPOP s @|SSCAN s 0 COUNT @|HRANDFIELD h @ WITHVALUES|\
             HSCAN h 0 COUNT @|ZRANGE z 1 @|ZRANGESTORE to z 1 @|ZRANDMEMBER z @|ZPOPMIN z @|XRANGE x - + COUNT @|\
-            XREAD COUNT @ STREAMS x 0|XREADGROUP GROUP new c COUNT @ STREAMS x >|XAUTOCLAIM x g c 0 0 COUNT @";
+            XREAD COUNT @ STREAMS x 0|XREADGROUP GROUP new c COUNT @ STREAMS x >|XREADGROUP GROUP g c COUNT @ STREAMS x 0";
         for line in counted.split('|') {
             let moved =
                 ["20", "2"].map(|count| is_moved(&node, Haste::Shared, &line.replace('@', count)));
@@ -273,6 +273,12 @@ mod tests {
                 !is_moved(&node, Haste::Shared, &line.to_lowercase()),
                 "{line}"
             );
+        }
+        for poll in [
+            "XREADGROUP GROUP g other STREAMS x 0",
+            "XAUTOCLAIM x g c 99999999 0",
+        ] {
+            assert!(!is_moved(&node, Haste::Shared, poll), "{poll}");
         }
         node.engine.close().unwrap();
     }

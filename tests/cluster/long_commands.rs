@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
 use crate::common::{Cluster, Connection, Link, Reply, Setup, wait_until};
-use crate::spared::{HELD_UP, expect_spared};
+use crate::spared::{HELD_UP, despite_pauses, expect_spared};
 
 const MEMBERS: i64 = 1_000_000;
 const LONG_READ: &str = "SORT_RO {a}set ALPHA LIMIT 0 1";
@@ -415,6 +415,24 @@ fn long_reads_are_not_executed_while_their_node_takes_no_replies() {
         match before - at_first < 250 {
             true => Ok(()),
             false => Err(format!("{HELD_UP}: too few reads were left")),
+        }
+    });
+}
+
+#[test]
+fn a_large_element_is_taken_once_through_any_node() {
+    despite_pauses(|| {
+        let (cluster, value) = (with_large_set(3, 0), "x".repeat(1_100_000));
+        for mut client in (0..3).map(|node| cluster.client(node)) {
+            assert_eq!(client.call(&["RPUSH", "{a}1", &value]).integer(), Some(1));
+            for line in [
+                "LMOVE {a}1 {a}2 LEFT LEFT",
+                "BLMOVE {a}2 {a}3 LEFT LEFT 0",
+                "LPOP {a}3",
+            ] {
+                assert!(client.run(line).bytes() == Some(value.as_bytes()), "{line}");
+            }
+            assert_eq!(client.run("EXISTS {a}1 {a}2 {a}3").integer(), Some(0));
         }
     });
 }

@@ -264,8 +264,6 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let attempts = count.saturating_mul(ATTEMPTS);
     (call.haste).allow_elements(attempts.min(group.pending().len()))?;
-    call.haste
-        .allow_part(stream, count.min(group.pending().len()))?;
     let is_new = group.consumer(consumer).is_none();
     let mut walk = Walk {
         name,

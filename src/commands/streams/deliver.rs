@@ -164,7 +164,9 @@ impl Delivery<'_> {
         }
         if call.haste.allow_part(stream, self.limit).is_err() {
             let available = match wanted {
-                Wanted::History(_) => group.pending().len(),
+                Wanted::History(_) => {
+                    (group.consumer(self.consumer)).map_or(0, |it| it.pending().len())
+                }
                 _ => stream
                     .indices(Bound::Excluded(last_delivered), Bound::Unbounded)
                     .len(),
