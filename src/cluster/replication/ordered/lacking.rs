@@ -103,6 +103,14 @@ impl Lacking {
         self.change(|sets| sets.unfilled = sets.all.clone());
     }
 
+    /// The same for one partition. Returns whether it is lacking.
+    pub(super) fn send_again(&self, partition: PartitionId) -> bool {
+        let mut sets = self.sets.lock();
+        let is_lacking = sets.all.contains(&partition);
+        sets.unfilled.extend(is_lacking.then_some(partition));
+        is_lacking
+    }
+
     /// Whether it lacks a partition.
     pub fn has(&self, partition: PartitionId) -> bool {
         self.sets.lock().all.contains(&partition)

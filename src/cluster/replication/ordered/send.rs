@@ -440,6 +440,20 @@ impl Replication {
         }
     }
 
+    /// Has the streams drop what peers lack of partitions that this node leads no more. If a term ends between a filling and
+    /// its confirmation, nothing else does before the next connection.
+    pub(in crate::cluster::replication) fn review_lacking(&self) {
+        for peer in self.peers.all().iter().filter(|it| !it.lacks.is_empty()) {
+            for partition in self.engine.store().ids() {
+                let is_led = self.engine.store().promised(partition).1
+                    || self.ordered.leaders.is_releasing(partition);
+                if !is_led && peer.lacks.send_again(partition) {
+                    peer.ordered.notify();
+                }
+            }
+        }
+    }
+
     /// Finds out in which partitions a peer is not in step that has followed the log up to there, and tells how its copies
     /// stand. Terms that have begun since come with the log.
     fn compare_copies(&self, peer: &Peer, news: &[News], followed: LogOffset) {
