@@ -8,7 +8,6 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use coterie_protocol::DatabaseId;
-use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::lock::{Mutex, MutexGuard, place};
@@ -18,12 +17,19 @@ use crate::store::effect::{Effect, Effects, Kind};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PlaceId(pub u64);
 
-/// The queues of one key: places for each kind of value, by arrival.
-type Queues = SmallVec<[(Kind, BTreeSet<PlaceId>); 1]>;
+/// A key that clients wait for.
+struct Key {
+    /// Stands for its name in [`Tables::places`].
+    number: u64,
+    places: usize,
+}
 
 #[derive(Default)]
 struct Tables {
-    queues: HashMap<DatabaseId, HashMap<Vec<u8>, Queues>>,
+    keys: HashMap<DatabaseId, HashMap<Box<[u8]>, Key>>,
+    last_number: u64,
+    /// A queue for each key and kind of value. They share one tree, since most have a single place.
+    places: BTreeSet<(u64, Kind, PlaceId)>,
     changed: VecDeque<(DatabaseId, Vec<u8>)>,
     changed_set: HashSet<(DatabaseId, Vec<u8>)>,
 }
@@ -52,17 +58,17 @@ impl WaitedKeys {
         if keys.is_empty() {
             return;
         }
-        let mut tables = self.tables.lock();
+        let tables = &mut *self.tables.lock();
         self.count.fetch_add(1, Ordering::Relaxed);
-        for key in keys {
-            let queues = tables.queues.entry(database).or_default();
-            let queues = queues.entry(key.clone()).or_default();
-            let of_kind = queues.iter().position(|(of, _)| *of == kind);
-            let of_kind = of_kind.unwrap_or_else(|| {
-                queues.push((kind, BTreeSet::new()));
-                queues.len() - 1
+        let known = tables.keys.entry(database).or_default();
+        for name in keys {
+            tables.last_number += 1;
+            let key = known.entry(name[..].into()).or_insert(Key {
+                number: tables.last_number,
+                places: 0,
             });
-            queues[of_kind].1.insert(place);
+            // A request may name a key twice.
+            key.places += usize::from(tables.places.insert((key.number, kind, place)));
         }
     }
 
@@ -71,26 +77,28 @@ impl WaitedKeys {
         if keys.is_empty() {
             return;
         }
-        let mut tables = self.tables.lock();
+        let tables = &mut *self.tables.lock();
         self.count.fetch_sub(1, Ordering::Relaxed);
-        let Some(queues) = tables.queues.get_mut(&database) else {
+        let Some(known) = tables.keys.get_mut(&database) else {
             return;
         };
-        for key in keys {
-            let Some(of_key) = queues.get_mut(key) else {
+        for name in keys {
+            let Some(key) = known.get_mut(&name[..]) else {
                 continue;
             };
-            for (_, queue) in of_key.iter_mut().filter(|(of, _)| *of == kind) {
-                queue.remove(&place);
-            }
-            of_key.retain(|(_, queue)| !queue.is_empty());
-            if of_key.is_empty() {
-                queues.remove(key);
+            key.places -= usize::from(tables.places.remove(&(key.number, kind, place)));
+            if key.places == 0 {
+                known.remove(&name[..]);
             }
         }
-        if queues.is_empty() {
-            tables.queues.remove(&database);
+        if known.is_empty() {
+            tables.keys.remove(&database);
         }
+    }
+
+    /// Returns the number of different keys that clients wait for.
+    pub(crate) fn key_count(&self) -> usize {
+        self.tables.lock().keys.values().map(HashMap::len).sum()
     }
 
     /// Returns whether no client waits for any key.
@@ -123,8 +131,8 @@ impl WaitedKeys {
     }
 
     fn note_all(&self, tables: &mut Tables, database: DatabaseId) {
-        let keys: Vec<Vec<u8>> = match tables.queues.get(&database) {
-            Some(queues) => queues.keys().cloned().collect(),
+        let keys: Vec<_> = match tables.keys.get(&database) {
+            Some(known) => known.keys().cloned().collect(),
             None => return,
         };
         for key in keys {
@@ -133,8 +141,8 @@ impl WaitedKeys {
     }
 
     fn note(&self, tables: &mut Tables, database: DatabaseId, key: &[u8]) {
-        let queues = tables.queues.get(&database);
-        if !queues.is_some_and(|queues| queues.contains_key(key)) {
+        let known = tables.keys.get(&database);
+        if !known.is_some_and(|known| known.contains_key(key)) {
             return;
         }
         let name = (database, key.to_vec());
@@ -177,7 +185,7 @@ impl WaitedKeys {
     /// Returns whether a client waits for this key in any database.
     pub(crate) fn is_waited_for(&self, key: &[u8]) -> bool {
         let tables = self.tables.lock();
-        tables.queues.values().any(|keys| keys.contains_key(key))
+        tables.keys.values().any(|keys| keys.contains_key(key))
     }
 
     /// Returns the next place after `after` in the queue of a key and a kind of value.
@@ -189,9 +197,9 @@ impl WaitedKeys {
         after: PlaceId,
     ) -> Option<PlaceId> {
         let tables = self.tables.lock();
-        let queues = tables.queues.get(&database)?.get(key)?;
-        let (_, queue) = queues.iter().find(|(of, _)| *of == kind)?;
-        queue.range(PlaceId(after.0 + 1)..).next().copied()
+        let number = tables.keys.get(&database)?.get(key)?.number;
+        let later = (number, kind, PlaceId(after.0 + 1))..=(number, kind, PlaceId(u64::MAX));
+        tables.places.range(later).next().map(|&(.., place)| place)
     }
 }
 

@@ -4,7 +4,6 @@
 //! them.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, OwnedRequest};
@@ -136,8 +135,6 @@ impl Drop for Claim<'_> {
 struct Tables {
     waiters: HashMap<PlaceId, Arc<Waiter>>,
     by_client: HashMap<u64, PlaceId>,
-    /// How often waiters name each key.
-    wanted: HashMap<(DatabaseId, Vec<u8>), usize>,
 }
 
 /// All blocked clients of a node.
@@ -172,12 +169,6 @@ impl BlockedClients {
                 tables.by_client.insert(origin.client.id, waiter.id);
             }
             tables.waiters.insert(waiter.id, waiter.clone());
-            for key in keys {
-                *tables
-                    .wanted
-                    .entry((origin.database, key.clone()))
-                    .or_default() += 1;
-            }
         }
         // Registered first: other threads can find it as soon as it is in a queue.
         self.keys.add(waiter.id, origin.database, *kind, keys);
@@ -197,7 +188,7 @@ impl BlockedClients {
 
     /// Returns the number of different keys that clients wait for.
     pub fn key_count(&self) -> usize {
-        self.tables.lock().wanted.len()
+        self.keys.key_count()
     }
 
     /// Ends a client's waiting. Returns whether it was waiting.
@@ -233,15 +224,6 @@ impl BlockedClients {
         self.keys.remove(waiter.id, origin.database, *kind, keys);
         let mut tables = self.tables.lock();
         tables.waiters.remove(&waiter.id);
-        for key in keys {
-            match tables.wanted.entry((origin.database, key.clone())) {
-                Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,
-                Entry::Occupied(last) => {
-                    last.remove();
-                }
-                Entry::Vacant(_) => debug_assert!(false, "it was counted"),
-            }
-        }
         if tables.by_client.get(&origin.client.id) == Some(&waiter.id) {
             tables.by_client.remove(&origin.client.id);
         }
