@@ -294,7 +294,7 @@ fn execute_elsewhere(
     }
     match way {
         Way::Forward(_, peer) if command.spec.flags.contains(Flags::BLOCKING) => {
-            let reply = blocking::elsewhere(node, session, request, peer, batch.epoch());
+            let reply = blocking::park_elsewhere(node, session, request, peer, batch.epoch());
             Outcome::Deferred(defer(node, session, command, request, batch, reply))
         }
         Way::Forward(partition, peer) => {

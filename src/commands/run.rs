@@ -7,7 +7,7 @@ use std::time::Duration;
 use coterie_protocol::{PartitionId, ReplyWriter, Request};
 
 use super::beside::{self, Named};
-use super::blocking::{self, Patience, Placed};
+use super::blocking::{self, Patience};
 use super::call::{Call, Control, Deferred};
 use super::error::{CommandError, CommandResult};
 use super::execute::Batch;
@@ -47,9 +47,7 @@ pub(super) fn run(
     Ok(match run_data(node, session, &data, out, opening.batch)? {
         Ran::Parked(waiting, timeout) => {
             cold_path();
-            let placed = Placed::Here(waiting, timeout);
-            let origin = session.origin.clone();
-            Some(blocking::park(node.clone(), origin, request.into(), placed))
+            Some(blocking::park_here(node.clone(), waiting, timeout))
         }
         Ran::Replied | Ran::Nothing => None,
     })

@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::{Actor, Epoch, OwnedRequest, Request};
+use coterie_protocol::{Actor, Epoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::error;
-use super::park::{Parked, Placed, ended, park};
+use super::park::{Parked, ended};
 use super::places::{AWAIT_MAX, Answer, Verb, as_parked};
 use crate::cluster::replication::{Operation, Peer};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
-use crate::commands::call::Deferred;
 use crate::commands::conclude::{READ_FAILED, RETRY_AFTER, TRIES_MAX, TRY_AGAIN, WRITE_UNKNOWN};
 use crate::commands::leading::{UNKNOWN, partition_of, told_last};
 use crate::commands::routing::Way;
@@ -22,7 +21,6 @@ use crate::commands::spanning;
 use crate::commands::spec::Flags;
 use crate::commands::table;
 use crate::commands::time_limit::{answer_within, request_bytes, time_limit};
-use crate::node::Node;
 use crate::node::blocked::{Interest, Waiting};
 use crate::store::Half;
 use crate::store::Kind;
@@ -35,19 +33,6 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Maximum number of times that a request is sent on while its partition gets another leader.
 const LEADER_TRIES_MAX: u8 = 250;
-
-/// Waits for data at another node. Returns the encoded reply.
-pub fn elsewhere(
-    node: &Arc<Node>,
-    session: &Session,
-    request: Request<'_>,
-    peer: Arc<Peer>,
-    epoch: Epoch,
-) -> Deferred {
-    let request = OwnedRequest::from(request);
-    let placed = Placed::Elsewhere(peer, epoch);
-    park(node.clone(), session.origin.clone(), request, placed)
-}
 
 /// Registration of a client, at its own node, while it waits at another one.
 pub struct Absence(Waiting);
@@ -132,7 +117,7 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
         id: 0,
     };
     loop {
-        let timeout = match try_there(&mut place).await {
+        let timeout = match Box::pin(try_there(&mut place)).await {
             Tried::Over(reply) => return Some(reply),
             Tried::Lost => return None,
             Tried::Parked(timeout) => timeout,

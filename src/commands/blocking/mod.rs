@@ -12,6 +12,7 @@ mod attempt;
 mod elsewhere;
 mod park;
 mod places;
+mod queued;
 mod serve;
 mod timeout;
 
@@ -27,8 +28,7 @@ use crate::commands::session::Origin;
 use crate::node::blocked::Interest;
 use crate::store::{Entry, Kind};
 
-pub(super) use elsewhere::elsewhere;
-pub(super) use park::{Placed, park};
+pub(super) use park::{park_elsewhere, park_here};
 pub use places::Answer;
 pub(super) use places::{Places, Verb};
 pub use serve::{serve, serve_always};

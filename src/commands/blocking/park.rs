@@ -5,11 +5,12 @@ use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_protocol::{Epoch, OwnedRequest};
+use coterie_protocol::{Epoch, OwnedRequest, Request};
 use tokio::time::Instant;
 
 use super::attempt::{Attempt, attempt};
 use super::elsewhere::{Absence, wait_there};
+use super::queued::{Queued, way_of};
 use super::{Patience, error, nothing};
 use crate::cluster::replication::{Operation, Peer};
 use crate::commands::call::Deferred;
@@ -17,36 +18,63 @@ use crate::commands::conclude::conclude;
 use crate::commands::error::CommandError;
 use crate::commands::leading::{new_operation, told_last};
 use crate::commands::perform::retry;
-use crate::commands::routing::{Router, Way};
+use crate::commands::routing::Way;
 use crate::commands::session::{Origin, Session};
-use crate::commands::table;
 use crate::lock::Mutex;
 use crate::node::Node;
-use crate::node::blocked::{End, Waiting, Wake};
+use crate::node::blocked::{End, Interest, Waiting, Wake};
 
-/// Interval at which a waiting client in a cluster checks whether its keys have moved to another node.
-const ROUTE_CHECK: Duration = Duration::from_millis(500);
 const UNBLOCKED: &[u8] = b"UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// Place where a client waits.
-pub enum Placed {
+enum Placed {
     /// The queues of this node, at most for this long.
     Here(Waiting, Option<Duration>),
     /// Another node, according to the routes of this epoch.
     Elsewhere(Arc<Peer>, Epoch),
 }
 
-/// Waits until a request is served or times out. Returns the encoded reply.
-pub fn park(node: Arc<Node>, origin: Origin, request: OwnedRequest, placed: Placed) -> Deferred {
-    let client = Parked {
+/// Waits in the queues of this node until a request is served or times out. Returns the encoded reply.
+pub fn park_here(node: Arc<Node>, waiting: Waiting, timeout: Option<Duration>) -> Deferred {
+    let since = Instant::now();
+    let queued = Queued {
         node,
-        origin,
-        request: Mutex::new(request),
-        since: Instant::now(),
-        tries: AtomicU8::new(0),
-        operation: Mutex::default(),
+        waiting,
+        deadline: deadline(since, timeout),
     };
-    Box::pin(async move { client.wait(placed).await })
+    Box::pin(async move {
+        let wake = queued.next_wake().await;
+        // Most clients are woken once, and need none of this before.
+        let rest = Box::pin(async move {
+            let Interest {
+                origin, request, ..
+            } = queued.waiting.interest();
+            let client = Parked::new(queued.node.clone(), origin.clone(), request.clone(), since);
+            let ended = client.wait_here(queued, wake).await;
+            client.finish(ended).await
+        });
+        rest.await
+    })
+}
+
+/// The same at another node, according to the routes of this epoch.
+pub fn park_elsewhere(
+    node: &Arc<Node>,
+    session: &Session,
+    request: Request<'_>,
+    peer: Arc<Peer>,
+    epoch: Epoch,
+) -> Deferred {
+    let origin = session.origin.clone();
+    let client = Parked::new(node.clone(), origin, request.into(), Instant::now());
+    Box::pin(async move {
+        let ended = wait_there(&client, &peer, epoch).await;
+        client.finish(ended).await
+    })
+}
+
+fn deadline(since: Instant, timeout: Option<Duration>) -> Option<Instant> {
+    timeout.and_then(|timeout| since.checked_add(timeout))
 }
 
 /// A waiting client. There may be many, and nearly all of them do nothing else, so futures for the time after waiting
@@ -66,29 +94,45 @@ pub struct Parked {
 }
 
 impl Parked {
-    async fn wait(&self, mut placed: Placed) -> Vec<u8> {
+    fn new(node: Arc<Node>, origin: Origin, request: OwnedRequest, since: Instant) -> Self {
+        Parked {
+            node,
+            origin,
+            request: Mutex::new(request),
+            since,
+            tries: AtomicU8::new(0),
+            operation: Mutex::default(),
+        }
+    }
+
+    /// Returns the reply that a wait has ended with. Without one, the keys have moved or the node at which the client
+    /// waited was lost, and it waits anew.
+    async fn finish(&self, mut ended: Option<Vec<u8>>) -> Vec<u8> {
         loop {
-            let ended = match placed {
-                Placed::Here(waiting, timeout) => {
-                    self.set_request(waiting.interest().request.clone());
-                    let end = self.wait_here(&waiting, self.deadline(timeout)).await;
-                    // The client leaves its place before it waits for anything else.
-                    drop(waiting);
-                    match end {
-                        Some(end) => Some(Box::pin(self.tell(end)).await),
-                        None => None,
-                    }
-                }
-                Placed::Elsewhere(peer, epoch) => Box::pin(wait_there(self, &peer, epoch)).await,
-            };
             if let Some(reply) = ended {
                 return reply;
             }
-            // The keys have moved, or the node at which it waited was lost.
-            placed = match Box::pin(self.again()).await {
-                Ok(placed) => placed,
-                Err(reply) => return reply,
+            let placed = Box::pin(self.again()).await;
+            ended = match placed {
+                Ok(placed) => Box::pin(self.wait_at(placed)).await,
+                Err(reply) => Some(reply),
             };
+        }
+    }
+
+    async fn wait_at(&self, placed: Placed) -> Option<Vec<u8>> {
+        match placed {
+            Placed::Here(waiting, timeout) => {
+                self.set_request(waiting.interest().request.clone());
+                let queued = Queued {
+                    node: self.node.clone(),
+                    waiting,
+                    deadline: self.deadline(timeout),
+                };
+                let wake = queued.next_wake().await;
+                self.wait_here(queued, wake).await
+            }
+            Placed::Elsewhere(peer, epoch) => wait_there(self, &peer, epoch).await,
         }
     }
 
@@ -121,7 +165,7 @@ impl Parked {
 
     /// Returns the end of a timeout that began with the request.
     pub fn deadline(&self, timeout: Option<Duration>) -> Option<Instant> {
-        timeout.and_then(|timeout| self.since.checked_add(timeout))
+        deadline(self.since, timeout)
     }
 
     /// Counts a retry. Returns whether there were too many before.
@@ -139,7 +183,7 @@ impl Parked {
         match end {
             End::Served(mut out, outstanding) => {
                 if !outstanding.is_empty() {
-                    conclude(*outstanding, &self.node, &self.origin, &mut out).await;
+                    Box::pin(conclude(*outstanding, &self.node, &self.origin, &mut out)).await;
                 }
                 out
             }
@@ -148,45 +192,29 @@ impl Parked {
         }
     }
 
-    /// Waits in the queues of this node. `None` if another node has its keys by now, or the request is to be executed anew.
-    async fn wait_here(&self, waiting: &Waiting, deadline: Option<Instant>) -> Option<End> {
-        let _counted = deadline.map(|_| self.node.statistics.limited_waits.enter());
-        loop {
+    /// Acts on a wake in the queues of this node, and on later ones. `None` if the request is to be executed anew.
+    async fn wait_here(&self, queued: Queued, mut wake: Option<Wake>) -> Option<Vec<u8>> {
+        let end = loop {
+            let key = match wake? {
+                Wake::Ended(end) => break end,
+                Wake::Turn(key) => key,
+            };
+            let counted = queued.count_if_limited();
             tokio::select! {
                 biased;
-                wake = waiting.woken() => match wake {
-                    Wake::Ended(end) => return Some(end),
-                    Wake::Turn(key) => tokio::select! {
-                        biased;
-                        served = Box::pin(self.take_turn(waiting, &key)) => match served {
-                            Turn::Over(end) => return Some(end),
-                            Turn::Nothing => waiting.tried(),
-                            Turn::Elsewhere => return None,
-                        },
-                        () = until(deadline) => return Some(End::TimedOut),
-                    },
+                turn = Box::pin(self.take_turn(&queued.waiting, &key)) => match turn {
+                    Turn::Over(end) => break end,
+                    Turn::Nothing => queued.waiting.tried(),
+                    Turn::Elsewhere => return None,
                 },
-                () = until(deadline) => {
-                    // Otherwise, another thread is serving it at this moment.
-                    if waiting.time_out() {
-                        return Some(End::TimedOut);
-                    }
-                    tokio::task::yield_now().await;
-                }
-                () = until(waiting.anew_at()) => {
-                    if waiting.take_turn() {
-                        return None;
-                    }
-                    tokio::task::yield_now().await;
-                }
-                () = self.moved() => {
-                    if waiting.take_turn() {
-                        return None;
-                    }
-                    tokio::task::yield_now().await;
-                }
+                () = until(queued.deadline) => break End::TimedOut,
             }
-        }
+            drop(counted);
+            wake = queued.next_wake().await;
+        };
+        // The client leaves its place before it waits for anything else.
+        drop(queued);
+        Some(self.tell(end).await)
     }
 
     /// Executes the request, waiting for what it needs. May be dropped while it waits, because nothing has been done by
@@ -244,31 +272,9 @@ impl Parked {
         .await
     }
 
-    /// Waits until another node must execute the request.
-    async fn moved(&self) {
-        loop {
-            tokio::time::sleep(ROUTE_CHECK).await;
-            if !matches!(self.way(), None | Some(Ok(Way::Here(..)))) {
-                return;
-            }
-        }
-    }
-
     /// Returns where the request would be executed now; `None` on a single node.
     pub fn way(&self) -> Option<Result<Way, CommandError>> {
-        let replication = self.node.replication()?;
-        let routes = replication.is_clustered().then(|| replication.routes())?;
-        let session = Session::of(self.origin.clone());
-        let router = Router {
-            node: &self.node,
-            replication,
-            routes: &routes,
-            session: &session,
-        };
-        let request = self.request();
-        let request = request.request();
-        let command = table::find(request);
-        Some(command.and_then(|command| router.route(command.spec, request)))
+        way_of(&self.node, &self.origin, self.request().request())
     }
 }
 
