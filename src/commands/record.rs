@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
 
 use coterie_protocol::{OwnedRequest, Request};
 
@@ -245,6 +246,12 @@ impl Pending {
     /// Returns whether the command waits for data. It must not be served if its client disconnects meanwhile.
     pub fn waits_for_data(&self) -> bool {
         self.worked.is_some()
+    }
+
+    /// Becomes ready when [`Pending::wait`] would return at once.
+    pub(crate) fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let polled = self.reply.as_mut().poll(context);
+        polled.map(|reply| self.reply = Box::pin(std::future::ready(reply)))
     }
 
     /// Waits for the encoded reply, and records the command. Returns nothing if the reply is withheld.

@@ -285,6 +285,88 @@ impl Session {
     }
 }
 
+/// The part of a [`Session`] that lasts from one request to the next.
+pub(crate) struct PackedSession {
+    origin: Origin,
+    authenticated: bool,
+    reply_mode: ReplyMode,
+    last_command: &'static str,
+    subscriptions: Option<Box<Subscriptions>>,
+    tracking: Option<Box<Tracked>>,
+    last_write: Option<LogOffset>,
+    writes_elsewhere: bool,
+}
+
+impl Session {
+    /// Returns whether a [`PackedSession`] holds all of its state, between two requests.
+    pub(crate) fn can_pack(&self) -> bool {
+        self.outstanding.is_empty()
+            && !(self.monitor || self.close_after_reply)
+            && self.queue.is_none()
+            && self.watched.is_empty()
+            && self.backup.is_none()
+            && self.handshake.is_none()
+    }
+
+    /// Gives up the memory for executing requests.
+    pub(crate) fn pack(self) -> PackedSession {
+        assert!(self.can_pack());
+        // Names every field, so that a new one is not lost unnoticed.
+        let Session {
+            origin,
+            authenticated,
+            reply_mode,
+            last_command,
+            subscriptions,
+            tracking,
+            last_write,
+            writes_elsewhere,
+            // Empty or unset.
+            outstanding: _,
+            monitor: _,
+            monitoring: _,
+            close_after_reply: _,
+            queue: _,
+            watched: _,
+            backup: _,
+            handshake: _,
+            // Used only while a request is executed.
+            request: _,
+            payload: _,
+            haste: _,
+        } = self;
+        PackedSession {
+            origin,
+            authenticated,
+            reply_mode,
+            last_command,
+            subscriptions,
+            tracking,
+            last_write,
+            writes_elsewhere,
+        }
+    }
+}
+
+impl PackedSession {
+    pub(crate) fn client(&self) -> &Client {
+        &self.origin.client
+    }
+
+    pub(crate) fn unpack(self) -> Session {
+        Session {
+            authenticated: self.authenticated,
+            reply_mode: self.reply_mode,
+            last_command: self.last_command,
+            subscriptions: self.subscriptions,
+            tracking: self.tracking,
+            last_write: self.last_write,
+            writes_elsewhere: self.writes_elsewhere,
+            ..Session::of(self.origin)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

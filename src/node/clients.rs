@@ -43,6 +43,7 @@ pub struct Client {
     pub details: Mutex<ClientDetails>,
     /// Whether it is disconnected because of `client-output-buffer-limit`.
     pub is_too_slow: AtomicBool,
+    silent: AtomicBool,
     killed: AtomicBool,
     wake: Notify,
 }
@@ -246,6 +247,7 @@ impl Client {
                 listens_to: [0; 3],
             }),
             is_too_slow: AtomicBool::new(false),
+            silent: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             wake: Notify::new(),
         }
@@ -261,6 +263,26 @@ impl Client {
     fn kill(&self) {
         self.killed.store(true, Ordering::Release);
         self.wake.notify_one();
+        self.outbox.wake();
+    }
+
+    /// Returns whether no request is expected soon, so that the connection should give up memory.
+    #[inline]
+    pub(crate) fn is_silent(&self) -> bool {
+        self.silent.load(Ordering::Relaxed)
+    }
+
+    /// Sets that from the connection's own task.
+    #[inline]
+    pub(crate) fn set_silent(&self, is_silent: bool) {
+        self.silent.store(is_silent, Ordering::Relaxed);
+    }
+
+    /// Tells the connection's task that its client is silent, unless it knows.
+    pub(crate) fn report_silence(&self) {
+        if !self.silent.swap(true, Ordering::Relaxed) {
+            self.outbox.wake();
+        }
     }
 
     /// Sends a message that is not a reply, encoded for the protocol version of the outbox. Disconnects the client if

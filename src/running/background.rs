@@ -148,20 +148,26 @@ async fn evict_excess(node: &Node, config: &Config, seen: &mut VecDeque<u64>) {
     }
 }
 
-/// Disconnects clients that have been silent for longer than `timeout`. Monitors, subscribers and blocked clients are
-/// exempt.
+/// Time without a request after which a connection becomes dormant.
+const SILENT_AFTER_MS: u64 = 1000;
+
+/// Tells connections that their clients are silent, and disconnects those after `timeout`. Monitors, subscribers and
+/// blocked clients stay connected.
 pub async fn close_idle(node: Arc<Node>) {
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let timeout_ms = u64::from(node.config.load().timeout) * 1000;
-        if timeout_ms == 0 {
-            continue;
-        }
         let now_ms = node.now_ms();
         for client in node.clients.all() {
             let idle_ms = now_ms.saturating_sub(client.active_ms.load(Relaxed));
+            if idle_ms >= SILENT_AFTER_MS {
+                client.report_silence();
+            }
+            if timeout_ms == 0 || idle_ms <= timeout_ms {
+                continue;
+            }
             let details = client.details.lock();
             let is_exempt = details.monitor
                 || details.is_replica
@@ -169,7 +175,7 @@ pub async fn close_idle(node: Arc<Node>) {
                 || details.is_busy
                 || details.listens_to != [0; 3];
             drop(details);
-            if idle_ms > timeout_ms && !is_exempt {
+            if !is_exempt {
                 tracing::debug!(client = client.id, "closed: idle");
                 node.clients.kill(&client);
             }

@@ -1,13 +1,16 @@
 //! Lets a client in that has connected, or turns it away.
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::io::AsyncWriteExt;
 
-use super::connection::{Connection, Stream};
+use super::connection::{Connection, Dormant, Stream};
+use super::socket::Socket;
 use crate::commands::session::Session;
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -69,11 +72,16 @@ impl Registered {
         Some(Registered { node, client })
     }
 
-    /// Returns the client's connection, as the default user.
+    /// Returns the client's connection.
     pub fn connection<S: Stream>(&self, stream: S) -> Connection<S> {
+        Connection::new(stream, self.node.clone(), self.session())
+    }
+
+    /// Returns a session of the default user.
+    fn session(&self) -> Session {
         let mut session = Session::new(self.client.clone(), false);
         session.begin_as(self.node.acl.default_account());
-        Connection::new(stream, self.node.clone(), session)
+        session
     }
 }
 
@@ -87,8 +95,8 @@ impl Drop for Registered {
     }
 }
 
-/// Serves a client without TLS until it leaves.
-pub async fn serve<S: Stream>(mut stream: S, node: Arc<Node>, arrival: Arrival) {
+/// Has a client without TLS served on this thread.
+pub async fn admit(mut stream: Socket, node: Arc<Node>, arrival: Arrival) {
     node.statistics.connections.fetch_add(1, Relaxed);
     if is_denied(&node, arrival.is_local) {
         let _ = stream.write_all(PROTECTED.as_bytes()).await;
@@ -100,9 +108,18 @@ pub async fn serve<S: Stream>(mut stream: S, node: Arc<Node>, arrival: Arrival) 
             .await;
         return;
     };
-    let mut connection = registered.connection(stream);
-    connection.serve().await;
-    // A client who sees the connection close finds that it has left the registry.
-    let _stream = connection.into_stream();
-    drop(registered);
+    let mut dormant = Dormant::new(stream, registered.session());
+    // A task keeps room for all that it ever holds, so this one holds little.
+    tokio::spawn(async move {
+        let _socket = loop {
+            poll_fn(|context| dormant.poll_work(context)).await;
+            let served = Box::pin(dormant.serve(registered.node.clone()));
+            match served.await {
+                ControlFlow::Continue(again) => dormant = again,
+                ControlFlow::Break(socket) => break socket,
+            }
+        };
+        // A client who sees the connection close finds that it has left the registry.
+        drop(registered);
+    });
 }

@@ -3,6 +3,7 @@
 mod ahead;
 mod aside;
 mod batch;
+mod dormant;
 mod idle;
 mod input;
 mod replica;
@@ -31,6 +32,7 @@ use crate::node::Node;
 use crate::store::Prefetch;
 use crate::wakeups::without_wakeups;
 use batch::Progress;
+pub use dormant::Dormant;
 
 /// Replies are flushed when they have grown by this much, in the middle of a pipeline too.
 const FLUSH_BYTES: usize = 256 * 1024;
@@ -49,8 +51,17 @@ impl Stream for Socket {
     }
 }
 
-/// Why a connection ends.
+/// Tells how long a client was served.
+pub enum Served {
+    ToTheEnd,
+    /// Only with a [`Stream::socket`].
+    UntilDormant,
+}
+
+/// Why a connection stops running.
 enum End {
+    /// It goes on as a [`Dormant`] one.
+    Dormant,
     /// The client has no more requests (`QUIT`, a protocol error, the end of its input), and may still read.
     Finished,
     /// The server gives it up.
@@ -70,6 +81,8 @@ type Resuming<'c> = Pin<Box<dyn Future<Output = Result<(), End>> + Send + 'c>>;
 /// A connection and all its state.
 pub struct Connection<S> {
     node: Arc<Node>,
+    /// A command that waits for data, on its way to or from [`Dormant`].
+    blocked: Option<Box<Pending>>,
     session: Session,
     /// Dropped after the session, so that a client who sees the connection close finds its subscriptions gone.
     stream: S,
@@ -93,11 +106,12 @@ pub struct Connection<S> {
 }
 
 impl<S: Stream> Connection<S> {
-    /// Creates a connection for a client that has just connected.
+    /// Creates a connection without input or replies.
     pub fn new(stream: S, node: Arc<Node>, session: Session) -> Self {
         Connection {
             stream,
             node,
+            blocked: None,
             session: Session {
                 haste: Haste::Shared,
                 ..session
@@ -115,22 +129,27 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Serves the client until it leaves.
-    pub async fn serve(&mut self) {
+    /// Serves the client until it leaves, or until the connection may be dormant.
+    pub async fn serve(&mut self) -> Served {
         let client = self.session.origin.client.clone();
         let end = tokio::select! {
             biased;
             end = self.run_and_finish() => end.err(),
             () = client.killed() => None,
         };
-        if let Some(End::Failed(error)) = end {
-            tracing::debug!(client = client.id, address = client.address, %error, "connection ended");
+        match end {
+            Some(End::Dormant) => return Served::UntilDormant,
+            Some(End::Failed(error)) => {
+                tracing::debug!(client = client.id, address = client.address, %error, "connection ended");
+            }
+            Some(End::Finished | End::Closed) | None => {}
         }
         // The reply to `CLIENT KILL` of this connection itself may still have to be sent.
         if !self.incomplete && self.output.unsent() > 0 {
             let deadline = Instant::now() + Duration::from_secs(1);
             let _ = Box::pin(timeout_at(deadline, self.flush())).await;
         }
+        Served::ToTheEnd
     }
 
     /// Ends the session, and returns the stream.
@@ -146,6 +165,10 @@ impl<S: Stream> Connection<S> {
     }
 
     async fn run(&mut self) -> Result<(), End> {
+        match self.blocked.take() {
+            Some(pending) => self.resume(Outcome::Deferred(*pending)).await?,
+            None => self.fill().await?,
+        }
         loop {
             self.execute_input().await?;
             if self.may_idle() {
@@ -265,7 +288,7 @@ impl<S: Stream> Connection<S> {
         self.session.set_blocked(true);
         let resumed = self.wait_for(outcome).await;
         // A client that has ended its input stays until it has read its replies.
-        self.session.set_blocked(false);
+        self.session.set_blocked(self.blocked.is_some());
         resumed
     }
 
@@ -312,18 +335,32 @@ impl<S: Stream> Connection<S> {
         Ok(())
     }
 
-    /// Waits for the reply of a blocking command. Sends messages meanwhile, and notices if the client disconnects.
-    async fn wait_for_data(&mut self, pending: Pending) -> Result<(), End> {
-        let node = self.node.clone();
-        let mut reply = pin!(pending.wait(&node));
-        let reply = loop {
-            // The rest of such a pipeline is left in the socket.
-            if self.is_over_query_limit() {
-                break self.send_during(reply).await?;
+    /// Waits for the reply of a blocking command, if possible as a dormant connection.
+    async fn wait_for_data(&mut self, mut pending: Pending) -> Result<(), End> {
+        self.session.origin.client.set_silent(true);
+        let ready = poll_fn(|context| pending.poll_ready(context));
+        match self.listen_during(pin!(ready)).await {
+            Err(End::Dormant) => {
+                self.blocked = Some(Box::new(pending));
+                return Err(End::Dormant);
             }
+            waited => waited?,
+        }
+        self.session.origin.client.set_silent(false);
+        let reply = pending.wait(&self.node).await;
+        self.output.bytes.extend_from_slice(&reply);
+        Ok(())
+    }
+
+    /// Sends messages during a wait, and notices if the client disconnects.
+    async fn listen_during(
+        &mut self,
+        mut wait: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<(), End> {
+        while !self.is_over_query_limit() {
             tokio::select! {
                 biased;
-                reply = &mut reply => break reply,
+                () = &mut wait => return Ok(()),
                 filled = self.fill() => filled?,
             }
             if self.output.unsent() == 0 {
@@ -331,9 +368,9 @@ impl<S: Stream> Connection<S> {
             }
             self.show_buffers();
             tokio::task::yield_now().await;
-        };
-        self.output.bytes.extend_from_slice(&reply);
-        Ok(())
+        }
+        // The rest of such a pipeline is left in the socket.
+        self.send_during(wait).await
     }
 
     /// Sends all replies, once the conditions that they wait for are met.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 
-use super::admission::{Arrival, serve};
+use super::admission::{Arrival, admit};
 use super::encrypted::Encryption;
 use super::socket::Socket;
 use super::workers::Workers;
@@ -113,7 +113,7 @@ async fn serve_tcp(
             Err(error) => error,
         },
         None => match Socket::new(stream) {
-            Ok(socket) => return serve(socket, node, arrival).await,
+            Ok(socket) => return admit(socket, node, arrival).await,
             Err(error) => error,
         },
     };
@@ -160,7 +160,7 @@ pub async fn accept_unix(
                             is_local: true,
                             descriptor: stream.as_fd().as_raw_fd(),
                         };
-                        serve(stream, node, arrival).await;
+                        admit(stream, node, arrival).await;
                     }
                 };
                 workers.spawn(is_busy, served).await;

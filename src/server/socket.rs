@@ -23,10 +23,15 @@ impl Socket {
         Ok(Socket(Arc::new(registered)))
     }
 
+    /// Becomes ready when there may be input.
+    pub fn poll_readable(&self, context: &mut Context<'_>) -> Poll<()> {
+        self.0.poll_read_ready(context).map(drop)
+    }
+
     /// Wakes a waker as soon as there may be input, unless a read takes its place before.
     pub fn wake_when_readable(&self, waker: Waker) {
         let context = &mut Context::from_waker(&waker);
-        if self.0.poll_read_ready(context).is_ready() {
+        if self.poll_readable(context).is_ready() {
             waker.wake();
         }
     }

@@ -1,9 +1,7 @@
 //! Limits of open files: as many clients as fit, and always enough descriptors for the log.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
 use crate::common::{Connection, Options, Program, Protocol, Server, escape, wait_until};
-use crate::info;
+use crate::{allow_many_descriptors, info};
 
 /// Starts a server with this soft and hard limit, and without the right to raise the hard one.
 fn start(limits: &str) -> Server {
@@ -24,13 +22,7 @@ fn maxclients(client: &mut Connection) -> usize {
 
 #[test]
 fn more_clients_than_fit_are_refused_and_writes_go_on() {
-    // This process holds the other ends of all connections, and needs as many descriptors.
-    let own = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: own.maximum,
-        ..own
-    };
-    setrlimit(Resource::Nofile, raised).expect("the soft limit can be raised");
+    allow_many_descriptors();
     let server = start("1024:1024");
     let mut first = server.connect();
     let fitted = maxclients(&mut first);

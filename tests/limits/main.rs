@@ -8,6 +8,7 @@ mod buffers;
 mod clients;
 mod connections;
 mod descriptors;
+mod dormant;
 mod eviction;
 mod keyspace;
 mod listeners;
@@ -17,6 +18,7 @@ mod rounds;
 mod scripts;
 
 use common::{Connection, Options, Program, Server};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Runs the same steps on the subject and on the oracle; the outcomes must be equal.
 fn same_on_both<T: PartialEq + std::fmt::Debug>(
@@ -41,4 +43,14 @@ fn info(connection: &mut Connection, field: &str) -> u64 {
     value
         .parse()
         .unwrap_or_else(|e| panic!("{field}:{value}: {e}"))
+}
+
+/// This process holds the other ends of all connections, and needs as many descriptors.
+fn allow_many_descriptors() {
+    let own = getrlimit(Resource::Nofile);
+    let raised = Rlimit {
+        current: own.maximum,
+        ..own
+    };
+    setrlimit(Resource::Nofile, raised).expect("the soft limit can be raised");
 }

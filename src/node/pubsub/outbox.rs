@@ -156,6 +156,14 @@ impl Outbox {
         Poll::Pending
     }
 
+    /// Wakes the task that waits for messages, although there may be none.
+    pub(crate) fn wake(&self) {
+        let waker = self.queue.lock().waker.take();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+
     /// Returns the protocol version for new messages.
     #[inline]
     pub fn version(&self) -> RespVersion {

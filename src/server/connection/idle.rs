@@ -42,7 +42,7 @@ impl<S: Stream> Connection<S> {
         Ok(())
     }
 
-    /// Ends when there is input or a message, or when the replies could not be sent.
+    /// Ends when there is input or a message, when the replies could not be sent, or when the client is silent.
     async fn wait_in_rounds(&mut self) {
         let Some(socket) = self.stream.socket() else {
             return;
@@ -64,11 +64,14 @@ impl<S: Stream> Connection<S> {
             if has_waited && wait.is_over() {
                 return Poll::Ready(());
             }
-            let message = origin.client.outbox.poll_busy(context);
+            let news = match origin.client.outbox.poll_busy(context) {
+                Poll::Pending if origin.client.is_silent() => Poll::Ready(()),
+                polled => polled,
+            };
             if std::mem::replace(&mut has_waited, true) {
-                return message;
+                return news;
             }
-            if message.is_ready() {
+            if news.is_ready() {
                 context.waker().wake_by_ref();
             }
             Poll::Pending

@@ -42,6 +42,7 @@ impl<S: Stream> Connection<S> {
 
     pub(super) fn count_read(&mut self, bytes: usize) {
         self.last_read_bytes = bytes;
+        self.session.origin.client.set_silent(false);
         note_read(self.session.origin.client.id);
         // The limit of a subscriber does not bound its replies at once.
         self.credit = match self.output.unsent() == 0 || self.session.is_subscriber() {
@@ -127,15 +128,18 @@ impl<S: Stream> Connection<S> {
                 Poll::Ready(Ok(())) if outbox.poll_busy(context).is_ready() => {
                     return Poll::Ready(Ok(None));
                 }
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
+                Poll::Ready(Err(error)) => return Poll::Ready(Err(error.into())),
                 Poll::Ready(Ok(())) | Poll::Pending => {}
             }
-            self.poll_read(context).map_ok(Some)
+            match self.poll_read(context) {
+                Poll::Pending if self.may_be_dormant() => Poll::Ready(Err(End::Dormant)),
+                read => read.map_ok(Some).map_err(End::from),
+            }
         });
         match deadline {
-            None => Ok(progress.await?),
+            None => progress.await,
             Some(deadline) => match timeout_at(deadline, progress).await {
-                Ok(read) => Ok(read?),
+                Ok(read) => read,
                 // The client may have read enough in time.
                 Err(_) => {
                     let checked = self.output.check(&limits);
