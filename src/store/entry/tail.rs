@@ -65,7 +65,11 @@ impl Tail<'_> {
     pub fn length(&self) -> u16 {
         match self {
             Tail::Inline(bytes) | Tail::Packed(bytes) => bytes.len() as u16,
-            Tail::Exact(bytes) => bytes.len() as u16,
+            Tail::Exact(bytes) => {
+                // The entry frees the bytes by this length, and takes 0 for a buffer.
+                assert!((1..=usize::from(u16::MAX)).contains(&bytes.len()));
+                bytes.len() as u16
+            }
             Tail::Buffer(_) | Tail::Collection(_) => 0,
         }
     }

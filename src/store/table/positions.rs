@@ -2,8 +2,7 @@
 //!
 //! Prefixes keep the order of positions, but are skewed: the first of a length covers twice as many as the last. With equal
 //! shares, all segments would grow at about the same time, and leave the allocator with nearly empty pages of their former size.
-//! With these, a table has segments of all sizes at all times, and each takes the memory that another has outgrown. Spiral
-//! storage (Martin, 1979) does the same for linear hashing.
+//! With these, a table has segments of all sizes at all times, and each takes the memory that another has outgrown.
 
 /// Positions are this many bits wide, so that a position and a partition number share one `SCAN` cursor
 /// below 2^53, which every client can hold.
