@@ -212,7 +212,7 @@ impl World {
         loop {
             let takes_writes = self.write_everywhere()?;
             (0..40).try_for_each(|_| self.step())?;
-            if takes_writes && self.is_in_step() {
+            if takes_writes && self.is_in_step() && self.counts_all_peers() {
                 return Ok(());
             }
             if self.is_overdue() {
@@ -220,10 +220,12 @@ impl World {
                 tracing::info!("{:?}", self.ids().map(copies).collect::<Vec<_>>());
                 let what = if !self.consensus.is_settled(&self.machines) {
                     "a move does not end"
-                } else if takes_writes {
+                } else if !takes_writes {
+                    "a node takes no writes"
+                } else if !self.is_in_step() {
                     "a copy is not in step"
                 } else {
-                    "a node takes no writes"
+                    "a node takes a peer for incomplete"
                 };
                 return Err(format!("stuck: {what}"));
             }
@@ -298,6 +300,12 @@ impl World {
                 .ids()
                 .all(|id| self.copies(id).iter().any(PartitionCopy::leads))
             && self.ids().all(is_in_step)
+    }
+
+    /// Returns whether no node thinks that another lacks a partition. `WAIT` does not count such a peer.
+    fn counts_all_peers(&self) -> bool {
+        let mut processes = self.machines.iter().flat_map(|it| &it.process);
+        processes.all(|it| (it.replication.peers.all().iter()).all(|peer| peer.lacks.is_empty()))
     }
 
     /// Returns what all copies of a key hold.

@@ -26,8 +26,6 @@ impl Replication {
     ) -> usize {
         let need = u8::try_from(wanted).unwrap_or(u8::MAX);
         loop {
-            // A peer that lacks any partition does not count.
-            self.review_lacking();
             let sets = self.other_replicas();
             let mut barrier = Barrier::default();
             for set in &sets {

@@ -115,6 +115,7 @@ pub async fn run(replication: Arc<Replication>) {
         }
         apart.look(&replication);
         replication.hand_over().await;
+        replication.review_lacking();
         let advised = std::mem::take(&mut *replication.ordered.elections.advised.lock());
         let (released, others): (Vec<_>, Vec<_>) = advised
             .into_iter()

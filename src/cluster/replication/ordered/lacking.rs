@@ -76,7 +76,7 @@ impl Lacking {
         });
     }
 
-    /// The copy is in step, or this node leads the partition no more.
+    /// The copy is in step, or this node owes it no more.
     pub fn remove(&self, partition: PartitionId) {
         if self.sets.lock().all.contains(&partition) {
             self.change(|sets| {
@@ -101,14 +101,6 @@ impl Lacking {
     /// Sends everything again: earlier parts may not have arrived.
     pub fn begin_again(&self) {
         self.change(|sets| sets.unfilled = sets.all.clone());
-    }
-
-    /// The same for one partition. Returns whether it is lacking.
-    pub(super) fn send_again(&self, partition: PartitionId) -> bool {
-        let mut sets = self.sets.lock();
-        let is_lacking = sets.all.contains(&partition);
-        sets.unfilled.extend(is_lacking.then_some(partition));
-        is_lacking
     }
 
     /// Whether it lacks a partition.

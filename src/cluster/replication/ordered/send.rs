@@ -322,19 +322,14 @@ impl Sending<'_> {
     fn next_filling(&self) -> Option<Filling> {
         loop {
             let partition = self.peer.lacks.first()?;
-            let copy = self.replication.engine.copy_of(partition);
-            if copy.leads() {
-                return Some(Filling {
+            if !self.replication.forget_lack(self.peer, partition) {
+                let copy = self.replication.engine.copy_of(partition);
+                return copy.leads().then(|| Filling {
                     partition,
                     term: copy.promised(),
                     next: (DatabaseId(0), 0),
                 });
             }
-            if self.replication.ordered.leaders.is_releasing(partition) {
-                return None;
-            }
-            // Another node leads it by now.
-            self.peer.lacks.remove(partition);
         }
     }
 
@@ -440,18 +435,35 @@ impl Replication {
         }
     }
 
-    /// Has the streams drop what peers lack of partitions that this node leads no more. If a term ends between a filling and
-    /// its confirmation, nothing else does before the next connection.
-    pub(in crate::cluster::replication) fn review_lacking(&self) {
+    /// Forgets what peers lack but are owed no more. They confirm no filling whose term has ended, or whose partition has
+    /// moved away from them.
+    pub(super) fn review_lacking(&self) {
         for peer in self.peers.all().iter().filter(|it| !it.lacks.is_empty()) {
             for partition in self.engine.store().ids() {
-                let is_led = self.engine.store().promised(partition).1
-                    || self.ordered.leaders.is_releasing(partition);
-                if !is_led && peer.lacks.send_again(partition) {
+                if peer.lacks.has(partition) && self.forget_lack(peer, partition) {
                     peer.ordered.notify();
                 }
             }
         }
+    }
+
+    /// Forgets that a peer lacks a partition, unless its acknowledgements could then commit a change. Returns whether it did.
+    fn forget_lack(&self, peer: &Peer, partition: PartitionId) -> bool {
+        let (leaders, routes) = (&self.ordered.leaders, self.routes());
+        // Replies go by `is_ready`, which may learn of a term's end later than the copy.
+        let is_led = self.engine.store().promised(partition).1
+            || leaders.is_ready(partition)
+            || leaders.is_releasing(partition);
+        let route = routes.route(partition);
+        let has_left =
+            route.all_holders() & peer.bit() == 0 && leaders.began_with(partition, &route.sets());
+        if is_led && !has_left {
+            return false;
+        }
+        peer.lacks.remove(partition);
+        // `WAIT` counts no peer that lacks anything.
+        self.waiters.marks_moved();
+        true
     }
 
     /// Finds out in which partitions a peer is not in step that has followed the log up to there, and tells how its copies
