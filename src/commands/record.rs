@@ -17,7 +17,7 @@ use crate::config::Config;
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::latency;
-use crate::node::slowlog::shorten;
+use crate::node::slowlog::{PackedArguments, shorten};
 
 /// Address that `MONITOR` shows for commands called by scripts.
 const SCRIPT: &str = "lua";
@@ -187,7 +187,7 @@ fn show(node: &Node, session: &Session, address: &str, spec: &CommandSpec, reque
 pub struct Pending {
     reply: Deferred,
     command: &'static Command,
-    arguments: Vec<Vec<u8>>,
+    arguments: PackedArguments,
     client: Arc<Client>,
     began: u64,
     /// Execution time until the command began to wait for data, in nanoseconds: the waiting does not count. `None` for
@@ -220,7 +220,7 @@ impl Pending {
         Pending {
             reply,
             command,
-            arguments: shorten(redacted(command.spec, request)),
+            arguments: PackedArguments::of(redacted(command.spec, request)),
             client: session.origin.client.clone(),
             began,
             worked,
@@ -273,14 +273,14 @@ impl Pending {
         }
         let (spec, microseconds) = (self.command.spec, nanoseconds / 1000);
         if self.is_logged && weighing::is_large_reply(&config, reply.len()) {
-            weighing::note_large_reply(node, &self.client, self.arguments.clone(), reply.len());
+            weighing::note_large_reply(node, &self.client, self.arguments.unpack(), reply.len());
         }
         if let Some(request) = &self.counted {
             let (call, worked) = ((spec, request.request()), self.worked.unwrap_or(0));
             weighing::count_load((node, &config), call, worked, reply.len());
         }
         if is_slow(&config, spec, microseconds) {
-            let arguments = || self.arguments;
+            let arguments = || self.arguments.unpack();
             note_slow(
                 node,
                 spec,

@@ -372,6 +372,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_packed_session_knows_which_writes_to_wait_for() {
+        let client = Client::new(1, "a:1".into(), "b:2".into(), true, -1, 0);
+        let mut session = Session::new(client.into(), true);
+        (session.last_write, session.writes_elsewhere) = (Some(LogOffset::MAX), true);
+        let session = session.pack().unpack();
+        assert!(session.last_write == Some(LogOffset::MAX) && session.writes_elsewhere);
+    }
+
+    #[test]
     fn skipping_a_reply_lasts_for_one_command() {
         let client = Client::new(1, "a:1".into(), "b:2".into(), true, -1, 0);
         let mut session = Session::new(client.into(), true);

@@ -272,13 +272,13 @@ impl Client {
         self.silent.load(Ordering::Relaxed)
     }
 
-    /// Sets that from the connection's own task.
+    /// Marks the client as silent or not. Wakes nobody, so it is for the connection's own task.
     #[inline]
     pub(crate) fn set_silent(&self, is_silent: bool) {
         self.silent.store(is_silent, Ordering::Relaxed);
     }
 
-    /// Tells the connection's task that its client is silent, unless it knows.
+    /// Marks the client as silent, and wakes its task if it was not before.
     pub(crate) fn report_silence(&self) {
         if !self.silent.swap(true, Ordering::Relaxed) {
             self.outbox.wake();

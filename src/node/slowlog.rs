@@ -103,9 +103,43 @@ fn shorten_one(argument: &[u8]) -> Vec<u8> {
     short
 }
 
+/// [Shortened](shorten) arguments in one allocation, for a command that waits. Each follows a byte with its length.
+pub(crate) struct PackedArguments(Box<[u8]>);
+
+impl PackedArguments {
+    pub fn of<'a>(arguments: impl ExactSizeIterator<Item = &'a [u8]>) -> Self {
+        let short = shorten(arguments);
+        let mut bytes = Vec::with_capacity(short.iter().map(|it| 1 + it.len()).sum());
+        for argument in short {
+            bytes.push(u8::try_from(argument.len()).expect("it is shortened"));
+            bytes.extend(argument);
+        }
+        PackedArguments(bytes.into())
+    }
+
+    pub fn unpack(&self) -> Vec<Vec<u8>> {
+        let mut rest = &*self.0;
+        let next = || {
+            let length = usize::from(*rest.split_off_first()?);
+            Some(rest.split_off(..length)?.to_vec())
+        };
+        std::iter::from_fn(next).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn packed_arguments_are_the_shortened_ones() {
+        let long = vec![b'x'; 1 << 20];
+        let arguments = [&b"BLPOP"[..], b"", &long].repeat(14).into_iter();
+        assert_eq!(
+            PackedArguments::of(arguments.clone()).unpack(),
+            shorten(arguments)
+        );
+    }
 
     #[test]
     fn long_commands_are_shortened() {

@@ -148,12 +148,12 @@ async fn evict_excess(node: &Node, config: &Config, seen: &mut VecDeque<u64>) {
     }
 }
 
-/// Time without a request after which a connection becomes dormant.
+/// Time without a request from which a client counts as silent.
 const SILENT_AFTER_MS: u64 = 1000;
 
 /// Tells connections that their clients are silent, and disconnects those after `timeout`. Monitors, subscribers and
 /// blocked clients stay connected.
-pub async fn close_idle(node: Arc<Node>) {
+pub async fn watch_idle(node: Arc<Node>) {
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

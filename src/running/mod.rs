@@ -160,7 +160,7 @@ impl Prepared {
         };
         running.keep("expire", background::expire);
         running.keep("evict", background::evict);
-        running.keep("close-idle", background::close_idle);
+        running.keep("watch-idle", background::watch_idle);
         running.keep("tend-listeners", background::tend_listeners);
         running.keep("tell-emptied", background::tell_emptied);
         running.keep("evict-clients", background::evict_clients);

@@ -82,7 +82,7 @@ type Resuming<'c> = Pin<Box<dyn Future<Output = Result<(), End>> + Send + 'c>>;
 pub struct Connection<S> {
     node: Arc<Node>,
     /// A command that waits for data, on its way to or from [`Dormant`].
-    blocked: Option<Box<Pending>>,
+    blocked: Option<Pending>,
     session: Session,
     /// Dropped after the session, so that a client who sees the connection close finds its subscriptions gone.
     stream: S,
@@ -166,7 +166,7 @@ impl<S: Stream> Connection<S> {
 
     async fn run(&mut self) -> Result<(), End> {
         match self.blocked.take() {
-            Some(pending) => self.resume(Outcome::Deferred(*pending)).await?,
+            Some(pending) => self.resume(Outcome::Deferred(pending)).await?,
             None => self.fill().await?,
         }
         loop {
@@ -287,7 +287,7 @@ impl<S: Stream> Connection<S> {
     async fn resume(&mut self, outcome: Outcome) -> Result<(), End> {
         self.session.set_blocked(true);
         let resumed = self.wait_for(outcome).await;
-        // A client that has ended its input stays until it has read its replies.
+        // A dormant client is still blocked. One that has ended its input is not, but stays until it has read its replies.
         self.session.set_blocked(self.blocked.is_some());
         resumed
     }
@@ -341,7 +341,7 @@ impl<S: Stream> Connection<S> {
         let ready = poll_fn(|context| pending.poll_ready(context));
         match self.listen_during(pin!(ready)).await {
             Err(End::Dormant) => {
-                self.blocked = Some(Box::new(pending));
+                self.blocked = Some(pending);
                 return Err(End::Dormant);
             }
             waited => waited?,

@@ -4,7 +4,7 @@ use crate::common::{Connection, Options, Program, Protocol, Server, wait_until};
 use crate::{allow_many_descriptors, info};
 
 const CLIENTS: u64 = 1000;
-/// Resident bytes of a client in redis-server 8.2.3, once that has given its buffers back.
+/// The least memory of a client in redis-server 8.2.3: its resident bytes, once it has given its buffers back.
 const SILENT_BYTES: u64 = 1800;
 const BLOCKED_BYTES: u64 = 2200;
 
@@ -43,7 +43,7 @@ fn client_after(server: &Server, lines: &[&str]) -> Connection {
 }
 
 #[test]
-fn a_silent_client_takes_less_memory_than_in_redis_whatever_it_did() {
+fn a_silent_client_takes_little_memory_whatever_it_did() {
     let server = start();
     let value = "v".repeat(3000);
     let clients = crowd(&server, SILENT_BYTES, |client, _| {
@@ -56,11 +56,13 @@ fn a_silent_client_takes_less_memory_than_in_redis_whatever_it_did() {
 }
 
 #[test]
-fn a_blocked_client_takes_less_memory_than_in_redis() {
+fn a_blocked_client_takes_little_memory() {
     let server = start();
     let clients = crowd(&server, BLOCKED_BYTES, |client, number| {
-        let request = format!("BLPOP {number} 1000\r\n");
-        client.send(request.as_bytes()).unwrap();
+        // The reply leaves once the request behind it waits.
+        let requests = format!("PING\r\nBLPOP {number} 1000\r\nECHO behind\r\n");
+        client.send(requests.as_bytes()).unwrap();
+        assert_eq!(client.read().text(), "PONG");
     });
     let mut other = server.connect();
     wait_until("all are counted", || {
@@ -74,6 +76,7 @@ fn a_blocked_client_takes_less_memory_than_in_redis() {
     for (number, mut client) in clients.into_iter().enumerate() {
         other.run(&format!("LPUSH {number} job"));
         assert_eq!(client.read().items()[0].text(), number.to_string());
+        assert_eq!(client.read().text(), "behind");
     }
     assert_eq!(info(&mut other, "total_blocking_keys"), 0);
 }

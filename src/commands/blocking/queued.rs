@@ -41,7 +41,7 @@ impl Queued {
             } else if self.is_outdated() && self.waiting.take_turn() {
                 return None;
             }
-            // If a time has passed, another thread is serving the client at this moment.
+            // While another thread serves the client, the next check may be due at once.
             tokio::task::yield_now().await;
         }
     }

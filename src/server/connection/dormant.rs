@@ -7,15 +7,28 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::BytesMut;
+
 use super::{Connection, Served, Stream};
 use crate::commands::Pending;
 use crate::commands::session::{PackedSession, Session};
 use crate::node::Node;
 use crate::server::socket::Socket;
 
-/// A connection without input and without unsent replies. Its fields are dropped in the order of [`Connection`]'s.
+/// Most input that a dormant connection keeps, in bytes. It is copied on the way there and back.
+const INPUT_BYTES_MAX: usize = 4096;
+
+/// Requests that have no reply yet.
+struct Unanswered {
+    /// A command that waits for data.
+    blocked: Option<Pending>,
+    /// Requests behind that one, or the start of a request.
+    input: Box<[u8]>,
+}
+
+/// A connection without unsent replies. Its fields are dropped in the order of [`Connection`]'s.
 pub struct Dormant {
-    blocked: Option<Box<Pending>>,
+    unanswered: Option<Box<Unanswered>>,
     session: PackedSession,
     socket: Socket,
 }
@@ -24,7 +37,7 @@ impl Dormant {
     /// Returns the connection of a client that has just connected.
     pub fn new(socket: Socket, session: Session) -> Self {
         Dormant {
-            blocked: None,
+            unanswered: None,
             session: session.pack(),
             socket,
         }
@@ -33,8 +46,9 @@ impl Dormant {
     /// Becomes ready when the connection may have something to do.
     pub fn poll_work(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let client = self.session.client();
+        let blocked = self.unanswered.as_mut().and_then(|it| it.blocked.as_mut());
         // A kill wakes through the outbox, so it is checked after that.
-        let has_work = (self.blocked.as_mut()).is_some_and(|it| it.poll_ready(context).is_ready())
+        let has_work = blocked.is_some_and(|it| it.poll_ready(context).is_ready())
             || client.outbox.poll_busy(context).is_ready()
             || client.is_killed();
         match has_work {
@@ -47,16 +61,31 @@ impl Dormant {
     pub async fn serve(self, node: Arc<Node>) -> ControlFlow<Socket, Dormant> {
         self.session.client().set_silent(false);
         let mut connection = Connection::new(self.socket, node, self.session.unpack());
-        connection.blocked = self.blocked;
+        if let Some(unanswered) = self.unanswered {
+            connection.blocked = unanswered.blocked;
+            connection.input = BytesMut::from(&*unanswered.input);
+            connection.input_held = connection.input.capacity();
+        }
         match connection.serve().await {
             Served::ToTheEnd => ControlFlow::Break(connection.into_stream()),
-            Served::UntilDormant => {
-                connection.show_buffers();
-                ControlFlow::Continue(Dormant {
-                    blocked: connection.blocked,
-                    ..Dormant::new(connection.stream, connection.session)
-                })
-            }
+            Served::UntilDormant => ControlFlow::Continue(connection.into_dormant()),
+        }
+    }
+}
+
+impl Connection<Socket> {
+    fn into_dormant(mut self) -> Dormant {
+        let (blocked, input) = (self.blocked.take(), Box::<[u8]>::from(&*self.input));
+        self.input.clear();
+        self.give_back();
+        let buffers = &self.session.origin.client.buffers;
+        buffers.set_query(input.len(), input.len());
+        buffers.set_output(0, 0);
+        let is_waiting = blocked.is_some() || !input.is_empty();
+        Dormant {
+            unanswered: is_waiting.then(|| Box::new(Unanswered { blocked, input })),
+            session: self.session.pack(),
+            socket: self.stream,
         }
     }
 }
@@ -68,7 +97,7 @@ impl<S: Stream> Connection<S> {
         client.is_silent()
             && !client.is_killed()
             && self.stream.socket().is_some()
-            && self.input.is_empty()
+            && self.input.len() <= INPUT_BYTES_MAX
             && self.output.bytes.is_empty()
             && self.session.can_pack()
     }

@@ -18,6 +18,8 @@ use crate::server::turns::note_read;
 
 impl<S: Stream> Connection<S> {
     /// Reads more input. Returns without any if there are messages to send.
+    ///
+    /// [`End::Dormant`] unwinds all callers, so one with more to do must keep [`Self::may_be_dormant`] false.
     pub(super) async fn fill(&mut self) -> Result<(), End> {
         if std::mem::take(&mut self.has_read_ahead) {
             return Ok(());
