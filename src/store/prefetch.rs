@@ -12,7 +12,6 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::collection::Collection;
 use super::entry::is_same_key;
 use super::keyspace::Keyspace;
 use super::table::Table;
@@ -23,6 +22,9 @@ pub const PREFETCH_KEYS: usize = 32;
 
 /// Offsets in the first cache lines of an entry. A third one costs small entries more than it saves large ones.
 pub(super) const ENTRY_LINES: [usize; 2] = [0, 64];
+
+/// Number of cache lines that are prefetched at the start of a packed collection, behind [`ENTRY_LINES`].
+const PACKED_LINES: usize = 4;
 
 /// Number of times that a [`Burst`] asks for each line. A processor may drop prefetches while it has many under way, and one
 /// for a line that is coming costs next to nothing.
@@ -202,23 +204,33 @@ impl Store {
     #[inline(never)]
     fn prefetch_strings(&self, targets: &[Target]) {
         self.step(targets, [0, 64, 128, 192], |keys, same, burst| {
-            let entry = keys.find(same[0].hash, |_| true);
+            let entry = probable_entry(keys, same);
             burst.0.extend(entry.map(|entry| entry.value().as_ptr()));
         });
     }
 
     fn prefetch_elements(&self, targets: &[Target]) {
+        let mut has_tables = false;
         self.step(targets, [0], |keys, same, burst| {
-            if let Some(collection) = collection_of(keys, same) {
+            let Some(entry) = probable_entry(keys, same) else {
+                return;
+            };
+            if let Some(collection) = entry.collection() {
+                has_tables = true;
                 let buckets = elements(same).filter_map(|hash| collection.bucket_address(hash));
                 buckets.for_each(|address| burst.add(address));
                 if let Some(saved) = collection.saved_elements() {
                     elements(same).for_each(|hash| burst.add(saved.bucket_address(hash)));
                 }
+            } else if entry.is_packed() {
+                burst.add_packed(entry);
             }
         });
+        if !has_tables {
+            return;
+        }
         self.step(targets, ENTRY_LINES, |keys, same, burst| {
-            let Some(collection) = collection_of(keys, same) else {
+            let Some(collection) = probable_entry(keys, same).and_then(Entry::collection) else {
                 return;
             };
             let tables = [collection.hash_table(), collection.saved_elements()];
@@ -236,7 +248,7 @@ impl Store {
         &self,
         targets: &[Target],
         lines: [usize; LINES],
-        find: impl Fn(&Table<Entry>, &[Target], &mut Burst),
+        mut find: impl FnMut(&Table<Entry>, &[Target], &mut Burst),
     ) {
         let mut burst = Burst::default();
         for same in targets.chunk_by(|one, other| one.hash == other.hash) {
@@ -246,10 +258,10 @@ impl Store {
     }
 }
 
-/// Returns the collection that targets with the same key probably mean. Another key with a similar hash only wastes a prefetch.
+/// Returns the entry that targets with the same key probably mean. Another key with a similar hash only wastes a prefetch.
 #[inline]
-fn collection_of<'t>(keys: &'t Table<Entry>, same: &[Target]) -> Option<&'t Collection> {
-    keys.find(same[0].hash, |_| true)?.collection()
+fn probable_entry<'t>(keys: &'t Table<Entry>, same: &[Target]) -> Option<&'t Entry> {
+    keys.find(same[0].hash, |_| true)
 }
 
 fn elements(same: &[Target]) -> impl Iterator<Item = u64> {
@@ -258,7 +270,7 @@ fn elements(same: &[Target]) -> impl Iterator<Item = u64> {
 
 /// Addresses to prefetch with nothing in between. They need not be valid any more by then.
 #[derive(Default)]
-pub(super) struct Burst(SmallVec<[*const u8; 2 * PREFETCH_KEYS]>);
+pub(super) struct Burst(SmallVec<[*const u8; (PACKED_LINES + 1) * PREFETCH_KEYS]>);
 
 impl Burst {
     #[inline]
@@ -271,6 +283,16 @@ impl Burst {
         if let Some(entry) = table.find(hash, |_| true) {
             self.add(entry.start());
         }
+    }
+
+    /// Adds the start of a packed collection, and its end, where searches begin.
+    #[inline]
+    fn add_packed(&mut self, entry: &Entry) {
+        let bytes = entry.inline();
+        for line in bytes.chunks(64).skip(1).take(PACKED_LINES) {
+            self.add(line.as_ptr());
+        }
+        self.add(bytes.as_ptr_range().end.wrapping_sub(1));
     }
 
     /// Prefetches the cache lines at these offsets from each address.

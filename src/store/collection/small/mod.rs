@@ -20,6 +20,8 @@ mod saved;
 mod tests;
 mod whole;
 
+use std::ops::Range;
+
 pub use self::edit::SmallMut;
 pub use self::record::Record;
 use self::record::Shape;
@@ -129,6 +131,13 @@ impl<'a> Small<'a> {
                 &self.0[HEADER_BYTES..self.end()],
             ),
         }
+    }
+
+    /// Offsets of one of its records; `None` if that has no bytes.
+    #[inline]
+    fn place_of(self, record: Record<'_>) -> Option<Range<usize>> {
+        let start = self.0.element_offset(record.bytes.first()?)?;
+        Some(start..start + record.bytes.len())
     }
 
     #[inline]

@@ -5,15 +5,18 @@ use smallvec::SmallVec;
 
 use super::record::{self, Buffer, Shape, width_of};
 use super::records::tag_of;
-use super::{COPIED_BYTES_MAX, LEN_MAX, fits};
+use super::{COPIED_BYTES_MAX, ELEMENT_BYTES_MAX, HEADER_BYTES, LEN_MAX, WIDE, fits};
 use crate::store::blocks::{Block, name_of};
 use crate::store::collection::{Extent, Score};
 use crate::store::effect::Kind;
 
+/// Bytes of an element besides its name and value: head, size and tag.
+const OVERHEAD_BYTES_MAX: usize = 4;
+
 /// An element with its value.
 type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// Returns the bytes that setting these elements one by one would result in. `None` if they exceed the limits, are long, or
+/// Returns the bytes that setting these elements one by one would result in. `None` if they may exceed the limits, or
 /// don't come each once and in the order in which they are stored.
 pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<Buffer> {
     let pairs: SmallVec<[Pair<'a>; 16]> = pairs.take(LEN_MAX + 1).collect();
@@ -27,16 +30,29 @@ pub fn packed<'a>(kind: Kind, pairs: impl Iterator<Item = Pair<'a>>) -> Option<B
     };
     (pairs.iter()).for_each(|(name, value)| extent.note(kind, name, value));
     let is_plain = kind == Kind::Set && pairs.iter().all(|(_, value)| value.is_empty());
+    let sizes = pairs
+        .iter()
+        .map(|(name, value)| name.len() + value.len() + OVERHEAD_BYTES_MAX);
+    let bytes_max = HEADER_BYTES + sizes.sum::<usize>();
     let shape = match kind {
-        _ if !fits(kind, extent) || extent.has_long() => return None,
-        Kind::Hash => Shape::Fields,
+        _ if !fits(kind, extent) || extent.has_long() && bytes_max > COPIED_BYTES_MAX => {
+            return None;
+        }
+        Kind::Hash
+            if pairs
+                .iter()
+                .all(|(name, _)| name.len() <= ELEMENT_BYTES_MAX) =>
+        {
+            Shape::Fields
+        }
         Kind::SortedSet if are_ranked(&pairs) => Shape::Scored,
         Kind::Set if is_plain && !extent.has_text => Shape::Integers,
         // Integers before the first text would have been sorted.
         Kind::Set if is_plain && parse_i64(first).is_none() => Shape::Members,
         _ => return None,
     };
-    let mut out = Buffer::from_slice(&extent.header(kind as u8));
+    let mut out = Buffer::with_capacity(bytes_max);
+    out.extend_from_slice(&extent.header(kind as u8));
     out.extend_from_slice(&(pairs.len() as u16).to_le_bytes());
     match shape {
         Shape::Integers => put_integers(&pairs, &mut out)?,
@@ -65,7 +81,7 @@ fn put_integers(pairs: &[Pair<'_>], out: &mut Buffer) -> Option<()> {
 }
 
 fn put_records(shape: Shape, pairs: &[Pair<'_>], out: &mut Buffer) -> Option<()> {
-    let (mut sizes, mut tags) = ([0; LEN_MAX], [0; LEN_MAX]);
+    let [mut high_sizes, mut sizes, mut tags] = [[0; LEN_MAX]; 3];
     for (index, (name, value)) in pairs.iter().enumerate() {
         let (start, tag) = (out.len(), tag_of(name));
         let mut earlier = tags.iter().zip(&pairs[..index]);
@@ -73,7 +89,13 @@ fn put_records(shape: Shape, pairs: &[Pair<'_>], out: &mut Buffer) -> Option<()>
             return None;
         }
         record::encode(shape, (name, value, None), out);
-        (sizes[index], tags[index]) = ((out.len() - start) as u8, tag);
+        [sizes[index], high_sizes[index]] = ((out.len() - start) as u16).to_le_bytes();
+        tags[index] = tag;
+    }
+    let high_sizes = &high_sizes[..pairs.len()];
+    if high_sizes.iter().any(|high| *high > 0) {
+        out[0] |= WIDE;
+        out.extend_from_slice(high_sizes);
     }
     out.extend_from_slice(&sizes[..pairs.len()]);
     out.extend_from_slice(&tags[..pairs.len()]);
@@ -99,24 +121,29 @@ mod tests {
     use crate::store::effect::StringEncoding;
     use crate::store::{Entry, Parts};
 
+    /// Around those from which an element is long, its size has two bytes, and two exceed the limit.
+    const LENGTHS: [usize; 10] = [0, 5, 64, 65, 253, 254, 256, 4086, 4089, 4095];
+
     fn pair(kind: Kind, (name, value): (i16, u8)) -> (Vec<u8>, Vec<u8>) {
         let text = match name {
-            ..-3 => vec![b'n'; (-name * 14) as usize],
+            ..-5 => vec![b'n'; LENGTHS[usize::from(value)]],
+            -5..-3 => vec![b'n'; (-name * 14) as usize],
             _ => (i32::from(name) * 100).to_string().into_bytes(),
         };
         match kind {
             Kind::List => (vec![0x80, 0, 0, 0, 0, 0, 0, name as u8, 0, 1], text),
             Kind::Set => (text, Vec::new()),
             Kind::SortedSet => (text, Score::encode(f64::from(value) / 2.0).to_vec()),
-            _ => (text, vec![b'1'; usize::from(value) * 22]),
+            _ => (text, vec![b'1'; LENGTHS[usize::from(value)]]),
         }
     }
 
     /// Goes through all collections of two elements, the limit in tests.
     #[test]
     fn the_bytes_are_those_of_one_element_after_the_other() {
-        let elements =
-            Vec::from_iter((-5..4).flat_map(|name| (0..4).map(move |value| (name, value))));
+        let elements = Vec::from_iter(
+            (-6..4).flat_map(|name| (0..LENGTHS.len() as u8).map(move |value| (name, value))),
+        );
         let parts = Parts {
             key: b"key",
             value: &[],
