@@ -252,14 +252,15 @@ mod tests {
     fn a_few_elements_make_a_long_command_if_they_are_large() {
         let directory = tempfile::tempdir().unwrap();
         let node = durable_node(directory.path());
-        let each = "RPUSH l @#|SADD s @#|HSET h @ #|ZADD z @ @#|XADD x @ f #|";
+        let each = "RPUSH l @#|SADD s @#|HSET h @ #|ZADD z @ @#|XADD x @ f #|GEOADD p 0 0 @#|";
         let fill = String::from_iter((1..30).map(|n| each.replace('@', &n.to_string())))
             + "RPUSH L ##|HSET H f ##|ZADD Z 1 ##|XGROUP CREATE x g 0|XREADGROUP GROUP g c STREAMS x >|XGROUP CREATE x new 0";
         fill.split('|')
             .for_each(|line| assert!(!is_moved(&node, Haste::None, line)));
         let counted = "LRANGE l 1 @|LPOP l @|SRANDMEMBER s -@|SPOP s @|SSCAN s 0 COUNT @|HRANDFIELD h @ WITHVALUES|\
             HSCAN h 0 COUNT @|ZRANGE z 1 @|ZRANGESTORE to z 1 @|ZRANDMEMBER z @|ZPOPMIN z @|XRANGE x - + COUNT @|\
-            XREAD COUNT @ STREAMS x 0|XREADGROUP GROUP new c COUNT @ STREAMS x >|XREADGROUP GROUP g c COUNT @ STREAMS x 0";
+            XREAD COUNT @ STREAMS x 0|XREADGROUP GROUP new c COUNT @ STREAMS x >|XREADGROUP GROUP g c COUNT @ STREAMS x 0|\
+            XAUTOCLAIM x g c 0 0 COUNT @|XINFO STREAM x FULL COUNT @|GEORADIUS p 0 0 1 km COUNT @";
         for line in counted.split('|') {
             let moved =
                 ["20", "2"].map(|count| is_moved(&node, Haste::Shared, &line.replace('@', count)));
@@ -274,7 +275,10 @@ mod tests {
                 "{line}"
             );
         }
+        let claim = "XCLAIM x g c 0 1 2 3 4 5 6 7 8 9 10 11 12";
+        assert!(is_moved(&node, Haste::Shared, claim));
         for poll in [
+            &format!("{claim} JUSTID"),
             "XREADGROUP GROUP g other STREAMS x 0",
             "XAUTOCLAIM x g c 99999999 0",
         ] {

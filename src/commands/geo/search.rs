@@ -91,6 +91,8 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
         Some(Order::Descending) => found.sort_by(|a, b| b.distance.total_cmp(&a.distance)),
     }
     found.truncate(selection.count.unwrap_or(usize::MAX));
+    call.haste
+        .allow_bytes(found.iter().map(|it| it.member.len()).sum())?;
     let Some(destination) = selection.destination else {
         write(call.reply, &selection, &found);
         return Ok(());

@@ -10,7 +10,7 @@ use super::id::{first_of_range, id};
 use super::release::delivered_again;
 use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::commands::{Call, CommandError, CommandResult, Haste};
 use crate::store::events::EventClasses;
 use crate::store::{ConsumerState, Fields, Group, PendingState, StreamId, StreamView};
 
@@ -58,6 +58,11 @@ impl Terms {
         }
     }
 
+    /// Asks to write this many entries.
+    fn allow(&self, haste: &Haste, stream: StreamView<'_>, count: usize) -> CommandResult {
+        haste.allow_part(stream, if self.ids_only { 0 } else { count })
+    }
+
     fn write(&self, reply: &mut ReplyWriter<'_>, entry: (StreamId, Fields<'_>)) {
         if self.ids_only {
             write_id(reply, entry.0);
@@ -84,6 +89,7 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let (mut claim, last_id) = Claim::parse(request, now_ms)?;
+    claim.terms.allow(call.haste, stream, claim.ids.len())?;
     // The clocks of clients may differ a little: a time in the future means now.
     claim.terms.delivered_ms = claim.terms.delivered_ms.min(latest_ms);
     let mut change = Change::default();
@@ -269,9 +275,10 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
         name,
         consumer,
         terms,
+        haste: call.haste,
         change: Change::default(),
     };
-    let has_claimed = walk.run(group, stream, first, count, call.reply);
+    let has_claimed = walk.run(group, stream, first, count, call.reply)?;
     let mut change = walk.change;
     if has_claimed {
         change.consumer(name, consumer, &there(now_ms));
@@ -310,6 +317,7 @@ struct Walk<'a> {
     name: &'a [u8],
     consumer: &'a [u8],
     terms: Terms,
+    haste: &'a Haste,
     change: Change,
 }
 
@@ -324,7 +332,7 @@ impl Walk<'_> {
         first: StreamId,
         count: usize,
         reply: &mut ReplyWriter<'_>,
-    ) -> bool {
+    ) -> Result<bool, CommandError> {
         let mut pending = group.pending().range(first..);
         let mut attempts = count.saturating_mul(ATTEMPTS);
         let (mut claimed, mut deleted) = (Vec::new(), Vec::new());
@@ -349,6 +357,7 @@ impl Walk<'_> {
             self.change.pending(self.name, id, &next);
             claimed.push((id, fields));
         }
+        self.terms.allow(self.haste, stream, claimed.len())?;
         reply.array(3);
         write_id(reply, pending.next().map_or(StreamId::MIN, |(id, _)| *id));
         reply.array(claimed.len());
@@ -357,6 +366,6 @@ impl Walk<'_> {
         }
         reply.array(deleted.len());
         deleted.iter().for_each(|id| write_id(reply, *id));
-        !claimed.is_empty()
+        Ok(!claimed.is_empty())
     }
 }

@@ -119,8 +119,8 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
     let now_ms = call.transaction.now_ms();
     let node = call.node.config.load().stream_node_max_entries;
     let stream = existing(call.transaction, call.database, key)?;
-    call.haste
-        .allow_elements(full.map_or(0, |count| if count == 0 { stream.len() } else { count }))?;
+    let shown = full.map_or(2, |count| if count == 0 { stream.len() } else { count });
+    call.haste.allow_part(stream, shown)?;
     let reply = &mut *call.reply;
     // Clients such as go-redis refuse fields that they don't know, so only a stream with idempotent adds has these.
     let state = stream.idempotence();
