@@ -144,6 +144,44 @@ pub fn patterns() -> Vec<(&'static str, Commands)> {
     ]
 }
 
+/// Returns commands on many small collections, with names.
+pub fn small_collections() -> Vec<(&'static str, Commands)> {
+    const OBJECT: Words = &[
+        b"HSET",
+        KEY,
+        b"id",
+        b"1",
+        b"data",
+        &[b'x'; 256],
+        b"name",
+        ITEM,
+    ];
+    const PUSH: Words = &[b"LPUSH", KEY, b"a", b"b", b"c", b"d", b"e"];
+    let on_objects = |label, words: Words| Commands::new(label, Some(OBJECT), &[(words, Answer)]);
+    vec![
+        (
+            "hset-new",
+            Commands::finite("HSET of 3 fields to a new key", None, OBJECT),
+        ),
+        (
+            "hset-small",
+            on_objects("HSET in a hash of 3", &[b"HSET", KEY, b"name", ITEM]),
+        ),
+        (
+            "hget-small",
+            on_objects("HGET in a hash of 3", &[b"HGET", KEY, b"name"]),
+        ),
+        (
+            "hgetall-small",
+            on_objects("HGETALL of 3", &[b"HGETALL", KEY]),
+        ),
+        (
+            "lpush-small",
+            Commands::finite("LPUSH of 5 to a list of 5", Some(PUSH), PUSH),
+        ),
+    ]
+}
+
 pub fn publish() -> Commands {
     Commands::new("PUBLISH", None, &[(&[b"PUBLISH", CHANNEL, ITEM], Integer)])
 }

@@ -41,6 +41,9 @@ pub fn entries() -> Vec<Entry> {
     for (name, commands) in commands::patterns() {
         entries.push(Plan::new(commands, 16).entry(format!("{name}-p16")));
     }
+    for (name, commands) in commands::small_collections() {
+        entries.push(Plan::new(commands, 30).entry(format!("{name}-p30")));
+    }
     for pipeline in [1, 30] {
         let plan = Plan {
             has_echo: true,

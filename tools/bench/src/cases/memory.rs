@@ -1,5 +1,7 @@
 //! Memory per key, element and client.
 
+use rustix::process::{Resource, getrlimit, setrlimit};
+
 use crate::{
     cases::{
         Case, Entry, Settings,
@@ -20,8 +22,8 @@ const METRICS: &[Metric] = &[
 ];
 const VALUE: usize = 32;
 
-/// Fits the usual limit of 1024 open files.
-const CLIENTS: u64 = 900;
+/// With few, the pages of code that the first one needs would weigh much.
+const CLIENTS: u64 = 5000;
 
 #[derive(Clone, Copy)]
 enum Items {
@@ -84,7 +86,7 @@ impl Case for Memory {
             Items::Keys => fill(&server, count, VALUE)?,
             Items::Elements(words) => send_all(&server, Sequence::of(words, count))?,
             Items::Clients(request) => {
-                count = CLIENTS;
+                count = possible_clients();
                 for _ in 0..count {
                     let mut client = server.control()?;
                     client.status(&[b"PING"])?;
@@ -103,4 +105,14 @@ impl Case for Memory {
             before.total as f64 / f64::from(1 << 20),
         ])
     }
+}
+
+/// Raises this process' limit of open files, and returns how many of the [`CLIENTS`] fit into it.
+fn possible_clients() -> u64 {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    // If that fails, there are fewer.
+    let _ = setrlimit(Resource::Nofile, limit);
+    let files = getrlimit(Resource::Nofile).current;
+    files.map_or(CLIENTS, |files| CLIENTS.min(files / 4 * 3))
 }
