@@ -64,6 +64,11 @@ impl Replicas {
                 self.begun.0
             ));
         }
+        if replication.ordered.leaders.is_ready(id) && !copy.leads() {
+            return Err(format!(
+                "deposed: a node answers for partition {id}, whose copy leads no more (R6)"
+            ));
+        }
         let is_committed = || {
             let is_met =
                 |(set, need)| replication.is_committed(Quorum::strict(set, need), position.end, id);

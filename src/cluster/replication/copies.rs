@@ -34,7 +34,10 @@ impl Replication {
                 barrier.add(quorum, offset);
             }
             let until = deadline.min(Instant::now() + ROUTES_CHECK);
-            if self.waiters.wait(&barrier, until).await.is_ok() || until == deadline {
+            let is_met = self.waiters.wait(&barrier, until).await.is_ok();
+            // A peer from which a partition has moved away meanwhile may never have had the write.
+            let (asked, sets) = (sets, self.other_replicas());
+            if is_met && sets == asked || !is_met && until == deadline {
                 let peers = self.peers.all();
                 let having = peers.iter().filter(|peer| peer.has_in_any_case(offset));
                 let having: NodeSet = having.fold(0, |set, peer| set | peer.bit());

@@ -332,6 +332,7 @@ impl Follower {
         let replication = &self.source.replication;
         let engine = &replication.engine;
         let start = StartBody::decode(body).ok_or(Malformed)?;
+        replication.give_way_to(partition, start.term);
         if self.is_outdated(sent) {
             // Its leader hears that the copy is apart in this term, or of a later one.
             let _ = engine.promise(partition, start.term);

@@ -221,8 +221,20 @@ impl Replication {
         }
     }
 
+    /// Gives a partition up if this node leads it in an earlier term (R6). Must come before its copy follows the later one:
+    /// from then on, what replicas tell of their copies is ignored, and their acknowledgements prove nothing.
+    fn give_way_to(&self, partition: PartitionId, term: Term) {
+        if matches!(self.engine.store().promised(partition), (own, true) if own < term) {
+            self.give_up(partition, term);
+        }
+    }
+
     /// Has this node lead no partition any more whose leader another node is, or that it can't lead.
     pub(super) fn give_up(&self, partition: PartitionId, promised: Term) {
+        // Replies on other threads must not take the term for current once the copy has stepped down.
+        if self.ordered.leaders.is_ready(partition) {
+            self.ordered.leaders.lost(partition);
+        }
         if let Some(term) = self.engine.step_down(partition) {
             tracing::debug!(%partition, %term, %promised, "leads no more");
             self.ordered.leaders.lost(partition);

@@ -322,7 +322,7 @@ impl Sending<'_> {
     fn next_filling(&self) -> Option<Filling> {
         loop {
             let partition = self.peer.lacks.first()?;
-            if !self.replication.forget_lack(self.peer, partition) {
+            if !self.replication.forget_if_obsolete(self.peer, partition) {
                 let copy = self.replication.engine.copy_of(partition);
                 return copy.leads().then(|| Filling {
                     partition,
@@ -435,12 +435,12 @@ impl Replication {
         }
     }
 
-    /// Forgets what peers lack but are owed no more. They confirm no filling whose term has ended, or whose partition has
-    /// moved away from them.
+    /// Drops the partitions that this node no longer has to fill for a peer. The peer confirms no filling whose term has
+    /// ended, or whose partition has moved away from it.
     pub(super) fn review_lacking(&self) {
         for peer in self.peers.all().iter().filter(|it| !it.lacks.is_empty()) {
             for partition in self.engine.store().ids() {
-                if peer.lacks.has(partition) && self.forget_lack(peer, partition) {
+                if peer.lacks.has(partition) && self.forget_if_obsolete(peer, partition) {
                     peer.ordered.notify();
                 }
             }
@@ -448,13 +448,11 @@ impl Replication {
     }
 
     /// Forgets that a peer lacks a partition, unless its acknowledgements could then commit a change. Returns whether it did.
-    fn forget_lack(&self, peer: &Peer, partition: PartitionId) -> bool {
+    fn forget_if_obsolete(&self, peer: &Peer, partition: PartitionId) -> bool {
         let (leaders, routes) = (&self.ordered.leaders, self.routes());
-        // Replies go by `is_ready`, which may learn of a term's end later than the copy.
-        let is_led = self.engine.store().promised(partition).1
-            || leaders.is_ready(partition)
-            || leaders.is_releasing(partition);
+        let is_led = self.engine.store().promised(partition).1 || leaders.is_releasing(partition);
         let route = routes.route(partition);
+        // In a term that began with other replicas, a change may still wait for this one.
         let has_left =
             route.all_holders() & peer.bit() == 0 && leaders.began_with(partition, &route.sets());
         if is_led && !has_left {

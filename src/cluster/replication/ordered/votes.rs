@@ -175,9 +175,7 @@ impl Replication {
             return;
         }
         // The start of the term may never come, and a copy that leads gives no promises (R6).
-        if matches!(self.engine.store().promised(partition), (own, true) if own < term) {
-            self.give_up(partition, term);
-        }
+        self.give_way_to(partition, term);
         self.ordered.leaders.heard(partition, term);
         self.ordered.leaders.agreed(partition, epoch);
     }

@@ -24,6 +24,7 @@ impl Follower {
             self.filled.remove(&partition);
             return;
         }
+        replication.give_way_to(partition, term);
         match replication.engine.begin_filling(partition, term) {
             // The new move has begun just now.
             Ok(()) if self.is_outdated(sent) => self.source.disconnect(),
