@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::Request;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use crate::commands::error::CommandError;
 use crate::commands::routing::{Router, Way};
@@ -29,10 +29,8 @@ impl Queued {
     pub async fn next_wake(&self) -> Option<Wake> {
         let _counted = self.count_if_limited();
         loop {
-            tokio::select! {
-                biased;
-                wake = self.waiting.woken() => return Some(wake),
-                () = sleep_until(self.next_check()) => {}
+            if let Ok(wake) = timeout_at(self.next_check(), self.waiting.woken()).await {
+                return Some(wake);
             }
             if is_past(self.deadline) {
                 if self.waiting.time_out() {
