@@ -287,7 +287,7 @@ impl<S: Stream> Connection<S> {
     async fn resume(&mut self, outcome: Outcome) -> Result<(), End> {
         self.session.set_blocked(true);
         let resumed = self.wait_for(outcome).await;
-        // A dormant client is still blocked. One that has ended its input is not, but stays until it has read its replies.
+        // A blocked client stays so while dormant. One that has ended its input does not, but stays until it has read its replies.
         self.session.set_blocked(self.blocked.is_some());
         resumed
     }

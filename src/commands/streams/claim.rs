@@ -59,7 +59,7 @@ impl Terms {
     }
 
     /// Asks to write this many entries.
-    fn allow(&self, haste: &Haste, stream: StreamView<'_>, count: usize) -> CommandResult {
+    fn allow_reply(&self, haste: &Haste, stream: StreamView<'_>, count: usize) -> CommandResult {
         haste.allow_part(stream, if self.ids_only { 0 } else { count })
     }
 
@@ -89,7 +89,9 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let (mut claim, last_id) = Claim::parse(request, now_ms)?;
-    claim.terms.allow(call.haste, stream, claim.ids.len())?;
+    claim
+        .terms
+        .allow_reply(call.haste, stream, claim.ids.len())?;
     // The clocks of clients may differ a little: a time in the future means now.
     claim.terms.delivered_ms = claim.terms.delivered_ms.min(latest_ms);
     let mut change = Change::default();
@@ -357,7 +359,7 @@ impl Walk<'_> {
             self.change.pending(self.name, id, &next);
             claimed.push((id, fields));
         }
-        self.terms.allow(self.haste, stream, claimed.len())?;
+        self.terms.allow_reply(self.haste, stream, claimed.len())?;
         reply.array(3);
         write_id(reply, pending.next().map_or(StreamId::MIN, |(id, _)| *id));
         reply.array(claimed.len());

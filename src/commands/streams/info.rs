@@ -120,7 +120,9 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
     let node = call.node.config.load().stream_node_max_entries;
     let stream = existing(call.transaction, call.database, key)?;
     let shown = full.map_or(2, |count| if count == 0 { stream.len() } else { count });
-    call.haste.allow_part(stream, shown)?;
+    // As many pending entries are shown, which need not be in the stream any more.
+    call.haste.allow_elements(shown)?;
+    call.haste.allow_part(stream, shown.min(stream.len()))?;
     let reply = &mut *call.reply;
     // Clients such as go-redis refuse fields that they don't know, so only a stream with idempotent adds has these.
     let state = stream.idempotence();

@@ -70,7 +70,7 @@ impl SmallMut<'_> {
         }
         let old = small.records().named(name);
         let kept_bytes = small.0.len() - old.map_or(0, |(_, old)| old.bytes.len());
-        let old_bytes = old.and_then(|(_, old)| small.place_of(old));
+        let old_range = old.and_then(|(_, old)| small.byte_range_of(old));
         let old = old.map(|(index, old)| (index, old.expire_at()));
         extent.note(kind, name, value);
         extent.peak_len = extent
@@ -89,10 +89,10 @@ impl SmallMut<'_> {
         self.set_extent(extent);
         let mut new = Buffer::new();
         record::encode(self.view().shape(), (name, value, at), &mut new);
-        match old_bytes {
+        match old_range {
             // Its index, size and tag stay.
-            Some(bytes) if kind == Kind::Hash && bytes.len() == new.len() => {
-                self.0.splice_packed(bytes, &new);
+            Some(range) if kind == Kind::Hash && range.len() == new.len() => {
+                self.0.splice_packed(range, &new);
             }
             _ => {
                 let place = self.make_place(old.map(|(index, _)| index), name, value);

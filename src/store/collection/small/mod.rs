@@ -135,7 +135,7 @@ impl<'a> Small<'a> {
 
     /// Offsets of one of its records; `None` if that has no bytes.
     #[inline]
-    fn place_of(self, record: Record<'_>) -> Option<Range<usize>> {
+    fn byte_range_of(self, record: Record<'_>) -> Option<Range<usize>> {
         let start = self.0.element_offset(record.bytes.first()?)?;
         Some(start..start + record.bytes.len())
     }

@@ -121,7 +121,7 @@ mod tests {
     use crate::store::effect::StringEncoding;
     use crate::store::{Entry, Parts};
 
-    /// Around those from which an element is long, its size has two bytes, and two exceed the limit.
+    /// Around three limits: of a short element (64), of a size in one byte (255), and of two long elements (8 KiB).
     const LENGTHS: [usize; 10] = [0, 5, 64, 65, 253, 254, 256, 4086, 4089, 4095];
 
     fn pair(kind: Kind, (name, value): (i16, u8)) -> (Vec<u8>, Vec<u8>) {
