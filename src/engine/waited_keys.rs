@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::lock::{Mutex, MutexGuard, place};
 use crate::store::effect::{Effect, Effects, Kind};
+use crate::wakeups::is_held_back;
 
 /// Place of a waiting client in queues, numbered by arrival.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -149,7 +150,15 @@ impl WaitedKeys {
         if tables.changed_set.insert(name.clone()) {
             tables.changed.push_back(name);
         }
-        if !self.any_changed.swap(true, Ordering::AcqRel) {
+        // A worker serves the clients itself. A thread that it woke would only get in its way.
+        if !self.any_changed.swap(true, Ordering::AcqRel) && !is_held_back() {
+            self.work.notify_one();
+        }
+    }
+
+    /// Makes up for a wakeup that was held back, if clients are still to be served.
+    pub(crate) fn wake(&self) {
+        if self.has_work() {
             self.work.notify_one();
         }
     }
@@ -226,5 +235,27 @@ impl Serving<'_> {
         let mut tables = self.keys.tables.lock();
         self.keys.note(&mut tables, database, key);
         self.keys.work.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::wakeups::without_wakeups;
+
+    #[test]
+    fn a_worker_wakes_the_serving_task_only_for_what_it_has_left() {
+        let (keys, database, names) = (WaitedKeys::default(), DatabaseId(0), [b"jobs".to_vec()]);
+        keys.add(keys.new_place(), database, Kind::List, &names);
+        let is_woken = || keys.work().now_or_never().is_some();
+        for is_served in [true, false] {
+            let ((), is_owed) = without_wakeups(|| keys.note_again(database, &names));
+            assert!(is_owed && !is_woken());
+            while is_served && keys.begin_to_serve().next_key().is_some() {}
+            keys.wake();
+            assert_eq!(is_woken(), !is_served);
+        }
     }
 }

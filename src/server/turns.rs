@@ -54,6 +54,7 @@ impl Drop for Wakeup<'_> {
     fn drop(&mut self) {
         set_promised(false);
         self.0.engine.log().wake();
+        self.0.engine.waited_keys().wake();
         if let Some(replication) = self.0.replication() {
             replication.peers.wake_links();
         }
