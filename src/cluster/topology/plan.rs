@@ -56,6 +56,16 @@ impl Topology {
         }
     }
 
+    /// Returns the number of partitions that move, are planned to, or lack a replica that the next plan will add.
+    pub(crate) fn unsettled(&self) -> usize {
+        let nodes = self.candidates().iter().filter(|it| it.weight > 0).count();
+        let wanted = self.wanted_replicas().min(nodes);
+        let placements = self.placements.iter();
+        placements
+            .filter(|it| it.change.is_some() || it.replicas.len() < wanted)
+            .count()
+    }
+
     fn candidates(&self) -> Vec<Candidate> {
         let normal = |state| state == MemberState::Normal;
         (self.members.iter())

@@ -83,7 +83,7 @@ pub fn text(view: &ClusterView, needs_copies: impl Fn(NodeId) -> bool) -> String
     let leader = view.leader.map(|id| id.to_string()).unwrap_or_default();
     field("cluster_topology_epoch", &topology.epoch);
     field("cluster_partitions", &topology.placements.len());
-    field("cluster_moving_partitions", &view.moving());
+    field("cluster_moving_partitions", &topology.unsettled());
     let nodes_down = topology.members.keys().filter(down).count();
     field("cluster_nodes_down", &nodes_down);
     field("cluster_topology_leader", &leader);

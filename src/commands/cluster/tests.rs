@@ -143,6 +143,16 @@ fn a_moving_partition_is_where_reads_go() {
     }
 }
 
+/// Scripts wait for zero before they rely on a new cluster, so it must not show between two plans.
+#[test]
+fn a_partition_counts_as_moving_until_it_has_all_its_replicas() {
+    let mut three = view(3, 4);
+    topology(&mut three).placements[0].replicas.pop();
+    assert!(summary::text(&three, |_| false).contains("\r\ncluster_moving_partitions:1\r\n"));
+    topology(&mut three).members.get_mut(&id(3)).unwrap().weight = 0;
+    assert!(summary::text(&three, |_| false).contains("\r\ncluster_moving_partitions:0\r\n"));
+}
+
 #[test]
 fn every_member_is_a_line_of_nodes() {
     let mut three = view(3, 4);
