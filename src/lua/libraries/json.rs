@@ -226,7 +226,17 @@ impl Encoder {
                     10 => self.out.extend(b"\\n"),
                     12 => self.out.extend(b"\\f"),
                     13 => self.out.extend(b"\\r"),
-                    0..=31 | 127 => self.out.extend(format!("\\u{byte:04x}").bytes()),
+                    0..=31 | 127 => {
+                        let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
+                        self.out.extend_from_slice(&[
+                            b'\\',
+                            b'u',
+                            b'0',
+                            b'0',
+                            digit(byte >> 4),
+                            digit(byte & 15),
+                        ]);
+                    }
                     other => self.out.push(*other),
                 }
             }
