@@ -129,6 +129,7 @@ pub(super) fn begin<'n, 'k>(
             let held = transaction.partitions().map(|partition| partition.id());
             batch.running = Some(node.long_commands.begin_locked(Needs::Some(held.collect())));
         }
+        node.long_commands.pass_breakpoint();
     }
     Ok(transaction)
 }

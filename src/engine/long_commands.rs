@@ -2,9 +2,10 @@
 //!
 //! Only latency depends on this: the locks of the partitions still keep commands apart.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
+use std::time::Duration;
 
 use coterie_protocol::PartitionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -49,6 +50,8 @@ pub struct LongCommands {
     is_any: AtomicBool,
     threads: Arc<Semaphore>,
     unit_threads: Arc<Semaphore>,
+    /// The next long command pauses for as long as this lives.
+    breakpoint: Mutex<Option<Weak<dyn Send + Sync>>>,
 }
 
 struct Holder {
@@ -66,6 +69,7 @@ impl Default for LongCommands {
             is_any: AtomicBool::new(false),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
             unit_threads: Arc::new(Semaphore::new(UNIT_THREADS_MAX)),
+            breakpoint: Mutex::default(),
         }
     }
 }
@@ -97,6 +101,22 @@ impl LongCommands {
     #[inline]
     pub fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Relaxed)
+    }
+
+    /// Has the next long command pause with its locks until `owner` is dropped, so that a test need not race it.
+    pub(crate) fn set_breakpoint(&self, owner: Weak<impl Send + Sync + 'static>) {
+        *self.breakpoint.lock() = Some(owner);
+    }
+
+    /// Blocks the thread of a long command at a breakpoint, if one is set.
+    pub(crate) fn pass_breakpoint(&self) {
+        let Some(owner) = self.breakpoint.lock().take() else {
+            return;
+        };
+        tracing::info!("a long command has reached the breakpoint");
+        while owner.strong_count() > 0 {
+            thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Waits until another request may have a thread of its own.

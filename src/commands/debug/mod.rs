@@ -5,6 +5,7 @@ mod populate;
 mod protocol;
 
 use std::future::ready;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -76,6 +77,7 @@ fn debug(call: &mut Control<'_, '_>) -> Outcome {
         (b"error", 3) => Err(error(call)),
         (b"cluster-digest", 2 | 3) => cluster_digest(call),
         (b"clock-offset", 3) => clock_offset(call),
+        (b"breakpoint", 2) => breakpoint(call),
         (b"log", 3) => log(call),
         // `POPULATE` runs transactions of its own, one after the other.
         (b"populate", 3..=5) if call.transaction.is_some() => Err(CommandError::line(
@@ -111,6 +113,15 @@ fn clock_offset(call: &mut Control<'_, '_>) -> Outcome {
         Ordering::Relaxed,
     );
     Ok(ok(call.session.origin.resp))
+}
+
+/// `DEBUG BREAKPOINT`: pauses the next long command until this connection is closed.
+fn breakpoint(call: &mut Control<'_, '_>) -> Outcome {
+    let origin = &call.session.origin;
+    call.node
+        .long_commands
+        .set_breakpoint(Arc::downgrade(&origin.client));
+    Ok(ok(origin.resp))
 }
 
 /// `DEBUG SLEEP`: delays only this connection. An invalid number counts as 0, as in Redis.
@@ -268,6 +279,8 @@ fn write_help(reply: &mut ReplyWriter<'_>) {
         reply,
         "DEBUG",
         &[
+            "BREAKPOINT",
+            "    Pause the next long command, with its locks, until this connection is closed.",
             "CLOCK-OFFSET <milliseconds>",
             "    Shift the system time that this node sees, by a day at most.",
             "CLUSTER-DIGEST [<partition>]",
