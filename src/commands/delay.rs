@@ -12,6 +12,8 @@ const MOVING_PAUSE: Duration = Duration::from_millis(10);
 
 /// Pause before a request is tried again whose partition has no leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(5);
+/// Maximum number of times that a request waits for a leader.
+pub(super) const LEADER_WAITS_MAX: u8 = 200;
 /// Pause before a write is tried again that would block behind a large one.
 const APPEND_PAUSE: Duration = Duration::from_millis(2);
 
@@ -53,7 +55,10 @@ impl Delay {
             Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
             Delay::Election(partition) => {
                 if let Some(it) = node.replication() {
-                    it.ordered.leaders.news_of(partition, LEADER_PAUSE).await;
+                    // All waits together must outlast a failover. News of a leader ends each at once.
+                    let pause =
+                        LEADER_PAUSE + it.transport.tolerance() / u32::from(LEADER_WAITS_MAX);
+                    it.ordered.leaders.news_of(partition, pause).await;
                 }
             }
             Delay::Leader => tokio::time::sleep(LEADER_PAUSE).await,

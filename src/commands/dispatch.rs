@@ -6,7 +6,7 @@ use std::time::Duration;
 use coterie_protocol::{PartitionId, Request};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::delay::Delay;
+use super::delay::{Delay, LEADER_WAITS_MAX};
 use super::error::CommandError;
 use super::execute::Batch;
 use super::pubsub;
@@ -21,8 +21,6 @@ use crate::order::Term;
 
 /// Maximum number of times that a request waits for the replica that its partition moves to.
 const WAITS_MAX: u8 = 100;
-/// Maximum number of times that a request waits for a leader.
-const LEADER_WAITS_MAX: u8 = 200;
 /// Number of times that a publisher gives way to the other traffic of a link.
 const PUBLISHER_WAITS: u8 = 20;
 /// How long requests wait for a leader while too few replicas can be reached to have one.

@@ -183,7 +183,7 @@ impl Forwarded {
             return self.session.request.operation.is_none();
         }
         let origin = (node.replication()).and_then(|it| it.peers.find(self.to.0.node()));
-        self.to.0.version() < LATE_VERSION || !origin.is_some_and(|peer| peer.is_steady())
+        self.to.0.version() < LATE_VERSION || origin.is_none_or(|peer| peer.has_paused())
     }
 
     /// Executes a command that may block, on this thread.

@@ -19,7 +19,7 @@ use super::error::CommandError;
 use super::flush::{self, Pass};
 use super::perform::perform;
 use super::spec::{CommandSpec, Flags, Parts};
-use super::time_limit::{answer_within, request_bytes, time_limit};
+use super::time_limit::{answer_within, request_bytes, time_limit, tolerance};
 use super::whole_partitions::{WholePartitions, needs_leader};
 use crate::cluster::replication::{Operation, Peer, Replication, wire};
 use crate::cluster::topology::BoxFuture;
@@ -111,6 +111,7 @@ pub fn on_other_nodes(
             answers.push(forward(peer, session, epoch, 0, &[], None, request));
         }
     }
+    let limit = TOLD_WITHIN + tolerance(node);
     async move {
         let all = async {
             for answer in answers {
@@ -118,7 +119,7 @@ pub fn on_other_nodes(
                 let _ = answer.await;
             }
         };
-        let _ = tokio::time::timeout(TOLD_WITHIN, all).await;
+        let _ = tokio::time::timeout(limit, all).await;
     }
 }
 

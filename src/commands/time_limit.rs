@@ -1,5 +1,6 @@
 //! Time limits of requests that involve other nodes: `write-timeout-ms`, plus the time for sending the bytes that are
-//! under way. Otherwise, no large value could reach another node in time.
+//! under way. Otherwise, no large value could reach another node in time. A raised `failure-timeout-ms` is added as well,
+//! since a request has to outlast a failover.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -19,7 +20,13 @@ pub(super) fn time_limit(node: &Node, bytes: usize) -> Duration {
     let replication = node.replication();
     let under_way = replication.map_or(0, |replication| replication.peers.under_way());
     let timeout_ms = node.config.load().write_timeout_ms;
-    Duration::from_millis(timeout_ms.into()) + sending_time(bytes + under_way)
+    Duration::from_millis(timeout_ms.into()) + sending_time(bytes + under_way) + tolerance(node)
+}
+
+/// Returns the time that `failure-timeout-ms` adds to each wait for another node.
+pub(super) fn tolerance(node: &Node) -> Duration {
+    let replication = node.replication();
+    replication.map_or(Duration::ZERO, |it| it.transport.tolerance())
 }
 
 /// Returns the size of a request's arguments, in bytes.

@@ -312,6 +312,10 @@ parameters! {
         /// for each MiB in transit. A request to a strict database that was forwarded is tried again for another 500.
         /// Keep it below the timeout of clients, which is 500 for some: they would never see the error.
         write_timeout_ms: u32 = "400", integer(1, 3_600_000), ClusterWide;
+        /// Milliseconds that a node may be silent before the others take its partitions over. Raise it where healthy nodes
+        /// pause, as on crowded hosts or under CPU limits. Clients then wait longer when a node freezes or is cut off, but
+        /// not when it is killed or stopped. The part above 160 is added to write-timeout-ms.
+        failure_timeout_ms: u32 = "160", integer(160, 60_000), ClusterWide;
         /// Bytes of log kept for unavailable replicas; one that missed more catches up by comparing all data.
         hint_log_size: u64 = "1gb", memory(0, LARGEST), Live;
         /// Seconds from one comparison of a partition's replicas to the next, for databases that merge; 0 never

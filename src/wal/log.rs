@@ -491,6 +491,11 @@ impl Log {
         self.shared.pace.lock().is_slow(Instant::now())
     }
 
+    /// Allows each write and sync this much more time before the log [is slow](Self::is_slow).
+    pub(crate) fn set_tolerance(&self, time: std::time::Duration) {
+        self.shared.pace.lock().tolerance = time;
+    }
+
     /// Syncs everything, ends the log's threads and releases the directory. Idempotent, and also done on drop. Nothing
     /// may be appended afterwards. Does I/O.
     ///

@@ -18,12 +18,15 @@ pub(crate) struct Pace {
     due: Option<Instant>,
     /// When late work last ended.
     late_at: Option<Instant>,
+    /// Time that is added to each deadline.
+    pub(super) tolerance: Duration,
 }
 
 impl Pace {
     /// The flusher begins to write or sync this many bytes.
     pub(crate) fn begin(&mut self, bytes: usize, now: Instant) {
-        self.due = Some(now + DONE_WITHIN + Duration::from_millis((bytes / BYTES_PER_MS) as u64));
+        let writing = Duration::from_millis((bytes / BYTES_PER_MS) as u64);
+        self.due = Some(now + DONE_WITHIN + writing + self.tolerance);
     }
 
     pub(crate) fn end(&mut self, now: Instant) {
@@ -53,5 +56,8 @@ mod tests {
         assert!(pace.is_slow(at(2)));
         pace.end(at(2));
         assert!(pace.is_slow(at(3)) && !pace.is_slow(at(60)));
+        pace.tolerance = Duration::from_secs(2);
+        pace.begin(100, at(60));
+        assert!(!pace.is_slow(at(62)) && pace.is_slow(at(63)));
     }
 }

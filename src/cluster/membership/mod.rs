@@ -179,7 +179,7 @@ impl Membership {
         let mut states = self.detector.lock().states();
         for (node, state) in &mut states {
             let link = self.transport.link(*node);
-            *state = judge(*state, link.and_then(|link| link.silent_for()));
+            *state = judge(*state, link.and_then(|link| link.overdue_for()));
         }
         self.states.send_if_modified(|published| {
             if **published == states {

@@ -68,8 +68,9 @@ impl Peer {
 
     /// Moves a deadline for its replies on as long as it says that requests are late.
     pub(crate) fn postponed(&self, deadline: Instant) -> Instant {
+        let tolerance = || self.link().map_or(Duration::ZERO, |link| link.tolerance());
         let late_at = *self.grace.late_at.lock();
-        late_at.map_or(deadline, |at| deadline.max(at + LATE_FOR))
+        late_at.map_or(deadline, |at| deadline.max(at + LATE_FOR + tolerance()))
     }
 
     /// Returns how much longer than the time limit its replies may take, behind large values.

@@ -40,6 +40,7 @@ pub mod wire;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
+use std::time::Duration;
 
 use crate::lock::{Mutex, place};
 use crate::seams::watch;
@@ -246,6 +247,10 @@ impl Replication {
         let durability = crate::config::log_durability(config.durability);
         self.durability.store(durability as u8, Ordering::Release);
         self.adjust_log();
+        let failure_timeout = Duration::from_millis(config.failure_timeout_ms.into());
+        let tolerance = failure_timeout.saturating_sub(peers::LOST_AFTER);
+        self.transport.set_tolerance(tolerance);
+        self.engine.log().set_tolerance(tolerance);
     }
 
     /// Has the log sync as often as all databases together need it.

@@ -22,8 +22,9 @@ use crate::wal::LogOffset;
 /// A node that has been silent for longer does not count as a replica that could acknowledge, though its connection stands.
 const GONE_AFTER: Duration = Duration::from_secs(1);
 
-/// A node that has been silent for longer leads no more.
-const LOST_AFTER: Duration = Duration::from_millis(160);
+/// A node that has been silent for longer leads no more. This is the minimum of `failure-timeout-ms`; the links deduct
+/// the rest of that setting from the silence that all limits here are compared with.
+pub(super) const LOST_AFTER: Duration = Duration::from_millis(160);
 
 /// A node that has not been heard for longer, and leads, is one to which only the own link is cut.
 const OUT_OF_REACH_AFTER: Duration = Duration::from_millis(150);
@@ -77,7 +78,11 @@ pub struct Peer {
     pub lease: Lease,
     pub(super) grace: Grace,
     health: Mutex<Health>,
+    /// When it last reported its health, which it does with each request for a lease, in nanoseconds.
+    reported_ns: AtomicU64,
     hearing: Mutex<Hearing>,
+    /// The same, but with the pauses that `failure-timeout-ms` tolerates.
+    strict_hearing: Mutex<Hearing>,
     /// Told when it has fallen out of reach.
     lost: Notify,
     changed: Notify,
@@ -105,7 +110,9 @@ impl Peer {
             lease: Lease::default(),
             grace: Grace::default(),
             health: Mutex::default(),
+            reported_ns: AtomicU64::new(0),
             hearing: Mutex::default(),
+            strict_hearing: Mutex::default(),
             lost: Notify::new(),
             changed: Notify::new(),
         }
@@ -168,19 +175,14 @@ impl Peer {
 
     /// Whether it is connected and was heard from within the last moments. This node itself always is.
     pub fn is_live(&self) -> bool {
-        self.index == 0
-            || self
-                .link
-                .load()
-                .as_ref()
-                .is_some_and(|link| link.is_up() && link.is_responsive())
+        self.index == 0 || self.link.load().as_ref().is_some_and(|link| link.is_live())
     }
 
     /// Whether it may still lead. A node that works on a large value may be silent for a moment.
     pub fn may_lead(&self) -> bool {
         let is_heard = |link: &Arc<Link>| {
-            let silent_for = link.silent_for();
-            silent_for.is_some_and(|time| time < LOST_AFTER)
+            let overdue_for = link.overdue_for();
+            overdue_for.is_some_and(|time| time < LOST_AFTER)
                 || link.is_up() && !link.arriving().is_zero()
         };
         self.index == 0 || self.link.load().as_ref().is_some_and(is_heard) || self.is_excused()
@@ -194,8 +196,8 @@ impl Peer {
     /// Whether a large value accounts for its silence.
     pub fn is_excused(&self) -> bool {
         let (grace, link) = (self.grace(), self.link());
-        let silent_for = link.and_then(|link| link.silent_for());
-        !grace.is_zero() && silent_for.is_some_and(|time| time < LOST_AFTER + grace)
+        let overdue_for = link.and_then(|link| link.overdue_for());
+        !grace.is_zero() && overdue_for.is_some_and(|time| time < LOST_AFTER + grace)
     }
 
     /// Notes whether it is heard. To be called now and then.
@@ -206,6 +208,9 @@ impl Peer {
             self.is_live() || is_sending || self.is_excused(),
             Instant::now(),
         );
+        let is_tolerated = |link: Arc<Link>| !link.tolerance().is_zero() && !link.is_responsive();
+        let is_prompt = is_heard && (is_sending || !self.link().is_some_and(is_tolerated));
+        self.strict_hearing.lock().note(is_prompt, now);
         let mut hearing = self.hearing.lock();
         hearing.note(is_heard, now);
         let is_lost = hearing.is_news(OUT_OF_REACH_AFTER, now);
@@ -228,6 +233,11 @@ impl Peer {
         self.hearing.lock().is_steady(Instant::now())
     }
 
+    /// Whether it has paused lately, even if that was tolerated here: its own `failure-timeout-ms` may be shorter.
+    pub(crate) fn has_paused(&self) -> bool {
+        !self.strict_hearing.lock().is_steady(Instant::now())
+    }
+
     /// Whether it is heard only now and then.
     pub fn is_fickle(&self) -> bool {
         self.hearing.lock().is_fickle()
@@ -240,7 +250,7 @@ impl Peer {
 
     /// Whether it is connected, even if it has not been heard from for a moment.
     pub fn is_connected(&self) -> bool {
-        let is_heard = |link: &Arc<Link>| link.silent_for().is_some_and(|time| time < GONE_AFTER);
+        let is_heard = |link: &Arc<Link>| link.overdue_for().is_some_and(|time| time < GONE_AFTER);
         self.index == 0 || self.link.load().as_ref().is_some_and(is_heard) || self.is_excused()
     }
 
@@ -261,6 +271,12 @@ impl Peer {
     /// Notes its report on itself.
     pub fn set_health(&self, health: Health) {
         *self.health.lock() = health;
+        self.reported_ns.store(now_ns(), Ordering::Relaxed);
+    }
+
+    /// Returns the time since its latest report.
+    pub(super) fn unreported_for(&self) -> Duration {
+        Duration::from_nanos(now_ns().saturating_sub(self.reported_ns.load(Ordering::Relaxed)))
     }
 
     /// Whether it can be left to hand its partitions over by itself.

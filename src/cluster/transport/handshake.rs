@@ -107,7 +107,7 @@ async fn encrypt(
     stream.set_nodelay(true)?;
     let certificates = shared.options.certificates.as_deref();
     let wrapped = encryption::wrap(certificates, stream.into_split(), side, address.ip());
-    let wrapped = timeout(shared.options.handshake_timeout, wrapped).await;
+    let wrapped = timeout(shared.handshake_timeout(), wrapped).await;
     let halves = wrapped
         .map_err(|_| Ended::Handshake)?
         .map_err(encryption::explain);
@@ -131,7 +131,7 @@ async fn shake(
         traffic,
         silence: Silence::default(),
     };
-    let result = timeout(shared.options.handshake_timeout, steps(&mut line)).await;
+    let result = timeout(shared.handshake_timeout(), steps(&mut line)).await;
     match result {
         Ok(Ok(peer)) => {
             line.reader.body_limit = shared.options.body_limit_of(peer.who.is_client());
@@ -151,7 +151,7 @@ async fn shake(
                 shared.refusing(address, refusal);
                 let body = refusal.encode();
                 let told = line.say(Kind::Refuse, &body);
-                if let Ok(Ok(())) = timeout(shared.options.handshake_timeout, told).await {
+                if let Ok(Ok(())) = timeout(shared.handshake_timeout(), told).await {
                     let _ = line.writer.shutdown().await;
                     line.reader.linger().await;
                 }

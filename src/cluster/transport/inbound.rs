@@ -184,7 +184,7 @@ impl Inbound {
             mut writer,
             ..
         } = opened;
-        let stuck_after = shared.options.broken_after;
+        let stuck_after = || shared.broken_after();
         let mut writing = std::pin::pin!(write_queued(
             &self.output,
             &mut writer,
@@ -279,7 +279,6 @@ impl Inbound {
     }
 
     async fn watch(&self, shared: &Shared) -> Ended {
-        let most = ticks(shared.options.broken_after, TICK);
         let mut timer = clock::ticks(TICK);
         let mut sent = self.traffic.sent();
         loop {
@@ -289,7 +288,7 @@ impl Inbound {
             if sent != before && !self.output.is_writable() {
                 self.silence.heard();
             }
-            if self.silence.tick() > most {
+            if self.silence.tick() > ticks(shared.broken_after(), TICK) {
                 return Ended::Silent;
             }
         }

@@ -18,6 +18,7 @@ use super::Shared;
 use super::error::{CallError, Ended, SendError};
 use super::handshake::{self, Opened};
 use super::session::{LinkSession, ticks};
+use super::tolerance::Tolerance;
 use super::traffic::{Traffic, sending_time};
 use super::whereabouts::Whereabouts;
 
@@ -33,6 +34,7 @@ pub struct Link {
     connects: AtomicU64,
     last_error: Mutex<Option<String>>,
     ping_interval: Duration,
+    tolerance: Tolerance,
 }
 
 /// Status of a link.
@@ -76,6 +78,7 @@ impl Link {
             connects: AtomicU64::new(0),
             last_error: Mutex::default(),
             ping_interval: options.ping_interval,
+            tolerance: shared.tolerance.clone(),
         }
     }
 
@@ -119,6 +122,22 @@ impl Link {
     pub fn silent_for(&self) -> Option<Duration> {
         let session = self.session();
         session.map(|session| session.silence.ticks() * self.ping_interval)
+    }
+
+    /// See [`Transport::tolerance`](super::Transport::tolerance).
+    pub(crate) fn tolerance(&self) -> Duration {
+        self.tolerance.get()
+    }
+
+    /// Returns the silence beyond the tolerance, by which failure detection judges; `None` while the link is down.
+    pub(crate) fn overdue_for(&self) -> Option<Duration> {
+        Some(self.silent_for()?.saturating_sub(self.tolerance()))
+    }
+
+    /// Whether the link [is responsive](Self::is_responsive), or the tolerance accounts for its silence.
+    pub(crate) fn is_live(&self) -> bool {
+        let is_tolerated = |time| time <= self.silent_after * self.ping_interval;
+        self.is_responsive() || self.overdue_for().is_some_and(is_tolerated)
     }
 
     /// Estimates how long the rest of the frame that is being received will take. Zero if there is none, or if little

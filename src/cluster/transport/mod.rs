@@ -19,6 +19,7 @@ pub(crate) mod simulated;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod tolerance;
 mod traffic;
 mod whereabouts;
 
@@ -47,6 +48,7 @@ pub use link::{Link, LinkStatus};
 pub use options::Options;
 use refusals::{Refusals, Refused};
 pub use secrets::Secrets;
+use tolerance::Tolerance;
 pub use traffic::{Counters, sending_time};
 use traffic::{Counts, Traffic};
 
@@ -108,6 +110,7 @@ pub(crate) struct Shared {
     traffic: Arc<Traffic>,
     counts: Counts,
     refusals: Refusals,
+    tolerance: Tolerance,
 }
 
 impl Shared {
@@ -130,8 +133,17 @@ impl Shared {
             traffic: Arc::default(),
             counts: Counts::default(),
             refusals: Refusals::default(),
+            tolerance: Tolerance::default(),
             options,
         })
+    }
+
+    fn broken_after(&self) -> Duration {
+        self.options.broken_after + self.tolerance.get()
+    }
+
+    fn handshake_timeout(&self) -> Duration {
+        self.options.handshake_timeout + self.tolerance.get()
     }
 
     fn cluster(&self) -> ClusterId {
@@ -297,6 +309,16 @@ impl Transport {
     /// Returns the cluster that this node belongs to, or 0 if it has not joined one yet.
     pub fn cluster(&self) -> ClusterId {
         self.shared.cluster()
+    }
+
+    /// Returns the time that is added to every timeout after which a peer counts as failed.
+    pub(crate) fn tolerance(&self) -> Duration {
+        self.shared.tolerance.get()
+    }
+
+    /// Sets the [`tolerance`](Self::tolerance), also for connections that are open.
+    pub(crate) fn set_tolerance(&self, time: Duration) {
+        self.shared.tolerance.set(time);
     }
 
     /// Sets the cluster that this node belongs to. If it changes, all links reconnect; nodes of another cluster then

@@ -119,7 +119,7 @@ impl LinkSession {
             mut writer,
             ..
         } = opened;
-        let stuck_after = shared.options.broken_after;
+        let stuck_after = || shared.broken_after();
         let mut writing = std::pin::pin!(write_queued(
             &self.output,
             &mut writer,
@@ -180,7 +180,6 @@ impl LinkSession {
     /// Sends pings, and ends once nothing was received for too many ticks.
     async fn ping(&self, shared: &Shared) -> Ended {
         let interval = shared.options.ping_interval;
-        let most = ticks(shared.options.broken_after, interval);
         let mut timer = clock::ticks(interval);
         let mut idle = IDLE_TICKS;
         loop {
@@ -194,7 +193,7 @@ impl LinkSession {
                 continue;
             }
             idle = 0;
-            if self.silence.tick() > most {
+            if self.silence.tick() > ticks(shared.broken_after(), interval) {
                 return Ended::Silent;
             }
             // The call id is the time of sending, so that no state is needed to compute the round trip.

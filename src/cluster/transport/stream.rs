@@ -160,13 +160,13 @@ pub(super) async fn write_queued(
     output: &Output,
     half: &mut WriteHalf,
     traffic: &Traffic,
-    stuck_after: Duration,
+    stuck_after: impl Fn() -> Duration,
 ) -> Ended {
     let mut buffer = Vec::new();
     while output.take(&mut buffer).await {
         let mut sent = 0;
         while sent < buffer.len() {
-            match timeout(stuck_after, write_some(half, &buffer[sent..])).await {
+            match timeout(stuck_after(), write_some(half, &buffer[sent..])).await {
                 Ok(Ok(0)) => return Ended::ByPeer,
                 Ok(Ok(count)) => {
                     sent += count;

@@ -20,7 +20,7 @@ use crate::commands::session::Session;
 use crate::commands::spanning;
 use crate::commands::spec::Flags;
 use crate::commands::table;
-use crate::commands::time_limit::{answer_within, request_bytes, time_limit};
+use crate::commands::time_limit::{answer_within, request_bytes, time_limit, tolerance};
 use crate::node::blocked::{Interest, Waiting};
 use crate::store::Half;
 use crate::store::Kind;
@@ -126,7 +126,7 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
         let _counted = deadline.map(|_| parked.node.statistics.limited_waits.enter());
         loop {
             let awaited = timeout_at(
-                Instant::now() + AWAIT_MAX + ANSWER_MARGIN,
+                Instant::now() + AWAIT_MAX + ANSWER_MARGIN + tolerance(&parked.node),
                 place.call(Verb::Await, None),
             );
             let answer = tokio::select! {

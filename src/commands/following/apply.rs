@@ -17,6 +17,7 @@ use super::stream::Change;
 use super::trouble::{Trouble, Wish, shown};
 use crate::commands::session::{Origin, Session};
 use crate::commands::spec::{Categories, CommandSpec, Flags, Locks, Parts};
+use crate::commands::time_limit::tolerance;
 use crate::commands::{perform_all, table};
 use crate::node::Node;
 use crate::node::clients::Client;
@@ -35,7 +36,7 @@ pub(super) fn session(node: &Node) -> Session {
     let mut origin = Origin::new(client.into()).internal();
     origin.is_link = true;
     origin.consistency.read = Some(Quorum::Majority);
-    origin.deadline = Some(Instant::now() + COMMITTED_WITHIN);
+    origin.deadline = Some(Instant::now() + COMMITTED_WITHIN + tolerance(node));
     Session::of(origin)
 }
 

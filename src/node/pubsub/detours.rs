@@ -183,7 +183,8 @@ impl Detours {
             if link.is_some_and(|link| link.is_up() && link.has_room()) {
                 with_room |= peer.bit();
             }
-            is_in_doubt |= self.is_direct(peer) && !peer.is_live();
+            // Also while `failure-timeout-ms` tolerates the silence, which may be for longer than frames are kept.
+            is_in_doubt |= link.is_some_and(|link| !link.is_responsive());
         }
         // Frames for a silent node may have to be repeated, however long it takes to find another route.
         if !is_in_doubt {

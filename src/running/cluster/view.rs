@@ -190,7 +190,7 @@ impl ClusterNode {
             pong_received_ms: status.silent_for.map_or(0, ago),
             unsent_bytes: status.bytes_waiting,
             buffer_bytes: 16 << 20,
-            suspicions: usize::from(!link.is_responsive()),
+            suspicions: usize::from(!link.is_live()),
         }
     }
 }

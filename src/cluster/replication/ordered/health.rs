@@ -98,7 +98,7 @@ impl Replication {
     fn lacks_room(&self) -> bool {
         let room = self.engine.log().room(ROOM_BYTES);
         let for_values = sending_time(self.peers.under_way()).max(self.peers.own().overtime());
-        let limit = ROOM_WITHIN + for_values;
+        let limit = ROOM_WITHIN + for_values + self.transport.tolerance();
         let mut since = self.ordered.symptoms.cramped_since.lock();
         if room == Err(NoRoom::Preparing) {
             return since.get_or_insert_with(Instant::now).elapsed() > limit;

@@ -211,12 +211,19 @@ impl Replication {
         let (leaders, now) = (&self.ordered.leaders, now_ns());
         let round_trip = u64::from(self.peers.own().health().round_trip_us) * 1000;
         let grace = self.peers.own().grace().as_nanos() as u64;
+        let connected = self.peers.connected(NodeSet::MAX);
         let (routes, grants) = (self.routes(), self.grants());
         for partition in leaders.led() {
             let (term, began) = (leaders.term(partition), leaders.began_ns(partition));
             let sets = routes.route(partition).sets();
             let heard = leased_until((partition, &sets), (OWN, began), &grants).max(began);
-            let is_unheard = now.saturating_sub(heard) > UNHEARD_NS + round_trip + grace;
+            // A pause does not explain connections that are closed.
+            let tolerance = match sets.have_majority(connected) {
+                true => self.transport.tolerance().as_nanos() as u64,
+                false => 0,
+            };
+            let is_unheard =
+                now.saturating_sub(heard) > UNHEARD_NS + round_trip + grace + tolerance;
             // To wait for the lock of a long command would keep this node silent, and cost it the other partitions.
             let is_free = || {
                 !self.engine.long_commands().holds(partition)

@@ -26,9 +26,14 @@ impl Replication {
 
     /// Returns whether another node leads a partition, as far as this one hears.
     pub(super) fn is_led_by(&self, partition: PartitionId, leader: Actor) -> bool {
-        (self.ordered.leaders).is_claimed(partition, self.peers.own().grace())
-            && (self.peer_of(leader))
-                .is_some_and(|peer| peer.index != 0 && self.supports(partition, &peer))
+        self.peer_of(leader).is_some_and(|peer| {
+            // Only a pause is tolerated. A node that goes on asking for leases without this partition has given it up.
+            let pause = peer.unreported_for().min(self.transport.tolerance());
+            let grace = self.peers.own().grace() + pause;
+            self.ordered.leaders.is_claimed(partition, grace)
+                && peer.index != 0
+                && self.supports(partition, &peer)
+        })
     }
 
     /// Returns whether this node would have another one lead a partition. While it hears the leader, it disturbs nobody because a

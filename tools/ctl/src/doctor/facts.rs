@@ -11,6 +11,7 @@ use crate::cluster::topology::{field, text};
 pub const SHARED_SETTINGS: &[&str] = &[
     "databases",
     "durability",
+    "failure-timeout-ms",
     "lua-time-limit",
     "maxmemory-policy",
     "notify-keyspace-events",
