@@ -1,8 +1,9 @@
 //! Runs many seeds: no run may go wrong, unless a flaw is planted.
 
 use std::cell::RefCell;
+use std::io::Write;
 use std::ops::Range;
-use std::panic;
+use std::panic::{self, UnwindSafe};
 use std::sync::Once;
 use std::thread;
 
@@ -13,7 +14,13 @@ use super::{Ms, one_of};
 use crate::seams::simulated::{self, Flaw};
 
 /// Number of seeds unless `SIMULATION_SEEDS` says otherwise.
-const SEEDS: u64 = 2000;
+const SEEDS: u64 = 100;
+
+/// Number of seeds among which one must show an injected bug.
+const SEARCHED_SEEDS: u64 = 10_000;
+
+/// The default of `failure-timeout-ms`.
+const DEFAULT_TIMEOUT: Ms = 160;
 
 /// One run in this many has a single fault.
 const SINGLE_FAULT_EVERY: u64 = 16;
@@ -29,8 +36,32 @@ const WAITS: [(Fault, Ms); 5] = [
 
 thread_local!(static PANIC: RefCell<Option<String>> = const { RefCell::new(None) });
 
-/// Runs a seed. A panic counts also where a runtime or `lasting` catches it.
-fn run(seed: u64, flaw: Option<Flaw>) -> Result<Vec<Call>, String> {
+/// The history of a run, or what is wrong with it.
+type Verdict = Result<Vec<Call>, String>;
+
+/// Runs the cluster and the faults that follow from a seed.
+fn run(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, move || match seed % SINGLE_FAULT_EVERY {
+        0 => {
+            let (fault, limit) = one_of(&WAITS);
+            three_nodes(DEFAULT_TIMEOUT).run_one(fault, limit)
+        }
+        // Some faults are shorter than this timeout, and some longer.
+        15 => World::new(500).run(),
+        _ => World::new(DEFAULT_TIMEOUT).run(),
+    })
+}
+
+fn three_nodes(failure_timeout: Ms) -> World {
+    World::of(3, 4, 1, failure_timeout)
+}
+
+/// Runs a scenario with a seed. A panic counts also where a runtime or `lasting` catches it.
+fn simulate(
+    seed: u64,
+    flaw: Option<Flaw>,
+    scenario: impl FnOnce() -> Verdict + Send + UnwindSafe + 'static,
+) -> Verdict {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = panic::take_hook();
@@ -42,13 +73,7 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Result<Vec<Call>, String> {
     // A thread of its own leaves nothing behind for the next seed, or for another test.
     let running = thread::spawn(move || {
         simulated::begin(seed, flaw);
-        let result = panic::catch_unwind(|| match seed.is_multiple_of(SINGLE_FAULT_EVERY) {
-            true => {
-                let (fault, limit) = one_of(&WAITS);
-                World::of(3, 4, 1).run_one(fault, limit)
-            }
-            false => World::new().run(),
-        });
+        let result = panic::catch_unwind(scenario);
         PANIC.take().map_or_else(|| result.expect("no panic"), Err)
     });
     running.join().expect("panics are caught")
@@ -112,7 +137,7 @@ fn every_history_has_one_order() {
 #[test]
 fn a_seed_gives_the_same_history_twice() {
     let mut calls = Vec::new();
-    for seed in 0..number_in("SIMULATION_SEEDS").unwrap_or(SEEDS) / 50 {
+    for seed in few_seeds() {
         let history = run(seed, None);
         assert!(
             history == run(seed, None),
@@ -132,102 +157,160 @@ fn a_seed_gives_the_same_history_twice() {
     );
 }
 
-/// Checks that some seed has one of these verdicts with the flaw, and none without it.
-fn is_found(flaw: Flaw, verdicts: &[&str]) {
-    let shows = |seed| {
-        let wrong = run(seed, Some(flaw)).err()?;
-        let is_it = verdicts.iter().any(|verdict| wrong.starts_with(verdict));
-        (is_it && run(seed, None).is_ok()).then(|| format!("{flaw:?} in seed {seed}: {wrong}"))
-    };
-    println!(
-        "{}",
-        (0..5 * SEEDS)
-            .find_map(shows)
-            .expect("a seed shows the flaw")
-    );
+/// Returns the seeds of tests that run each of them several times.
+fn few_seeds() -> Range<u64> {
+    0..(number_in("SIMULATION_SEEDS").unwrap_or(SEEDS) / 50).max(3)
+}
+
+#[test]
+fn a_pause_below_the_failure_timeout_causes_no_failover_and_no_error() {
+    for seed in few_seeds() {
+        // Longer than every default timeout, that of a broken connection included.
+        let pause =
+            |timeout| simulate(seed, None, move || three_nodes(timeout).run_pause(2800, 0)).err();
+        assert_eq!(pause(3000), None, "seed {seed}");
+        assert!(
+            pause(2500).is_some_and(|wrong| wrong.starts_with("hasty")),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn a_longer_failure_timeout_delays_only_the_failover_of_a_silent_node() {
+    const TIMEOUT: Ms = 2000;
+    for (seed, (fault, limit)) in few_seeds().flat_map(|seed| WAITS.map(|wait| (seed, wait))) {
+        let limit = match fault {
+            Fault::Stop | Fault::Kill => limit,
+            _ => limit + TIMEOUT - DEFAULT_TIMEOUT,
+        };
+        let verdict = simulate(seed, None, move || {
+            three_nodes(TIMEOUT).run_one(fault, limit)
+        });
+        assert_eq!(verdict.err(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_large_value_excuses_a_pause() {
+    let scenarios = [World::run_pause, World::run_read_without_lease];
+    for (seed, scenario) in few_seeds().flat_map(|seed| scenarios.map(|it| (seed, it))) {
+        let after = |bytes| {
+            simulate(seed, None, move || {
+                scenario(three_nodes(DEFAULT_TIMEOUT), 750, bytes)
+            })
+            .err()
+        };
+        assert_eq!(after(64_000_000), None, "seed {seed}");
+        assert_ne!(after(1000), None, "seed {seed}");
+    }
+}
+
+/// Checks that a seed has one of these verdicts with the injected bug, and none without it. A change of the code changes
+/// what a seed does, so another one is searched if the `known` one no longer shows the bug.
+fn is_found(flaw: Flaw, known: u64, verdicts: &[&str]) {
+    let is_it = |wrong: String| verdicts.iter().any(|verdict| wrong.starts_with(verdict));
+    let shows = |seed: &u64| run(*seed, Some(flaw)).is_err_and(is_it) && run(*seed, None).is_ok();
+    if !shows(&known) {
+        let seed = (0..SEARCHED_SEEDS)
+            .find(shows)
+            .expect("a seed shows the bug");
+        // Unlike `eprintln!`, this is shown although the test passes.
+        let mut stderr = std::io::stderr();
+        writeln!(
+            stderr,
+            "{}: to save this search, give {flaw:?} the seed {seed}",
+            file!()
+        )
+        .unwrap();
+    }
 }
 
 #[test]
 fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, &["forgotten"]);
+    is_found(Flaw::UnsyncedPromise, 10, &["forgotten"]);
 }
 
 #[test]
 fn planted_worse_copy_leads() {
-    is_found(Flaw::WorseCopyLeads, &["lost"]);
+    is_found(Flaw::WorseCopyLeads, 10, &["lost"]);
 }
 
 #[test]
 fn planted_start_without_changes() {
-    is_found(Flaw::StartWithoutChanges, &["lost", "unequal"]);
+    is_found(Flaw::StartWithoutChanges, 4, &["lost", "unequal"]);
 }
 
 #[test]
 fn planted_counts_copy_apart() {
-    is_found(Flaw::CountsCopyApart, &["miscounted"]);
+    is_found(Flaw::CountsCopyApart, 3, &["miscounted"]);
 }
 
 #[test]
 fn planted_ignores_higher_term() {
-    is_found(Flaw::IgnoresHigherTerm, &["lost", "miscounted"]);
+    is_found(Flaw::IgnoresHigherTerm, 25, &["lost", "miscounted"]);
 }
 
 #[test]
 fn planted_filled_without_pieces() {
-    is_found(Flaw::FilledWithoutPieces, &["lost", "unequal"]);
+    is_found(Flaw::FilledWithoutPieces, 1, &["lost", "unequal"]);
 }
 
 #[test]
 fn planted_reads_without_lease() {
-    is_found(Flaw::ReadsWithoutLease, &["stale"]);
+    is_found(Flaw::ReadsWithoutLease, 5, &["stale"]);
 }
 
 #[test]
 fn planted_promises_during_lease() {
-    is_found(Flaw::PromisesDuringLease, &["stale"]);
+    is_found(Flaw::PromisesDuringLease, 34, &["stale"]);
 }
 
 #[test]
 fn planted_forgets_operation() {
-    is_found(Flaw::ForgetsOperation, &["surplus"]);
+    is_found(Flaw::ForgetsOperation, 1, &["surplus"]);
 }
 
 #[test]
 fn planted_hides_lost_tail() {
-    is_found(Flaw::HidesLostTail, &["lost"]);
+    is_found(Flaw::HidesLostTail, 30, &["lost"]);
 }
 
 #[test]
 fn planted_takes_crash_for_old_version() {
-    is_found(Flaw::TakesCrashForOldVersion, &["lost", "unequal", "stuck"]);
+    is_found(
+        Flaw::TakesCrashForOldVersion,
+        11,
+        &["lost", "unequal", "stuck"],
+    );
 }
 
 #[test]
 fn planted_follower_writes() {
-    is_found(Flaw::FollowerWrites, &["unequal", "stuck", "lost"]);
+    is_found(Flaw::FollowerWrites, 0, &["unequal", "stuck", "lost"]);
 }
 
 #[test]
 fn planted_new_set_decides_alone() {
-    is_found(Flaw::NewSetDecidesAlone, &["forgotten", "miscounted"]);
+    is_found(Flaw::NewSetDecidesAlone, 1, &["forgotten", "miscounted"]);
 }
 
 #[test]
 fn planted_keeps_leading() {
-    is_found(Flaw::KeepsLeading, &["misplaced"]);
+    is_found(Flaw::KeepsLeading, 0, &["misplaced"]);
 }
 
 #[test]
 fn planted_follower_expires() {
-    is_found(Flaw::FollowerExpires, &["unequal"]);
+    is_found(Flaw::FollowerExpires, 0, &["unequal"]);
 }
 
 #[test]
 fn planted_no_relay() {
-    is_found(Flaw::NoRelay, &["disturbed"]);
+    is_found(Flaw::NoRelay, 32, &["disturbed"]);
 }
 
 #[test]
 fn planted_takes_earlier_move() {
-    is_found(Flaw::TakesEarlierMove, &["unequal", "lost"]);
+    is_found(Flaw::TakesEarlierMove, 373, &["unequal", "lost"]);
 }

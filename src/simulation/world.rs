@@ -16,11 +16,13 @@ use super::{Ms, one_in, one_of};
 use crate::config::{Config, Durability};
 use crate::lock::Mutex;
 use crate::node::cluster_view::made_up;
-use crate::order::PartitionCopy;
+use crate::order::{PartitionCopy, Term};
 use crate::seams::random_range;
 
 /// How long the cluster may take to be whole again after the last fault.
 const HEALED_WITHIN: Ms = 10_000;
+/// How long a node may take after a pause to answer the requests that have waited.
+const CAUGHT_UP_WITHIN: Ms = 100;
 /// Number of clients that wait at one node at most.
 const CLIENTS_MAX: usize = 6;
 
@@ -36,20 +38,22 @@ pub struct World {
 
 impl World {
     /// Returns a cluster whose shape follows from the seed.
-    pub fn new() -> World {
+    pub fn new(failure_timeout: Ms) -> World {
         World::of(
             one_of(&[3, 3, 3, 4, 4, 5]),
             one_of(&[1, 2, 2, 4]),
             one_of(&[1, 2, 4, 8]),
+            failure_timeout,
         )
     }
 
     /// Returns a cluster of this many nodes and partitions, whose packets take less than `latency`.
-    pub fn of(count: usize, partitions: u16, latency: Ms) -> World {
+    pub fn of(count: usize, partitions: u16, latency: Ms, failure_timeout: Ms) -> World {
         let durability = one_of(&[Durability::Everysec, Durability::Always]);
         tracing::info!(count, partitions, ?durability, "a cluster");
         let mut config = Config::default();
         (config.partitions, config.databases, config.durability) = (partitions, 2, durability);
+        config.failure_timeout_ms = failure_timeout as u32;
         let mut view = made_up::view(count, partitions.into());
         for (number, member) in made_up::topology(&mut view)
             .members
@@ -92,31 +96,105 @@ impl World {
     /// Lets one fault last for seconds. Clients of the other nodes must see no error, and wait no longer than `limit`;
     /// afterwards, the partitions must be led where they were.
     pub fn run_one(mut self, fault: Fault, limit: Ms) -> Result<Vec<Call>, String> {
+        let first = self.warm_up()?;
+        let victim = self.inflict(fault, 3000)?;
+        self.await_first_replicas()?;
+        self.heal()?;
+        self.check_served(first, Some(victim), limit)
+            .map_err(|call| format!("disturbed: {fault:?}, {call}"))?;
+        self.finish()
+    }
+
+    /// Freezes a node for a time, just after a value of some size. No leader may change, and no client of any node may see
+    /// an error.
+    pub fn run_pause(mut self, length: Ms, value_bytes: usize) -> Result<Vec<Call>, String> {
+        let (first, terms) = (self.warm_up()?, self.terms());
+        self.announce(value_bytes)?;
+        self.inflict(Fault::Freeze, length)?;
+        self.heal()?;
+        if self.terms() != terms {
+            return Err("hasty: a pause has caused a failover".to_owned());
+        }
+        self.check_served(first, None, length + CAUGHT_UP_WITHIN)
+            .map_err(|call| format!("disturbed: a pause, {call}"))?;
+        self.finish()
+    }
+
+    /// Freezes all followers of a key for a time, just after a value of some size. A read at its leader must succeed.
+    pub fn run_read_without_lease(
+        mut self,
+        length: Ms,
+        value_bytes: usize,
+    ) -> Result<Vec<Call>, String> {
+        self.warm_up()?;
+        self.announce(value_bytes)?;
+        let placement = self
+            .consensus
+            .topology
+            .placement(self.partition_of(KEYS[0]));
+        let leader = machine_of(placement.replicas[0]);
+        for follower in &placement.replicas[1..] {
+            self.machines[machine_of(*follower)].frozen_until = self.now + length;
+        }
+        // Longer than a lease.
+        (0..100).try_for_each(|_| self.step())?;
+        let first = self.history.lock().calls.len();
+        self.send_client(leader, |it| async move {
+            it.pipeline(vec![(KEYS[0], false)]).await
+        });
+        (0..length).try_for_each(|_| self.step())?;
+        self.check_served(first, None, length)
+            .map_err(|call| format!("disturbed: no lease, {call}"))?;
+        self.finish()
+    }
+
+    /// Has a node tell the others that a value of this size is about to be copied, and lets the requests under way end.
+    fn announce(&mut self, bytes: usize) -> Result<(), String> {
+        let process = self.machines[0].process.as_ref().expect("it runs");
+        process
+            .runtime
+            .block_on(async { process.replication.announce(bytes) });
+        (0..CAUGHT_UP_WITHIN).try_for_each(|_| self.step())
+    }
+
+    /// Lets clients work on a settled cluster. Returns the number of calls that came before it had settled.
+    fn warm_up(&mut self) -> Result<usize, String> {
         self.heal()?;
         self.await_first_replicas()?;
         let first = self.history.lock().calls.len();
         (0..random_range(200..300)).try_for_each(|_| self.work(8))?;
-        let victim = random_range(0..self.machines.len());
-        self.faults.begin(
-            fault,
-            victim,
-            self.now..self.now + 3000,
-            &mut self.machines,
-            &mut self.network,
+        Ok(first)
+    }
+
+    /// Lets clients work during a fault and for two seconds after it. Returns the machine that has suffered it.
+    fn inflict(&mut self, fault: Fault, length: Ms) -> Result<usize, String> {
+        let (victim, time) = (
+            random_range(0..self.machines.len()),
+            self.now..self.now + length,
         );
-        (0..5000).try_for_each(|_| self.work(8))?;
-        self.await_first_replicas()?;
-        self.heal()?;
+        self.faults
+            .begin(fault, victim, time, &mut self.machines, &mut self.network);
+        (0..length + 2000).try_for_each(|_| self.work(8))?;
+        Ok(victim)
+    }
+
+    /// Checks that the calls from `first` on have succeeded within `limit`, except at the `victim`.
+    fn check_served(&self, first: usize, victim: Option<usize>, limit: Ms) -> Result<(), String> {
         let history = self.history.lock();
         for (call, (machine, time)) in history.calls.iter().zip(&history.times).skip(first) {
             let is_served = matches!(call.outcome, Outcome::Done(..))
                 || call.outcome == Outcome::Refused(CHANGED.to_owned());
-            if *machine != victim && (!is_served || time.end - time.start > limit) {
-                return Err(format!("disturbed: {fault:?}, {call:?} at {time:?} ms"));
+            if Some(*machine) != victim && (!is_served || time.end - time.start > limit) {
+                return Err(format!("{call:?} at {time:?} ms"));
             }
         }
-        drop(history);
-        self.finish()
+        Ok(())
+    }
+
+    /// Returns the term of each copy of each partition.
+    fn terms(&self) -> Vec<Term> {
+        let copies = self.ids().flat_map(|id| self.copies(id));
+        copies.map(|copy| copy.promised()).collect()
     }
 
     /// Lets a millisecond pass. Clients come about every `pause` of them.
