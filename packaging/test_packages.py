@@ -119,6 +119,7 @@ class Containers(Processes):
         for number, (command, given) in enumerate(nodes):
             local = {
                 "COTERIE_BIND": "127.0.0.1",
+                "COTERIE_FAILURE_TIMEOUT_MS": "20000",
                 "COTERIE_HTTP_BIND": "127.0.0.1",
                 "COTERIE_PORT": ports[command[1]],
                 "COTERIE_DIR": str(self.folder / str(number)),

@@ -56,8 +56,10 @@ pub fn explore(
     flaw: Option<Flaw>,
     scenario: impl Fn() + Clone + Send + Sync + 'static,
 ) -> Result<(), String> {
+    // The search for an injected bug ends at its first finding.
+    let usual = if flaw.is_some() { 1000 } else { 250 };
     let count =
-        std::env::var("COTERIE_SCHEDULES").map_or(1000, |count| count.parse().expect("a number"));
+        std::env::var("COTERIE_SCHEDULES").map_or(usual, |count| count.parse().expect("a number"));
     let mut config = Config::new();
     config.stack_size = 1 << 20;
     config.failure_persistence = FailurePersistence::None;

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::{Host, Interpreter, LogLevel, MayGoOn, Run, digest_of};
 
@@ -140,6 +141,12 @@ fn errors_seen_by_scripts_are_texts_or_tables() {
     }
 }
 
+/// Processor time of this thread, which does not grow while other threads have the processor.
+fn thread_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 #[test]
 fn what_does_not_end_is_stopped() {
     for text in [
@@ -166,9 +173,9 @@ fn what_does_not_end_is_stopped() {
         "local t = {} for i = 1, 1e5 do t[i] = i end while true do table.foreach(t, string.rep) end",
     ] {
         let mut interpreter = Interpreter::new().expect("there is memory");
-        let began = Instant::now();
+        let began = thread_time();
         let outcome = run_for(&mut interpreter, text, Duration::from_millis(50));
-        assert!(began.elapsed() < Duration::from_secs(5), "{text}");
+        assert!(thread_time() - began < Duration::from_secs(5), "{text}");
         assert!(
             matches!(outcome, Outcome::Stopped(_)),
             "{text}: {outcome:?}"

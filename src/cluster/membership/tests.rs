@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coterie_harness::free_port;
 use coterie_protocol::{ClusterId, NodeId, Partitions};
 
 use super::{Liveness, Membership, SILENCE, judge};
@@ -71,7 +72,8 @@ fn introduce(nodes: &[Arc<Membership>]) {
 
 #[tokio::test]
 async fn three_nodes_see_each_other_come_leave_die_and_return() {
-    let mut nodes = vec![start(1, 0).await, start(2, 0).await, start(3, 0).await];
+    let port = free_port();
+    let mut nodes = vec![start(1, 0).await, start(2, 0).await, start(3, port).await];
     introduce(&nodes);
     let all = |nodes: &[Arc<Membership>], of: u8, state| {
         nodes
@@ -88,11 +90,13 @@ async fn three_nodes_see_each_other_come_leave_die_and_return() {
 
     // Node 3 dies and returns at the same address.
     let dead = nodes.pop().unwrap();
-    let port = dead.transport.listening().port();
     dead.transport.stop().await;
     eventually("down", || all(&nodes, 3, Liveness::Down)).await;
+    eventually("announced", || {
+        watch.borrow().get(&node(3)) == Some(&Liveness::Down)
+    })
+    .await;
     assert!(watch.has_changed().unwrap());
-    assert_eq!(watch.borrow_and_update()[&node(3)], Liveness::Down);
     nodes.push(start(3, port).await);
     introduce(&nodes);
     eventually("up again", || all_up(&nodes)).await;

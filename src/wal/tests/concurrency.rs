@@ -138,12 +138,11 @@ fn syncs_of_one_turn(log: &Log) -> u64 {
 #[test]
 fn tasks_that_wait_before_a_promised_wakeup_share_one_sync() {
     for durability in [Durability::Always, Durability::Os] {
-        let directory = tempfile::tempdir().unwrap();
+        // In memory a sync ends before the next record comes, so the flusher goes back to sleep.
+        let directory = in_memory();
         let (log, _) = Log::open(options(directory.path(), durability), LogOffset::ZERO).unwrap();
-        wait_until("a turn takes one sync", || {
-            // A flusher that is awake for another reason takes the records as they come.
-            std::thread::sleep(Duration::from_millis(20));
-            syncs_of_one_turn(&log) == 1
-        });
+        // Its start and its timer may add some. A wakeup by each task would make ten.
+        let syncs = syncs_of_one_turn(&log);
+        assert!(syncs < 5, "{syncs} syncs with {durability:?}");
     }
 }

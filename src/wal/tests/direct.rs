@@ -47,7 +47,7 @@ fn write_and_read(open: impl Fn() -> Options) {
 
 #[test]
 fn blocks_that_are_written_again_keep_their_records() {
-    let directory = tempfile::tempdir_in("/dev/shm").unwrap();
+    let directory = in_memory();
     let disk = Crashing::new(directory.path());
     write_and_read(|| Options {
         files: Arc::new(disk.clone()),
@@ -59,14 +59,17 @@ fn blocks_that_are_written_again_keep_their_records() {
 }
 
 #[test]
+#[ignore = "needs ext4: tests/run faults"]
 fn direct_and_cached_writes_take_turns_on_a_real_disk() {
     let directory = tempfile::tempdir().unwrap();
     write_and_read(|| options(directory.path(), Durability::Always));
+    let log = start(options(directory.path(), Durability::Always));
+    assert!(log.has_direct_io(), "TMPDIR must be on ext4");
 }
 
 #[test]
 fn segments_that_are_needed_or_were_mapped_are_written_through_the_cache() {
-    let directory = tempfile::tempdir_in("/dev/shm").unwrap();
+    let directory = in_memory();
     let disk = Crashing::new(directory.path());
     let log = start(Options {
         files: Arc::new(disk.clone()),

@@ -16,10 +16,6 @@ fn payload(n: u64) -> Vec<u8> {
     vec![n as u8; 5000 + n as usize % 7 * 100]
 }
 
-fn in_memory() -> TempDir {
-    tempfile::tempdir_in("/dev/shm").unwrap()
-}
-
 struct Fast {
     log: Log,
     disk: Crashing,
@@ -222,14 +218,16 @@ fn a_log_that_is_held_or_may_not_use_direct_io_is_synced_in_place() {
 }
 
 #[test]
+#[ignore = "needs ext4: tests/run faults"]
 fn copies_overwrite_old_segments_on_a_real_disk() {
     let directory = tempfile::tempdir().unwrap();
     let open = |start| Log::open(options(directory.path(), Durability::Os), start).unwrap();
     let log = open(LogOffset::ZERO).0;
     log.allow_direct_io(true);
-    if !log.has_direct_io() || log.shared().takes_space {
-        return eprintln!("not run: temporary files are on another file system");
-    }
+    assert!(
+        log.has_direct_io() && !log.shared().takes_space,
+        "TMPDIR must be on ext4"
+    );
     let mut ends = Vec::new();
     let mut go_on = || ends.push(append(&log, ends.len() as u64, &payload(ends.len() as u64)));
     wait_until("a segment is hot", || {

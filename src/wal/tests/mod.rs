@@ -39,6 +39,13 @@ fn options(directory: &std::path::Path, durability: Durability) -> Options {
     options
 }
 
+/// A temporary directory, in memory if the machine allows it.
+fn in_memory() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm")
+        .or_else(|_| tempfile::tempdir())
+        .unwrap()
+}
+
 /// Waits until `condition` holds; fails the test after half a minute.
 fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(30);

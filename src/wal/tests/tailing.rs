@@ -69,6 +69,15 @@ fn follow(log: &Log, reader: &mut TailReader, count: u64, mut visit: impl FnMut(
 
 /// Appends from several threads while `meanwhile` runs; returns what was appended, in order of the log.
 fn write_all(log: &Log, meanwhile: impl FnOnce(&AtomicBool) + Send) -> Vec<Seen> {
+    write_all_when(log, &|| true, meanwhile)
+}
+
+/// Like [`write_all`], but each writer waits after its first record until `is_ready` holds.
+fn write_all_when(
+    log: &Log,
+    is_ready: &(impl Fn() -> bool + Sync),
+    meanwhile: impl FnOnce(&AtomicBool) + Send,
+) -> Vec<Seen> {
     let appended = <Mutex<_>>::new(BTreeMap::new());
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -80,6 +89,9 @@ fn write_all(log: &Log, meanwhile: impl FnOnce(&AtomicBool) + Send) -> Vec<Seen>
                         let version = (writer << 32) | n;
                         let payload = payload(version);
                         let end = append(log, version, &payload);
+                        if n == 0 {
+                            wait_until("the writers may go on", is_ready);
+                        }
                         if n % 128 == 127 {
                             acknowledged(log, end);
                         }
@@ -89,10 +101,10 @@ fn write_all(log: &Log, meanwhile: impl FnOnce(&AtomicBool) + Send) -> Vec<Seen>
             })
             .collect();
         let meanwhile = scope.spawn(|| meanwhile(&done));
-        for writer in writers {
-            writer.join().unwrap();
-        }
+        // `meanwhile` must end even if a writer has panicked.
+        let ends: Vec<_> = writers.into_iter().map(|writer| writer.join()).collect();
         done.store(true, Ordering::SeqCst);
+        assert!(ends.iter().all(|end| end.is_ok()));
         meanwhile.join().unwrap();
     });
     let appended = appended.into_inner();
@@ -205,16 +217,12 @@ fn read_without_hold(log: &Log, mut visit: impl FnMut(Seen) -> bool) {
 
 #[test]
 fn without_a_hold_a_reader_sees_the_right_records_or_an_error() {
-    // The writers may be done before the reader has had the processor.
-    assert!((0..20).any(|_| check_reads_without_a_hold() > 0));
-}
-
-/// Returns how many records were read while segments were written and removed.
-fn check_reads_without_a_hold() -> usize {
     let directory = tempfile::tempdir().unwrap();
     let (log, _) = Log::open(options(directory.path(), Durability::Os), LogOffset::ZERO).unwrap();
-    let found = <Mutex<_>>::new(Vec::new());
-    let expected = write_all(&log, |done| {
+    let found = <Mutex<_>>::new(Vec::<Seen>::new());
+    // The writers must not be done before the reader has had the processor.
+    let has_read = || !found.lock().is_empty();
+    let expected = write_all_when(&log, &has_read, |done| {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !done.load(Ordering::SeqCst) {
@@ -236,11 +244,10 @@ fn check_reads_without_a_hold() -> usize {
         .map(|(end, version, payload)| (end, (version, payload)))
         .collect();
     let found = found.into_inner();
-    let count = found.len();
+    assert!(!found.is_empty());
     for (end, version, payload) in found {
         assert!(expected[&end] == (version, payload), "record {version}");
     }
-    count
 }
 
 #[test]

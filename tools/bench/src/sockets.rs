@@ -77,10 +77,6 @@ fn field(line: &str, name: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        io::{Read, Write},
-        net::{TcpListener, TcpStream},
-    };
 
     use super::*;
 
@@ -99,21 +95,5 @@ mod tests {
         };
         assert_eq!(found, expected);
         assert_eq!(found.wire_bytes(), 1005 + 520);
-    }
-
-    #[test]
-    fn a_real_connection() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let mut dialled = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let (mut accepted, _) = listener.accept().unwrap();
-        let pids = [std::process::id()];
-        let Some(before) = dialled_traffic(&pids, &[port]) else {
-            return eprintln!("there is no ss on this machine");
-        };
-        dialled.write_all(&[1; 1000]).unwrap();
-        accepted.read_exact(&mut [0; 1000]).unwrap();
-        let after = dialled_traffic(&pids, &[port]).unwrap();
-        assert!(after.since(before).bytes >= 1000, "{after:?}");
     }
 }

@@ -1,4 +1,6 @@
 //! Tests of `coterie-ctl wal` on real data directories.
+//!
+//! Because of this file, `cargo test --workspace` builds the program, which the tests of the server run as well.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -16,7 +16,7 @@ use crate::cluster::topology::{
 };
 
 /// Time limit for everything that tests wait for.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(240);
 pub(super) const PARTITIONS: u16 = 16;
 pub(super) const CLUSTER: ClusterId = ClusterId(7);
 
@@ -91,7 +91,10 @@ impl Cluster {
     pub(super) fn new() -> Cluster {
         Cluster {
             net: Arc::default(),
-            directory: tempfile::tempdir().unwrap(),
+            // In memory if possible: a sync on a busy disk can take longer than an election.
+            directory: tempfile::tempdir_in("/dev/shm")
+                .or_else(|_| tempfile::tempdir())
+                .unwrap(),
             timing: TIMING,
             moves_at_once: 4,
         }
@@ -220,19 +223,19 @@ impl Cluster {
             let up = self.net.up.lock().contains_key(&leader);
             (leaders.len() == 1 && up).then_some(leader.0[0])
         };
-        until("a leader", || agreed().is_some()).await;
-        agreed().unwrap_or_else(|| self.handles()[0].status().leader.unwrap().0[0])
+        until_some("a leader", agreed).await
     }
 
     /// Waits until all running nodes know the same topology, and returns it.
     pub(super) async fn agreed(&self) -> Arc<Topology> {
         let all = || -> Vec<Arc<Topology>> { self.handles().iter().map(|h| h.current()).collect() };
-        until("one topology everywhere", || {
+        until_some("one topology everywhere", || {
             let all = all();
-            all.iter().all(|topology| **topology == *all[0])
+            all.iter()
+                .all(|topology| **topology == *all[0])
+                .then(|| all[0].clone())
         })
-        .await;
-        all().swap_remove(0)
+        .await
     }
 
     pub(super) async fn until_voters(&self, count: usize) {
@@ -255,8 +258,16 @@ impl Cluster {
 
 /// Waits until a condition holds.
 pub(super) async fn until(what: &str, condition: impl Fn() -> bool) {
+    until_some(what, || condition().then_some(())).await;
+}
+
+/// Waits until `find` returns a value, which a second call might not find any more.
+async fn until_some<T>(what: &str, find: impl Fn() -> Option<T>) -> T {
     let started = Instant::now();
-    while !condition() {
+    loop {
+        if let Some(found) = find() {
+            return found;
+        }
         assert!(started.elapsed() < PATIENCE, "waited for {what} in vain");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -11,7 +11,7 @@ use coterie_protocol::{Epoch, NodeId, PartitionId};
 use rand::RngExt;
 
 use super::changes::{Alive, intersect_alive};
-use super::cluster::{Cluster, PARTITIONS, until};
+use super::cluster::{Cluster, PARTITIONS, PATIENCE, until};
 use super::node;
 use crate::cluster::topology::{
     BoxFuture, Change, DataPlane, Placement, Policy, Quorum, Step, SyncSummary, Topology,
@@ -343,7 +343,7 @@ async fn settled(cluster: &Cluster) -> Arc<Topology> {
             topology.placements.iter().all(|p| p.change.is_none()) && topology.plan().is_empty()
         })
     };
-    let waited = tokio::time::timeout(Duration::from_secs(40), until("the end", done)).await;
+    let waited = tokio::time::timeout(PATIENCE / 2, until("the end", done)).await;
     if waited.is_err() {
         for handle in cluster.handles() {
             let topology = handle.current();
@@ -411,7 +411,10 @@ async fn nodes_join_drain_and_leave_under_writes() {
     })
     .await;
     world.kill(&cluster, leader).await;
-    assert!(world.0.lock().forgotten > 0, "what moved away is forgotten");
+    until("what moved away to be forgotten", || {
+        world.0.lock().forgotten > 0
+    })
+    .await;
     finish(cluster, world, writers).await;
 }
 
@@ -462,10 +465,14 @@ async fn death_at(step: Step, victim: Victim) {
         });
         placement.cloned()
     };
-    let seen = watch.wait_for(|topology| reached(topology).is_some());
+    let is_complete = |topology: &Arc<Topology>| {
+        topology.holds(node(4)) == usize::from(PARTITIONS) * 3 / 4
+            && topology.placements.iter().all(|p| p.change.is_none())
+    };
     // Short moves may have passed this step already. Then another move reaches it, or all are complete.
-    let seen = tokio::time::timeout(Duration::from_secs(5), seen).await;
-    let placement = seen.ok().and_then(|seen| reached(&seen.unwrap()));
+    let seen = watch.wait_for(|topology| reached(topology).is_some() || is_complete(topology));
+    let seen = tokio::time::timeout(PATIENCE, seen).await;
+    let placement = reached(&seen.expect("the moves go on").unwrap());
     let old = placement.map_or(node(2), |placement| placement.replicas[0]);
     let dies = match victim {
         Victim::New => 4,

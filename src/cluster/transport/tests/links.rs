@@ -237,15 +237,15 @@ async fn a_silent_peer_is_not_responsive_but_up_until_it_is_given_up() {
 #[tokio::test]
 async fn a_peer_that_takes_in_a_large_frame_is_heard() {
     let mut hasty = options(1);
-    hasty.broken_after = Duration::from_secs(1);
+    hasty.broken_after = Duration::from_secs(3);
     let (a, b) = (Node::start(hasty).await, Node::start(options(2)).await);
     let relay = Relay::to(b.address()).await;
     let link = a.link_at(&b, relay.address).await;
-    *relay.pause_forward.lock() = Duration::from_millis(10);
+    *relay.pause_forward.lock() = Duration::from_millis(20);
     let body = vec![1; 1 << 20];
     let began = Instant::now();
     let echo = link.call(Service::Execute, &body).await.unwrap();
-    assert!(echo == body && began.elapsed() > Duration::from_secs(2));
+    assert!(echo == body && began.elapsed() > Duration::from_secs(5));
     assert_eq!(link.status().reconnects, 0);
 }
 
@@ -324,14 +324,14 @@ async fn small_frames_may_follow_one_above_the_limit() {
 async fn a_dialler_that_takes_in_many_replies_is_heard() {
     let mut hasty = options(2);
     hasty.reply_limit = 32 << 20;
-    hasty.broken_after = Duration::from_secs(2);
+    hasty.broken_after = Duration::from_secs(3);
     let (a, b) = (Node::start(options(1)).await, Node::start(hasty).await);
     let relay = Relay::to(b.address()).await;
     let link = a.link_at(&b, relay.address).await;
     link.call(Service::Execute, b"hello").await.unwrap();
     let inbound = b.recorder.inbound.lock().clone().unwrap();
     let (body, began) = (vec![0; 256 << 10], Instant::now());
-    while began.elapsed() < Duration::from_secs(4) {
+    while began.elapsed() < Duration::from_secs(5) {
         while inbound.is_open() && inbound.bytes_waiting() < 30 << 20 {
             // The dialler discards a reply that nobody waits for.
             inbound.reply(u64::MAX, &body);

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::lock::Mutex;
 use bytes::Bytes;
+use coterie_harness::free_port;
 use coterie_protocol::internal::{Refusal, Secret, Service};
 use coterie_protocol::{ClusterId, NodeId, Partitions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,10 +28,12 @@ fn node(number: u8) -> NodeId {
 }
 
 fn options(number: u8) -> Options {
-    let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    // The port of a stopped node is still dialled, or bound again, so no other test may get it.
+    let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
     let partitions = Partitions::new(16).unwrap();
     Options {
         secret: Some(Secret::new("a secret")),
+        handshake_timeout: Duration::from_secs(10),
         backoff_limit: Duration::from_millis(50),
         ..Options::new(listen, ClusterId(7), node(number), partitions)
     }

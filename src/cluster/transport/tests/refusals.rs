@@ -252,7 +252,7 @@ async fn without_a_secret_only_loopback_is_dialled() {
         other => panic!("{other:?}"),
     }
     // Two nodes without a secret can communicate over loopback.
-    open.node = node(2);
+    (open.node, open.listen) = (node(2), options(2).listen);
     let b = Node::start(open).await;
     a.link_to(&b).await;
 }
@@ -260,10 +260,7 @@ async fn without_a_secret_only_loopback_is_dialled() {
 #[tokio::test]
 async fn unreachable_and_late_calls() {
     let a = Node::start(options(1)).await;
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let nobody = std::net::SocketAddr::from(([127, 0, 0, 1], coterie_harness::free_port()));
     let far = Instant::now() + Duration::from_secs(20);
     let call = a
         .transport

@@ -1,0 +1,6 @@
+//! Tests of the request scanner and the reply writer.
+
+mod common;
+mod fragments;
+mod replies;
+mod requests;

@@ -1,0 +1,13 @@
+//! Real clients, and programs that people run on Redis: redis-cli and redis-benchmark, redis-py, ioredis,
+//! queues and locks.
+//!
+//! The Python and Node packages are installed below `target/` at the first run, from the pinned versions in
+//! `python/` and `node/`.
+
+mod libraries;
+mod maintenance;
+pub mod packages;
+mod programs;
+mod sentinel;
+mod tls;
+mod tools;

@@ -1,0 +1,158 @@
+//! Programs that are configured for Sentinel, and what they ask.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use coterie_harness::{Cluster, Link, Options, Program, Protocol, Reply, Server, Setup};
+
+use super::packages::{node_script, python_script, run_script};
+
+/// Runs a script that has a node killed, which it names by its port.
+fn survives_a_kill(script: impl Fn() -> Command) {
+    for protocol in ["2", "3"] {
+        let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+        let addresses = [0, 1, 2].map(|node| cluster.address(node));
+        let list = addresses.map(|it| it.to_string()).join(",");
+        run_script(script().args([&list, protocol]), |line| {
+            let mut nodes = addresses.iter();
+            let node = nodes.position(|it| line == format!("kill {}", it.port()));
+            node.map(|node| cluster.kill(node)).is_some()
+        });
+        assert_eq!(cluster.running(), [1, 2]);
+    }
+}
+
+#[test]
+fn redis_py_goes_on_after_a_kill() {
+    survives_a_kill(|| python_script("failover.py"));
+}
+
+#[test]
+fn ioredis_goes_on_after_a_kill() {
+    survives_a_kill(|| node_script("failover.mjs"));
+}
+
+fn texts(reply: &Reply) -> Vec<String> {
+    reply.items().iter().map(Reply::text).collect()
+}
+
+fn fields(reply: &Reply) -> BTreeMap<String, String> {
+    let texts = texts(reply);
+    let pairs = texts.as_chunks::<2>().0.iter().cloned();
+    pairs.map(|[name, value]| (name, value)).collect()
+}
+
+/// Returns an address as `+switch-master` has it.
+fn place(cluster: &Cluster, node: usize) -> String {
+    let address = cluster.address(node);
+    format!("{} {}", address.ip(), address.port())
+}
+
+fn wait_for_master(cluster: &Cluster, asked: usize, wanted: &str) {
+    cluster.eventually(|| {
+        let mut client = cluster.client(asked);
+        let named = texts(&client.run("SENTINEL GET-MASTER-ADDR-BY-NAME any")).join(" ");
+        (named == wanted).then_some(()).ok_or(named)
+    });
+}
+
+#[test]
+fn nodes_agree_on_the_master_and_announce_the_next() {
+    let setup = Setup::new(3, Link::Loopback)
+        .flag("partitions", "16")
+        .flag("sentinel-master-name", "orders");
+    let mut cluster = Cluster::start(setup);
+    for node in 0..3 {
+        wait_for_master(&cluster, node, &place(&cluster, 0));
+    }
+    let mut listener = cluster.client(2);
+    listener.run("SUBSCRIBE +switch-master");
+    cluster.kill(0);
+    let switch = format!("orders {} {}", place(&cluster, 0), place(&cluster, 1));
+    assert_eq!(texts(&listener.read())[1..], ["+switch-master", &switch]);
+    wait_for_master(&cluster, 1, &place(&cluster, 1));
+    let mut client = cluster.client(2);
+    let flags = |reply: Reply| -> Vec<String> {
+        let each = reply.items().into_iter();
+        each.map(|it| fields(&it)["flags"].clone()).collect()
+    };
+    let replicas = flags(client.run("SENTINEL REPLICAS orders"));
+    assert_eq!(replicas, ["s_down,slave,disconnected", "slave"]);
+    let quorum = client.run("SENTINEL CKQUORUM orders").text();
+    assert!(quorum.starts_with("OK 2 usable"), "{quorum}");
+
+    // A node without the others sends nobody to itself.
+    cluster.kill(1);
+    cluster.wait_until_seen_down(1);
+    wait_for_master(&cluster, 2, "");
+    let masters = flags(client.run("SENTINEL MASTERS"));
+    assert_eq!(masters, ["s_down,master,disconnected"]);
+    assert!(client.run("SENTINEL CKQUORUM orders").is_error("NOQUORUM"));
+}
+
+#[test]
+fn clients_are_sent_away_from_a_node_that_is_drained() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "16"));
+    let mut listener = cluster.client(0);
+    listener.run("SUBSCRIBE +switch-master");
+    let drain = format!("COTERIE.NODE DRAIN {}", cluster.node_id(0));
+    assert!(cluster.client(0).run(&drain).integer().is_some());
+    let switch = format!("mymaster {} {}", place(&cluster, 0), place(&cluster, 1));
+    assert_eq!(texts(&listener.read())[2], switch);
+}
+
+#[test]
+fn a_server_alone_is_its_own_master() {
+    let server = Server::subject();
+    let mut client = server.connect();
+    let address = texts(&client.run("SENTINEL GET-MASTER-ADDR-BY-NAME any"));
+    assert_eq!(address, ["127.0.0.1", &server.port().to_string()]);
+    let master = fields(&client.run("SENTINEL MASTER any"));
+    assert_eq!([&master["name"], &master["flags"]], ["any", "master"]);
+    assert_eq!(master["runid"], client.run("SENTINEL MYID").text());
+    for others in ["REPLICAS", "SLAVES", "SENTINELS"] {
+        let reply = client.call(&["SENTINEL", others, "any"]);
+        assert_eq!(reply, Reply::Array(Vec::new()));
+    }
+    assert!(
+        client
+            .run("CONFIG SET sentinel-master-name \"a b\"")
+            .is_ok()
+    );
+    let masters = client.run("SENTINEL MASTERS").items();
+    let names: Vec<_> = masters
+        .iter()
+        .map(|it| fields(it)["name"].clone())
+        .collect();
+    assert_eq!(names, ["a", "b"]);
+    let refusal = client.run("SENTINEL failover any");
+    assert!(refusal.is_error("ERR SENTINEL FAILOVER is not how"));
+    assert!(client.run("SENTINEL x").is_error("ERR unknown subcommand"));
+    assert!(client.run("SENTINEL MASTER").is_error("ERR wrong number"));
+    assert!(texts(&client.run("SENTINEL HELP")).contains(&"MASTERS".to_owned()));
+}
+
+#[test]
+fn questions_need_the_password_or_a_rule_that_opens_them() {
+    let server = Server::start(Options::new(Program::Subject).flag("requirepass", "hidden"));
+    let mut owner = server.connect();
+    assert!(owner.run("SENTINEL MASTERS").is_error("NOAUTH"));
+    assert!(owner.run("AUTH hidden").is_ok());
+    let app = owner.run("ACL SETUSER app on >secret ~* +@all -@dangerous");
+    assert!(app.is_ok());
+    let page = include_str!("../../../docs/compatibility.md");
+    let mut quoted = page.split('`');
+    let rule = quoted.find(|it| it.starts_with("ACL SETUSER default"));
+    assert!(owner.run(rule.expect("the page has the rule")).is_ok());
+
+    let mut anyone = server.connect_as(Protocol::Resp3);
+    assert_eq!(anyone.run("SENTINEL MASTERS").items().len(), 1);
+    for line in ["GET k", "PUBLISH +switch-master x", "SUBSCRIBE news"] {
+        assert!(anyone.run(line).is_error("NOPERM"), "{line}");
+    }
+    let subscribed = anyone.run("SUBSCRIBE +switch-master +replica-reconf-done");
+    assert_eq!(texts(&subscribed)[0], "subscribe");
+    let mut app = server.connect();
+    assert!(app.run("AUTH app secret").is_ok());
+    assert!(app.run("SENTINEL MASTERS").is_error("NOPERM"));
+}

@@ -1,0 +1,12 @@
+//! The compatibility tier: live Redis and Valkey, clients in other languages, and a browser.
+//!
+//! `tests/run compatibility` installs them and runs it.
+
+mod bench;
+mod browser;
+mod clients;
+mod messages;
+mod moving;
+mod operations;
+mod oracle;
+mod pages;

@@ -1,0 +1,14 @@
+//! Data moves between Coterie and Redis or Valkey, in files and live.
+
+mod churn;
+mod compare;
+mod export;
+mod file_reader;
+mod first_start;
+mod follow;
+mod guide;
+mod import;
+mod migrate;
+mod pieces;
+mod replicas;
+mod specimen;

@@ -1,0 +1,31 @@
+//! Differential tests: the same input goes to the server under test and to `redis-server`, and the replies must agree.
+
+mod acl;
+mod blocking;
+mod cluster;
+mod cluster_replies;
+mod command_table;
+mod dump;
+mod field_expiry;
+mod generated;
+mod hashes;
+mod info;
+mod later_info;
+mod limits;
+mod load;
+mod long_collections;
+mod mutated;
+mod newer_data;
+mod newer_dumps;
+mod newer_propagation;
+mod newer_scripts;
+mod pipelines;
+mod raw;
+mod recordings;
+mod scripts_seen;
+mod sentinel;
+mod streams;
+mod streams_blocking;
+mod transactions;
+mod trimming;
+mod unchanged;

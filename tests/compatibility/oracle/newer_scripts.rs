@@ -1,0 +1,33 @@
+//! Runs the scripts for what came after Redis 7.0 through a cluster.
+
+use coterie_harness::scripts::{Script, report};
+use coterie_harness::{Cluster, Link, Program, Protocol, Setup};
+
+/// Number of partitions of [`small_cluster`]: few, so that it starts soon.
+pub const PARTITIONS: usize = 16;
+
+/// Starts three nodes, and waits until leaders no longer change.
+pub fn small_cluster() -> Cluster {
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", &PARTITIONS.to_string());
+    Cluster::start(setup)
+}
+
+/// The scripts share a cluster, so a line that changes more than keys is marked `~alone`.
+#[test]
+fn through_a_cluster() {
+    let cluster = small_cluster();
+    let mut found = Vec::new();
+    for script in Script::all()
+        .iter()
+        .filter(|it| it.reference != Program::Oracle)
+    {
+        // Two nodes, so that at least one of them forwards the commands on any key.
+        for (node, protocol) in [Protocol::Resp2, Protocol::Resp3].into_iter().enumerate() {
+            let mut client = cluster.client(node);
+            client.expect_ok("FLUSHALL");
+            let port = cluster.address(node).port();
+            found.extend(script.differences_in_cluster(protocol, port));
+        }
+    }
+    report(&found);
+}

@@ -1,0 +1,80 @@
+//! Runs the `redis-cli` sessions of all pages, and the commands of `docs/compatibility.md`.
+
+use std::fs;
+use std::process::Command;
+
+use coterie_harness::pages::{blocks, pages, text};
+use coterie_harness::{Options, Program, Server, repository};
+
+#[test]
+fn sessions_of_redis_cli() {
+    let mut commands = 0;
+    for page in pages() {
+        let mut expected: Vec<(String, Vec<String>)> = Vec::new();
+        for line in blocks(&text(&page), "redis-cli") {
+            match line.strip_prefix("127.0.0.1:6379> ") {
+                Some(command) => expected.push((command.to_owned(), Vec::new())),
+                None => expected.last_mut().expect("a command first").1.push(line),
+            }
+        }
+        if expected.is_empty() {
+            continue;
+        }
+        let server = Server::subject();
+        for (command, lines) in expected {
+            let output = Command::new("sh")
+                .arg("-c")
+                .arg(format!("redis-cli --no-raw -p {} {command}", server.port()))
+                .output()
+                .expect("redis-cli is installed");
+            let text = String::from_utf8_lossy(&output.stdout);
+            assert_eq!(text.lines().collect::<Vec<_>>(), lines, "{command}");
+            commands += 1;
+        }
+    }
+    assert!(commands >= 8, "{commands} commands");
+}
+
+/// Whatever the old server kept its data in, all of it comes over, once.
+#[test]
+fn data_of_redis_is_brought_over() {
+    let lines = blocks(&text(&repository().join("docs/compatibility.md")), "sh");
+    assert!(lines[0].starts_with("cp -r /var/lib/redis"));
+    for appendonly in ["yes", "no"] {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let data = directory.path().join("data");
+        fs::create_dir(&data).expect("the old data's directory");
+        let options = Options::new(Program::Oracle).dir(&data);
+        let options = options
+            .flag("appendonly", appendonly)
+            .flag("save", "60 1000");
+        let mut old = Server::start(options);
+        let mut client = old.connect();
+        assert_eq!(client.run("RPUSH list a b c").integer(), Some(3));
+        assert!(client.run("SET key value").is_ok());
+        old.terminate();
+
+        let conf = directory.path().join("redis.conf");
+        let text = format!("bind 127.0.0.1\nappendonly {appendonly}\nsave 60 1000\n");
+        fs::write(&conf, text).expect("the old settings");
+        let new = Server::subject();
+        let script = lines
+            .join("\n")
+            .replace("/var/lib/redis", &data.display().to_string())
+            .replace("/etc/redis/redis.conf", &conf.display().to_string())
+            // In two steps: a port may contain the digits of the other.
+            .replace("6379", "{new}")
+            .replace("7777", &old.port().to_string())
+            .replace("{new}", &new.port().to_string());
+        let output = Command::new("sh")
+            .args(["-euc", &script])
+            .current_dir(directory.path())
+            .output();
+        let output = output.expect("a shell");
+        assert!(output.status.success(), "{output:?}");
+        let mut client = new.connect();
+        assert_eq!(client.run("LLEN list").integer(), Some(3));
+        assert_eq!(client.run("GET key").text(), "value");
+        assert_eq!(client.run("DBSIZE").integer(), Some(2));
+    }
+}

@@ -1,0 +1,20 @@
+//! Clusters under load, whose nodes die, freeze, come back, and lose each other.
+
+mod damage;
+mod exact;
+mod faults;
+mod histories;
+mod intruders;
+mod joins;
+mod large_values;
+mod listeners;
+mod long_commands;
+mod model;
+mod moved;
+mod network;
+mod once;
+mod partitions;
+mod registers;
+mod sketches;
+mod superseded;
+mod workload;

@@ -1,0 +1,195 @@
+//! A full disk: writes are refused, reads go on, and writes resume when there is room.
+
+use std::fs;
+use std::path::Path;
+
+use coterie_harness::{Options, Program, Server, encode_command, wait_until};
+
+const MOUNT: &str = r#"mount -t tmpfs -o size=48m none "$DATA" && head -c 24m /dev/zero > "$DATA/ballast" && exec "$@""#;
+
+/// Starts a server on a small file system that only its process sees. A file in it takes half of the room.
+fn on_small_disk(options: Options, directory: &Path) -> Server {
+    let data = format!("DATA={}", directory.display());
+    let launcher = ["unshare", "-m", "env", &data, "sh", "-c", MOUNT, "sh"];
+    Server::start(options.dir(directory).launcher(&launcher))
+}
+
+fn make_room(server: &Server) {
+    let ballast = format!(
+        "/proc/{}/root{}/ballast",
+        server.pid(),
+        server.dir().display()
+    );
+    fs::remove_file(ballast).expect("the ballast can be removed");
+}
+
+#[test]
+fn writes_are_refused_and_resume() {
+    refuse_and_resume("os");
+    refuse_and_resume("everysec");
+    refuse_and_resume("always");
+}
+
+fn refuse_and_resume(durability: &'static str) {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = Options::new(Program::Subject)
+        .durability(durability)
+        .flag("log-segment-size", "1mb")
+        .flag("checkpoint-log-size", "0")
+        .flag("cluster-enabled", "yes");
+    let server = on_small_disk(options, temporary.path());
+    let mut client = server.connect();
+    let value = "x".repeat(100_000);
+
+    // One key, so that only the log grows.
+    let mut written = 0;
+    let refusal = loop {
+        let reply = client.call(&["SET", "big", &value]);
+        if !reply.is_ok() {
+            break reply;
+        }
+        written += 1;
+        assert!(written < 1000, "100 MB were written to a disk of 48 MB");
+    };
+    println!("durability {durability}: {written} writes of 100 kB, then {refusal}");
+    assert!(refusal.is_error("MISCONF"), "{refusal}");
+    assert!(written > 0, "not one write had room");
+
+    // The room that is left takes smaller writes.
+    for size in [1000, 1] {
+        let value = &value[..size];
+        let refused = (0..20_000).any(|_| client.call(&["SET", "s", value]).is_error("MISCONF"));
+        assert!(
+            refused,
+            "a full disk takes ever more writes of {size} bytes"
+        );
+    }
+    let refused = (0..20_000).any(|_| client.call(&["INCR", "n"]).is_error("MISCONF"));
+    assert!(refused, "a full disk takes ever more counts");
+    for line in [
+        "SET small:longer-name v",
+        "INCR n:longer-name",
+        "APPEND big xxxxxxxxxxxxxxxxxxxxxxxx",
+    ] {
+        let reply = client.run(line);
+        assert!(reply.is_error("MISCONF"), "{line} on a full disk: {reply}");
+    }
+    assert_eq!(
+        client.run("STRLEN big").integer(),
+        Some(100_000),
+        "reads go on"
+    );
+    assert_eq!(
+        client
+            .run("EXISTS small:longer-name n:longer-name")
+            .integer(),
+        Some(0),
+        "a refused write has no effect"
+    );
+    assert_eq!(client.run("ECHO hello").text(), "hello");
+    assert_eq!(
+        server.connect().run("STRLEN big").integer(),
+        Some(100_000),
+        "also for new clients"
+    );
+
+    let info = client.run("CLUSTER INFO").text();
+    // The node still answers reads.
+    assert!(info.contains("cluster_state:ok\r\n"), "{info}");
+    assert!(
+        info.contains("coterie_partitions_unreadable:0\r\n"),
+        "{info}"
+    );
+    assert!(
+        info.contains("coterie_partitions_unwritable:256\r\n"),
+        "{info}"
+    );
+    assert!(!info.contains("coterie_log_failure:\r\n"), "{info}");
+
+    make_room(&server);
+    wait_until("writes resume", || {
+        client.run("SET small:longer-name v").is_ok()
+    });
+    assert_eq!(client.run("INCR n:longer-name").integer(), Some(1));
+    assert_eq!(client.run("GET small:longer-name").text(), "v");
+    for _ in 0..20 {
+        assert!(client.call(&["SET", "big", &value]).is_ok());
+    }
+    let info = client.run("CLUSTER INFO").text();
+    assert!(
+        info.contains("coterie_partitions_unwritable:0\r\n"),
+        "{info}"
+    );
+}
+
+/// Changes of the topology are written to the disk, too, and succeed once an error there has passed.
+#[test]
+fn the_topology_can_be_changed_again_when_the_disk_takes_it() {
+    let server = Server::cluster_of_one();
+    let mut client = server.connect();
+    assert!(
+        client
+            .run("COTERIE.POLICY SET 1 replicas 1")
+            .integer()
+            .is_some()
+    );
+    server.limit_files(Some(16));
+    // The reply has to wait until the change can be written.
+    let request = encode_command(&["COTERIE.POLICY", "SET", "2", "replicas", "1"]);
+    client.send(&request).expect("it is taken");
+    let has_quorum = || {
+        let info = server.connect().run("CLUSTER INFO").text();
+        info.contains("cluster_topology_quorum:1")
+    };
+    wait_until("the node says that nothing can be agreed on", || {
+        !has_quorum()
+    });
+    server.limit_files(None);
+    let reply = client.read();
+    assert!(reply.integer().is_some(), "{reply}");
+    assert!(has_quorum());
+    assert!(
+        client
+            .run("COTERIE.POLICY SET 3 replicas 1")
+            .integer()
+            .is_some()
+    );
+}
+
+/// All writes together are many times larger than the disk; the live data would fit on it three times.
+#[test]
+fn writes_over_the_same_keys_go_on_for_ever() {
+    for durability in ["os", "everysec", "always"] {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let options = Options::new(Program::Subject).durability(durability);
+        let server = on_small_disk(options, temporary.path());
+        let mut client = server.connect();
+        let value = "x".repeat(100_000);
+        let mut refused = 0;
+        for n in 0..2000 {
+            let key = format!("key:{}", n % 60);
+            wait_until("there is room for a write", || {
+                let is_ok = client.call(&["SET", &key, &value]).is_ok();
+                refused += u32::from(!is_ok);
+                is_ok
+            });
+        }
+        println!("durability {durability}: refused {refused} times");
+
+        // New keys do fill the disk, and the server recovers by itself once there is room.
+        let mut keys = 60;
+        while client
+            .call(&["SET", &format!("key:{keys}"), &value])
+            .is_ok()
+        {
+            keys += 1;
+            assert!(keys < 480, "48 MB were kept on a disk of 48 MB");
+        }
+        make_room(&server);
+        wait_until("writes resume", || {
+            client.call(&["SET", "key:0", &value]).is_ok()
+        });
+        assert_eq!(client.run("DBSIZE").integer(), Some(keys));
+        assert!(client.run("SAVE").is_ok());
+    }
+}

@@ -1,0 +1,93 @@
+//! Rolling upgrades from earlier versions.
+
+use std::fs;
+
+use coterie_harness::{Options, Program, Server, wait_until};
+
+use crate::torture::{figures, survive};
+
+/// Returns the path of an earlier server, which `tests/run` has built.
+fn server_in(variable: &str) -> String {
+    std::env::var(variable)
+        .unwrap_or_else(|_| panic!("{variable} names no server: use tests/run faults"))
+}
+
+#[test]
+fn a_cluster_of_the_last_release_is_upgraded() {
+    let older = server_in("COTERIE_TEST_OLDER");
+    let text = survive("upgrade", &format!("--rounds 3 --older {older}"));
+    assert_eq!(figures(&text, "upgrade ")[0], 3);
+}
+
+/// Repeats a command until its reply contains a text.
+fn wait_for(server: &Server, line: &str, text: &str) {
+    wait_until(line, || {
+        server.connect().run(line).to_string().contains(text)
+    });
+}
+
+fn load(server: &Server, name: &str) {
+    let code =
+        format!("#!lua name={name}\nredis.register_function('{name}', function() return 77 end)");
+    assert_eq!(
+        server.connect().call(&["FUNCTION", "LOAD", &code]).text(),
+        name
+    );
+}
+
+fn format_of(server: &Server) -> String {
+    let text = fs::read_to_string(server.dir().join("FORMAT")).unwrap();
+    text.lines().nth(1).unwrap().to_owned()
+}
+
+fn upgrade(server: &mut Server) {
+    server.kill();
+    server.restart_with(|options| options.executable = None);
+}
+
+#[test]
+fn users_are_agreed_once_the_last_node_is_upgraded() {
+    let mut older = Options::new(Program::Subject).flag("partitions", "4");
+    older.executable = Some(server_in("COTERIE_TEST_WITHOUT_AGREED_USERS"));
+    let mut first = Server::start(older.clone());
+    let mut second = Server::start(older.flag("join", &format!("127.0.0.1:{}", first.port())));
+    load(&first, "before");
+    let format = format_of(&first);
+
+    upgrade(&mut first);
+    assert_ne!(format_of(&first), format);
+    first.connect().expect_ok("ACL SETUSER between");
+    load(&first, "between");
+    wait_for(&second, "FCALL between 0", "77");
+    // The older node still follows the topology, so there is nothing in the log that it can't read.
+    first
+        .connect()
+        .run("COTERIE.POLICY SET 1 durability always");
+    wait_for(&second, "COTERIE.POLICY GET 1", "always");
+    assert_eq!(second.connect().run("ACL USERS").items().len(), 1);
+
+    upgrade(&mut second);
+    wait_for(&second, "ACL USERS", "between");
+    wait_for(&second, "ACL SETUSER after", "OK");
+    wait_for(&first, "ACL USERS", "after");
+
+    // Without its file and without the other node, it has them from the topology alone.
+    first.kill();
+    second.kill();
+    fs::remove_file(first.dir().join("functions")).unwrap();
+    first.restart();
+    assert!(
+        first
+            .connect()
+            .run("ACL USERS")
+            .to_string()
+            .contains("between")
+    );
+    assert!(
+        first
+            .connect()
+            .run("FUNCTION LIST")
+            .to_string()
+            .contains("before")
+    );
+}

@@ -1,0 +1,187 @@
+//! Runs the command scripts in `tests/scripts/`, and compares the replies with those of a reference server, live or
+//! recorded.
+
+mod intended;
+mod observation;
+mod player;
+mod recording;
+mod script;
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use crate::{Options, Program, Protocol, Server, repository};
+pub use observation::paired;
+use observation::{agree, observe};
+use player::Player;
+use script::Step;
+
+/// The folders of the scripts, and the reference server of each.
+const FOLDERS: [(&str, Program); 3] = [
+    ("redis7", Program::Oracle),
+    ("redis8", Program::Redis8),
+    ("valkey", Program::Valkey),
+];
+
+/// A server's response to one step.
+pub struct Observed {
+    text: String,
+    /// For how long the script had run by then.
+    running: Duration,
+}
+
+/// A file of commands.
+pub struct Script {
+    /// Its folder and file stem, such as `redis8/strings`.
+    name: String,
+    pub reference: Program,
+    steps: Vec<Step>,
+}
+
+impl Script {
+    /// Returns all scripts, or those whose name contains the text of `COTERIE_TEST_SCRIPT`.
+    pub fn all() -> Vec<Script> {
+        let wanted = std::env::var("COTERIE_TEST_SCRIPT").unwrap_or_default();
+        let mut names = Vec::new();
+        for (folder, _) in FOLDERS {
+            let directory = repository().join("tests/scripts").join(folder);
+            for entry in fs::read_dir(directory).expect("the scripts") {
+                let path = entry.expect("a directory entry").path();
+                let stem = path.file_stem().expect("a file name");
+                names.push(format!("{folder}/{}", stem.display()));
+            }
+        }
+        names.retain(|name| name.contains(&wanted));
+        assert!(!names.is_empty(), "no script has {wanted:?} in its name");
+        names.sort();
+        names.iter().map(|name| Script::named(name)).collect()
+    }
+
+    pub fn named(name: &str) -> Script {
+        let source = fs::read_to_string(repository().join(format!("tests/scripts/{name}.txt")));
+        let steps = script::parse(&source.expect("the script"));
+        let folder = FOLDERS.iter().find(|(folder, _)| name.starts_with(folder));
+        Script {
+            name: name.to_owned(),
+            reference: folder.expect("a folder of scripts").1,
+            steps: steps.unwrap_or_else(|e| panic!("{name}: {e}")),
+        }
+    }
+
+    /// Returns the lines on which a new server with these options differs from the recording.
+    pub fn differences_from_recording(&self, options: Options, protocol: Protocol) -> Vec<String> {
+        let text = fs::read_to_string(self.recording_path()).unwrap_or_default();
+        let (commands, recorded) = recording::decode(&text, protocol);
+        if !self.compared(protocol).map(|step| &step.text).eq(commands) {
+            return vec![format!(
+                "{} has changed since it was recorded: run tests/run record",
+                self.name
+            )];
+        }
+        let (program, server) = (options.program, Server::start(options));
+        self.compare(
+            program,
+            protocol,
+            &self.play(server.port(), protocol),
+            &recorded,
+        )
+    }
+
+    /// Returns the lines on which the node of a cluster at this port differs from the live reference server.
+    pub fn differences_in_cluster(&self, protocol: Protocol, port: u16) -> Vec<String> {
+        let mut script = Script::named(&self.name);
+        script.steps.retain(|step| !step.alone);
+        let theirs = script.play_on_reference(protocol);
+        script.compare(
+            Program::Subject,
+            protocol,
+            &script.play(port, protocol),
+            &theirs,
+        )
+    }
+
+    /// Writes the recording anew, from the live reference server.
+    pub fn record(&self) {
+        let runs = Protocol::BOTH.map(|protocol| self.play_on_reference(protocol));
+        let text = recording::encode(&self.reference.version(), &self.steps, runs);
+        fs::write(self.recording_path(), text).expect("the recording can be written");
+    }
+
+    fn recording_path(&self) -> PathBuf {
+        repository().join(format!("tests/recordings/{}.txt", self.name))
+    }
+
+    /// Returns the steps that have an observation in a protocol.
+    fn compared(&self, protocol: Protocol) -> impl Iterator<Item = &Step> {
+        self.steps
+            .iter()
+            .filter(move |step| step.is_for(protocol) && step.has_outcome())
+    }
+
+    fn play_on_reference(&self, protocol: Protocol) -> Vec<Observed> {
+        let server = Server::start(Options::new(self.reference));
+        self.play(server.port(), protocol)
+    }
+
+    fn play(&self, port: u16, protocol: Protocol) -> Vec<Observed> {
+        // A panic of the player names no script.
+        println!("{} in {protocol:?}", self.name);
+        let (mut player, began) = (Player::new(port, protocol), Instant::now());
+        let mut seen = Vec::new();
+        for step in self.steps.iter().filter(|step| step.is_for(protocol)) {
+            std::thread::sleep(Duration::from_millis(step.sleep_ms));
+            if step.has_outcome() {
+                let (text, running) = (observe(&step.rule, player.perform(step)), began.elapsed());
+                seen.push(Observed { text, running });
+            }
+        }
+        seen
+    }
+
+    /// Returns the differences that are not intended, and intended ones that are gone.
+    fn compare(
+        &self,
+        program: Program,
+        protocol: Protocol,
+        found: &[Observed],
+        expected: &[Observed],
+    ) -> Vec<String> {
+        let name = &self.name;
+        let is_intended = |step: &Step| {
+            program == Program::Subject && intended::reason(name, &step.text).is_some()
+        };
+        let mut gone: Vec<_> = self
+            .compared(protocol)
+            .filter(|step| is_intended(step))
+            .collect();
+        let mut differences = Vec::new();
+        for ((step, found), expected) in self.compared(protocol).zip(found).zip(expected) {
+            let running = found.running.max(expected.running);
+            if agree(&step.rule, &found.text, &expected.text, running) {
+                continue;
+            }
+            gone.retain(|other| other.text != step.text);
+            if !is_intended(step) {
+                differences.push(format!(
+                    "tests/scripts/{name}.txt:{} ({protocol:?})\n  {}\n  expected: {}\n  found:    {}",
+                    step.line, step.text, expected.text, found.text
+                ));
+            }
+        }
+        let tell = |step: &Step| format!("{name}: an intended difference is gone: {}", step.text);
+        differences.extend(gone.into_iter().map(tell));
+        differences
+    }
+}
+
+/// Panics if there are differences.
+pub fn report(differences: &[String]) {
+    const SHOWN: usize = 100;
+    assert!(
+        differences.is_empty(),
+        "{} differences:\n\n{}\n",
+        differences.len(),
+        differences[..differences.len().min(SHOWN)].join("\n\n")
+    );
+}

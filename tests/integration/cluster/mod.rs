@@ -1,0 +1,16 @@
+//! Clusters on loopback: commands through any node, failovers, and administration.
+
+mod blocking;
+mod costs;
+mod doctor;
+mod fields;
+mod guarantees;
+mod policies;
+mod reports;
+mod restarts;
+mod secrets;
+mod status;
+mod streams;
+mod transactions;
+mod users;
+mod walks;

@@ -1,0 +1,7 @@
+//! The HTTP port: health checks, metrics, permissions, and the data of the page.
+
+mod access;
+mod health;
+mod keys;
+mod metrics;
+mod monitoring;

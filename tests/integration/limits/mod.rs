@@ -1,0 +1,14 @@
+//! Limits and resources: connections, buffers, passwords, memory, and that no client stalls the others.
+
+mod beside;
+mod buffers;
+mod clients;
+mod connections;
+mod dormant;
+mod eviction;
+mod keyspace;
+mod listeners;
+mod long_commands;
+mod progress;
+mod rounds;
+mod scripts;

@@ -1,0 +1,16 @@
+//! The default tier: real server processes on loopback, for an ordinary user without other tools.
+
+mod backup;
+mod cluster;
+mod crash;
+mod http;
+mod introspection;
+mod limits;
+mod local_cluster;
+mod native;
+mod pages;
+mod recorded;
+mod redis_crate;
+mod scenarios;
+mod start;
+mod tls;

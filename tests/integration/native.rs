@@ -1,0 +1,413 @@
+//! The native client against real processes.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use coterie::commands::{CommandSpec, Flags, Handler, Keys, table};
+use coterie_client::{
+    Batch, CallError, Client, Commands, Database, Error, Frame, Level, Options, Repeat, first_key,
+    repeat,
+};
+use coterie_harness::{Cluster, DEADLINE, Detection, Dialler, Link, Reply, Setup};
+use coterie_protocol::internal::client::{self, ClientTopology};
+use coterie_protocol::internal::handshake::Introduction;
+use coterie_protocol::internal::{Kind, NEWEST_VERSION, Reason, Refusal, Secret, Service};
+use coterie_protocol::{OwnedRequest, Request};
+
+fn one_node() -> Cluster {
+    Cluster::start(Setup::new(1, Link::Loopback))
+}
+
+fn options(cluster: &Cluster, nodes: &[usize]) -> Options {
+    let seeds = nodes
+        .iter()
+        .map(|node| cluster.cluster_address(*node).to_string());
+    // Longer than any pause of a busy machine, which must not count as the failure of a node.
+    Options::new(seeds)
+        .deadline(DEADLINE)
+        .connect_timeout(Duration::from_secs(10))
+        .silence(Duration::from_secs(3))
+        .broken_after(Duration::from_secs(10))
+}
+
+async fn connect(cluster: &Cluster) -> Client {
+    Client::connect(options(cluster, &cluster.running()))
+        .await
+        .expect("a client")
+}
+
+/// Returns a connected client whose deadline is short enough to wait for, yet outlasts a pause of the machine.
+async fn connect_hasty(options: Options) -> Database {
+    let options = options.deadline(Duration::from_secs(3));
+    let database = Client::connect(options).await.unwrap().database(0);
+    database.get("k").await.unwrap();
+    database
+}
+
+fn number(reply: &Result<Frame, Error>) -> i64 {
+    match reply {
+        Ok(Frame::Number { data, .. }) => *data,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_on_one_node() {
+    let cluster = one_node();
+    let client = connect(&cluster).await;
+    let database = client.database(3);
+    database.set("k", [0, 159, 146, 150]).await.unwrap();
+    let value = database.get("k").await.unwrap();
+    assert_eq!(value, Some(vec![0, 159, 146, 150]));
+    assert_eq!(client.database(0).get("k").await.unwrap(), None);
+    assert!(database.delete("k").await.unwrap());
+    assert!(!database.delete("k").await.unwrap());
+    assert!(database.hash_set("h", "f", "v").await.unwrap());
+    let field = database.hash_get("h", "f").await.unwrap();
+    assert_eq!(field, Some(b"v".to_vec()));
+    let error = database.increment("h", 1).await.unwrap_err();
+    assert!(
+        matches!(&error, Error::Call(CallError::Command(text)) if text.starts_with("WRONGTYPE")),
+        "{error}"
+    );
+    let error = client.database(60_000).get("k").await.unwrap_err();
+    assert!(error.to_string().contains("out of range"), "{error}");
+    for words in [
+        &["SELECT", "1"][..],
+        &["CLIENT", "REPLY", "OFF"],
+        &["MONITOR"],
+        &["POST", "/"],
+    ] {
+        let error = database.command(words).await.unwrap_err();
+        assert!(
+            matches!(error, Error::Call(CallError::Command(_))),
+            "{error}"
+        );
+    }
+    // Other clients see its writes, and it sees theirs.
+    let mut redis = cluster.client(0);
+    assert_eq!(redis.call(&["SELECT", "3"]), Reply::Simple("OK".into()));
+    redis.call(&["SET", "other", "x"]);
+    let one = database.reading(Level::One).writing(Level::All);
+    assert_eq!(one.get("other").await.unwrap(), Some(b"x".to_vec()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_answer_in_order() {
+    let cluster = one_node();
+    let database = connect(&cluster).await.database(0);
+    assert!(database.batch(Batch::new()).await.is_empty());
+    let batch = Batch::new()
+        .set("a", "1")
+        .increment("a", 2)
+        .command(&["LPUSHX"])
+        .get("a")
+        .delete("a")
+        .get("a");
+    let replies = database.batch(batch).await;
+    assert_eq!(replies.len(), 6);
+    assert_eq!(number(&replies[1]), 3);
+    assert!(matches!(&replies[2], Err(Error::Call(_))));
+    assert!(matches!(&replies[3], Ok(Frame::BlobString { data, .. }) if data == b"3"));
+    assert_eq!(number(&replies[4]), 1);
+    assert!(matches!(replies[5], Ok(Frame::Null)));
+    // More than fits into one call, and more than the server executes at once.
+    let value = vec![7; 1000];
+    let batch = (0..3000).fold(Batch::new(), |batch, _| {
+        batch.set("big", &value).increment("count", 1)
+    });
+    let replies = database.batch(batch).await;
+    let counts: Vec<i64> = replies.iter().skip(1).step_by(2).map(number).collect();
+    assert_eq!(counts, (1..=3000).collect::<Vec<_>>());
+    // Many tasks share the connection.
+    let mut tasks = tokio::task::JoinSet::new();
+    for task in 0..50 {
+        let database = database.clone();
+        tasks.spawn(async move {
+            for round in 1..=20 {
+                let key = format!("task {task}");
+                assert_eq!(database.increment(&key, 1).await.unwrap(), round);
+            }
+        });
+    }
+    tasks.join_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_survives_the_restart_of_its_node() {
+    let mut cluster = one_node();
+    let patient = connect(&cluster).await.database(0);
+    patient.set("k", "v").await.unwrap();
+    let mut clients = Vec::new();
+    for _ in 0..40 {
+        clients.push(connect(&cluster).await.database(0));
+    }
+    let hasty = connect_hasty(options(&cluster, &[0])).await;
+    cluster.kill(0);
+    // The node is dead. The first errors may still leave the outcome open; a later request was surely not executed.
+    for _ in 0..2 {
+        let error = hasty.increment("n", 1).await.unwrap_err();
+        assert!(
+            matches!(error, Error::Deadline(_) | Error::Unknown(_)),
+            "{error}"
+        );
+    }
+    let error = hasty.increment("n", 1).await.unwrap_err();
+    assert!(matches!(error, Error::Deadline(_)), "{error}");
+    // Some of these requests arrive while the node is starting.
+    let mut waiting = tokio::task::JoinSet::new();
+    for client in clients {
+        waiting.spawn(async move { client.increment("n", 1).await.unwrap() });
+    }
+    cluster.restart(0);
+    let mut counts = waiting.join_all().await;
+    counts.sort_unstable();
+    assert_eq!(counts, (1..=40).collect::<Vec<_>>());
+    assert_eq!(patient.get("k").await.unwrap(), Some(b"v".to_vec()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_does_not_answer() {
+    let cluster = one_node();
+    let first = connect(&cluster).await.database(0).increment("n", 1).await;
+    assert_eq!(first.unwrap(), 1);
+    let hasty = options(&cluster, &[0]).broken_after(Duration::from_secs(60));
+    let database = connect_hasty(hasty).await;
+    cluster.stop(0);
+    let read = database.get("n").await.unwrap_err();
+    assert!(matches!(read, Error::Deadline(_)), "{read}");
+    let write = database.increment("n", 1).await.unwrap_err();
+    assert!(matches!(write, Error::Unknown(_)), "{write}");
+    let plain = database.set("m", "1").await.unwrap_err();
+    assert!(matches!(plain, Error::Unknown(_)), "{plain}");
+    cluster.cont(0);
+    // The increment that timed out may have been executed, but not twice.
+    let patient = connect(&cluster).await.database(0);
+    let after = patient.increment("n", 1).await.unwrap();
+    assert!((2..=3).contains(&after), "{after}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_does_not_know_the_secret_is_refused() {
+    let cluster = Cluster::start(Setup::new(1, Link::Loopback).flag("cluster-secret", "ours"));
+    for wrong in ["", "theirs"] {
+        let refused = Client::connect(options(&cluster, &[0]).secret(wrong)).await;
+        match refused.map(drop) {
+            Err(Error::Refused(refusal)) => assert_eq!(refusal.reason, Reason::Secret),
+            other => panic!("{other:?}"),
+        }
+    }
+    let client = Client::connect(options(&cluster, &[0]).secret("ours")).await;
+    client.unwrap().database(0).set("k", "v").await.unwrap();
+    // Without a secret the client doesn't speak to other machines. This address is no loopback address, yet leads to
+    // this machine if it is connected to all the same.
+    let port = cluster.cluster_address(0).port();
+    let far = Options::new([format!("0.0.0.0:{port}")]);
+    match Client::connect(far).await.map(drop) {
+        Err(Error::Refused(refusal)) => assert_eq!(refusal.reason, Reason::Loopback),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_service_answers() {
+    let cluster = one_node();
+    let redis_port = Options::new([cluster.address(0).to_string()]);
+    let result = Client::connect(redis_port.deadline(Duration::from_millis(300))).await;
+    assert!(result.is_err());
+    let nobody = Options::new([""; 0]);
+    let error = Client::connect(nobody).await.map(drop).unwrap_err();
+    assert!(matches!(error, Error::Deadline(_)), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_nodes_and_one_dies() {
+    // The `redirect` setting is for Redis clients only; it doesn't affect the native client.
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("redirect", "moved"));
+    let client = Client::connect(options(&cluster, &[0])).await.unwrap();
+    let database = client.database(0);
+    let keys: Vec<String> = (0..200).map(|number| format!("key {number}")).collect();
+    let fill = keys.iter().fold(Batch::new(), |batch, key| {
+        batch.set(key, key).increment("n", 1)
+    });
+    let replies = database.batch(fill).await;
+    let counts: Vec<i64> = replies.iter().skip(1).step_by(2).map(number).collect();
+    assert_eq!(counts, (1..=200).collect::<Vec<_>>(), "one key, in order");
+    cluster.kill(0);
+    // The dead node was the seed, and the first replica of a third of all keys.
+    for key in &keys {
+        assert_eq!(database.get(key).await.unwrap(), Some(key.clone().into()));
+        database.set(key, "new").await.unwrap();
+    }
+    let read = keys.iter().fold(Batch::new(), |batch, key| batch.get(key));
+    for reply in database.batch(read).await {
+        assert!(
+            matches!(&reply, Ok(Frame::BlobString { data, .. }) if data == b"new"),
+            "{reply:?}"
+        );
+    }
+    let counted = database.increment("n", 1).await.unwrap();
+    assert_eq!(counted, 201);
+    cluster.restart(0);
+    cluster.wait_until_settled(3);
+    assert_eq!(database.increment("n", 1).await.unwrap(), 202);
+    // A frozen node keeps its connections open and doesn't answer.
+    cluster.set_detection(Detection::Moderate);
+    cluster.stop(1);
+    for key in &keys {
+        database.set(key, "newer").await.unwrap();
+        assert_eq!(database.get(key).await.unwrap(), Some(b"newer".to_vec()));
+    }
+    cluster.cont(1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_keeps_its_order_while_nodes_are_being_connected() {
+    let cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    for round in 0..40 {
+        // Connects to the three nodes while the batch is already on its way.
+        let client = Client::connect(options(&cluster, &[0])).await.unwrap();
+        let key = format!("counter {round}");
+        let batch = (0..2000).fold(Batch::new(), |batch, _| batch.increment(&key, 1));
+        let replies = client.database(0).batch(batch).await;
+        let counts: Vec<i64> = replies.iter().map(number).collect();
+        assert_eq!(counts, (1..=2000).collect::<Vec<_>>(), "round {round}");
+    }
+}
+
+/// The replies are together larger than what may wait for a client. With one thread, all calls leave at once.
+#[tokio::test]
+async fn concurrent_large_reads_keep_the_connection() {
+    let cluster = one_node();
+    let database = connect(&cluster).await.database(0);
+    let length = 1_000_000;
+    database.set("large", &vec![7_u8; length]).await.unwrap();
+    let mut tasks = tokio::task::JoinSet::new();
+    for _ in 0..200 {
+        let database = database.clone();
+        tasks.spawn(async move { database.get("large").await.unwrap().map(|it| it.len()) });
+    }
+    assert_eq!(tasks.join_all().await, [Some(length); 200]);
+    let has_closed = cluster.log(0).contains("disconnecting a dialler");
+    assert!(!has_closed, "{}", cluster.log_tail(0));
+}
+
+/// Shakes hands as a native client, calls a service, and returns the frame that comes back.
+fn call_as_client(address: SocketAddr, service: Service, body: &[u8]) -> Option<(Kind, Vec<u8>)> {
+    let versions = NEWEST_VERSION..=NEWEST_VERSION;
+    let who = Introduction::client(1);
+    let shaken = Dialler::shake(address, versions, &who, &Secret::default());
+    let (mut dialler, _) = shaken.expect("welcome");
+    dialler.say(Kind::Call, service as u8, 1, body);
+    dialler.hear()
+}
+
+#[test]
+fn a_client_may_not_speak_like_a_node() {
+    let cluster = one_node();
+    let address = cluster.cluster_address(0);
+    let topology = client::topology_call();
+    let (kind, body) = call_as_client(address, Service::Client, &topology).unwrap();
+    assert_eq!(kind, Kind::Reply);
+    assert_eq!(ClientTopology::decode(&body).unwrap().members.len(), 1);
+    for service in Service::ALL {
+        if service != Service::Client {
+            let (kind, body) = call_as_client(address, service, b"x").unwrap();
+            assert_eq!(kind, Kind::Refuse, "{service:?}");
+            assert_eq!(Refusal::decode(&body).reason, Reason::Garbage);
+        }
+    }
+    // A body that can't be decoded disconnects this client, and nobody else.
+    assert_eq!(call_as_client(address, Service::Client, b"x"), None);
+    assert_eq!(cluster.client(0).call(&["DBSIZE"]), Reply::Integer(0));
+}
+
+/// Builds requests of a command with increasing numbers of arguments. All arguments are `1`, so that a number of keys
+/// is valid; in some requests one argument is `STREAMS`, the word that precedes keys.
+fn requests(spec: &CommandSpec) -> Vec<OwnedRequest> {
+    let names: Vec<&str> = spec.name.split('|').collect();
+    let least = spec.arity.unsigned_abs() as usize;
+    let counts = (least..=least + 4).filter(|count| spec.accepts(*count));
+    let mut requests = Vec::new();
+    for count in counts {
+        let mut words = names.clone();
+        words.resize(count, "1");
+        requests.push(OwnedRequest::new(&words));
+        for index in names.len()..count {
+            let mut words = words.clone();
+            words[index] = "STREAMS";
+            requests.push(OwnedRequest::new(&words));
+        }
+    }
+    requests
+}
+
+/// Checks that the client classifies a request as the server does: the position of its first key, and whether it may be
+/// sent twice.
+fn compare(spec: &CommandSpec, request: Request<'_>) -> Result<(), String> {
+    let is_same = |key: &[u8], index: usize| std::ptr::eq(key, request.arg(index));
+    let known = match (spec.keys.positions(request).next(), first_key(request)) {
+        (Some(index), Some(key)) => is_same(key, index),
+        // A request without keys for a command that takes some is malformed: it doesn't matter what the client finds.
+        (None, Some(_)) => !matches!(spec.keys, Keys::None),
+        (index, None) => index.is_none(),
+    };
+    let shown = || {
+        request
+            .iter()
+            .map(String::from_utf8_lossy)
+            .collect::<Vec<_>>()
+    };
+    if !known {
+        return Err(format!("{:?}: another first key", shown()));
+    }
+    let repeat = repeat(request);
+    let is_right = match repeat {
+        Repeat::PlainWrite => spec.is_plain(request),
+        Repeat::Read if spec.flags.contains(Flags::READONLY) => true,
+        Repeat::Read => {
+            let may_change = Flags::WRITE | Flags::MAY_REPLICATE | Flags::ADMIN | Flags::PUBSUB;
+            !spec.flags.intersects(may_change)
+        }
+        Repeat::Never => !spec.flags.contains(Flags::READONLY) && !spec.is_plain(request),
+    };
+    if is_right {
+        Ok(())
+    } else {
+        Err(format!("{:?}: {repeat:?}", shown()))
+    }
+}
+
+/// The client's table of commands agrees with the server's.
+#[test]
+fn commands_are_those_of_the_server() {
+    let mut wrong = Vec::new();
+    let not_for_it = Flags::INTERNAL | Flags::ABOUT_CONNECTION;
+    let all = table::all().iter().map(|command| command.spec);
+    for spec in all.filter(|spec| !spec.flags.intersects(not_for_it)) {
+        if !spec.subcommands.is_empty() && matches!(spec.handler, Handler::Container) {
+            continue;
+        }
+        let requests = requests(spec);
+        assert!(!requests.is_empty(), "{}", spec.name);
+        let compared = requests.iter().map(|it| compare(spec, it.request()));
+        wrong.extend(compared.filter_map(Result::err));
+    }
+    for line in [
+        "SET k v NX",
+        "SET k v GET",
+        "SET k v KEEPTTL",
+        "SET k v exat 9",
+        "SET k v EX 9 XX",
+        "ZADD k CH 1 m",
+        "ZADD k -inf m",
+        "GEOADD k XX 1 1 m",
+        "EVAL text 0 argument",
+        "XREADGROUP GROUP streams c STREAMS k >",
+    ] {
+        let request = OwnedRequest::new(&line.split(' ').collect::<Vec<_>>());
+        let command = table::find(request.request()).expect("a command");
+        wrong.extend(compare(command.spec, request.request()).err());
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}

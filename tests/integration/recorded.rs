@@ -1,0 +1,37 @@
+//! Every command family answers as Redis and Valkey did when their replies were recorded.
+
+use coterie_harness::scripts::{Script, report};
+use coterie_harness::{Options, Program, Protocol};
+
+fn all_scripts_agree(protocol: Protocol) {
+    let run = |script: &Script| {
+        script.differences_from_recording(Options::new(Program::Subject), protocol)
+    };
+    report(&Vec::from_iter(Script::all().iter().flat_map(run)));
+}
+
+#[test]
+fn resp2() {
+    all_scripts_agree(Protocol::Resp2);
+}
+
+#[test]
+fn resp3() {
+    all_scripts_agree(Protocol::Resp3);
+}
+
+/// The comparison detects differences: here those of a server with fewer databases and a smaller limit.
+#[test]
+fn differences_are_found() {
+    let other = Options::new(Program::Subject)
+        .flag("databases", "8")
+        .flag("proto-max-bulk-len", "1mb");
+    for (name, protocol, command) in [
+        ("redis7/connection", Protocol::Resp3, "SELECT 15"),
+        ("redis7/strings_ranges", Protocol::Resp2, "SETRANGE"),
+    ] {
+        let found = Script::named(name).differences_from_recording(other.clone(), protocol);
+        let is_named = |text: &String| text.contains(name) && text.contains(command);
+        assert!(found.iter().any(is_named), "{found:?}");
+    }
+}

@@ -1,0 +1,6 @@
+//! Starts the program as people start `redis-server`, and checks its messages when something is wrong.
+
+mod background;
+mod logs;
+mod messages;
+mod settings;

@@ -1,0 +1,136 @@
+//! `coterie-ctl` over TLS: to all nodes of a cluster, and with certificates that don't fit.
+
+use std::process::Command;
+
+use coterie_harness::{Authority, Cluster, Identity, wait_until};
+use serde_json::Value;
+
+use super::nodes::only_tls;
+
+fn ctl(port: u16, words: &[&str]) -> Command {
+    let mut command = Cluster::ctl_command();
+    command.args(words);
+    command.args(["--address", &format!("127.0.0.1:{port}")]);
+    command
+}
+
+fn flags(identity: &Identity) -> Vec<&str> {
+    let files = [
+        ["--cacert", &identity.authority],
+        ["--cert", &identity.certificate],
+        ["--key", &identity.key],
+    ];
+    [&["--tls"], files.as_flattened()].concat()
+}
+
+#[track_caller]
+fn expect_failure(port: u16, flags: &[&str], message: &str) {
+    let output = ctl(port, &["doctor"])
+        .args(flags)
+        .output()
+        .expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(1) && said.contains(message),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn all_nodes_are_asked_and_restarted_over_tls() {
+    let authority = Authority::new("ours");
+    let (node, operator) = (authority.issue("node"), authority.issue("operator"));
+    let first = only_tls(&node, "");
+    let second = only_tls(&node, &format!("--join 127.0.0.1:{}", first.port));
+    let mut other = String::new();
+    wait_until("both nodes answer", || {
+        let mut command = ctl(first.port, &["cluster", "status", "--json"]);
+        let output = command.args(flags(&operator)).output().expect("it runs");
+        let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let nodes = status["nodes"].as_array().into_iter().flatten();
+        let address = format!("127.0.0.1:{}", second.port);
+        let mut found = nodes.filter(|it| it["address"] == address);
+        other = found
+            .find_map(|it| it["id"].as_str())
+            .unwrap_or_default()
+            .to_owned();
+        output.status.success() && !other.is_empty() && status["moving"] == 0
+    });
+
+    let mut restart = ctl(first.port, &["node", "restart", &other, "--allow-downtime"]);
+    restart.args(["--timeout", "60"]).envs([
+        ("COTERIE_CTL_TLS", "yes"),
+        ("COTERIE_CTL_CACERT", &operator.authority),
+        ("COTERIE_CTL_CERT", &operator.certificate),
+        ("COTERIE_CTL_KEY", &operator.key),
+        ("COTERIE_CTL_SNI", "coterie.example"),
+    ]);
+    let output = restart.output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    assert!(second.log().contains("starting again"));
+}
+
+#[test]
+fn certificates_that_do_not_fit_are_explained() {
+    let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
+    let (own, foreign) = (ours.issue("operator"), theirs.issue("operator"));
+    let (server, port) = ours.issue("node").serve(&[]);
+    let mixed = |change: &dyn Fn(&mut Identity)| {
+        let mut identity = own.clone();
+        change(&mut identity);
+        identity
+    };
+    let refused = Identity {
+        authority: own.authority.clone(),
+        ..foreign.clone()
+    };
+    for (identity, message) in [
+        (foreign.clone(), "not signed by an authority in --cacert"),
+        (refused, "the node refuses the certificate in --cert"),
+        (
+            ours.issue_for("old", 2001, 2002),
+            "old.crt holds a certificate that has expired",
+        ),
+        (
+            mixed(&|it| it.key.clone_from(&foreign.key)),
+            "does not belong to the certificate in --cert",
+        ),
+        (
+            mixed(&|it| it.authority = ours.path("missing")),
+            "missing can't be read",
+        ),
+    ] {
+        expect_failure(port, &flags(&identity), message);
+    }
+    expect_failure(port, &flags(&own)[..3], "give --cert and --key");
+    expect_failure(port, &["--tls"], "--tls needs --cacert");
+    expect_failure(port, &[], "this port needs TLS");
+    expect_failure(server.port(), &flags(&own), "Is it the tls-port?");
+
+    let mut plain = ctl(server.port(), &["doctor", "--cacert", &own.authority]);
+    let output = plain
+        .env("COTERIE_CTL_TLS", "no")
+        .output()
+        .expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("--tls"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn a_backup_is_made_and_restored_over_tls() {
+    let authority = Authority::new("ours");
+    let (node, operator) = (authority.issue("node"), authority.issue("operator"));
+    let [(original, from), (copy, to)] = [(); 2].map(|()| node.serve(&[("partitions", "4")]));
+    assert!(original.connect().run("SET key value").is_ok());
+    let folder = tempfile::tempdir().expect("a folder");
+    for (word, port) in [("backup", from), ("restore", to)] {
+        let mut command = ctl(port, &[word]);
+        command.arg(folder.path()).args(flags(&operator));
+        let output = command.output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert_eq!(copy.connect().run("GET key").text(), "value");
+}

@@ -1,0 +1,15 @@
+//! TLS with real processes: clients, certificates that are replaced or unfit, and links between nodes.
+
+mod certificates;
+mod client;
+mod connections;
+mod ctl;
+mod http;
+mod nodes;
+
+use coterie_harness::{Server, wait_until};
+
+/// Waits until the server has logged these words.
+fn wait_for_log(server: &Server, words: &str) {
+    wait_until(words, || server.log_tail().contains(words));
+}

@@ -1,0 +1,59 @@
+# Shared by tests/run and .ci/run: timed steps, and the installation of tools.
+
+times=()
+
+# step NAME COMMAND...: runs a command, and notes how long it has taken. All times are printed when the script ends.
+step() {
+    local name=$1 began=$SECONDS
+    shift
+    printf '\n=== %s\n' "$name"
+    trap print_times EXIT
+    times+=(" FAILED  $name")
+    "$@"
+    times[-1]=$(printf '%5d s  %s' $((SECONDS - began)) "$name")
+}
+
+print_times() {
+    printf '\n'
+    printf '%s\n' "${times[@]}"
+    printf '%5d s  in all\n' "$SECONDS"
+}
+
+fail() {
+    printf '%s\n' "$*" >&2
+    exit 1
+}
+
+as_root() {
+    if ((EUID == 0)); then "$@"; else sudo --preserve-env env "PATH=$PATH" "$@"; fi
+}
+
+# Debian keeps mkfs and losetup there, outside the PATH of ordinary users.
+PATH=$PATH:/usr/sbin:/sbin
+
+has() {
+    case $1 in
+    venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
+    *) command -v "$1" >/dev/null ;;
+    esac
+}
+
+# need PROGRAM[:PACKAGE]...: installs missing programs on Debian and Ubuntu. Elsewhere it names them and fails.
+need() {
+    local tool programs=() packages=()
+    for tool; do
+        has "${tool%:*}" || { programs+=("${tool%:*}") && packages+=("${tool#*:}"); }
+    done
+    ((${#programs[@]})) || return 0
+    local missing="These programs are missing: ${programs[*]}. Their Debian packages are: ${packages[*]}."
+    { has apt-get && as_root true; } || fail "$missing"
+    as_root apt-get update
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${packages[@]}" || fail "$missing"
+    if [[ " ${packages[*]} " == *" redis-server "* ]]; then
+        # The package starts a service, which nobody asked for.
+        as_root service redis-server stop || true
+    fi
+}
+
+# Cargo's directory for builds. The tools that tests install are in its folder tmp.
+target=$(cargo metadata --no-deps --format-version 1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
