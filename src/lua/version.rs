@@ -22,6 +22,11 @@ impl RedisVersion {
         is_all.then_some(RedisVersion(u32::from_be_bytes(bytes)))
     }
 
+    /// Returns whether replies that later versions of Redis have changed keep the form of Redis 7.0.
+    pub(crate) fn is_before_7_2(self) -> bool {
+        self.0 < 0x07_02_00
+    }
+
     /// Returns the version as `redis.REDIS_VERSION_NUM` has it.
     pub(super) fn number(self) -> u32 {
         self.0
