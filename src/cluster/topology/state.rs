@@ -125,11 +125,14 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Returns whether both sides of a network cut may go on, so that replicas have to merge.
+    /// Returns whether both sides of a network partition may accept writes, so that replicas have to merge.
     pub fn merges(&self) -> bool {
         let replicas = usize::from(self.replicas);
-        let overlaps = self.write_quorum.of(replicas) + self.read_quorum.of(replicas) > replicas;
-        self.sloppy_quorum || !overlaps
+        let (write, read) = (
+            self.write_quorum.of(replicas),
+            self.read_quorum.of(replicas),
+        );
+        self.sloppy_quorum || (2 * write <= replicas && write + read <= replicas)
     }
 }
 

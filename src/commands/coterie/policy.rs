@@ -7,6 +7,7 @@ use super::consistency::quorum;
 use crate::cluster::topology::{Policy, Quorum};
 use crate::commands::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
+use crate::store::Databases;
 use crate::wal::Durability;
 
 /// Maximum number of replicas of a key.
@@ -14,7 +15,7 @@ const REPLICAS_MAX: u64 = 16;
 
 const HELP: &[&str] = &[
     "GET <database>|DEFAULT",
-    "    Return how a database is replicated.",
+    "    Return how a database is replicated, and the consistency in force.",
     "SET <database>|DEFAULT <name> <value> [<name> <value> ...]",
     "    Change that in the whole cluster. DEFAULT stands for all databases without a policy of their own.",
     "    The names are consistency (strict, or available to go on on both sides of a network cut),",
@@ -29,10 +30,34 @@ pub fn help(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 pub fn get(call: &mut Control<'_, '_>) -> CommandResult {
-    let policy = of(call, database(call)?);
-    call.reply.map(FIELDS);
+    let database = database(call)?;
+    let policy = of(call, database);
+    let merges = policy.merges() || still_merges(call, database);
+    call.reply.map(FIELDS + 1);
     write_fields(&policy, call.reply);
+    call.reply.bulk(b"consistency");
+    call.reply
+        .bulk(if merges { b"available" } else { b"strict" });
     Ok(())
+}
+
+/// Returns whether a partition of this node merges a database: a change to `strict` waits for all replicas.
+fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
+    let store = call.node.engine.store();
+    let Some(replication) = call.node.others().filter(|_| store.is_merging()) else {
+        return false;
+    };
+    let routes = replication.routes();
+    let has_default = |id: &DatabaseId| !routes.topology.policies.contains_key(id);
+    let all = Databases::first(store.databases());
+    let Some(database) = database.or_else(|| all.iter().find(has_default)) else {
+        return false;
+    };
+    let mut merges = false;
+    for id in store.ids().filter(|id| replication.holds(*id)) {
+        (call.view()).look(id, database, &mut |half| merges |= half.is_replicated());
+    }
+    merges
 }
 
 pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -59,6 +84,9 @@ pub(super) fn changed(mut policy: Policy, words: &[&[u8]]) -> Result<Policy, Com
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(CommandError::Syntax);
     };
+    // Single levels override `consistency` wherever it stands, so that the reply of GET can be sent back.
+    let mut pairs = pairs.to_vec();
+    pairs.sort_by_key(|[name, _]| !name.eq_ignore_ascii_case(b"consistency"));
     for [name, value] in pairs {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         match name.replace('-', "_").as_str() {

@@ -1,6 +1,8 @@
 //! Table of the commands that Redis does not have.
 
-use crate::commands::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::commands::spec::{
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,
+};
 
 const DOCS: Docs = Docs {
     group: "cluster",
@@ -262,14 +264,17 @@ const POLICY: &[CommandSpec] = &[
         "Lists the subcommands.",
         &[],
     ),
-    command(
-        "coterie.policy|get",
-        3,
-        Handler::Control(super::policy::get),
-        TELLS,
-        "Returns how a database is replicated.",
-        &[DATABASE],
-    ),
+    CommandSpec {
+        locks: Locks::All,
+        ..command(
+            "coterie.policy|get",
+            3,
+            Handler::Control(super::policy::get),
+            TELLS,
+            "Returns how a database is replicated.",
+            &[DATABASE],
+        )
+    },
     command(
         "coterie.policy|set",
         -5,

@@ -273,7 +273,7 @@ fn a_policy_changes_in_what_is_named() {
     let mut server = Server::new(config);
     let shown = server.text("COTERIE.POLICY GET 9");
     assert!(
-        shown.starts_with("%6\r\n$8\r\nreplicas\r\n:2\r\n"),
+        shown.starts_with("%7\r\n$8\r\nreplicas\r\n:2\r\n"),
         "{shown}"
     );
     assert!(
@@ -344,5 +344,22 @@ fn waiting_tells_how_many_have_it() {
         ("WAITAOF 0 0 -1", "-ERR timeout is negative\r\n"),
     ] {
         assert_eq!(alone.text(wrong), error, "{wrong}");
+    }
+}
+
+#[test]
+fn only_policies_that_let_a_minority_write_merge() {
+    for (changes, merges) in [
+        ("read_quorum one", false),
+        ("replicas 5 write_quorum 3 read_quorum 2", false),
+        ("write_quorum one read_quorum all", false),
+        ("write_quorum all consistency available", false),
+        ("replicas 4 write_quorum 2 read_quorum 2", true),
+        ("consistency available", true),
+        ("sloppy_quorum yes", true),
+    ] {
+        let words: Vec<&[u8]> = changes.split(' ').map(str::as_bytes).collect();
+        let policy = policy::changed(Policy::default(), &words).unwrap();
+        assert_eq!(policy.merges(), merges, "{changes}");
     }
 }

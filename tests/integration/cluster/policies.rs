@@ -201,6 +201,31 @@ fn the_default_policy_is_that_of_the_first_node_until_it_is_changed() {
     }
 }
 
+#[test]
+fn majority_writes_are_strict_and_the_consistency_in_force_is_shown() {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
+    cluster.set_policy("0", "consistency available");
+    cluster.wait_until_merging(true);
+    cluster.kill(2);
+    cluster.wait_until_seen_down(2);
+    cluster.set_policy("0", "write_quorum majority read_quorum one");
+    let mut client = cluster.client(0);
+    let mut shown = |database: &str| {
+        let policy = client.call(&["COTERIE.POLICY", "GET", database]).items();
+        format!("{} {}", policy[12].text(), policy[13].text())
+    };
+    assert_eq!(shown("0"), "consistency available", "a replica is away");
+    assert_eq!(shown("DEFAULT"), "consistency strict");
+    cluster.restart(2);
+    cluster.wait_until_merging(false);
+    assert_eq!(shown("0"), "consistency strict");
+    for key in keys().take(20) {
+        let lock = |node| cluster.client(node).run(&format!("SET {key} {node} NX"));
+        assert!(lock(0).is_ok());
+        assert_eq!([lock(1), lock(2)], [Reply::Null, Reply::Null]);
+    }
+}
+
 fn fill(client: &mut Connection, database: u8) {
     client.expect_ok(&format!("SELECT {database}"));
     keys().for_each(|key| client.expect_ok(&format!("SET {key} value")));
