@@ -15,7 +15,7 @@ use super::routing::{Levels, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way};
 use super::session::{Origin, Session};
 use super::spec::Flags;
 use super::table;
-use super::time_limit::is_overdue;
+use super::time_limit::{is_overdue, tolerance};
 use crate::cluster::replication::Routes;
 use crate::cluster::replication::ordered::Leader;
 use crate::cluster::replication::routes::{self, Route, WriteQuorums};
@@ -276,7 +276,7 @@ pub(super) async fn complete(
     ))
     .await;
     if !is_in_vain(&last) {
-        *deadline = (*deadline).max(Instant::now());
+        *deadline = (*deadline).max(Instant::now() + tolerance(node));
     } else if forward.writes && reply.starts_with(UNKNOWN) {
         return error(origin.resp, WRITE_UNKNOWN);
     }
