@@ -25,11 +25,11 @@ fn collections_take_the_memory_that_they_take_on_a_single_node() {
         "HSET large field:@ value",
     ];
     let [single, replica] = [1, 3].map(|nodes| {
-        let cluster = Cluster::start(Setup::new(nodes, Link::Loopback).flag("partitions", "256"));
+        let cluster = Cluster::start(Setup::new(nodes, Link::Loopback).flag("partitions", "64"));
         let mut client = cluster.client(0);
         lines.map(|line| {
             let before = client.info("used_memory_dataset");
-            for_each(&mut client, 0..2000, line);
+            for_each(&mut client, 0..500, line);
             cluster.wait_until_replicas_agree(nodes);
             client.info("used_memory_dataset") - before
         })

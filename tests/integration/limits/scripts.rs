@@ -70,9 +70,10 @@ fn what_takes_all_memory_ends_with_an_error() {
         assert_taken_back(&mut connection, body, &reply);
         assert_eq!(connection.run("EVAL 'return 7' 0"), Reply::Integer(7));
     }
-    // Allocates in small steps, until there is no memory left for even the smallest allocation.
+    // Ends with small steps, until there is no memory left for even the smallest allocation.
     assert!(connection.run("CONFIG SET lua-time-limit 60000").is_ok());
-    let body = "local t = {} local i = 0 while true do i = i + 1 t[i] = {i} end";
+    let body = "local s, most = string.rep('x', 1e6), {} for i = 1, 480 do most[i] = i .. s end
+        local t = {} local i = 0 while true do i = i + 1 t[i] = {i} end";
     let reply = connection.call(&eval(body));
     assert!(reply.text().contains("not enough memory"), "{reply}");
     assert_taken_back(&mut connection, body, &reply);
