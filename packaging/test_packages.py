@@ -145,7 +145,10 @@ class Containers(Processes):
 
     def test_compose_forms_a_cluster_that_outlives_its_addresses_and_a_volume(self) -> None:
         services = load("compose.yaml")["services"].values()
-        nodes = [(it["command"], dict.fromkeys(it["environment"], PASSWORD)) for it in services]
+        nodes = [
+            (it["command"], {name: PASSWORD if value.startswith("$") else value for name, value in it["environment"].items()})
+            for it in services
+        ]
         started = self.start_all([(command, given | FOUNDING) for command, given in nodes])
         self.wait_until_healthy(started[2][0])
         eventually("a key is set", lambda: self.ask(started[1][0], "SET", "key", "kept") == "OK")

@@ -5,7 +5,10 @@ name: coterie
 x-node: &node
   image: coterie:0.1.0
   restart: unless-stopped
+  mem_limit: 2g
   environment:
+    # Three quarters of the limit, so that a full node refuses writes and is not killed.
+    COTERIE_MAXMEMORY: 1536mb
     COTERIE_REQUIREPASS: ${PASSWORD:?the password of clients}
     COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
     COTERIE_CLUSTER_SECRET: ${CLUSTER_SECRET:?the secret that nodes share}

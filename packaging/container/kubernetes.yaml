@@ -53,6 +53,11 @@ spec:
               valueFrom: {configMapKeyRef: {name: coterie, key: found-cluster, optional: true}}
             - {name: COTERIE_HTTP_BIND, value: "*"}
             - {name: COTERIE_HTTP_PORT, value: "9121"}
+            # Three quarters of the limit, so that a full node refuses writes and is not killed.
+            - {name: COTERIE_MAXMEMORY, value: 1536mb}
+          resources:
+            requests: {memory: 2Gi}
+            limits: {memory: 2Gi}
           ports:
             - {name: clients, containerPort: 6379}
             - {name: http, containerPort: 9121}

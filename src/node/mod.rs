@@ -18,6 +18,7 @@ pub(crate) mod pause;
 pub(crate) mod processor;
 pub mod pubsub;
 pub mod rates;
+pub(crate) mod resources;
 mod shutdowns;
 pub(crate) mod slowlog;
 pub mod statistics;
@@ -141,6 +142,8 @@ pub struct Node {
     pub peak_bytes: AtomicUsize,
     /// Time of that use, Unix milliseconds.
     pub peak_ms: AtomicU64,
+    /// The latest sample of disk space and memory limit.
+    pub(crate) resources: Mutex<resources::Resources>,
     /// Lowest memory use besides the data seen so far, in bytes: what an idle server needs.
     pub idle_bytes: AtomicUsize,
     /// Whether expired keys are removed before a client asks for them (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -233,6 +236,7 @@ impl Node {
             threads: AtomicUsize::new(0),
             peak_bytes: AtomicUsize::new(0),
             peak_ms: AtomicU64::new(0),
+            resources: Mutex::default(),
             idle_bytes: AtomicUsize::new(usize::MAX),
             active_expire: AtomicBool::new(true),
             checkpoint_scheduled: AtomicBool::new(false),

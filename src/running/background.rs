@@ -14,6 +14,7 @@ use crate::engine::ExpiryCycle;
 use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint;
 use crate::node::latency::EXPIRE_CYCLE;
+use crate::node::resources::Resources;
 use crate::node::{memory, rates};
 use crate::store::Databases;
 use crate::wal::Hold;
@@ -89,6 +90,18 @@ pub async fn sample(node: Arc<Node>) {
         statistics.rates.link_output.sample(sent, elapsed);
         node.note_memory(memory::allocated_bytes());
         node.hot_keys.stop_if_due(node.now_ms());
+    }
+}
+
+/// Samples disk space and the memory limit, which can both change while the node runs.
+pub(crate) async fn sample_resources(node: Arc<Node>) {
+    loop {
+        let reader = node.clone();
+        let read = move || Resources::read(reader.engine.log());
+        if let Ok(resources) = tokio::task::spawn_blocking(read).await {
+            *node.resources.lock() = resources;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 

@@ -167,6 +167,9 @@ impl Prepared {
         running.keep("checkpoint", background::checkpoint);
         running.keep("renew-certificates", background::renew_certificates);
         running.keep("sample", background::sample);
+        if crate::seams::has_threads() {
+            running.keep("sample-resources", background::sample_resources);
+        }
         running.keep("serve-waiting", commands::serve_always);
         running.keep("announce-masters", commands::announce_masters);
         running.keep("follow", commands::following::follow);

@@ -103,6 +103,17 @@ impl Log {
         self.shared().available()
     }
 
+    /// Returns the size and the free space of the file system. Does I/O.
+    pub(crate) fn space(&self) -> io::Result<Space> {
+        self.shared().files.space(&self.shared().directory)
+    }
+
+    /// Returns the bytes that can be used up before the log gets no more segments. Does I/O.
+    pub(crate) fn headroom(&self) -> io::Result<u64> {
+        let needed = self.shared().needed_for(self.segment_bytes());
+        Ok(self.free_bytes()?.saturating_sub(needed))
+    }
+
     /// Removes recycled segments until as much space is free as [`Log::keep_free`] demands. Does I/O.
     ///
     /// # Errors
@@ -140,9 +151,13 @@ impl Shared {
     /// Whether the log may use another segment, recycled or new. The space includes what the next checkpoint may grow
     /// by, as it gets larger with the data written to this segment and to the current one.
     pub(super) fn may_grow_by(&self, capacity: u32) -> io::Result<bool> {
+        Ok(self.available()? >= self.needed_for(capacity))
+    }
+
+    fn needed_for(&self, capacity: u32) -> u64 {
         let kept = (self.kept_free.lock())();
         let taken = u64::from(capacity) + 2 * u64::from(self.segment_bytes);
-        Ok(self.available()? >= kept.saturating_add(taken))
+        kept.saturating_add(taken)
     }
 
     /// Returns the bytes that are free or in recycled segments.

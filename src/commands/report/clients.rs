@@ -42,6 +42,8 @@ impl Buffers {
 
 pub(super) fn clients(node: &Node) -> Vec<Field> {
     let buffers = Buffers::gather(node);
+    let now_ms = node.now_ms();
+    let paused_ms = node.pause.holds(true, now_ms).map_or(0, |end| end - now_ms);
     vec![
         Field::new("connected_clients", Value::count(buffers.clients)),
         Field::new("cluster_connections", Value::count(0)),
@@ -67,5 +69,6 @@ pub(super) fn clients(node: &Node) -> Vec<Field> {
             "total_blocking_keys",
             Value::count(node.blocked.key_count()),
         ),
+        Field::new("paused_timeout_milliseconds", Value::count(paused_ms)),
     ]
 }

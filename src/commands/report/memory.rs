@@ -91,6 +91,7 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
     let quotient = |name, value: f64| Field::new(name, Value::Decimal(value, 2));
     let difference = |name, value: i64| Field::new(name, Value::Integer(value));
     let system = total_system_bytes();
+    let container = node.resources.lock().memory_limit;
     let peak_ms = node.peak_ms.load(std::sync::atomic::Ordering::Relaxed);
     let (unreclaimed, reclaimed) = node.engine.reclaimed();
     let reclaimed = reclaimed.saturating_sub(node.statistics.baseline.lock().reclaimed);
@@ -113,6 +114,7 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
         bytes("allocator_resident", process.resident),
         Field::new("total_system_memory", Value::count(system)),
         Field::new("total_system_memory_human", Value::human(system)),
+        Field::new("cgroup_memory_limit", Value::count(container)),
         Field::new("maxmemory", Value::count(config.maxmemory)),
         Field::new("maxmemory_human", Value::human(config.maxmemory)),
         Field::new(

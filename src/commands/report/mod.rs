@@ -18,8 +18,10 @@ pub use memory::{MemoryFigures, excess, ratio};
 pub use server::mode;
 pub use value::{Field, Section, Value, human_bytes, render};
 
+use coterie_protocol::{DatabaseId, PartitionId};
+
 use crate::node::Node;
-use crate::store::View;
+use crate::store::{Partition, View};
 
 /// Topic of a report: one section of `INFO`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,4 +123,19 @@ pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
         title: topic.title(),
         fields,
     }
+}
+
+/// A view that shows no partition, and so locks none.
+struct NoData;
+
+impl View for NoData {
+    fn look(&self, _: PartitionId, _: DatabaseId, _: &mut dyn FnMut(&Partition)) {}
+
+    fn look_at_all(&self, _: PartitionId, _: &mut dyn FnMut(&Partition)) {}
+}
+
+/// Returns the fields of some topics, without a look at the data: what counts keys is 0.
+pub(crate) fn without_data(node: &Node, topics: &[Topic]) -> Vec<Field> {
+    let fields = |topic: &Topic| gather(node, &NoData, *topic).fields;
+    topics.iter().flat_map(fields).collect()
 }

@@ -103,6 +103,7 @@ fn log(node: &Node, status: &CheckpointStatus, log: &LogStatus) -> Vec<Field> {
     let microseconds = |duration: Duration| duration.as_micros() as u64;
     let growth = node.engine.log_growth();
     let base = status.last_bytes.unwrap_or(0);
+    let resources = *node.resources.lock();
     let pending_sync = log.durable < log.appended;
     vec![
         Field::new("aof_last_write_status", verdict(failure.is_none())),
@@ -116,6 +117,9 @@ fn log(node: &Node, status: &CheckpointStatus, log: &LogStatus) -> Vec<Field> {
         Field::new("log_segments", Value::count(log.segments)),
         Field::new("log_bytes_on_disk", Value::count(log.bytes_on_disk)),
         Field::new("log_bytes_since_checkpoint", Value::count(growth)),
+        Field::new("disk_total_bytes", Value::count(resources.disk_total)),
+        Field::new("disk_free_bytes", Value::count(resources.disk_free)),
+        Field::new("disk_headroom_bytes", Value::count(resources.disk_headroom)),
         Field::new("log_syncs", Value::count(log.syncs)),
         Field::new(
             "log_last_sync_usec",

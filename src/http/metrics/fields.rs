@@ -1,12 +1,9 @@
 //! Fields of `INFO` that are metrics as they stand.
 
-use coterie_protocol::{DatabaseId, PartitionId};
-
 use super::exposition::Exposition;
 use super::exposition::Kind::{self, Counter, Gauge};
-use crate::commands::report::{self, Field, Topic, Value};
+use crate::commands::report::{Field, Topic, Value, without_data};
 use crate::node::Node;
-use crate::store::{Partition, View};
 
 /// Field, type, name and help of a metric.
 pub type Row = (&'static str, Kind, &'static str, &'static str);
@@ -33,6 +30,8 @@ const ROWS: &[Row] = &[
     ("used_memory_scripts", Gauge, "redis_memory_used_scripts_bytes", "Size of the sources of scripts and functions."),
     ("maxmemory", Gauge, "redis_memory_max_bytes", "Limit of memory; 0 for none."),
     ("total_system_memory", Gauge, "redis_total_system_memory_bytes", "Memory of the machine."),
+    ("cgroup_memory_limit", Gauge, "coterie_cgroup_memory_limit_bytes", "Memory limit of the container; 0 for none."),
+    ("disk_headroom_bytes", Gauge, "coterie_disk_headroom_bytes", "Disk space left until writes are refused."),
     ("allocator_allocated", Gauge, "redis_allocator_allocated_bytes", "Memory that the allocator has given out."),
     ("allocator_active", Gauge, "redis_allocator_active_bytes", "Memory of the allocator's pages in use."),
     ("allocator_resident", Gauge, "redis_allocator_resident_bytes", "Resident memory of the allocator."),
@@ -95,21 +94,6 @@ const ROWS: &[Row] = &[
     ("merging_partitions", Gauge, "coterie_partitions_merging", "Partitions with a database that replicas merge."),
     ("repaired_keys", Counter, "coterie_repaired_keys_total", "Keys that were mended from another replica."),
 ];
-
-/// A view that shows no partition, and so locks none.
-struct NoData;
-
-impl View for NoData {
-    fn look(&self, _: PartitionId, _: DatabaseId, _: &mut dyn FnMut(&Partition)) {}
-
-    fn look_at_all(&self, _: PartitionId, _: &mut dyn FnMut(&Partition)) {}
-}
-
-/// Returns the fields of some topics, without a look at the data: what counts keys is 0.
-pub fn without_data(node: &Node, topics: &[Topic]) -> Vec<Field> {
-    let fields = |topic: &Topic| report::gather(node, &NoData, *topic).fields;
-    topics.iter().flat_map(fields).collect()
-}
 
 /// Writes the metrics of the table.
 pub fn write(node: &Node, out: &mut Exposition) {

@@ -1,8 +1,8 @@
 //! Metrics about the process: what it is, its limits, its slow log.
 
 use super::exposition::{Exposition, Kind};
-use super::fields::{value_of, without_data};
-use crate::commands::report::Topic;
+use super::fields::value_of;
+use crate::commands::report::{Topic, without_data};
 use crate::node::Node;
 
 /// Fields of `INFO` that are the labels of `redis_instance_info`.
