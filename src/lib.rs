@@ -5,6 +5,8 @@ pub mod clock;
 pub mod cluster;
 pub mod commands;
 pub mod config;
+#[doc(hidden)]
+pub mod doctor;
 mod embed;
 pub mod engine;
 pub mod http;

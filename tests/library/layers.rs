@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: [&str; 28] = [
+const LAYERS: [&str; 29] = [
     "simulation",
     "main",
     "embed",
@@ -13,6 +13,7 @@ const LAYERS: [&str; 28] = [
     "server",
     "commands",
     "node",
+    "doctor",
     "cluster",
     "cluster::replication",
     "cluster::topology",

@@ -50,6 +50,11 @@ fn nodes_that_fail_are_named_with_what_to_do() {
         "under-replicated",
     ];
     diagnosis(&cluster, 2, &all);
+    let text = String::from_utf8(cluster.ctl(0, &["doctor"]).stdout).expect("text");
+    assert!(
+        text.contains("coterie-ctl cluster recover") && !text.contains("node remove"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -121,6 +126,13 @@ fn limits_and_disks_of_a_single_server_are_checked() {
     let mut client = server.connect();
     assert!(client.run("CONFIG SET maxmemory 1").is_ok());
     wait_for_words(&server, 2, "and refuses writes");
+    client.expect_ok("CONFIG SET maxmemory-policy allkeys-lru");
+    wait_for_words(&server, 2, "eviction does not free enough");
+    client.expect_ok("CONFIG SET maxmemory 1000000gb");
+    wait_for_words(&server, 3, "may be killed for it");
+    client.expect_ok("CLIENT PAUSE 900000 WRITE");
+    wait_for_words(&server, 3, "CLIENT UNPAUSE");
+    client.expect_ok("CLIENT UNPAUSE");
     assert!(client.run("CONFIG SET maxmemory 0 maxclients 2").is_ok());
     wait_for_words(&server, 3, "has 2 clients");
     assert!(client.run("CONFIG SET maxclients 100").is_ok());
@@ -147,4 +159,15 @@ fn commands_that_are_turned_off_leave_a_note() {
         code == Some(0) && text.contains("refuses CONFIG GET"),
         "{text}"
     );
+}
+
+#[test]
+fn a_replica_whose_source_is_gone_fails() {
+    let (source, replica) = (Server::subject(), Server::subject());
+    replica
+        .connect()
+        .expect_ok(&format!("REPLICAOF 127.0.0.1 {}", source.port()));
+    wait_for_words(&replica, 0, "Replication works.");
+    drop(source);
+    wait_for_words(&replica, 2, "Writes are refused, and reads are stale.");
 }

@@ -81,6 +81,25 @@ impl ClientError {
     }
 }
 
+impl coterie::doctor::Connection for Client {
+    type Error = ClientError;
+
+    fn call(&mut self, words: &[&str]) -> Result<Frame, ClientError> {
+        Client::call(self, words)
+    }
+
+    fn unexpected(&self) -> ClientError {
+        Client::unexpected(self)
+    }
+
+    fn refusal(error: &ClientError) -> Option<&str> {
+        match error {
+            ClientError::Refused(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
 /// A socket, with or without TLS.
 trait Stream: Read + Write + Send {}
 

@@ -1,6 +1,5 @@
 //! `coterie-ctl cluster`: shows the health, nodes and partitions of a cluster.
 
-pub mod info;
 mod json;
 pub mod node;
 mod obstacle;
@@ -15,20 +14,14 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+pub use coterie::doctor::info::{self, SLOTS};
+pub use coterie::doctor::text::{USE_AGAIN, short};
 
 use crate::Error;
 use crate::client::Client;
 use crate::output::{Question, write_json};
 use table::Table;
 use topology::Topology;
-
-/// Number of digits shown of a node id: enough to tell nodes apart.
-const ID_DIGITS: usize = 8;
-/// Advice on how to use a removed node again.
-pub const USE_AGAIN: &str =
-    "To use it again, stop it, and start it with an empty data directory and --join";
-/// Number of slots of all partitions together.
-const SLOTS: usize = 16_384;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -142,11 +135,6 @@ fn partitions(topology: &Topology) -> Table {
         first = last + 1;
     }
     table
-}
-
-/// Returns the first digits of a node id.
-pub fn short(id: &str) -> &str {
-    id.get(..ID_DIGITS).unwrap_or(id)
 }
 
 /// Returns a text for a cell, in which nothing would look like a missing column.

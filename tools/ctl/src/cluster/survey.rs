@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use coterie::doctor::Answers;
+
 use super::topology::{Member, Topology};
 use crate::client::{Client, ClientError, Target};
 
@@ -9,9 +11,6 @@ use crate::client::{Client, ClientError, Target};
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Number of nodes that are asked in parallel.
 const ASKED_AT_ONCE: usize = 32;
-
-/// Answer or error of each member, in their order; `None` for members that are down, which are not asked.
-pub type Answers<T> = Vec<Option<Result<T, String>>>;
 
 /// Asks every member. The node that has told the topology is asked through `client`, and its error is that of the
 /// whole survey.

@@ -1,210 +1,6 @@
 //! The cluster topology, decoded from the answer to `COTERIE.TOPOLOGY`.
 
-use std::collections::BTreeMap;
-
-use coterie_protocol::Frame;
-
-use crate::client::{Client, ClientError};
-
-/// Topology of a cluster, as seen by one node.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Topology {
-    pub cluster: String,
-    pub epoch: i64,
-    /// Id of the consensus leader, if it is known.
-    pub leader: Option<String>,
-    pub has_quorum: bool,
-    pub members: Vec<Member>,
-    /// By partition: the nodes that hold it, as indices of `members`; -1 for a node that has left.
-    pub partitions: Vec<Vec<i64>>,
-    pub moves: Vec<Move>,
-    /// Id of the node that was asked. Earlier versions send it too.
-    pub own: Option<String>,
-    /// Partitions that can't be fully used through this node: their number, and whether they can be read and written.
-    pub unserved: Vec<(i64, bool, bool)>,
-}
-
-/// Member of the cluster.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Member {
-    pub id: String,
-    pub address: String,
-    pub zone: String,
-    pub weight: i64,
-    pub state: String,
-    pub liveness: String,
-}
-
-/// Move of a partition to other replicas.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Move {
-    pub partition: i64,
-    pub to: Vec<i64>,
-    pub step: String,
-    /// Why the move is blocked, if it is.
-    pub waits_for: Option<String>,
-}
-
-impl Topology {
-    /// Asks a node for the topology.
-    pub fn ask(client: &mut Client) -> Result<Topology, ClientError> {
-        let answer = client.call(&["COTERIE.TOPOLOGY"])?;
-        Topology::read(&answer).ok_or_else(|| client.unexpected())
-    }
-
-    fn read(frame: &Frame) -> Option<Topology> {
-        let numbers = |frame: &Frame| list(frame)?.iter().map(integer).collect();
-        let member = |frame: &Frame| {
-            Some(Member {
-                id: text(field(frame, "id")?)?,
-                address: text(field(frame, "address")?)?,
-                zone: text(field(frame, "zone")?)?,
-                weight: integer(field(frame, "weight")?)?,
-                state: text(field(frame, "state")?)?,
-                liveness: text(field(frame, "liveness")?)?,
-            })
-        };
-        let change = |frame: &Frame| {
-            Some(Move {
-                partition: integer(field(frame, "partition")?)?,
-                to: numbers(field(frame, "to")?)?,
-                step: text(field(frame, "step")?)?,
-                waits_for: field(frame, "waits-for").and_then(text),
-            })
-        };
-        let unserved = |frame: &Frame| {
-            let can = |name| field(frame, name).is_some_and(is_true);
-            Some((
-                integer(field(frame, "partition")?)?,
-                can("read"),
-                can("write"),
-            ))
-        };
-        let members = list(field(frame, "members")?)?;
-        let partitions = list(field(frame, "partitions")?)?;
-        let moves = list(field(frame, "moves")?)?;
-        // Earlier versions do not send this field.
-        let failing = field(frame, "unserved").and_then(list).unwrap_or_default();
-        Some(Topology {
-            cluster: text(field(frame, "cluster")?)?,
-            epoch: integer(field(frame, "epoch")?)?,
-            leader: text(field(frame, "leader")?),
-            has_quorum: is_true(field(frame, "quorum")?),
-            members: members.iter().map(member).collect::<Option<_>>()?,
-            partitions: partitions.iter().map(numbers).collect::<Option<_>>()?,
-            moves: moves.iter().map(change).collect::<Option<_>>()?,
-            own: field(frame, "own").and_then(text),
-            unserved: failing.iter().map(unserved).collect::<Option<_>>()?,
-        })
-    }
-
-    /// Returns the index of the only member whose id starts with `prefix`; `None` if there are none or several.
-    pub fn find(&self, prefix: &str) -> Option<usize> {
-        let prefix = prefix.to_ascii_lowercase();
-        let members = self.members.iter().enumerate();
-        let mut found = members.filter(|(_, member)| member.id.starts_with(&prefix));
-        match (found.next(), found.next()) {
-            (Some((index, _)), None) => Some(index),
-            _ => None,
-        }
-    }
-
-    /// Whether this member is the node that was asked.
-    pub fn is_own(&self, member: &Member) -> bool {
-        self.own.as_ref() == Some(&member.id)
-    }
-
-    /// Returns the id of the node that was asked, if it is no member any more.
-    pub fn removed(&self) -> Option<&str> {
-        let own = self.own.as_deref();
-        own.filter(|own| self.members.iter().all(|member| member.id != *own))
-    }
-
-    /// Returns the member at an index of `partitions` or of a move; `None` for a node that has left.
-    pub fn member(&self, index: i64) -> Option<&Member> {
-        self.members.get(usize::try_from(index).ok()?)
-    }
-
-    /// Returns the number of partitions whose first replica is the member at this index.
-    pub fn first_of(&self, index: usize) -> usize {
-        let firsts = self.partitions.iter().filter_map(|holders| holders.first());
-        firsts.filter(|first| **first == index as i64).count()
-    }
-
-    /// Returns the reasons for which moves are blocked, each with the number of moves.
-    pub fn waits(&self) -> BTreeMap<&str, usize> {
-        let mut waits = BTreeMap::new();
-        for wait in self.moves.iter().filter_map(|it| it.waits_for.as_deref()) {
-            *waits.entry(wait).or_default() += 1;
-        }
-        waits
-    }
-
-    /// Describes what can't be done with a partition; empty if it can be read and written.
-    pub fn unserved(&self, partition: usize) -> &'static str {
-        let mut failing = self.unserved.iter();
-        match failing.find(|(it, ..)| *it == partition as i64) {
-            Some((_, false, false)) => "can't be read or written",
-            Some((_, false, true)) => "can't be read",
-            Some((_, true, false)) => "can't be written",
-            _ => "",
-        }
-    }
-
-    /// Returns the number of partitions that a node holds or is about to get. Also works for a node that has left.
-    pub fn held_by(&self, id: &str) -> usize {
-        let index = self.members.iter().position(|member| member.id == id);
-        let index = index.map_or(-1, |index| index as i64);
-        let is_coming = |partition: usize| {
-            let mut moves = self.moves.iter();
-            moves.any(|it| it.partition == partition as i64 && it.to.contains(&index))
-        };
-        let partitions = self.partitions.iter().enumerate();
-        partitions
-            .filter(|(partition, holders)| holders.contains(&index) || is_coming(*partition))
-            .count()
-    }
-}
-
-/// Returns a field of a map.
-pub fn field<'a>(frame: &'a Frame, name: &str) -> Option<&'a Frame> {
-    let Frame::Map { data, .. } = frame else {
-        return None;
-    };
-    let mut fields = data.iter();
-    let named = |key: &Frame| text(key).as_deref() == Some(name);
-    fields.find(|(key, _)| named(key)).map(|(_, value)| value)
-}
-
-/// Returns the elements of an array.
-pub fn list(frame: &Frame) -> Option<&[Frame]> {
-    match frame {
-        Frame::Array { data, .. } => Some(data),
-        _ => None,
-    }
-}
-
-/// Returns the text of a bulk or verbatim string.
-pub fn text(frame: &Frame) -> Option<String> {
-    match frame {
-        Frame::BlobString { data, .. } | Frame::VerbatimString { data, .. } => {
-            Some(String::from_utf8_lossy(data).into_owned())
-        }
-        _ => None,
-    }
-}
-
-fn is_true(frame: &Frame) -> bool {
-    matches!(frame, Frame::Boolean { data: true, .. })
-}
-
-/// Returns the value of an integer.
-pub fn integer(frame: &Frame) -> Option<i64> {
-    match frame {
-        Frame::Number { data, .. } => Some(*data),
-        _ => None,
-    }
-}
+pub use coterie::doctor::topology::{Member, Move, Topology, field, integer, list, text};
 
 #[cfg(test)]
 pub mod tests {
@@ -213,30 +9,21 @@ pub mod tests {
     /// Three nodes `aa…`, `bb…`, `cc…` and four partitions with two replicas each, of which the last moves from `aa` to
     /// `bb`.
     pub fn topology() -> Topology {
-        let member = |letter: &str| Member {
-            id: letter.repeat(40),
-            address: "127.0.0.1:7001".into(),
-            zone: String::new(),
-            weight: 100,
-            state: "normal".into(),
-            liveness: "up".into(),
-        };
-        Topology {
-            cluster: "7".into(),
-            epoch: 5,
-            leader: Some("b".repeat(40)),
-            has_quorum: true,
-            members: vec![member("a"), member("b"), member("c")],
-            partitions: vec![vec![0, 1], vec![0, 1], vec![1, 2], vec![0, 2]],
-            moves: vec![Move {
-                partition: 3,
-                to: vec![1, 2],
-                step: "write-both-read-old".into(),
-                waits_for: None,
-            }],
-            own: Some("a".repeat(40)),
-            unserved: Vec::new(),
+        let mut topology = Topology::default();
+        for letter in ["a", "b", "c"] {
+            let mut member = Member::default();
+            (member.id, member.address) = (letter.repeat(40), "127.0.0.1:7001".into());
+            (member.state, member.liveness) = ("normal".into(), "up".into());
+            member.weight = 100;
+            topology.members.push(member);
         }
+        let mut last = Move::default();
+        (last.partition, last.to, last.step) = (3, vec![1, 2], "write-both-read-old".into());
+        topology.moves.push(last);
+        (topology.cluster, topology.epoch, topology.has_quorum) = ("7".into(), 5, true);
+        (topology.own, topology.leader) = (Some("a".repeat(40)), Some("b".repeat(40)));
+        topology.partitions = vec![vec![0, 1], vec![0, 1], vec![1, 2], vec![0, 2]];
+        topology
     }
 
     #[test]
@@ -259,13 +46,5 @@ pub mod tests {
         assert_eq!(topology.find("BB"), Some(1));
         assert_eq!(topology.find("d"), None);
         assert_eq!(topology.find(""), None, "it begins all of them");
-    }
-
-    #[test]
-    fn what_is_no_topology_is_not_read() {
-        assert_eq!(Topology::read(&Frame::Null), None);
-        let answer = b"%1\r\n$7\r\ncluster\r\n$1\r\n7\r\n";
-        let (frame, _) = coterie_protocol::frame::decode(answer).unwrap().unwrap();
-        assert_eq!(Topology::read(&frame), None);
     }
 }

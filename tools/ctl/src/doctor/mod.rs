@@ -1,34 +1,26 @@
 //! `coterie-ctl doctor`: says in plain sentences what is wrong with a cluster, and what to do about it.
 
-mod cluster;
-mod facts;
-mod finding;
-mod node;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use coterie::doctor::{self, Facts, Finding, Severity};
 use serde_json::{Value, json};
 
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
 use crate::cluster::survey::survey;
 use crate::cluster::topology::Topology;
-use crate::cluster::{USE_AGAIN, short};
 use crate::output::{FAILING, IMPAIRED, Question, write_json};
-use facts::Facts;
-use finding::{Finding, Severity};
 
 pub fn run(question: &Question, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let mut findings = examine(&question.target)?;
-    findings.sort_by_key(|it| Reverse(it.severity));
+    let findings = examine(&question.target)?;
     let (state, code) = match findings.first().map(|it| it.severity) {
         Some(Severity::Failure) => ("failing", FAILING),
         Some(Severity::Warning) => ("impaired", IMPAIRED),
-        Some(Severity::Note) | None => ("ok", 0),
+        _ => ("ok", 0),
     };
     if question.json {
         let findings: Value = findings.iter().map(Finding::as_json).collect();
@@ -42,19 +34,11 @@ pub fn run(question: &Question, output: &mut dyn Write) -> Result<ExitCode, Erro
 fn examine(target: &Target) -> Result<Vec<Finding>, ClientError> {
     let mut client = Client::connect(target)?;
     let topology = Topology::ask(&mut client)?;
-    if let Some(own) = topology.removed() {
-        let own = short(own);
-        let problem = format!("Node {own} was removed from the cluster and serves no data.");
-        let advice = format!("Ask a member about the cluster. {USE_AGAIN}.");
-        return Ok(vec![Severity::Failure.of("removed", problem, advice)]);
-    }
-    let answers = survey(target, &mut client, &topology, Facts::ask)?;
-    let mut findings = Vec::new();
-    for (member, answer) in topology.members.iter().zip(&answers) {
-        findings.extend(node::examine(&topology, member, answer.as_ref()));
-    }
-    findings.extend(cluster::examine(&topology, &answers));
-    Ok(findings)
+    let answers = match topology.removed() {
+        Some(_) => Vec::new(),
+        None => survey(target, &mut client, &topology, Facts::ask)?,
+    };
+    Ok(doctor::examine(&topology, &answers))
 }
 
 fn tell(findings: &[Finding], output: &mut dyn Write) -> io::Result<()> {
@@ -65,6 +49,9 @@ fn tell(findings: &[Finding], output: &mut dyn Write) -> io::Result<()> {
     }
     let problems = findings.iter().filter(|it| it.severity > Severity::Note);
     match problems.count() {
+        0 if findings.iter().any(|it| it.check == "replica") => {
+            writeln!(output, "Replication works.")
+        }
         0 => writeln!(output, "Nothing is wrong."),
         1 => writeln!(output, "1 problem."),
         count => writeln!(output, "{count} problems."),

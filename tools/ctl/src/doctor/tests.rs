@@ -1,7 +1,7 @@
 //! Findings that real nodes can't be brought to at will, from answers that are made up.
 
-use super::facts::Facts;
-use super::{cluster, node};
+use coterie::doctor::{Facts, examine};
+
 use crate::cluster::info::Info;
 use crate::cluster::topology::Topology;
 
@@ -17,22 +17,21 @@ fn topology() -> Topology {
 /// Returns the findings, each as severity, check and problem, if all is well except for these fields of the last node's
 /// `INFO`.
 fn findings(topology: &Topology, last: &str) -> Vec<String> {
-    let facts = |fields: &str| Facts {
-        server: Info::read(&format!(
-            "coterie_version:1\nmerging_partitions:0\nled_partitions:1\n{}",
-            fields.replace(' ', "\n")
-        )),
-        cluster: Info::default(),
-        settings: Some(Info::default()),
-        lets_anyone_in: Some(false),
-        is_restoring: false,
-    };
-    let answers = ["led_partitions:2", "", last].map(|fields| Some(Ok(facts(fields))));
-    let answers = Vec::from(answers);
-    let members = topology.members.iter().zip(&answers);
-    members
-        .flat_map(|(member, answer)| node::examine(topology, member, answer.as_ref()))
-        .chain(cluster::examine(topology, &answers))
+    judged(topology, ["led_partitions:2", "", last].map(facts))
+}
+
+fn facts(fields: &str) -> Facts {
+    let mut facts = Facts::default();
+    let fields = format!("coterie_version:1 merging_partitions:0 led_partitions:1 {fields}");
+    facts.server = Info::read(&fields.replace(' ', "\n"));
+    facts.settings = Some(Info::read("max-drift-ms:500"));
+    facts.lets_anyone_in = Some(false);
+    facts
+}
+
+fn judged(topology: &Topology, facts: [Facts; 3]) -> Vec<String> {
+    examine(topology, &facts.map(|it| Some(Ok(it))).into())
+        .iter()
         .map(|it| format!("{} {}: {}", it.severity.name(), it.check, it.problem))
         .collect()
 }
@@ -66,7 +65,10 @@ fn memory_is_judged_by_its_policy() {
 
 #[test]
 fn a_machine_that_is_nearly_full_is_named() {
-    let found = findings(&topology(), "total_system_memory:1000 used_memory_rss:950");
+    let found = findings(
+        &topology(),
+        "total_system_memory:1000 used_memory_rss_anonymous:950",
+    );
     expect_only(&found, "warning machine-memory", "Node cccccccc");
 }
 
@@ -102,8 +104,55 @@ fn a_drained_node_that_is_stopped_is_to_be_removed_not_started() {
     topology.moves.clear();
     topology.partitions = vec![vec![1, 2]; 4];
     topology.members[0].state = "draining".into();
-    let found = node::examine(&topology, &topology.members[0], None);
-    let advice: Vec<_> = found.iter().map(|it| (it.check, &*it.advice)).collect();
+    let found = examine(&topology, &vec![None]);
+    let advice: Vec<_> = found
+        .iter()
+        .filter(|it| it.node.is_some())
+        .map(|it| (it.check, &*it.advice))
+        .collect();
     let remove = "Run: coterie-ctl node remove aaaaaaaa";
     assert_eq!(advice, [("node-down", remove), ("drained", remove)]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn what_fails_now_or_soon_is_found() {
+    let replica = "master_copy_whole:1 master_link_status:up";
+    let container = "total_system_memory:9000 cgroup_memory_limit:1000";
+    let cache = "maxmemory:1000 used_memory:1001 maxmemory_policy:allkeys-lru";
+    let tls = "tls_server_cert_expires_in_seconds:9000000";
+    for (usual, changed, start, words) in [
+        (replica, "master_lag_ms:-1", "note replica", "refuses writes"),
+        (replica, "master_lag_ms:31000", "warning source-lag", "31 s"),
+        (replica, "master_sync_in_progress:1", "failure source-sync", "full sync"),
+        (container, "used_memory_rss_anonymous:950", "warning machine-memory", "container's 1000 B"),
+        (container, "maxmemory:2000", "warning maxmemory", "container's 1000 B"),
+        (cache, "current_eviction_exceeded_time:2000", "failure memory", "does not free enough"),
+        (cache, "used_memory_overhead:950", "warning memory", "little of that"),
+        ("", "topology_failure:full", "failure topology", "full"),
+        ("disk_total_bytes:1000", "disk_headroom_bytes:99", "warning disk", "99 B"),
+        (tls, "tls_server_cert_expires_in_seconds:0", "failure certificate", "expired"),
+        (tls, "tls_server_cert_expires_in_seconds:90000", "warning certificate", "2 days"),
+        (tls, "tls_certificate_problem:unreadable", "warning certificate", "unreadable"),
+    ] {
+        expect_only(&findings(&topology(), &format!("{usual} {changed}")), start, words);
+    }
+    for healthy in [container, cache, tls, "disk_total_bytes:900000000000 disk_headroom_bytes:2000000000"] {
+        assert_eq!(findings(&topology(), healthy), [""; 0]);
+    }
+}
+
+#[test]
+fn a_slow_answer_is_no_wrong_clock() {
+    let with = |last| {
+        let mut all = ["led_partitions:2", "", ""].map(facts);
+        (all[0].clock_ahead_ms, all[2].clock_ahead_ms) = (Some((-1, 1)), Some(last));
+        judged(&topology(), all)
+    };
+    assert_eq!(with((-5, 3000)), [""; 0]);
+    expect_only(
+        &with((301, 305)),
+        "warning clocks",
+        "cccccccc is 300 ms ahead",
+    );
 }

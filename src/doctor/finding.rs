@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 /// How bad a finding is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Severity {
     /// Worth knowing, and may be intended.
     Note,
@@ -15,7 +16,12 @@ pub enum Severity {
 
 impl Severity {
     /// Returns a finding of this severity.
-    pub fn of(self, check: &'static str, problem: String, advice: impl Into<String>) -> Finding {
+    pub(super) fn of(
+        self,
+        check: &'static str,
+        problem: String,
+        advice: impl Into<String>,
+    ) -> Finding {
         Finding {
             check,
             severity: self,
@@ -35,6 +41,7 @@ impl Severity {
 }
 
 /// Something that is wrong, and what to do about it.
+#[non_exhaustive]
 pub struct Finding {
     /// Name by which programs know this kind of finding.
     pub check: &'static str,

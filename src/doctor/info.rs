@@ -3,20 +3,31 @@
 use std::collections::BTreeMap;
 
 use coterie_protocol::Frame;
+use serde::{Deserialize, Serialize};
 
-use super::SLOTS;
+use super::Connection;
 use super::topology::text;
-use crate::client::{Client, ClientError};
+
+/// Number of slots of all partitions together.
+pub const SLOTS: usize = 16_384;
 
 /// Fields of a node's `CLUSTER INFO`, `INFO` or `CONFIG GET`.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Info(BTreeMap<String, String>);
+
+impl FromIterator<(String, String)> for Info {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(fields: I) -> Self {
+        Info(fields.into_iter().collect())
+    }
+}
 
 impl Info {
     /// Asks for `CLUSTER INFO`.
-    pub fn ask(client: &mut Client) -> Result<Info, ClientError> {
+    pub fn ask<C: Connection>(client: &mut C) -> Result<Info, C::Error> {
         let answer = match client.call(&["CLUSTER", "INFO"]) {
-            Err(ClientError::Refused(error)) if error.contains("cluster support disabled") => {
+            Err(error)
+                if C::refusal(&error).is_some_and(|it| it.contains("cluster support disabled")) =>
+            {
                 return Info::ask_alone(client);
             }
             answer => answer?,
@@ -26,7 +37,7 @@ impl Info {
     }
 
     /// Builds the same fields for a single server: it can read everything, and write if its log can.
-    fn ask_alone(client: &mut Client) -> Result<Info, ClientError> {
+    fn ask_alone<C: Connection>(client: &mut C) -> Result<Info, C::Error> {
         let answer = client.call(&["INFO", "persistence"])?;
         let answer = text(&answer).ok_or_else(|| client.unexpected())?;
         let writes = Info::read(&answer).text("aof_last_write_status") == "ok";
@@ -39,14 +50,14 @@ impl Info {
     }
 
     /// Asks for `INFO`.
-    pub fn ask_server(client: &mut Client) -> Result<Info, ClientError> {
+    pub fn ask_server<C: Connection>(client: &mut C) -> Result<Info, C::Error> {
         let answer = client.call(&["INFO"])?;
         let answer = text(&answer).ok_or_else(|| client.unexpected())?;
         Ok(Info::read(&answer))
     }
 
     /// Asks for the values of these settings.
-    pub fn ask_settings(client: &mut Client, names: &[&str]) -> Result<Info, ClientError> {
+    pub fn ask_settings<C: Connection>(client: &mut C, names: &[&str]) -> Result<Info, C::Error> {
         let Frame::Map { data, .. } = client.call(&[&["CONFIG", "GET"], names].concat())? else {
             return Err(client.unexpected());
         };

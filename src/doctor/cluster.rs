@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie::topology::Wait;
-
+use super::Answers;
 use super::facts::{Facts, SHARED_SETTINGS};
 use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
-use crate::cluster::short;
-use crate::cluster::survey::Answers;
-use crate::cluster::topology::{Member, Topology};
-use crate::output::escaped;
+use super::text::{escaped, short};
+use super::topology::{Member, Topology};
+use crate::cluster::topology::Wait;
+
+/// Replication lag behind a source, in milliseconds, from which on it is reported.
+const LAG_MS_MAX: usize = 30_000;
 
 /// The members that have answered, each with its answer.
 type Heard<'a> = [(&'a Member, &'a Facts)];
@@ -29,6 +30,13 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
     findings.extend(majority(topology));
     findings.extend(under_replicated(&heard));
     findings.extend(moves(topology));
+    findings.extend(
+        heard
+            .iter()
+            .filter_map(|(_, facts)| source(facts))
+            .max_by_key(|it| it.severity),
+    );
+    findings.extend(clocks(&heard));
     findings.extend(zones(topology));
     findings.extend(versions(&heard));
     findings.extend(SHARED_SETTINGS.iter().filter_map(|it| setting(it, &heard)));
@@ -83,7 +91,7 @@ fn majority(topology: &Topology) -> Option<Finding> {
         Warning.of(
             "no-majority",
             "No majority of the nodes is in touch, so members and policies can't change, nor partitions move.".to_owned(),
-            "Start the nodes that are down, or mend the network between them.",
+            "Start the nodes that are down, or mend the network. If they are lost for good, run: coterie-ctl cluster recover",
         )
     })
 }
@@ -113,6 +121,68 @@ fn moves(topology: &Topology) -> Vec<Finding> {
         )
     });
     stuck.collect()
+}
+
+/// Checks replication from another server (`REPLICAOF`), of which every node reports.
+fn source(facts: &Facts) -> Option<Finding> {
+    let info = &facts.server;
+    let is_whole = info.get("master_copy_whole")? == "1";
+    let shown = |name| escaped(info.text(name).as_bytes());
+    let source = format!("{}:{}", shown("master_host"), shown("master_port"));
+    let lag_ms = info.number("master_lag_ms");
+    Some(if info.text("master_sync_in_progress") == "1" {
+        Failure.of(
+            "source-sync",
+            format!("A full sync from {source} is in progress, and requests fail until it ends."),
+            "Wait for it. INFO replication shows its progress.",
+        )
+    } else if info.text("master_link_status") != "up" {
+        let reads = if is_whole {
+            "reads are stale"
+        } else {
+            "so are reads"
+        };
+        let error = Some(shown("master_last_error")).filter(|it| !it.is_empty());
+        let error = error.as_deref().unwrap_or("not connected yet");
+        Failure.of(
+            "source-down",
+            format!("Replication from {source} is broken ({error}). Writes are refused, and {reads}."),
+            "Bring the source back, or name another with REPLICAOF. REPLICAOF NO ONE tells how to go on without one.",
+        )
+    } else if lag_ms > LAG_MS_MAX {
+        Warning.of(
+            "source-lag",
+            format!("Replication from {source} is up to {} s behind.", lag_ms / 1000),
+            "Lower the rate of writes at the source, before it drops the link for a full output buffer.",
+        )
+    } else {
+        Note.of(
+            "replica",
+            format!("This is a replica of {source}, so it refuses writes."),
+            "REPLICAOF NO ONE makes it accept them.",
+        )
+    })
+}
+
+/// Warns at half of the difference at which nodes refuse each other. Slow answers can hide a difference, but not fake one.
+fn clocks(heard: &Heard<'_>) -> Option<Finding> {
+    let limits = heard
+        .iter()
+        .filter_map(|(_, it)| it.setting("max-drift-ms")?.parse().ok());
+    let limit: i64 = limits.min()?;
+    let offsets = heard
+        .iter()
+        .filter_map(|(member, it)| Some((it.clock_ahead_ms?, short(&member.id))));
+    let ((at_least, _), fast) = offsets.clone().max_by_key(|((least, _), _)| *least)?;
+    let ((_, at_most), slow) = offsets.min_by_key(|((_, most), _)| *most)?;
+    let apart = at_least - at_most;
+    (apart > limit / 2).then(|| {
+        Warning.of(
+            "clocks",
+            format!("The clock of node {fast} is {apart} ms ahead of that of {slow}. Nodes refuse each other beyond {limit} ms."),
+            "Synchronise the clocks with NTP.",
+        )
+    })
 }
 
 fn zones(topology: &Topology) -> Option<Finding> {

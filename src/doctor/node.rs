@@ -3,23 +3,27 @@
 use super::facts::Facts;
 use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
-use crate::cluster::short;
-use crate::cluster::topology::{Member, Topology};
-use crate::output::{escaped, size};
+use super::resources;
+use super::text::{escaped, short, size};
+use super::topology::{Member, Topology};
 
-/// Share of a limit, in percent, from which on it is near.
-const NEAR_PERCENT: usize = 90;
+/// Days before the end of a certificate from which on that is reported.
+const RENEWAL_DAYS: u64 = 14;
 
 /// A check of a node that has answered, given its name at the start of a sentence.
 type Check = fn(&str, &Facts) -> Option<Finding>;
 
 const CHECKS: &[Check] = &[
     log,
+    stale_topology,
     checkpoints,
     restore,
-    memory,
-    machine_memory,
-    connections,
+    resources::memory,
+    resources::machine_memory,
+    resources::disk,
+    resources::connections,
+    pause,
+    certificate,
     password,
     unchecked,
 ];
@@ -32,9 +36,9 @@ pub fn examine(
 ) -> Vec<Finding> {
     let name = format!("Node {} ({})", short(&member.id), member.address);
     let is_drained = member.state != "normal" && topology.held_by(&member.id) == 0;
-    let mut findings = Vec::from_iter(presence(&name, member, answer));
+    let mut findings = Vec::from_iter(presence(&name, topology, member, answer));
     findings.extend(is_drained.then(|| left_over(&name, member)));
-    if is_drained && answer.is_none() {
+    if is_drained && answer.is_none() && topology.has_quorum {
         // It was stopped as the drain intends, so neither starting nor stopping it helps.
         for finding in &mut findings {
             finding.advice = format!("Run: coterie-ctl node remove {}", short(&member.id));
@@ -49,17 +53,16 @@ pub fn examine(
     findings
 }
 
-fn is_near(used: usize, limit: usize) -> bool {
-    limit > 0 && used.saturating_mul(100) >= limit.saturating_mul(NEAR_PERCENT)
-}
-
 fn presence(
     name: &str,
+    topology: &Topology,
     member: &Member,
     answer: Option<&Result<Facts, String>>,
 ) -> Option<Finding> {
     let id = short(&member.id);
     Some(match answer {
+        // Removing a node takes a majority.
+        None if !topology.has_quorum => Warning.of("node-down", format!("{name} is down."), "Start it."),
         None => Warning.of(
             "node-down",
             format!("{name} is down."),
@@ -99,6 +102,18 @@ fn log(name: &str, facts: &Facts) -> Option<Finding> {
     })
 }
 
+fn stale_topology(name: &str, facts: &Facts) -> Option<Finding> {
+    let reason = facts
+        .server
+        .get("topology_failure")
+        .filter(|it| !it.is_empty())?;
+    Some(Failure.of(
+        "topology",
+        format!("{name} can't follow the topology: {}.", escaped(reason.as_bytes())),
+        "Free space on the disk of its data directory, and check its links. It catches up by itself.",
+    ))
+}
+
 fn checkpoints(name: &str, facts: &Facts) -> Option<Finding> {
     (facts.server.text("rdb_last_bgsave_status") == "err").then(|| {
         let log = size(facts.server.number("log_bytes_on_disk") as u64);
@@ -120,47 +135,50 @@ fn restore(name: &str, facts: &Facts) -> Option<Finding> {
     })
 }
 
-fn memory(name: &str, facts: &Facts) -> Option<Finding> {
-    let [used, limit] = ["used_memory", "maxmemory"].map(|it| facts.server.number(it));
-    let policy = facts.server.text("maxmemory_policy");
-    // A cache that may evict every key is meant to be full.
-    if !is_near(used, limit) || policy.starts_with("allkeys") {
-        return None;
-    }
-    let (severity, outlook) = match policy {
-        "noeviction" if used > limit => (Failure, "refuses writes that need more"),
-        "noeviction" => (Warning, "will refuse writes at the limit"),
-        _ => (Warning, "can only evict keys that expire"),
+fn pause(name: &str, facts: &Facts) -> Option<Finding> {
+    let left_ms = facts.server.number("paused_timeout_milliseconds");
+    (left_ms > 0).then(|| {
+        Warning.of(
+            "paused",
+            format!(
+                "{name} holds requests back for another {} s, because of CLIENT PAUSE.",
+                left_ms.div_ceil(1000)
+            ),
+            "Send it CLIENT UNPAUSE.",
+        )
+    })
+}
+
+fn certificate(name: &str, facts: &Facts) -> Option<Finding> {
+    let left_seconds: u64 = facts
+        .server
+        .get("tls_server_cert_expires_in_seconds")?
+        .parse()
+        .ok()?;
+    let days = left_seconds.div_ceil(86_400);
+    let (severity, problem) = match facts.server.get("tls_certificate_problem") {
+        _ if left_seconds == 0 => (
+            Failure,
+            "has an expired certificate, which new connections refuse".to_owned(),
+        ),
+        Some(problem) => (
+            Warning,
+            format!(
+                "has a problem with its certificates: {}",
+                escaped(problem.trim_end_matches('.').as_bytes())
+            ),
+        ),
+        None if days <= RENEWAL_DAYS => (
+            Warning,
+            format!("has a certificate that expires within {days} days"),
+        ),
+        None => return None,
     };
-    let [used, limit] = [used, limit].map(|it| size(it as u64));
     Some(severity.of(
-        "memory",
-        format!("{name} uses {used} of its maxmemory of {limit}, and {outlook}."),
-        "Raise maxmemory, add nodes, or delete data: coterie-ctl keys big shows the largest keys.",
+        "certificate",
+        format!("{name} {problem}."),
+        "Replace the files. The node reads them again without a restart.",
     ))
-}
-
-fn machine_memory(name: &str, facts: &Facts) -> Option<Finding> {
-    let [used, all] = ["used_memory_rss", "total_system_memory"].map(|it| facts.server.number(it));
-    is_near(used, all).then(|| {
-        let [used, all] = [used, all].map(|it| size(it as u64));
-        Warning.of(
-            "machine-memory",
-            format!("{name} uses {used} of its machine's {all}, and may be killed for it."),
-            "Set a lower maxmemory, add nodes, or give the machine more memory.",
-        )
-    })
-}
-
-fn connections(name: &str, facts: &Facts) -> Option<Finding> {
-    let [open, limit] = ["connected_clients", "maxclients"].map(|it| facts.server.number(it));
-    is_near(open, limit).then(|| {
-        Warning.of(
-            "connections",
-            format!("{name} has {open} clients, and refuses more than {limit}."),
-            "Raise maxclients, or find who holds the connections: coterie-ctl clients",
-        )
-    })
 }
 
 fn password(name: &str, facts: &Facts) -> Option<Finding> {

@@ -1,0 +1,102 @@
+//! The doctor's checks of what a node can run out of: memory, disk space and connections.
+
+use super::facts::Facts;
+use super::finding::Finding;
+use super::finding::Severity::{Failure, Warning};
+use super::text::size;
+
+/// Share of a limit, in percent, from which on it is near.
+const NEAR_PERCENT: usize = 90;
+/// Time above `maxmemory` after which eviction counts as failing.
+const EVICTED_WITHIN_MS: usize = 1000;
+/// Free disk space that suffices for a node with less data than this.
+const HEADROOM_BYTES: usize = 1 << 30;
+
+fn is_near(used: usize, limit: usize) -> bool {
+    limit > 0 && used.saturating_mul(100) >= limit.saturating_mul(NEAR_PERCENT)
+}
+
+pub fn memory(name: &str, facts: &Facts) -> Option<Finding> {
+    let [used, limit, overhead] =
+        ["used_memory", "maxmemory", "used_memory_overhead"].map(|it| facts.server.number(it));
+    let is_stuck = facts.server.number("current_eviction_exceeded_time") >= EVICTED_WITHIN_MS;
+    let (severity, outlook) = match facts.server.text("maxmemory_policy") {
+        _ if !is_near(used, limit) => return None,
+        "noeviction" if used > limit => (Failure, "refuses writes that need more"),
+        "noeviction" => (Warning, "will refuse writes at the limit"),
+        _ if used > limit && is_stuck => (Failure, "eviction does not free enough"),
+        _ if is_near(overhead, limit) => (Warning, "little of that is data that it could evict"),
+        // A cache that may evict every key is meant to be full.
+        policy if policy.starts_with("allkeys") => return None,
+        _ => (Warning, "can only evict keys that expire"),
+    };
+    let [used, limit] = [used, limit].map(|it| size(it as u64));
+    Some(severity.of(
+        "memory",
+        format!("{name} uses {used} of its maxmemory of {limit}, and {outlook}."),
+        "Raise maxmemory, add nodes, or delete data: coterie-ctl keys big shows the largest keys.",
+    ))
+}
+
+pub fn machine_memory(name: &str, facts: &Facts) -> Option<Finding> {
+    let number = |field| facts.server.number(field);
+    let (all, owner) = match number("cgroup_memory_limit") {
+        0 => (number("total_system_memory"), "machine"),
+        limit => (limit, "container"),
+    };
+    // The kernel reclaims the pages of mapped files before it kills a process.
+    let (used, allowed) = (number("used_memory_rss_anonymous"), number("maxmemory"));
+    let shown = |bytes: usize| size(bytes as u64);
+    let (check, problem) = if is_near(used, all) {
+        ("machine-memory", format!("uses {}", shown(used)))
+    } else if is_near(allowed, all) {
+        (
+            "maxmemory",
+            format!("has a maxmemory of {} out", shown(allowed)),
+        )
+    } else {
+        return None;
+    };
+    Some(Warning.of(
+        check,
+        format!(
+            "{name} {problem} of its {owner}'s {}, and may be killed for it.",
+            shown(all)
+        ),
+        format!(
+            "Set maxmemory to {} or less, add nodes, or give the {owner} more memory.",
+            shown(all / 4 * 3)
+        ),
+    ))
+}
+
+pub fn disk(name: &str, facts: &Facts) -> Option<Finding> {
+    let [total, headroom, data] = [
+        "disk_total_bytes",
+        "disk_headroom_bytes",
+        "used_memory_dataset",
+    ]
+    .map(|it| facts.server.number(it));
+    // On a large disk, the last tenth can last for years.
+    let wanted = (total / 10).min(data.max(HEADROOM_BYTES));
+    let is_full = facts.server.text("aof_last_write_status") == "err";
+    (headroom < wanted && !is_full).then(|| {
+        let [total, headroom] = [total, headroom].map(|it| size(it as u64));
+        Warning.of(
+            "disk",
+            format!("{name} will soon refuse writes: beside the space for a checkpoint, {headroom} of its disk of {total} are left."),
+            "Free space on the disk of its data directory, or enlarge it.",
+        )
+    })
+}
+
+pub fn connections(name: &str, facts: &Facts) -> Option<Finding> {
+    let [open, limit] = ["connected_clients", "maxclients"].map(|it| facts.server.number(it));
+    is_near(open, limit).then(|| {
+        Warning.of(
+            "connections",
+            format!("{name} has {open} clients, and refuses more than {limit}."),
+            "Raise maxclients, or find who holds the connections: coterie-ctl clients",
+        )
+    })
+}
