@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crate::lock::{Mutex, place};
@@ -197,6 +198,7 @@ impl Executor<'_> {
     /// go on.
     async fn execute(&mut self, mut forwarded: Forwarded) {
         let node = self.node;
+        node.statistics.forwarded_here.fetch_add(1, Relaxed);
         self.comparing.wait_for(node, &forwarded.request).await;
         if !self.lanes.are_free() && self.lanes.are_taken(&forwarded.claim(node)) {
             return Box::pin(self.execute_late(forwarded, None)).await;

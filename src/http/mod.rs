@@ -22,11 +22,13 @@ use axum::response::Response;
 use axum::routing::get;
 
 use crate::lasting::lasting;
+use crate::lock::Mutex;
 use crate::node::Node;
 use crate::server::workers::Worker;
 use data_thread::DataThread;
 pub use listener::bind;
 use page::History;
+pub(crate) use page::answer as answer_survey;
 
 /// The page may load its own files and ask its own node, and can't turn text into markup.
 const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -59,7 +61,7 @@ pub enum HttpError {
 struct Site {
     node: Arc<Node>,
     data: DataThread,
-    history: History,
+    history: Mutex<History>,
 }
 
 impl Http {
@@ -73,7 +75,7 @@ impl Http {
         let site = Arc::new(Site {
             node: node.clone(),
             data: DataThread::new(reading.handle().clone()),
-            history: History::default(),
+            history: Mutex::default(),
         });
         let routes = routes(site.clone());
         let certificates = node.certificates.get();

@@ -220,6 +220,8 @@ pub struct Statistics {
     pub rejected_connections: AtomicU64,
     /// Number of executed commands.
     pub commands_processed: AtomicU64,
+    /// Requests that other nodes have forwarded here, and count as well.
+    pub(crate) forwarded_here: AtomicU64,
     /// Bytes read from clients.
     pub input_bytes: AtomicU64,
     /// Bytes sent to clients.
@@ -279,6 +281,7 @@ impl Statistics {
             connections: zero(),
             rejected_connections: zero(),
             commands_processed: zero(),
+            forwarded_here: zero(),
             input_bytes: zero(),
             output_bytes: zero(),
             keyspace_hits: zero(),
@@ -351,6 +354,7 @@ impl Statistics {
             &self.connections,
             &self.rejected_connections,
             &self.commands_processed,
+            &self.forwarded_here,
             &self.input_bytes,
             &self.output_bytes,
             &self.keyspace_hits,

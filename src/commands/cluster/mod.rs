@@ -58,10 +58,15 @@ fn view(call: &Control<'_, '_>) -> (ClusterView, Endpoints) {
 }
 
 fn info(call: &mut Control<'_, '_>) -> CommandResult {
-    let needs_copies = |id| call.node.cluster().is_some_and(|it| it.needs_copies(id));
-    let text = summary::text(&ClusterView::of(call.node), needs_copies);
-    call.reply.verbatim("txt", text.as_bytes());
+    call.reply
+        .verbatim("txt", cluster_info(call.node).as_bytes());
     Ok(())
+}
+
+/// Returns the text of `CLUSTER INFO`.
+pub(crate) fn cluster_info(node: &crate::node::Node) -> String {
+    let needs_copies = |id| node.cluster().is_some_and(|it| it.needs_copies(id));
+    summary::text(&ClusterView::of(node), needs_copies)
 }
 
 fn nodes(call: &mut Control<'_, '_>) -> CommandResult {

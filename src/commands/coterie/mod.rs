@@ -18,6 +18,7 @@ use crate::node::cluster_view::{Proposal, ProposalError};
 
 pub use reading::Reading;
 pub use table::COMMANDS;
+pub(crate) use topology::write as write_topology;
 
 const HELP: &[&str] = &[
     "COTERIE.BACKUP HELP",

@@ -19,7 +19,7 @@ pub fn topology(call: &mut Control<'_, '_>) -> CommandResult {
 
 /// Writes the whole topology. Partitions refer to their nodes by the index in the list of members; a node that has left
 /// is -1.
-pub(super) fn write(view: &ClusterView, reply: &mut ReplyWriter<'_>) {
+pub(crate) fn write(view: &ClusterView, reply: &mut ReplyWriter<'_>) {
     let topology = &view.topology;
     reply.map(10);
     reply.bulk(b"cluster");

@@ -1,10 +1,15 @@
 //! The cluster page: its files, and the JSON that its script asks for.
 
 mod cluster;
+mod events;
+mod findings;
 mod history;
 mod keys;
+mod load;
+mod nodes;
 mod replies;
 mod slow_log;
+mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +24,7 @@ use super::Site;
 use super::refusal::Refusal;
 use super::visitor::Visitor;
 pub use history::{History, sample};
+pub use survey::answer;
 
 /// Time for the commands of one request.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
@@ -43,7 +49,11 @@ const FILES: [(&str, &str, &str); 9] = [
 pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
     let mut routes = Router::new()
         .route("/api/cluster", get(cluster::cluster))
-        .route("/api/load", get(history::load))
+        .route("/api/nodes", get(nodes::nodes))
+        .route("/api/findings", get(findings::findings))
+        .route("/api/events", get(events::events))
+        .route("/api/load", get(load::of_node))
+        .route("/api/cluster-load", get(load::of_cluster))
         .route("/api/slow-log", get(slow_log::slow_log))
         .route("/api/keys", get(keys::keys))
         .route("/api/value", get(keys::value));

@@ -15,6 +15,7 @@ use crate::cluster::topology::answer_to_outdated;
 use crate::cluster::topology::{BoxFuture, Channel, RaftTransport, TransportError};
 use crate::cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 use crate::commands::{self, Executors, NativeClients};
+use crate::http::answer_survey;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::cluster_view::own_id;
@@ -63,6 +64,12 @@ impl Handler for Dispatch {
                 tokio::spawn(
                     async move { from.reply(call, &restore::answer(own, directory).await) },
                 );
+            }
+            (Service::Membership, Some(call), _)
+                if let Some(answer) = answer_survey(&self.node, &body) =>
+            {
+                let from = from.clone();
+                tokio::spawn(async move { from.reply(call, &answer.await) });
             }
             (Service::Membership, Some(call), _) => {
                 from.reply(call, &search::answer(cluster.map(|it| &*it.transport)));

@@ -34,9 +34,12 @@ async function picture(page, name, options) {
 async function healthy(page) {
   await sees(page, "#verdict .good", "All is well");
   await sees(page, "#partitions-summary", "256 partitions: 0 under-replicated, 0 unavailable, 0 without a leader.");
-  for (const zone of ["a", "b", "c"]) await sees(page, "#nodes li", `zone ${zone}`);
+  for (const zone of ["a", "b", "c"]) {
+    await sees(page, `#nodes li:has-text('zone ${zone}') dl`, /Memory\d.*Disk\d.*Keys301Clients\d+Version\d/);
+  }
   assert.equal(await page.locator("#map .square").count(), 256);
   await sees(page, "#load figcaption", /Execution time: p99 \d/);
+  await sees(page, "#cluster-load figcaption", /Commands per second: [1-9]/);
   await sees(page, "#slow-log td", "DEBUG SLEEP");
   await sees(page, "#moves", "No partition moves.");
   if (process.env.PAGE_SCREENSHOTS) {
@@ -94,6 +97,8 @@ async function oneDown(page) {
   await sees(page, "#verdict", "All data is available, but not all is well");
   await sees(page, "#partitions-summary", "256 under-replicated, 0 unavailable, 0 without a leader.");
   await sees(page, "#nodes li:has-text('zone c')", "leads 0, holds 256");
+  await sees(page, "#findings p", /warning Node .* is down.*coterie-ctl node remove/);
+  await sees(page, "#events td", "partitions got a new leader.");
   await picture(page, "page-node-down");
   await page.locator("summary").press("Enter");
   await sees(page, "#partitions td", "under-replicated");
@@ -109,7 +114,7 @@ async function blockedMoves(page) {
 const browser = await chromium.launch({ executablePath: program(), args: ["--disable-gpu", "--disable-quic"] });
 try {
   const httpCredentials = { username: "default", password };
-  const page = await browser.newPage({ httpCredentials, viewport: { width: 1000, height: 810 } });
+  const page = await browser.newPage({ httpCredentials, viewport: { width: 1000, height: 900 } });
   page.setDefaultTimeout(90_000);
   const complaints = [];
   page.on("pageerror", (error) => complaints.push(error.message));

@@ -51,7 +51,7 @@ pub fn cluster() -> (Cluster, Vec<Site>) {
 }
 
 impl Site {
-    fn at(port: u16) -> Self {
+    pub fn at(port: u16) -> Self {
         Site {
             port,
             host: format!("127.0.0.1:{port}"),

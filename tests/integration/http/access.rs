@@ -3,7 +3,7 @@
 use coterie_harness::site::server;
 
 /// `a2V5` is `key`.
-const GUARDED: [&str; 8] = [
+const GUARDED: [&str; 12] = [
     "/",
     "/main.js",
     "/metrics",
@@ -12,6 +12,10 @@ const GUARDED: [&str; 8] = [
     "/api/slow-log",
     "/api/keys",
     "/api/value?id=a2V5",
+    "/api/nodes",
+    "/api/cluster-load",
+    "/api/events",
+    "/api/findings",
 ];
 
 #[test]
@@ -77,10 +81,13 @@ fn a_user_sees_what_its_rules_allow() {
         assert!(client.run(line).is_ok(), "{line}");
     }
     let statuses = |name| GUARDED.map(|path| site.as_user(name, "word").get(path).status);
-    assert_eq!(statuses("reader"), [200, 200, 403, 403, 403, 403, 200, 200]);
+    assert_eq!(
+        statuses("reader"),
+        [200, 200, 403, 403, 403, 403, 200, 200, 403, 403, 403, 403]
+    );
     assert_eq!(
         statuses("scraper"),
-        [200, 200, 200, 403, 200, 403, 403, 403]
+        [200, 200, 200, 403, 200, 403, 403, 403, 200, 200, 403, 403]
     );
     let reader = site.as_user("reader", "word");
     let other = reader.get("/api/value?id=b3RoZXI");

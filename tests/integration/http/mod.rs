@@ -1,6 +1,7 @@
 //! The HTTP port: health checks, metrics, permissions, and the data of the page.
 
 mod access;
+mod cluster;
 mod health;
 mod keys;
 mod metrics;

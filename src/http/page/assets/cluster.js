@@ -1,6 +1,6 @@
-// Shows the verdict on the cluster, its nodes, its partitions and their moves.
+// Shows the verdict on the cluster, its nodes, its partitions, their moves, and recent events.
 
-import { counted, element, fill, size, table } from "./elements.js";
+import { byId, counted, element, fill, size, table } from "./elements.js";
 
 /**
  * Nodes are referred to by their index in `nodes`.
@@ -10,15 +10,53 @@ import { counted, element, fill, size, table } from "./elements.js";
  * @typedef {{partition: number, from: number[], to: number[], step: number, waitsFor: string | null}} Move
  * @typedef {{epoch: number, hasQuorum: boolean, obstacles: string[], nodes: Member[], partitions: Partition[],
  *   moves: Move[], following: {isUp: boolean, text: string} | null}} Cluster
+ * @typedef {{version: string, memoryBytes: number, memoryLimitBytes: number, diskFreeBytes: number,
+ *   diskTotalBytes: number, keys: number | null, clients: number}} Figures
+ * @typedef {{severity: "failure" | "warning" | "note", problem: string, advice: string}} Finding
  */
 
 const HUES = [215, 145, 280, 180, 320, 95, 245];
-const TONES = { up: "good", suspect: "warn", down: "bad" };
+const TONES = { up: "good", suspect: "warn", down: "bad", note: "", warning: "warn", failure: "bad" };
 const STEPS = ["planned", "copying", "handing over"];
 const ROWS_MAX = 256;
 
+/**
+ * The latest answers. Each needs other permissions, and the verdict and the cards show those that there are.
+ * @type {{cluster?: Cluster, figures: Record<string, Figures | undefined>, findings: Finding[]}}
+ */
+const latest = { figures: {}, findings: [] };
+
+/** @param {Record<string, Figures>} figures by node id */
+export function showFigures(figures) {
+  latest.figures = figures;
+  fill("figures-failure");
+  refresh();
+}
+
+/** @param {Finding[]} findings */
+export function showFindings(findings) {
+  latest.findings = findings;
+  const paragraphs = findings.map(({ severity, problem, advice }) =>
+    element("p", "", element("b", TONES[severity], severity), ` ${problem}`, element("span", "quiet", advice)),
+  );
+  fill("findings", ...paragraphs);
+  refresh();
+}
+
+/** Shows the cluster again, unless its last request has failed. */
+function refresh() {
+  if (latest.cluster && !byId("nodes").classList.contains("stale")) showCluster(latest.cluster);
+}
+
+/** @param {{atMs: number, text: string}[]} events */
+export function showEvents(events) {
+  const rows = events.map(({ atMs, text }) => [new Date(atMs).toLocaleString(), text]);
+  fill("events", table(["Time", "Event"], rows));
+}
+
 /** @param {Cluster} cluster */
 export function showCluster(cluster) {
+  latest.cluster = cluster;
   const own = cluster.nodes.find((node) => node.isOwn);
   fill("viewpoint", `as ${own?.address ?? "a removed node"} sees it, epoch ${cluster.epoch}`);
   showVerdict(cluster);
@@ -37,9 +75,13 @@ function showVerdict({ nodes, partitions, obstacles, hasQuorum, following }) {
   if (following && !following.isUp) warnings.push(following.text);
   const notes = following?.isUp ? [following.text] : [];
   let title = element("strong", "good", "All is well");
-  if (warnings.length > 0) title = element("strong", "warn", "All data is available, but not all is well");
+  const worst = latest.findings.at(0)?.severity ?? "note";
+  if (warnings.length > 0 || worst !== "note") title = element("strong", "warn", "All data is available, but not all is well");
+  if (worst === "failure") title = element("strong", "bad", "Some requests fail");
   if (obstacles.length > 0) title = element("strong", "bad", "This node can't serve all requests");
-  fill("verdict", title, ...[...obstacles, ...warnings, ...notes].map((sentence) => element("p", "", sentence)));
+  // The findings below say the same as the warnings, with advice.
+  const sentences = [...obstacles, ...(worst === "note" ? warnings : []), ...notes];
+  fill("verdict", title, ...sentences.map((sentence) => element("p", "", sentence)));
 }
 
 /** @param {number | null} index of a node */
@@ -71,7 +113,22 @@ function card({ partitions }, node, index) {
     element("h3", "", square(index), node.address, element("span", TONES[node.liveness], state)),
     element("p", "quiet", facts.join(" · ")),
     element("p", "", `leads ${led}, holds ${held}${lag}`),
+    listOf(latest.figures[node.id]),
   );
+}
+
+/** @param {Figures | undefined} figures */
+function listOf(figures) {
+  if (!figures) return element("p", "quiet", "It has reported no figures.");
+  const { diskFreeBytes, diskTotalBytes } = figures;
+  const rows = Object.entries({
+    Memory: `${size(figures.memoryBytes)} of ${size(figures.memoryLimitBytes)}`,
+    Disk: diskTotalBytes > 0 ? `${size(diskFreeBytes)} free of ${size(diskTotalBytes)}` : "unknown",
+    Keys: figures.keys?.toLocaleString() ?? "not counted",
+    Clients: figures.clients.toLocaleString(),
+    Version: figures.version,
+  });
+  return element("dl", "", ...rows.flatMap(([name, value]) => [element("dt", "quiet", name), element("dd", "", value)]));
 }
 
 /** @param {Partition[]} partitions */

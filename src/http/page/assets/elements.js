@@ -63,7 +63,7 @@ function scaled(amount, [unit, ...larger]) {
 export const duration = (nanoseconds) => scaled(nanoseconds, [" ns", " µs", " ms", " s"]);
 
 /** @param {number} bytes */
-export const size = (bytes) => scaled(bytes, [" B", " kB", " MB", " GB"]);
+export const size = (bytes) => scaled(bytes, [" B", " kB", " MB", " GB", " TB"]);
 
 /** @param {number} count */
 export const rounded = (count) => scaled(count, ["", "k", "M"]);

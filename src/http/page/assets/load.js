@@ -1,4 +1,4 @@
-// Shows the work of this node: commands and their durations over time, and the slow ones.
+// Shows the work of the cluster and of this node: commands and their durations over time, and the slow ones.
 
 import { duration, element, fill, rounded, table, timeOfDay } from "./elements.js";
 
@@ -9,11 +9,14 @@ import { duration, element, fill, rounded, table, timeOfDay } from "./elements.j
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** @param {Sample[]} samples */
-export function showLoad(samples) {
+/**
+ * @param {string} place id of an element
+ * @param {Sample[]} samples
+ */
+export function showLoad(place, samples) {
   const last = samples.at(-1);
   if (!last) {
-    fill("load", element("p", "quiet", "The first sample is being taken."));
+    fill(place, element("p", "quiet", "The first sample is being taken."));
     return;
   }
   const now =
@@ -21,7 +24,7 @@ export function showLoad(samples) {
       ? "no commands"
       : `p99 ${duration(last.p99Ns)}, median (dashed) ${duration(last.medianNs)}`;
   fill(
-    "load",
+    place,
     chart(`Commands per second: ${rounded(last.perSecond)}`, samples, ["perSecond"], rounded),
     chart(`Execution time: ${now}`, samples, ["p99Ns", "medianNs"], duration),
   );

@@ -1,6 +1,6 @@
 // Keeps each part of the page up to date by itself, so that one that is refused or held up leaves the others alone.
 
-import { showCluster } from "./cluster.js";
+import { showCluster, showEvents, showFigures, showFindings } from "./cluster.js";
 import { byId, element, fill } from "./elements.js";
 import { startKeyBrowser } from "./keys.js";
 import { showLoad, showSlowLog } from "./load.js";
@@ -28,6 +28,9 @@ async function follow(name, show, place, others = []) {
 }
 
 follow("cluster", showCluster, "verdict", ["nodes", "partitions-summary", "map", "partitions", "moves"]);
-follow("load", showLoad, "load");
+follow("nodes", showFigures, "figures-failure");
+follow("findings", showFindings, "findings");
+follow("events", showEvents, "events");
+for (const name of ["cluster-load", "load"]) follow(name, showLoad.bind(null, name), name);
 follow("slow-log", showSlowLog, "slow-log");
 startKeyBrowser();

@@ -1,0 +1,139 @@
+//! `/api/events`: what has changed in the cluster between samples, since this node started.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use coterie_protocol::NodeId;
+use serde::Serialize;
+
+use super::nodes::Statuses;
+use crate::cluster::topology::MemberState;
+use crate::http::Site;
+use crate::http::partitions::leads;
+use crate::http::refusal::Refusal;
+use crate::http::visitor::Visitor;
+use crate::node::Node;
+use crate::node::cluster_view::{ClusterView, Liveness};
+
+/// A change, and when it was noticed.
+#[derive(Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Event {
+    pub at_ms: u64,
+    pub text: String,
+}
+
+/// Remembers the last known state, to tell what differs from it.
+#[derive(Default)]
+pub struct Observer {
+    view: Option<ClusterView>,
+    /// By partition. An election does not erase the last leader.
+    leaders: Vec<Option<NodeId>>,
+    /// Also of members that don't answer at the moment.
+    statuses: Statuses,
+}
+
+impl Observer {
+    /// Returns the changes that this node sees by itself.
+    pub fn of_cluster(&mut self, node: &Node, view: &ClusterView) -> Vec<String> {
+        let mut events = match self.view.replace(view.clone()) {
+            Some(before) => [members(&before, view), topology(&before, view)].concat(),
+            None => vec!["This node started.".to_owned()],
+        };
+        let (leads, mut changed) = (leads(node, view), 0);
+        self.leaders.resize(leads.len(), None);
+        for (known, lead) in self.leaders.iter_mut().zip(leads) {
+            if let Some(leader) = lead.leader {
+                changed += usize::from(known.replace(leader).is_some_and(|it| it != leader));
+            }
+        }
+        let all = self.leaders.len();
+        events.extend(
+            (changed > 0).then(|| format!("{changed} of {all} partitions got a new leader.")),
+        );
+        events
+    }
+
+    /// Returns the changes that the members report.
+    pub fn of_nodes(&mut self, view: &ClusterView, statuses: &Statuses) -> Vec<String> {
+        let (members, mut events) = (&view.topology.members, Vec::new());
+        self.statuses.retain(|id, _| members.contains_key(id));
+        for (id, now) in statuses {
+            let Some((before, member)) =
+                self.statuses.insert(*id, now.clone()).zip(members.get(id))
+            else {
+                continue;
+            };
+            let mut tell = |what: &str| events.push(format!("Node {} {what}.", member.address));
+            if before.run_id != now.run_id {
+                tell(&format!("restarted with version {}", now.figures.version));
+            }
+            match (&before.log_failure, &now.log_failure) {
+                (None, Some(reason)) => {
+                    tell(&format!("can't write to its write-ahead log: {reason}"))
+                }
+                (Some(_), None) => tell("writes to its write-ahead log again"),
+                _ => {}
+            }
+        }
+        events
+    }
+}
+
+fn members(before: &ClusterView, now: &ClusterView) -> Vec<String> {
+    let (old, new) = (&before.topology.members, &now.topology.members);
+    let removed = old.iter().filter(|(id, _)| !new.contains_key(id));
+    let mut changes: Vec<_> = removed.map(|(_, member)| (member, "was removed")).collect();
+    for (id, member) in new {
+        let Some(earlier) = old.get(id) else {
+            changes.push((member, "joined"));
+            continue;
+        };
+        if earlier.state != member.state {
+            let change = match member.state {
+                MemberState::Normal => "is back in service",
+                MemberState::Draining => "is being drained",
+                MemberState::Replaced(_) => "is being replaced",
+            };
+            changes.push((member, change));
+        }
+        if before.peer(*id).liveness != now.peer(*id).liveness {
+            let change = match now.peer(*id).liveness {
+                Liveness::Up => "is up",
+                Liveness::Suspect => "does not answer",
+                Liveness::Down => "is down",
+            };
+            changes.push((member, change));
+        }
+    }
+    let changes = changes.into_iter();
+    changes
+        .map(|(member, change)| format!("Node {} {change}.", member.address))
+        .collect()
+}
+
+#[rustfmt::skip]
+fn topology(before: &ClusterView, now: &ClusterView) -> Vec<String> {
+    let (old, new) = (&before.topology, &now.topology);
+    let changes = [
+        (before.has_quorum && !now.has_quorum, "This node lost touch with a majority."),
+        (!before.has_quorum && now.has_quorum, "This node is in touch with a majority."),
+        (before.moving() == 0 && now.moving() > 0, "Rebalancing began."),
+        (before.moving() > 0 && now.moving() == 0, "Rebalancing ended."),
+        (old.policies != new.policies || old.default_policy != new.default_policy, "A policy changed."),
+        (old.common.revision != new.common.revision, "Users, functions or cluster-wide settings changed."),
+    ];
+    changes.iter().filter(|(has_happened, _)| *has_happened).map(|(_, text)| (*text).to_owned()).collect()
+}
+
+/// Returns the events, newest first.
+pub async fn events(
+    State(site): State<Arc<Site>>,
+    visitor: Visitor,
+) -> Result<Json<Vec<Event>>, Refusal> {
+    visitor.check_right(&["COTERIE.TOPOLOGY"])?;
+    Ok(Json(
+        site.history.lock().events.iter().rev().cloned().collect(),
+    ))
+}

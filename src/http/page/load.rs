@@ -1,0 +1,147 @@
+//! `/api/load` and `/api/cluster-load`: commands per second and their durations, of this node and of all nodes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+
+use crate::clock::now_ns;
+use crate::commands::table;
+use crate::http::Site;
+use crate::http::refusal::Refusal;
+use crate::http::visitor::Visitor;
+use crate::node::Node;
+
+/// The load of one interval. Durations are `None` if no command was measured.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Sample {
+    at_ms: u64,
+    per_second: f64,
+    median_ns: Option<u64>,
+    p99_ns: Option<u64>,
+}
+
+/// The node's counters at one moment.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reading {
+    /// By the node's monotonic clock.
+    at_ns: u64,
+    commands: u64,
+    /// Those of the commands that other nodes have forwarded, and count too.
+    forwarded: u64,
+    /// Executions of all commands, by the longest duration of their bucket.
+    durations: BTreeMap<u64, u64>,
+}
+
+impl Reading {
+    pub fn take(node: &Node) -> Self {
+        let mut durations = BTreeMap::new();
+        for command in table::all() {
+            let counters = node.statistics.command(command.index);
+            if counters.calls.load(Relaxed) > 0 {
+                for (bound, count) in counters.durations.counts() {
+                    *durations.entry(bound).or_default() += count;
+                }
+            }
+        }
+        Reading {
+            at_ns: now_ns(),
+            forwarded: node.statistics.forwarded_here.load(Relaxed),
+            commands: node.statistics.commands_processed.load(Relaxed),
+            durations,
+        }
+    }
+}
+
+impl Sample {
+    /// Returns the load of one node between an earlier and a later reading.
+    pub fn of_node(readings: [&Reading; 2], at_ms: u64) -> Self {
+        Self::of(&[readings], at_ms)
+    }
+
+    /// Returns the load of several nodes, in which a forwarded command counts once.
+    pub fn of_cluster(readings: &[[&Reading; 2]], at_ms: u64) -> Self {
+        let mut sample = Self::of(readings, at_ms);
+        sample.per_second = (sample.per_second - rate(readings, |it| it.forwarded)).max(0.0);
+        sample
+    }
+
+    fn of(readings: &[[&Reading; 2]], at_ms: u64) -> Self {
+        let mut durations = BTreeMap::<u64, u64>::new();
+        for [earlier, later] in readings {
+            for (bound, count) in &later.durations {
+                let grown = count.saturating_sub(*earlier.durations.get(bound).unwrap_or(&0));
+                let sum = durations.entry(*bound).or_default();
+                *sum = sum.saturating_add(grown);
+            }
+        }
+        let total: u128 = durations.values().map(|count| u128::from(*count)).sum();
+        let percentile = |percent: u128| {
+            let (rank, mut seen) = ((total * percent).div_ceil(100).max(1), 0);
+            durations.iter().find_map(|(bound, count)| {
+                seen += u128::from(*count);
+                (seen >= rank).then_some(*bound)
+            })
+        };
+        Sample {
+            at_ms,
+            per_second: rate(readings, |it| it.commands),
+            median_ns: percentile(50),
+            p99_ns: percentile(99),
+        }
+    }
+}
+
+/// Returns the growth of a counter per second, over all nodes. One that fell was reset, and counts as not grown.
+fn rate(readings: &[[&Reading; 2]], counter: fn(&Reading) -> u64) -> f64 {
+    let of_node = |[earlier, later]: &[&Reading; 2]| {
+        let elapsed_ns = later.at_ns.saturating_sub(earlier.at_ns).max(1);
+        counter(later).saturating_sub(counter(earlier)) as f64 * 1e9 / elapsed_ns as f64
+    };
+    readings.iter().map(of_node).sum()
+}
+
+type Samples = Result<Json<VecDeque<Sample>>, Refusal>;
+
+/// Returns the samples of this node.
+pub async fn of_node(State(site): State<Arc<Site>>, visitor: Visitor) -> Samples {
+    visitor.check_right(&["INFO"])?;
+    Ok(Json(site.history.lock().own_load.clone()))
+}
+
+/// Returns the samples of all nodes together.
+pub async fn of_cluster(State(site): State<Arc<Site>>, visitor: Visitor) -> Samples {
+    visitor.check_right(&["INFO"])?;
+    Ok(Json(site.history.lock().cluster_load.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forwarded_command_counts_once_in_the_cluster() {
+        let after_two_seconds = |commands, forwarded, duration| Reading {
+            at_ns: 2_000_000_000,
+            commands,
+            forwarded,
+            durations: BTreeMap::from([(duration, commands)]),
+        };
+        let start = Reading::default();
+        let (origin, leader) = (
+            after_two_seconds(900, 0, 10),
+            after_two_seconds(600, 600, 70),
+        );
+        assert_eq!(Sample::of_node([&start, &leader], 0).per_second, 300.0);
+        let all = Sample::of_cluster(&[[&start, &origin], [&start, &leader]], 0);
+        assert_eq!(
+            (all.per_second, all.median_ns, all.p99_ns),
+            (450.0, Some(10), Some(70))
+        );
+    }
+}

@@ -1,0 +1,101 @@
+//! `/api/nodes`: version, memory, disk, keys and clients of each node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use coterie_protocol::NodeId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::load::Reading;
+use super::survey::Report;
+use crate::http::Site;
+use crate::http::refusal::Refusal;
+use crate::http::visitor::Visitor;
+use crate::node::Node;
+use crate::node::cluster_view::log_failure;
+use crate::node::memory::{allocated_bytes, total_system_bytes};
+
+/// The status of the members that have answered.
+pub type Statuses = BTreeMap<NodeId, Status>;
+
+/// A node's report that is cheap enough to be sampled all the time.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    pub figures: Figures,
+    pub load: Reading,
+    /// Changes when the node restarts.
+    pub run_id: String,
+    pub log_failure: Option<String>,
+}
+
+/// What the page shows of a node.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Figures {
+    pub version: String,
+    memory_bytes: usize,
+    /// The lowest of `maxmemory`, the container's limit and the machine's memory.
+    memory_limit_bytes: u64,
+    disk_free_bytes: u64,
+    disk_total_bytes: u64,
+    /// With those of replicas; `None` while a partition stays locked.
+    keys: Option<usize>,
+    clients: usize,
+}
+
+impl Report for Status {
+    const QUESTION: &[u8] = b"status 1";
+
+    fn gather(node: &Node) -> Self {
+        let resources = *node.resources.lock();
+        let limits = [node.config.load().maxmemory, resources.memory_limit];
+        let limits = limits.into_iter().filter(|limit| *limit > 0);
+        Status {
+            figures: Figures {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                memory_bytes: allocated_bytes(),
+                memory_limit_bytes: limits.fold(total_system_bytes(), u64::min),
+                disk_free_bytes: resources.disk_free,
+                disk_total_bytes: resources.disk_total,
+                keys: count_keys(node),
+                clients: node.clients.len(),
+            },
+            load: Reading::take(node),
+            run_id: node.run_id.clone(),
+            log_failure: log_failure(node.engine.log()),
+        }
+    }
+}
+
+fn count_keys(node: &Node) -> Option<usize> {
+    let (store, mut keys) = (node.engine.store(), 0);
+    for id in store.ids() {
+        let mut partition = store.lock_briefly(id)?;
+        for half in partition.halves() {
+            partition.show(half);
+            let keyspaces = partition
+                .databases()
+                .filter_map(|it| partition.keyspace(it));
+            keys += keyspaces.map(|keyspace| keyspace.len()).sum::<usize>();
+        }
+    }
+    Some(keys)
+}
+
+/// Returns the figures of the latest sample, by node id.
+pub async fn nodes(
+    State(site): State<Arc<Site>>,
+    visitor: Visitor,
+) -> Result<Json<Value>, Refusal> {
+    visitor.check_right(&["INFO"])?;
+    let history = site.history.lock();
+    let each = history.statuses.iter();
+    Ok(Json(
+        each.map(|(id, it)| (id.to_string(), json!(it.figures)))
+            .collect(),
+    ))
+}
