@@ -26,11 +26,31 @@ pub struct Target {
         env = "COTERIE_CTL_ADDRESS"
     )]
     pub address: String,
-    /// Password of the default user
+    /// User to log in as, instead of the default user
+    #[arg(long, value_name = "NAME", env = "COTERIE_CTL_USER")]
+    pub user: Option<String>,
+    /// Password of the user
     #[arg(long, env = "COTERIE_CTL_PASSWORD", hide_env_values = true)]
     pub password: Option<String>,
     #[command(flatten)]
     pub tls: Tls,
+}
+
+impl Target {
+    /// Returns the name of the user. An empty variable counts as not set.
+    pub fn user_name(&self) -> &str {
+        self.named_user().unwrap_or("default")
+    }
+
+    /// Returns the user, if one was given.
+    pub fn named_user(&self) -> Option<&str> {
+        self.user.as_deref().filter(|name| !name.is_empty())
+    }
+
+    /// Returns the password to send, if a login is needed. A user with `nopass` takes any.
+    pub fn login_password(&self) -> Option<&str> {
+        self.password.as_deref().or(self.named_user().map(|_| ""))
+    }
 }
 
 /// Error of a request to a node.
@@ -101,8 +121,8 @@ impl Client {
     /// Connects and logs in, with `patience` as the time limit for connecting and for each read or write.
     pub fn connect_within(target: &Target, patience: Duration) -> Result<Client, ClientError> {
         let mut client = Client::open(target, patience)?;
-        match &target.password {
-            Some(password) => client.call(&["HELLO", "3", "AUTH", "default", password])?,
+        match target.login_password() {
+            Some(password) => client.call(&["HELLO", "3", "AUTH", target.user_name(), password])?,
             None => client.call(&["HELLO", "3"])?,
         };
         Ok(client)

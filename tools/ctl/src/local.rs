@@ -322,6 +322,7 @@ impl Drop for Cluster {
 fn sees_cluster(port: u16, count: u16) -> bool {
     let target = Target {
         address: format!("127.0.0.1:{port}"),
+        user: None,
         password: None,
         tls: Tls::default(),
     };

@@ -154,6 +154,7 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
 fn sides(arguments: &Arguments) -> Result<[Side; 2], CompareError> {
     let source = Target {
         address: arguments.source.clone(),
+        user: arguments.source_user.clone(),
         password: arguments.source_password.clone(),
         tls: Tls::with(
             arguments.source_cacert.clone(),
@@ -161,8 +162,8 @@ fn sides(arguments: &Arguments) -> Result<[Side; 2], CompareError> {
             arguments.source_key.clone(),
         ),
     };
-    let source = Side::find(&source, arguments.source_user.as_deref())?;
-    let target = Side::find(&arguments.question.target, None)?;
+    let source = Side::find(&source)?;
+    let target = Side::find(&arguments.question.target)?;
     match source.runs.is_disjoint(&target.runs) {
         true => Ok([source, target]),
         false => Err(CompareError::Same(source.address, target.address)),

@@ -42,10 +42,10 @@ pub struct Side {
 }
 
 impl Side {
-    pub fn find(target: &Target, user: Option<&str>) -> Result<Side, CompareError> {
+    pub fn find(target: &Target) -> Result<Side, CompareError> {
         let address = target.address.clone();
         let named = |error| CompareError::at(&address, error);
-        let mut client = connect(target, user).map_err(named)?;
+        let mut client = connect(target).map_err(named)?;
         let info = Info::read(&text_of(&mut client, &["INFO"]).map_err(named)?);
         let major = info.text("redis_version").split('.').next();
         let mut side = Side {
@@ -59,23 +59,18 @@ impl Side {
             tells_times: major.and_then(|it| it.parse::<u32>().ok()) >= Some(7),
         };
         let is_cluster = info.number("cluster_enabled") == 1;
-        side.meet(target, user, is_cluster).map_err(named)?;
+        side.meet(target, is_cluster).map_err(named)?;
         Ok(side)
     }
 
     /// Finds the masters and their databases.
-    fn meet(
-        &mut self,
-        target: &Target,
-        user: Option<&str>,
-        is_cluster: bool,
-    ) -> Result<(), ClientError> {
+    fn meet(&mut self, target: &Target, is_cluster: bool) -> Result<(), ClientError> {
         let mut given = None;
         if is_cluster {
             let mut client = self.masters.remove(0);
             self.slots = vec![None; SLOTS];
             for line in text_of(&mut client, &["CLUSTER", "NODES"])?.lines() {
-                self.meet_master(line, target, user)?;
+                self.meet_master(line, target)?;
             }
             if self.slots.contains(&None) {
                 return Err(ClientError::Refused("some slots have no master".to_owned()));
@@ -103,12 +98,7 @@ impl Side {
     }
 
     /// Connects to the node in a line of `CLUSTER NODES` if it has slots.
-    fn meet_master(
-        &mut self,
-        line: &str,
-        target: &Target,
-        user: Option<&str>,
-    ) -> Result<(), ClientError> {
+    fn meet_master(&mut self, line: &str, target: &Target) -> Result<(), ClientError> {
         let words: Vec<&str> = line.split(' ').collect();
         let range = |word: &&str| {
             let (first, last) = word.split_once('-').unwrap_or((word, word));
@@ -130,7 +120,7 @@ impl Side {
             address,
             ..target.clone()
         };
-        self.masters.push(connect(&target, user)?);
+        self.masters.push(connect(&target)?);
         Ok(())
     }
 
@@ -295,9 +285,10 @@ pub fn bytes(frame: Frame) -> Option<Vec<u8>> {
     }
 }
 
-fn connect(target: &Target, user: Option<&str>) -> Result<Client, ClientError> {
+fn connect(target: &Target) -> Result<Client, ClientError> {
     let mut client = Client::open(target, ANSWERED_WITHIN)?;
-    if let Some(password) = target.password.as_deref() {
+    if let Some(password) = target.login_password() {
+        let user = target.named_user();
         let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password]).collect();
         client.call(&words)?;
     }
