@@ -255,7 +255,7 @@ impl Selector {
         Ok(())
     }
 
-    fn reads_all_keys(&self) -> bool {
+    pub(crate) fn reads_all_keys(&self) -> bool {
         let mut keys = self.keys.iter();
         self.all_keys || keys.any(|it| it.access.reads && it.pattern == b"*")
     }

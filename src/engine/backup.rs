@@ -7,6 +7,8 @@
 //! On their way from a node, items of the log are [`Change`]s: partition `u16`, end of the record in the log `u64`, length
 //! `u32`, item. All numbers are little-endian.
 
+mod replicas;
+
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
 
 use super::checkpoint::{Pace, Sink, write_partition};
@@ -19,6 +21,7 @@ use crate::wal::checkpoint::CheckpointError;
 use crate::wal::{LogOffset, Record, TailError};
 
 pub use super::recovery::rebuilt::Rebuilt;
+pub use replicas::{MergedWrite, Position};
 
 /// Key in database 0 that exists while a restore is not finished.
 pub const UNFINISHED_RESTORE: &str = "coterie:unfinished-restore";
@@ -121,6 +124,12 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
+    /// Appends it as [`Change::split`] reads it.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let item = Item::split(self.item).map(|(item, _)| item);
+        encode_change(self.partition, self.end, item.as_ref(), out);
+    }
+
     /// Reads the first change. Returns it and the bytes after it; `None` if they are malformed.
     pub fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (partition, rest) = bytes.split_first_chunk()?;

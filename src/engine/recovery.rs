@@ -279,6 +279,8 @@ struct Loading<'a> {
     partition: PartitionGuard<'a>,
     /// Version at which the checkpoint's walk of the partition began.
     start: Version,
+    /// Whether all records are known to be new, whatever the versions of the entries say.
+    skips_nothing: bool,
 }
 
 impl<'a> Loader<'a> {
@@ -296,6 +298,7 @@ impl<'a> Loader<'a> {
             Loading {
                 partition,
                 start: Version::ZERO,
+                skips_nothing: false,
             }
         };
         let partitions = store.ids().map(|id| mine(id).then(|| load(id))).collect();
@@ -558,7 +561,7 @@ impl Loading<'_> {
         let present = self.partition.version_of(database, key);
         // Which requests were executed is no part of the key.
         let is_request = matches!(change.1, Effect::Operation { .. });
-        if is_request || present.is_none_or(|present| present < version) {
+        if is_request || self.skips_nothing || present.is_none_or(|present| present < version) {
             self.apply(change, access);
         }
     }

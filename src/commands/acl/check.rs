@@ -233,7 +233,7 @@ fn context(session: &Session) -> Context {
 }
 
 #[cold]
-fn note(
+pub(super) fn note(
     node: &Node,
     session: &Session,
     command: &Command,

@@ -1,6 +1,7 @@
 //! `ACL`: users and their permissions.
 
 pub(super) mod agreed;
+mod all_keys;
 mod check;
 mod files;
 mod rights;
@@ -17,6 +18,7 @@ use super::table as commands;
 use super::{CommandError, CommandResult, Control};
 use crate::acl::Denied;
 
+pub(super) use all_keys::{admit_copy, admit_replica, reads_all_keys};
 pub use check::{
     UNKNOWN_IN_SCRIPT, account_of_rights, admit, admit_again, admit_in_script, admit_queued,
     authenticate, is_allowed, log_in, rights_of_script, wrong,

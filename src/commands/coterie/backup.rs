@@ -10,7 +10,7 @@ use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
 use super::Reading;
 use crate::cluster::replication::ordered::Leader;
 use crate::cluster::replication::{Replication, Vouched};
-use crate::commands::{CommandError, CommandResult, Control, Deferred};
+use crate::commands::{CommandError, CommandResult, Control, Deferred, acl};
 use crate::engine::backup::UNFINISHED_RESTORE;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
@@ -29,10 +29,14 @@ const HELP: &[&str] = &[
     "These subcommands are for `coterie-ctl backup`, `restore` and `import`.",
     "BASE <partition>",
     "    Prepare a copy of a partition, which the log from the returned offset on completes.",
+    "CURSORS",
+    "    Return three numbers for each partition: an offset of the log, and the term and leader's offset there.",
     "CUT",
     "    Return an offset of the log, and the partitions whose acknowledged writes are all before it.",
     "DIGEST <partition>",
     "    Return a time in the near future, and a checksum of the keys that a partition has then.",
+    "FINGERPRINT <offset>",
+    "    Return a hash that stays the same while the log has the same records before an offset.",
     "LOAD <file>",
     "    Store the keys of a small RDB file, in place of any with the same names. Only on a single server.",
     "LOG <from> <until> <partitions>",
@@ -42,11 +46,14 @@ const HELP: &[&str] = &[
     "    Return the next piece of what was prepared.",
     "STATE",
     "    Return the extent of the log, and the partitions that this node leads.",
+    "TOPOLOGY",
+    "    Return the same as COTERIE.TOPOLOGY, which is not in @admin.",
 ];
 
 /// Value of a field of a reply.
 enum Field {
     Number(u64),
+    Numbers(Vec<u64>),
     Text(String),
     Partitions(Vec<PartitionId>),
 }
@@ -86,6 +93,7 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 pub fn base(call: &mut Control<'_, '_>) -> Outcome {
+    acl::admit_copy(call)?;
     let id = partition(call)?;
     let (node, reading) = (call.node.clone(), reading(call));
     Ok(reply(
@@ -104,6 +112,7 @@ pub fn base(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 pub fn log(call: &mut Control<'_, '_>) -> Outcome {
+    acl::admit_copy(call)?;
     let offset = |index| number(call, index).map(LogOffset::from_u64);
     let (from, until) = (offset(2)?, offset(3)?);
     let wanted = call.request.arg(4);
@@ -129,9 +138,32 @@ pub fn log(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 pub fn read(call: &mut Control<'_, '_>) -> CommandResult {
+    acl::admit_copy(call)?;
     let piece = call.session.backup.as_ref().map(|it| it.next_piece());
     call.reply.bulk(&piece.unwrap_or_default());
     Ok(())
+}
+
+pub fn cursors(call: &mut Control<'_, '_>) -> Outcome {
+    let node = call.node.clone();
+    let answer = aside(move || {
+        let numbers = node.engine.store().ids().flat_map(|id| {
+            let (offset, position) = node.engine.cursor_of(id);
+            let (term, end) = position.unwrap_or_default();
+            [offset.to_u64(), term, end]
+        });
+        Ok(vec![("cursors", Field::Numbers(numbers.collect()))])
+    });
+    Ok(reply(call, answer))
+}
+
+pub fn fingerprint(call: &mut Control<'_, '_>) -> Outcome {
+    let (node, until) = (call.node.clone(), LogOffset::from_u64(number(call, 2)?));
+    let answer = aside(move || {
+        let hash = node.engine.fingerprint(until).map_err(CommandError::err)?;
+        Ok(vec![("fingerprint", Field::Text(format!("{hash:032x}")))])
+    });
+    Ok(reply(call, answer))
 }
 
 pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
@@ -153,6 +185,8 @@ pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
 
 pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
     let (node, id) = (call.node.clone(), partition(call)?);
+    // A checksum would confirm guesses of values. An import needs only the number of keys.
+    let shows_digest = acl::reads_all_keys(call);
     Ok(reply(call, async move {
         if vouch(&node, vec![id]).await?.sure.is_empty() {
             return Err(CommandError::line(NOT_LED));
@@ -160,11 +194,12 @@ pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
         aside(move || {
             let (time_ms, (keys, checksum)) =
                 walk_ahead(|| node.now_ms(), |time_ms| sum_up(&node, id, time_ms));
-            Ok(vec![
+            let mut fields = vec![
                 ("time", Field::Number(time_ms)),
                 ("keys", Field::Number(keys)),
-                ("digest", Field::Text(checksum.text())),
-            ])
+            ];
+            fields.extend(shows_digest.then(|| ("digest", Field::Text(checksum.text()))));
+            Ok(fields)
         })
         .await
     }))
@@ -300,6 +335,10 @@ fn write_fields(fields: &[(&str, Field)], reply: &mut ReplyWriter<'_>) {
         reply.bulk(name.as_bytes());
         match field {
             Field::Number(number) => reply.integer(*number as i64),
+            Field::Numbers(numbers) => {
+                reply.array(numbers.len());
+                numbers.iter().for_each(|it| reply.integer(*it as i64));
+            }
             Field::Text(text) => reply.bulk(text.as_bytes()),
             Field::Partitions(ids) => {
                 reply.array(ids.len());

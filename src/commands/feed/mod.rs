@@ -16,7 +16,7 @@ use coterie_protocol::text::parse_i64;
 use tokio::sync::mpsc;
 
 use super::session::ReplyMode;
-use super::{CommandError, CommandResult, Control};
+use super::{CommandError, CommandResult, Control, acl};
 use crate::node::feed::Replica;
 use crate::store::rdb::export::Format;
 use link::Wanted;
@@ -174,6 +174,12 @@ fn sync(call: &mut Control<'_, '_>) -> CommandResult {
 fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> CommandResult {
     if call.session.monitor {
         return Err(CommandError::err("A monitor can't become a replica"));
+    }
+    match call.session.handshake.as_ref().map(|it| it.wanted) {
+        // Only functions. `PSYNC` could resume a stream instead, which no filter applies to.
+        Some(wanted) if wanted.is_copy_only && wanted.lacks_keys && history.is_none() => {}
+        Some(wanted) if wanted.is_copy_only => acl::admit_copy(call)?,
+        _ => acl::admit_replica(call)?,
     }
     let client = call.session.origin.client.clone();
     let handshake = call.session.handshake.get_or_insert_default();

@@ -3,8 +3,10 @@
 use coterie_protocol::{DatabaseId, PartitionId, Partitions, Version};
 
 use super::Loader;
+use crate::engine::EFFECTS;
 use crate::engine::backup::{BLOCK, HistoryError, Item, WALKED};
 use crate::engine::checkpoint::restore_block;
+use crate::engine::past::{COPY_BYTES, JOINED, decode_changes};
 use crate::engine::replicated::Marks;
 use crate::store::{AccessClock, Entry, Store};
 use crate::wal::{LogOffset, Record};
@@ -33,11 +35,28 @@ impl Rebuilt {
     }
 
     /// Applies the next items of the history, except for changes after `until_ms`.
-    pub fn take_in(&mut self, mut items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
+    pub fn take_in(&mut self, items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
+        self.replay(items, until_ms, false)
+    }
+
+    /// The same for changes from other logs, of which the history has none yet. Their versions can't tell that, since each
+    /// replica may give a change another one.
+    pub fn take_in_bridge(&mut self, items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
+        self.start = Version::ZERO;
+        self.replay(items, until_ms, true)
+    }
+
+    fn replay(
+        &mut self,
+        mut items: &[u8],
+        until_ms: u64,
+        skips_nothing: bool,
+    ) -> Result<(), HistoryError> {
         let (marks, access) = (Marks::default(), AccessClock::new(self.at_ms, None));
         let mut loader = Loader::new((&self.store, access), &marks, 0, 1);
         let loading = loader.loading(ONLY).ok_or(HistoryError::Malformed)?;
         loading.start = self.start;
+        loading.skips_nothing = skips_nothing;
         // A history goes on after `at_ms`. Each change must find expired what had expired at its own time.
         loading.partition.set_time(u64::MAX);
         while !items.is_empty() {
@@ -50,6 +69,9 @@ impl Rebuilt {
                     self.start = item.version;
                     loading.restored(item.version);
                     true
+                }
+                JOINED if item.time_ms > until_ms => {
+                    replay_joined(&mut loader, &item, until_ms).is_some()
                 }
                 _ => item.time_ms > until_ms || loader.replay(&record_of(&item)).is_ok(),
             };
@@ -83,6 +105,22 @@ impl Rebuilt {
         }
         Ok(())
     }
+}
+
+/// Replays the changes up to a time among those that came with the start of a term. Their record has the time of the last.
+fn replay_joined(loader: &mut Loader<'_>, item: &Item<'_>, until_ms: u64) -> Option<()> {
+    let changes = decode_changes(item.payload.get(COPY_BYTES..)?)?;
+    for change in changes.iter().filter(|it| it.version.millis() <= until_ms) {
+        let record = Record {
+            kind: EFFECTS,
+            version: change.version,
+            database: change.database,
+            payload: &change.effects,
+            ..record_of(item)
+        };
+        loader.replay(&record).ok()?;
+    }
+    Some(())
 }
 
 fn record_of<'a>(item: &Item<'a>) -> Record<'a> {

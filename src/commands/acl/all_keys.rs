@@ -1,0 +1,56 @@
+//! Checks key patterns for commands that hand out all keys without naming any: backups, exports and replication.
+
+use super::check::note;
+use super::rights::Checked;
+use crate::acl::log::Context;
+use crate::acl::{Denied, Selector};
+use crate::commands::{CommandError, CommandResult, Control, table};
+
+const SOME_KEYS: CommandError = CommandError::line(
+    "NOPERM A copy contains every key, so its user needs the permission to read all keys (%R~* or ~*)",
+);
+
+/// Returns whether the user may read all keys with this command.
+pub fn reads_all_keys(call: &Control<'_, '_>) -> bool {
+    has_selector(call, Selector::reads_all_keys)
+}
+
+/// Admits a request for a backup or an export.
+pub fn admit_copy(call: &Control<'_, '_>) -> CommandResult {
+    refuse_unless(reads_all_keys(call), call)
+}
+
+/// Admits a replica. Redis' manual gives its user no key pattern at all, so only one that is limited to some keys is refused.
+pub fn admit_replica(call: &Control<'_, '_>) -> CommandResult {
+    let fits = |it: &Selector| it.reads_all_keys() || it.key_rules().is_empty();
+    refuse_unless(has_selector(call, fits), call)
+}
+
+/// Returns whether one of the selectors that allow the request fits. Permissions of different selectors don't add up.
+fn has_selector(call: &Control<'_, '_>, fits: impl Fn(&Selector) -> bool) -> bool {
+    let Some(account) = &call.session.origin.user else {
+        return true;
+    };
+    let (user, request) = (account.user(), call.request);
+    table::find(request).is_ok_and(|command| {
+        let mut selectors = std::iter::once(user.root()).chain(user.selectors());
+        selectors.any(|it| fits(it) && it.check(&Checked { command, request }).is_ok())
+    })
+}
+
+fn refuse_unless(is_allowed: bool, call: &Control<'_, '_>) -> CommandResult {
+    if is_allowed {
+        return Ok(());
+    }
+    // `ACL LOG` names the command in place of a key.
+    let (command, denied) = (table::find(call.request)?, Denied::Key(0));
+    note(
+        call.node,
+        call.session,
+        command,
+        call.request,
+        denied,
+        Context::TopLevel,
+    );
+    Err(SOME_KEYS)
+}
