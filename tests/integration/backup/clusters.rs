@@ -81,7 +81,7 @@ fn led_and_merged_databases_are_copied_at_any_moment() {
     merge_database_one(&cluster);
     write_all_types(client, 0);
     write_all_types(&mut cluster.client(1), 1);
-    // A partition whose leader changes meanwhile gets a new base, which has no earlier moments.
+    // A partition whose leader changes meanwhile gets a new base.
     cluster.wait_until_all_lead();
     backup.run("backup", port);
     run(
@@ -138,11 +138,16 @@ fn partitions_that_have_left_and_come_back_get_new_bases() {
     for key in 0..20 {
         run(client, &[&format!("DEL key:{key}")]);
     }
+    let while_away = moment();
+    run(client, &["SET key:20 later"]);
     cluster.operate(0, &["node", "drain", &cluster.node_id(other)]);
     assert!(number(&backup.run("backup", port), "bases") > 0);
     let copy = backup.restored("restore");
     assert_eq!(copy.connect().run("DBSIZE").integer(), Some(80));
     assert_eq!(digest(&mut copy.connect()), digest(client));
+    let earlier = backup.restored(&format!("restore --until {while_away}"));
+    assert_eq!(earlier.connect().run("DBSIZE").integer(), Some(80));
+    assert_eq!(earlier.connect().run("GET key:20").text(), "value:20");
 }
 
 /// Backs up a single server with data of all kinds. Returns the backup, and the digest of the data.

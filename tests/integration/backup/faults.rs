@@ -71,6 +71,7 @@ fn damage_is_named_before_anything_is_written() {
         "000001/MANIFEST",
         "000002/MANIFEST",
         "000002/functions",
+        "000002/users",
     ] {
         let (path, sound) = (
             backup.path(name),

@@ -1,5 +1,7 @@
 //! `coterie-ctl backup` and `restore` with real processes.
 
+mod access;
+mod bridges;
 mod clusters;
 mod data;
 mod faults;

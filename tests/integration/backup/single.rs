@@ -107,7 +107,7 @@ fn outgrow_the_log(client: &mut Connection) -> i64 {
 }
 
 #[test]
-fn a_log_that_is_gone_or_another_one_gives_new_bases() {
+fn a_log_that_is_gone_gives_new_bases() {
     let (mut original, backup) = (
         Server::start(options().flag("log-segment-size", "1mb")),
         Backup::new(),
@@ -120,7 +120,7 @@ fn a_log_that_is_gone_or_another_one_gives_new_bases() {
     original.kill();
     original.restart();
     run(&mut original.connect(), &["SET after restart"]);
-    assert_eq!(number(&backup.run("backup", original.port()), "needs"), 3);
+    assert_eq!(number(&backup.run("backup", original.port()), "needs"), 2);
     assert_eq!(
         number(&backup.run("backup --full", original.port()), "needs"),
         4

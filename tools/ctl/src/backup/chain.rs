@@ -6,8 +6,8 @@ use coterie::engine::backup::{Rebuilt, UNFINISHED_RESTORE};
 use coterie::store::Checksum;
 use coterie_protocol::DatabaseId;
 
-use super::error::BackupError;
-use super::generation::{Generation, file_of};
+use super::error::{BackupError, MALFORMED};
+use super::generation::{Generation, bridge_of, file_of};
 use crate::cluster::progress::Progress;
 
 pub struct Chain {
@@ -22,6 +22,25 @@ pub struct Contents {
     pub keys: u64,
     pub digest: Checksum,
     pub highest_database: u16,
+}
+
+impl Contents {
+    /// Sums up a partition. Fails if it has the mark of a restore.
+    pub fn of(rebuilt: &Rebuilt, at_ms: u64) -> Result<Contents, BackupError> {
+        let mut contents = Contents::default();
+        rebuilt.visit(|database, entry| {
+            if database == DatabaseId::DEFAULT && entry.key() == UNFINISHED_RESTORE.as_bytes() {
+                return Err(BackupError::HalfRestored);
+            }
+            contents.keys += 1;
+            contents
+                .digest
+                .add(Checksum::of_copy(database, entry, at_ms).unwrap_or_default());
+            contents.highest_database = contents.highest_database.max(database.0);
+            Ok(())
+        })?;
+        Ok(contents)
+    }
 }
 
 impl Chain {
@@ -49,18 +68,56 @@ impl Chain {
 
     /// Rebuilds a partition as it was at some time, or at its end.
     pub fn rebuild(&self, partition: usize, until_ms: Option<u64>) -> Result<Rebuilt, BackupError> {
-        let part = &self.last.manifest.parts[partition];
-        let mut rebuilt = Rebuilt::new(part.databases, until_ms.unwrap_or(part.until_ms));
-        let all = self.earlier.iter().chain([&self.last]);
-        for generation in all.filter(|it| it.number() >= part.base) {
-            let taken =
-                rebuilt.take_in(&generation.items(partition)?, until_ms.unwrap_or(u64::MAX));
+        let mut part = self.last.part(partition)?;
+        let (at_ms, until_ms) = (
+            until_ms.unwrap_or(part.until_ms),
+            until_ms.unwrap_or(u64::MAX),
+        );
+        // A time before a base is in its bridge, or in the history before that.
+        let (mut last, mut bridged) = (&self.last, None);
+        while until_ms < part.from_ms && part.bridged.is_some() {
+            bridged = Some(self.generation(part.base)?);
+            last = self.generation(part.base - 1)?;
+            part = last.part(partition)?;
+        }
+        let mut rebuilt = self.replay(last, partition, at_ms, until_ms)?;
+        if let Some(next) = bridged {
+            let taken = rebuilt.take_in_bridge(&next.bridge(partition)?, until_ms);
+            taken
+                .map_err(|_| BackupError::damaged(&bridge_of(&next.path, partition), MALFORMED))?;
+        }
+        Ok(rebuilt)
+    }
+
+    /// Replays a partition's history in one of the generations, from its base up to `until_ms`. Keys expire by `at_ms`.
+    pub fn replay(
+        &self,
+        last: &Generation,
+        partition: usize,
+        at_ms: u64,
+        until_ms: u64,
+    ) -> Result<Rebuilt, BackupError> {
+        let part = last.part(partition)?;
+        let mut rebuilt = Rebuilt::new(part.databases, at_ms);
+        for generation in self
+            .all()
+            .filter(|it| (part.base..=last.number()).contains(&it.number()))
+        {
+            let taken = rebuilt.take_in(&generation.items(partition)?, until_ms);
             taken.map_err(|_| {
-                let problem = "is malformed, or from a newer server than this coterie-ctl";
-                BackupError::damaged(&file_of(&generation.path, partition), problem)
+                BackupError::damaged(&file_of(&generation.path, partition), MALFORMED)
             })?;
         }
         Ok(rebuilt)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Generation> {
+        self.earlier.iter().chain([&self.last])
+    }
+
+    fn generation(&self, number: u32) -> Result<&Generation, BackupError> {
+        let found = self.all().find(|it| it.number() == number);
+        found.ok_or(BackupError::NoGeneration(number))
     }
 
     /// Returns what a partition has at some time, or at its end. Fails if that is the mark of a restore.
@@ -70,20 +127,7 @@ impl Chain {
         until_ms: Option<u64>,
     ) -> Result<Contents, BackupError> {
         let at_ms = until_ms.unwrap_or(self.last.manifest.parts[partition].until_ms);
-        let mut contents = Contents::default();
-        self.rebuild(partition, until_ms)?
-            .visit(|database, entry| {
-                if database == DatabaseId::DEFAULT && entry.key() == UNFINISHED_RESTORE.as_bytes() {
-                    return Err(BackupError::HalfRestored);
-                }
-                contents.keys += 1;
-                contents
-                    .digest
-                    .add(Checksum::of_copy(database, entry, at_ms).unwrap_or_default());
-                contents.highest_database = contents.highest_database.max(database.0);
-                Ok(())
-            })?;
-        Ok(contents)
+        Contents::of(&self.rebuild(partition, until_ms)?, at_ms)
     }
 
     /// Reads and replays everything. Without a time, the result must also be what it was when the backup was made.

@@ -24,7 +24,8 @@ const WAITING_BYTES: usize = 64 << 20;
 pub struct Found {
     pub time_ms: u64,
     pub keys: u64,
-    pub digest: String,
+    /// `None` unless the user may read all keys.
+    pub digest: Option<String>,
 }
 
 /// A key with the arguments of its `RESTORE`.
@@ -118,6 +119,26 @@ impl Destination {
         self.leaders.cluster.databases
     }
 
+    /// Returns the user that this program logs in as.
+    pub fn user(&self) -> &str {
+        self.leaders.cluster.target.user_name()
+    }
+
+    pub fn is_single_server(&self) -> bool {
+        self.leaders.cluster.topology.members.len() <= 1
+    }
+
+    /// Makes a request that concerns the whole cluster. The inner error is a refusal for good.
+    pub fn attempt<T>(
+        &mut self,
+        request: impl FnMut(&mut Client) -> Result<T, ClientError>,
+    ) -> Result<Result<T, String>, BackupError> {
+        match self.leaders.at(self.home_of_mark(), request) {
+            Err(BackupError::Client(ClientError::Refused(error))) => Ok(Err(error)),
+            answer => answer.map(Ok),
+        }
+    }
+
     fn home_of_mark(&self) -> PartitionId {
         self.leaders
             .cluster
@@ -159,7 +180,7 @@ impl Destination {
                 Some(Found {
                     time_ms: it.number("time")?,
                     keys: it.number("keys")?,
-                    digest: it.text("digest")?,
+                    digest: it.text("digest"),
                 })
             })
         })

@@ -7,6 +7,9 @@ use coterie::engine::backup::UNFINISHED_RESTORE;
 
 use crate::client::ClientError;
 
+/// The problem of a file with the right checksum that can't be decoded.
+pub const MALFORMED: &str = "is malformed, or from a newer server than this coterie-ctl";
+
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error(transparent)]
@@ -42,6 +45,10 @@ pub enum BackupError {
         "the target has {0}, and a restore needs an empty one. FLUSHALL and FUNCTION FLUSH empty it"
     )]
     NotEmpty(&'static str),
+    #[error(
+        "NOPERM A restore compares every key, so its user needs the permission for all keys (~*)"
+    )]
+    SomeKeys,
     #[error(
         "the backup has keys in database {used}, and the target has only {configured} databases"
     )]

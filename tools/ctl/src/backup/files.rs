@@ -81,6 +81,14 @@ impl Spool {
         Ok(())
     }
 
+    /// Returns what was appended.
+    pub fn read(&self) -> Result<Vec<u8>, BackupError> {
+        match self.bytes {
+            0 => Ok(Vec::new()),
+            _ => read(&self.path),
+        }
+    }
+
     /// Syncs the file; `None` if there is none, because nothing was appended.
     pub fn finish(self) -> Result<Option<Stored>, BackupError> {
         if self.bytes == 0 {

@@ -1,21 +1,26 @@
 //! A generation: what one run has added to a backup, in a folder that is named by its number.
 //!
-//! The folder has a file for each partition with a base or with changes (see `coterie::engine::backup`), `functions`, and
-//! `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. It gets its name when all of it is on the disk.
+//! The folder has a file for each partition with a base or with changes (see `coterie::engine::backup`), one of the same format
+//! for each bridge, `functions`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. It gets its name
+//! when all of it is on the disk. Fields of the manifest that are optional or have a default may be missing, or be ignored.
 
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use coterie::engine::backup::Position;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::error::BackupError;
 use super::files::{self, Stored};
+use super::log::Bookmarks;
+use super::policies::Policy;
 
 /// The format that this program writes, and the newest that it reads. Raise it whenever an older one would misread a backup.
 pub const FORMAT: u64 = 1;
 pub const FUNCTIONS: &str = "functions";
+pub const USERS: &str = "users";
 const MANIFEST: &str = "MANIFEST";
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +33,29 @@ pub struct Manifest {
     pub functions: Option<Stored>,
     /// By partition.
     pub parts: Vec<Part>,
+    /// `ACL LIST`.
+    pub users: Option<Stored>,
+    #[serde(default)]
+    pub policies: Vec<Policy>,
+    /// Id of the cluster. Positions mean nothing in another one.
+    pub cluster: Option<String>,
+    #[serde(default)]
+    pub bookmarks: Bookmarks,
+}
+
+impl Manifest {
+    /// Returns the partitions whose history does not reach back to the generation before.
+    pub fn gaps(&self) -> impl Iterator<Item = u16> {
+        let parts = self.parts.iter().zip(0..=u16::MAX);
+        parts.filter_map(|(part, id)| (part.origin().generation == self.generation).then_some(id))
+    }
+}
+
+/// The base that a history begins with.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Origin {
+    pub generation: u32,
+    pub from_ms: u64,
 }
 
 /// A generation's entry for a partition.
@@ -51,6 +79,21 @@ pub struct Part {
     /// Number and checksum of the keys at the end.
     pub keys: u64,
     pub digest: String,
+    /// Position at `end`, in a cluster.
+    pub position: Option<Position>,
+    /// The earliest base that bridges connect this history with.
+    pub bridged: Option<Origin>,
+    /// The changes since the generation before, if this one has the base and there were any.
+    pub bridge: Option<Stored>,
+}
+
+impl Part {
+    pub fn origin(&self) -> Origin {
+        self.bridged.unwrap_or(Origin {
+            generation: self.base,
+            from_ms: self.from_ms,
+        })
+    }
 }
 
 pub struct Generation {
@@ -93,7 +136,9 @@ impl Generation {
             return Err(BackupError::Newer { path, format });
         }
         let is_sound = |it: &Manifest| {
-            let is_based = |part: &Part| part.base <= number;
+            let is_based = |part: &Part| {
+                part.base <= number && part.bridged.is_none_or(|it| it.generation < part.base)
+            };
             it.generation == number
                 && it.parts.len().is_power_of_two()
                 && it.parts.iter().all(is_based)
@@ -131,14 +176,21 @@ impl Generation {
 
     /// Returns the oldest generation that this one needs.
     pub fn needs(&self) -> u32 {
-        let bases = self.manifest.parts.iter().map(|part| part.base);
+        let bases = self
+            .manifest
+            .parts
+            .iter()
+            .map(|part| part.origin().generation);
         bases.min().unwrap_or(self.number())
     }
 
     /// Returns the times at which it has all partitions. Empty if one was copied only after the end of another.
     pub fn times(&self) -> RangeInclusive<u64> {
         let parts = || self.manifest.parts.iter();
-        let from_ms = parts().map(|part| part.from_ms).max().unwrap_or(u64::MAX);
+        let from_ms = parts()
+            .map(|part| part.origin().from_ms)
+            .max()
+            .unwrap_or(u64::MAX);
         from_ms..=parts().map(|part| part.until_ms).min().unwrap_or(0)
     }
 
@@ -151,10 +203,33 @@ impl Generation {
         })
     }
 
+    /// Reads the bridge to its base of a partition.
+    pub fn bridge(&self, partition: usize) -> Result<Vec<u8>, BackupError> {
+        let file = self.part(partition)?.bridge.as_ref();
+        file.map_or(Ok(Vec::new()), |it| {
+            it.read(&bridge_of(&self.path, partition))
+        })
+    }
+
+    pub fn part(&self, partition: usize) -> Result<&Part, BackupError> {
+        let part = self.manifest.parts.get(partition);
+        part.ok_or_else(|| BackupError::damaged(&self.path, "lacks a partition"))
+    }
+
+    pub fn users(&self) -> Result<Vec<u8>, BackupError> {
+        let file = self.manifest.users.as_ref();
+        file.map_or(Ok(Vec::new()), |it| it.read(&self.path.join(USERS)))
+    }
+
     pub fn functions(&self) -> Result<Vec<u8>, BackupError> {
         let file = self.manifest.functions.as_ref();
         file.map_or(Ok(Vec::new()), |it| it.read(&self.path.join(FUNCTIONS)))
     }
+}
+
+/// Returns the file of a partition's bridge in the folder of a generation.
+pub fn bridge_of(folder: &Path, partition: usize) -> PathBuf {
+    folder.join(format!("bridge-{partition:05}"))
 }
 
 /// Returns the file of a partition in the folder of a generation.

@@ -3,18 +3,22 @@
 //! A round asks each leader for its partitions: first the log since the generation before, then bases for those that it does
 //! not complete, and at last the log up to a cut. Partitions whose leader fails or changes are left to the next round.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::bridge::add_bridges;
 use super::chain::{Chain, each_partition};
 use super::error::BackupError;
-use super::files;
-use super::generation::{FORMAT, FUNCTIONS, Generation, Manifest, Part};
-use super::nodes::{Cluster, bytes_of};
+use super::generation::{FORMAT, FUNCTIONS, Generation, Manifest, Part, USERS};
+use super::log::{Bookmark, Bookmarks, Cursor};
+use super::nodes::{Cluster, Node, bytes_of};
+use super::policies::{self, Policy};
 use super::source::Source;
-use crate::client::{ClientError, Target};
+use super::{files, times, users};
+use crate::client::{Client, ClientError, Target};
 use crate::cluster::progress::Progress;
 
 /// Name of the folder of a generation that is not finished.
@@ -39,7 +43,7 @@ pub fn make(target: &Target, backup: &Path, is_full: bool) -> Result<Generation,
     })
 }
 
-/// A backup has all data, whatever the rights of users are.
+/// A backup has all data, and the hashes of passwords.
 fn create_private(path: &Path) -> Result<(), BackupError> {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
     created.map_err(BackupError::at(path))
@@ -69,23 +73,46 @@ fn add_generation(
         .transpose()?;
     let generation = last.map_or(1, |last| last.saturating_add(1));
     let mut run = Run::new(cluster, folder, generation, before.as_ref());
+    let _holds = run.hold_logs();
     let fetched = run.fetch_all();
     run.progress.end();
     fetched?;
-    let parts: Vec<Part> = run.parts.into_iter().flatten().collect();
-    let goes_on = parts.iter().any(|part| part.base < generation);
-    let manifest = Manifest {
-        format: FORMAT,
-        generation,
-        previous: before.filter(|_| goes_on).map(|it| it.checksum),
-        functions: files::write(folder.join(FUNCTIONS), &run.functions)?,
-        parts,
-    };
-    let draft = Generation {
-        path: folder.to_owned(),
-        manifest,
-        checksum: String::new(),
-    };
+    let mut nodes = run.cluster.nodes();
+    run.move_bookmarks(&mut nodes);
+    let draft = run.into_draft(before.as_ref().map(|it| it.checksum.clone()))?;
+    let mut new = with_digests(backup, draft)?;
+    if let Some(before) = before.filter(|_| new.manifest.gaps().next().is_some()) {
+        close_gaps(backup, &mut nodes, before, &mut new);
+    }
+    if new.needs() == generation {
+        new.manifest.previous = None;
+    }
+    new.finish(backup)?;
+    Ok(new)
+}
+
+/// Adds bridges, and says if a gap remains. That is no reason to give up a whole copy of the present.
+fn close_gaps(backup: &Path, nodes: &mut [Node], before: Generation, new: &mut Generation) {
+    let from = times::show(*before.times().end());
+    if before.manifest.cluster == new.manifest.cluster
+        && before.manifest.parts.len() == new.manifest.parts.len()
+        && let Err(error) = add_bridges(backup, nodes, before, new)
+    {
+        eprintln!("The changes since the last generation can't be added: {error}");
+    }
+    let (gaps, until) = (
+        new.manifest.gaps().count(),
+        times::show(*new.times().start()),
+    );
+    if gaps > 0 {
+        eprintln!(
+            "The logs of {gaps} partitions don't reach back to the last generation, so restore --until can't take times between {from} and {until}."
+        );
+    }
+}
+
+/// Replays a draft, and notes what its partitions contain.
+fn with_digests(backup: &Path, draft: Generation) -> Result<Generation, BackupError> {
     let mut chain = Chain::of(backup, draft)?;
     each_partition("partitions checked", chain.partitions(), |partition| {
         let contents = match chain.contents(partition, None) {
@@ -97,8 +124,33 @@ fn add_generation(
         (part.keys, part.digest) = (contents.keys, contents.digest.text());
         Ok(())
     })?;
-    chain.last.finish(backup)?;
     Ok(chain.last)
+}
+
+/// Whether the user lacks a permission, which no other round would bring.
+fn is_denied(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused(text) if text.starts_with("NOPERM"))
+}
+
+/// What a cluster has besides its keys.
+struct Metadata {
+    functions: Vec<u8>,
+    /// The error, if `ACL LIST` is turned off or not allowed.
+    users: Result<Vec<u8>, String>,
+    policies: Vec<Policy>,
+}
+
+impl Metadata {
+    fn ask(client: &mut Client) -> Result<Metadata, ClientError> {
+        Ok(Metadata {
+            functions: bytes_of(client, &["FUNCTION", "DUMP"])?,
+            users: match users::ask(client) {
+                Err(ClientError::Refused(error)) => Err(error),
+                users => Ok(users?),
+            },
+            policies: policies::ask(client)?,
+        })
+    }
 }
 
 struct Run<'a> {
@@ -109,7 +161,11 @@ struct Run<'a> {
     before: Vec<Option<Part>>,
     /// By partition: the history that is complete.
     parts: Vec<Option<Part>>,
-    functions: Vec<u8>,
+    metadata: Option<Metadata>,
+    /// A node that is away keeps its bookmark of an earlier generation.
+    bookmarks: Bookmarks,
+    /// The cursors from before all cuts, by the runs of the nodes.
+    cursors: BTreeMap<String, Vec<Cursor>>,
     progress: Progress,
 }
 
@@ -121,6 +177,7 @@ impl<'a> Run<'a> {
         before: Option<&Generation>,
     ) -> Self {
         let count = usize::from(cluster.partitions.count());
+        let bookmarks = before.map(|it| it.manifest.bookmarks.clone());
         let before = before
             .map(|it| &it.manifest.parts)
             .filter(|it| it.len() == count);
@@ -132,9 +189,80 @@ impl<'a> Run<'a> {
                 .map(|id| before.map(|parts| parts[id].clone()))
                 .collect(),
             parts: vec![None; count],
-            functions: Vec::new(),
+            metadata: None,
+            bookmarks: bookmarks.unwrap_or_default(),
+            cursors: BTreeMap::new(),
             progress: Progress::of("partitions fetched"),
         }
+    }
+
+    /// Returns connections for which the nodes keep the logs that bridges may need.
+    fn hold_logs(&mut self) -> Vec<Node> {
+        if self.bookmarks.is_empty() {
+            return Vec::new();
+        }
+        let mut nodes = self.cluster.nodes();
+        nodes.retain_mut(|node| {
+            let cursors = self
+                .bookmarks
+                .get(&node.id)
+                .into_iter()
+                .flat_map(|it| &it.cursors);
+            let from = cursors
+                .map(|it| it.offset)
+                .min()
+                .filter(|it| *it >= node.state.oldest);
+            from.is_some_and(|from| node.read_log((from, from), &[], |_| Ok(())).is_ok())
+        });
+        nodes
+    }
+
+    /// Gives new bookmarks to the nodes that have run from before the cuts until now.
+    fn move_bookmarks(&mut self, nodes: &mut [Node]) {
+        let members = &self.cluster.topology.members;
+        self.bookmarks
+            .retain(|id, _| members.iter().any(|it| it.id == *id));
+        for node in nodes {
+            let (run, end) = (node.state.run.clone(), node.state.end);
+            if let Some(cursors) = self.cursors.remove(&run)
+                && let Ok(fingerprint) = node.fingerprint(end)
+            {
+                let bookmark = Bookmark {
+                    run,
+                    cursors,
+                    end,
+                    fingerprint,
+                };
+                self.bookmarks.insert(node.id.clone(), bookmark);
+            }
+        }
+    }
+
+    fn into_draft(self, previous: Option<String>) -> Result<Generation, BackupError> {
+        let metadata = self.metadata.expect("a leader has answered");
+        let users = match metadata.users {
+            Ok(users) => files::write(self.folder.join(USERS), &users)?,
+            Err(error) => {
+                eprintln!("The backup has no users, since ACL LIST was refused: {error}");
+                None
+            }
+        };
+        let manifest = Manifest {
+            format: FORMAT,
+            generation: self.generation,
+            previous,
+            functions: files::write(self.folder.join(FUNCTIONS), &metadata.functions)?,
+            parts: self.parts.into_iter().flatten().collect(),
+            users,
+            policies: metadata.policies,
+            cluster: Some(self.cluster.topology.cluster),
+            bookmarks: self.bookmarks,
+        };
+        Ok(Generation {
+            path: self.folder.to_owned(),
+            manifest,
+            checksum: String::new(),
+        })
     }
 
     fn fetch_all(&mut self) -> Result<(), BackupError> {
@@ -159,7 +287,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Returns the leaders of the partitions that are not complete, and notes their libraries of functions.
+    /// Returns the leaders of the partitions that are not complete, and notes the metadata and the cursors.
     fn sources(&mut self) -> Result<Vec<Source<'a>>, BackupError> {
         let mut is_open: Vec<bool> = self.parts.iter().map(Option::is_none).collect();
         let mut sources = Vec::new();
@@ -167,28 +295,43 @@ impl<'a> Run<'a> {
             if node.state.is_restoring {
                 return Err(BackupError::Restoring);
             }
-            // A node that leads nothing may have just joined or returned, and lack libraries.
-            if node.state.led.is_empty() {
-                continue;
-            }
-            match bytes_of(&mut node.client, &["FUNCTION", "DUMP"]) {
-                Ok(functions) => self.functions = functions,
+            let cursors = match self.greet(&mut node) {
+                Ok(cursors) => cursors,
                 Err(error) if error.is_passing() => {
                     self.cluster.note_setback(&error);
                     continue;
                 }
                 Err(error) => return Err(error.into()),
-            }
+            };
             // Two nodes may both claim a partition for a moment.
             let led = node.state.led.iter().copied();
             let own: Vec<u16> = led
                 .filter(|id| std::mem::take(&mut is_open[usize::from(*id)]))
                 .collect();
             if !own.is_empty() {
-                sources.push(Source::new(node, own, self.folder));
+                sources.push(Source::new(node, own, cursors, self.folder));
             }
         }
         Ok(sources)
+    }
+
+    /// Asks a node for all but its keys. Returns its cursors.
+    fn greet(&mut self, node: &mut Node) -> Result<Vec<Cursor>, ClientError> {
+        // Users from files may differ between nodes, so the given node is preferred. One that leads nothing may have just
+        // joined or returned, and be out of date.
+        let is_given = node.target.address == self.cluster.target.address;
+        if !node.state.led.is_empty() && (is_given || self.metadata.is_none()) {
+            self.metadata = Some(Metadata::ask(&mut node.client)?);
+        }
+        let cursors = match node.cursors() {
+            // The server is of an earlier version.
+            Err(ClientError::Refused(_)) => return Ok(Vec::new()),
+            cursors => cursors?,
+        };
+        if self.parts.iter().all(Option::is_none) {
+            self.cursors.insert(node.state.run.clone(), cursors.clone());
+        }
+        Ok(cursors)
     }
 
     fn take_bases(&mut self, sources: &mut Vec<Source<'a>>) -> Result<(), BackupError> {
@@ -226,7 +369,9 @@ impl<'a> Run<'a> {
         for mut source in std::mem::take(sources) {
             match work(&mut source) {
                 Ok(()) => sources.push(source),
-                Err(BackupError::Client(error)) => self.give_up(&source, &error),
+                Err(BackupError::Client(error)) if !is_denied(&error) => {
+                    self.give_up(&source, &error)
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -1,17 +1,23 @@
 //! `coterie-ctl backup` and `coterie-ctl restore`: copies of a running cluster, and clusters made from them.
 
+mod bridge;
 mod chain;
 pub mod destination;
 mod error;
 mod files;
 mod generation;
 pub mod leaders;
+mod log;
 mod make;
 pub mod nodes;
+mod outcome;
+mod policies;
 mod report;
 mod restore;
 mod source;
+mod splice;
 mod times;
+mod users;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -26,6 +32,7 @@ use chain::Chain;
 pub use error::BackupError;
 use generation::Generation;
 use report::Summary;
+use restore::{Restored, Scope};
 
 /// Options of `coterie-ctl backup`.
 #[derive(Args)]
@@ -58,6 +65,12 @@ pub struct Restore {
     /// Restore this generation instead of the last one
     #[arg(long, value_name = "NUMBER", conflicts_with = "until")]
     generation: Option<u32>,
+    /// Which users of the backup to restore
+    #[arg(long, value_name = "WHICH", default_value = "missing")]
+    users: users::Selection,
+    /// Don't restore the policies of databases
+    #[arg(long)]
+    no_policies: bool,
     #[command(flatten)]
     question: Question,
 }
@@ -83,7 +96,16 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
 
 pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let chain = Chain::of(&arguments.directory, choose(arguments)?)?;
-    let keys = restore::restore(&arguments.question.target, &chain, arguments.until)?;
+    let scope = Scope {
+        until_ms: arguments.until,
+        users: arguments.users,
+        has_policies: !arguments.no_policies,
+    };
+    let Restored {
+        keys,
+        users,
+        policies,
+    } = restore::restore(&arguments.question.target, &chain, &scope)?;
     let (generation, unheard) = (chain.last.number(), Summary::of(&chain.last).unheard);
     if unheard > 0 {
         eprintln!(
@@ -93,9 +115,18 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
     if arguments.question.json {
         write_json(
             output,
-            &json!({"generation": generation, "until_ms": arguments.until, "keys": keys, "unheard": unheard}),
+            &json!({"generation": generation, "until_ms": arguments.until, "keys": keys, "unheard": unheard,
+                "users": users, "policies": policies}),
         )?;
     } else {
+        for (kind, names) in [
+            ("users", &users.restored),
+            ("policies of databases", &policies.restored),
+        ] {
+            if !names.is_empty() {
+                writeln!(output, "Restored {kind}: {}.", names.join(", "))?;
+            }
+        }
         let until = arguments
             .until
             .map(|at| format!(" as of {}", times::show(at)));
@@ -105,7 +136,9 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
             "Restored {keys} keys of generation {generation}{until}. The digests are equal."
         )?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(exit_code(
+        users.refused.is_empty() && policies.refused.is_empty(),
+    ))
 }
 
 fn choose(arguments: &Restore) -> Result<Generation, BackupError> {

@@ -36,6 +36,18 @@ pub fn bytes_of(client: &mut Client, words: &[&str]) -> Result<Vec<u8>, ClientEr
     }
 }
 
+/// Asks for the topology with the permissions of a backup, or else as earlier servers offer it.
+pub fn topology_frame(client: &mut Client) -> Result<Frame, ClientError> {
+    match client.call(&["COTERIE.BACKUP", "TOPOLOGY"]) {
+        Err(ClientError::Refused(_)) => client.call(&["COTERIE.TOPOLOGY"]),
+        answer => answer,
+    }
+}
+
+fn ask_topology(client: &mut Client) -> Result<Topology, ClientError> {
+    Topology::read(&topology_frame(client)?).ok_or_else(|| client.unexpected())
+}
+
 /// Fields of an answer to `COTERIE.BACKUP`.
 pub struct Fields<'a>(&'a Frame);
 
@@ -48,12 +60,14 @@ impl Fields<'_> {
         text(field(self.0, name)?)
     }
 
+    pub fn numbers<T: TryFrom<i64>>(&self, name: &str) -> Option<Vec<T>> {
+        let numbers = list(field(self.0, name)?)?.iter();
+        numbers.map(|it| integer(it)?.try_into().ok()).collect()
+    }
+
     /// Returns partitions in ascending order.
     pub fn partitions(&self, name: &str) -> Option<Vec<u16>> {
-        let ids = list(field(self.0, name)?)?.iter();
-        let mut ids: Vec<u16> = ids
-            .map(|id| integer(id)?.try_into().ok())
-            .collect::<Option<_>>()?;
+        let mut ids: Vec<u16> = self.numbers(name)?;
         ids.sort_unstable();
         Some(ids)
     }
@@ -114,6 +128,7 @@ impl State {
 
 /// A member that answers.
 pub struct Node {
+    pub id: String,
     pub target: Target,
     pub client: Client,
     pub state: State,
@@ -124,7 +139,7 @@ pub struct Cluster {
     pub target: Target,
     pub partitions: Partitions,
     pub databases: u32,
-    topology: Topology,
+    pub topology: Topology,
     /// Time of the first failure since the last progress.
     failing_since: Option<Instant>,
     /// The last thing that failed.
@@ -140,7 +155,7 @@ impl Cluster {
             target: target.clone(),
             partitions: state.partitions,
             databases: state.databases,
-            topology: Topology::ask(&mut client)?,
+            topology: ask_topology(&mut client)?,
             failing_since: None,
             setback: None,
         })
@@ -148,7 +163,7 @@ impl Cluster {
 
     /// Connects to the members that answer now.
     pub fn nodes(&mut self) -> Vec<Node> {
-        let topology = Client::connect(&self.target).and_then(|mut it| Topology::ask(&mut it));
+        let topology = Client::connect(&self.target).and_then(|mut it| ask_topology(&mut it));
         // The given node may be the one that has failed.
         if let Some(topology) = topology
             .ok()
@@ -178,11 +193,12 @@ impl Cluster {
     /// Returns `None` for a server that has taken the address of a member.
     fn meet(&self, target: Target) -> Result<Option<Node>, ClientError> {
         // The short time limit of this connection passes over a frozen node sooner.
-        let cluster = Topology::ask(&mut Client::connect(&target)?)?.cluster;
+        let Topology { cluster, own, .. } = ask_topology(&mut Client::connect(&target)?)?;
         let mut client = connect(&target)?;
         let state = State::ask(&mut client)?;
         let is_member = cluster == self.topology.cluster && state.partitions == self.partitions;
         Ok(is_member.then_some(Node {
+            id: own.unwrap_or_default(),
             target,
             client,
             state,

@@ -23,6 +23,7 @@ pub struct Summary {
     bytes: u64,
     /// Number of partitions whose merged databases may lack writes.
     pub unheard: usize,
+    has_users: bool,
     times: Option<(u64, u64)>,
 }
 
@@ -30,7 +31,8 @@ impl Summary {
     pub fn of(generation: &Generation) -> Summary {
         let parts = || generation.manifest.parts.iter();
         let files = parts()
-            .flat_map(|it| &it.file)
+            .flat_map(|it| it.file.iter().chain(&it.bridge))
+            .chain(&generation.manifest.users)
             .chain(&generation.manifest.functions);
         let times = generation.times();
         Summary {
@@ -40,6 +42,7 @@ impl Summary {
             keys: parts().map(|it| it.keys).fold(0, u64::saturating_add),
             bytes: files.map(|it| it.bytes).fold(0, u64::saturating_add),
             unheard: parts().filter(|it| it.unheard).count(),
+            has_users: generation.manifest.users.is_some(),
             times: (!times.is_empty()).then(|| times.into_inner()),
         }
     }
@@ -52,6 +55,7 @@ impl Summary {
             "keys": self.keys,
             "bytes": self.bytes,
             "unheard": self.unheard,
+            "has_users": self.has_users,
             "from_ms": self.times.map(|it| it.0),
             "until_ms": self.times.map(|it| it.1),
         })
@@ -172,6 +176,8 @@ impl Unbroken {
 
 /// Reads the files of a generation. Only one of them `is_replayed`, since a replay reads the earlier ones again.
 fn verify(backup: &Path, generation: Generation, is_replayed: bool) -> Result<(), BackupError> {
+    generation.users()?;
+    (0..generation.manifest.parts.len()).try_for_each(|it| generation.bridge(it).map(drop))?;
     if is_replayed {
         return Chain::of(backup, generation)?.check(None).map(drop);
     }

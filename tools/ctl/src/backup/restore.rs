@@ -1,21 +1,47 @@
-//! Writes the keys of a backup into an empty cluster of any size, and compares the two.
+//! Writes a backup into an empty cluster of any size, and compares the two.
 
 use coterie::lua::functions;
 use coterie::store::Checksum;
+use coterie_protocol::PartitionId;
 
 use super::chain::{Chain, each_partition};
 use super::destination::{Destination, Dumped, Found};
-use super::error::BackupError;
+use super::error::{BackupError, MALFORMED};
 use super::generation::FUNCTIONS;
+use super::outcome::Outcome;
+use super::policies::{self, Policy};
+use super::users::{Plan, Selection};
 use crate::client::Target;
 
-/// Restores the last generation of a chain, up to a time or to its end. Returns the number of keys.
-pub fn restore(target: &Target, chain: &Chain, until_ms: Option<u64>) -> Result<u64, BackupError> {
+/// Which parts of a generation are restored.
+pub struct Scope {
+    pub until_ms: Option<u64>,
+    pub users: Selection,
+    pub has_policies: bool,
+}
+
+pub struct Restored {
+    pub keys: u64,
+    pub users: Outcome,
+    pub policies: Outcome,
+}
+
+/// Restores the last generation of a chain.
+pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored, BackupError> {
+    let until_ms = scope.until_ms;
     let mut restore = Restore {
         destination: Destination::find(target)?,
         chain,
         until_ms,
     };
+    if restore
+        .destination
+        .look_at(PartitionId(0))?
+        .digest
+        .is_none()
+    {
+        return Err(BackupError::SomeKeys);
+    }
     let mark = restore.mark();
     let is_begun = restore.destination.check_target(&mark)?;
     let (used, configured) = (
@@ -28,10 +54,21 @@ pub fn restore(target: &Target, chain: &Chain, until_ms: Option<u64>) -> Result<
     if is_begun {
         eprintln!("Going on with a restore that was not finished.");
     }
+    let saved = chain.last.users()?;
+    let mut users = Plan::make(&mut restore.destination, &saved, scope.users)?;
+    let policies = match scope.has_policies {
+        true => &chain.last.manifest.policies[..],
+        false => &[],
+    };
     restore.destination.begin(&mark)?;
-    restore
-        .fill()
-        .map_err(|error| BackupError::RestoreGivenUp(error.into()))
+    let filled = restore.fill(policies, &mut users);
+    let (keys, policies) = filled.map_err(|error| BackupError::RestoreGivenUp(error.into()))?;
+    let users = users.finish(&mut restore.destination)?;
+    Ok(Restored {
+        keys,
+        users,
+        policies,
+    })
 }
 
 struct Restore<'a> {
@@ -54,25 +91,30 @@ impl Restore<'_> {
         )
     }
 
-    /// Writes everything, and removes the mark if the target is equal to the backup. Returns the number of keys.
-    fn fill(&mut self) -> Result<u64, BackupError> {
+    /// Writes everything, and removes the mark if the target is equal to the backup. Returns the number of keys, and what
+    /// became of the policies.
+    fn fill(
+        &mut self,
+        policies: &[Policy],
+        users: &mut Plan<'_>,
+    ) -> Result<(u64, Outcome), BackupError> {
+        // Policies come first, since the keys may fit only with their number of replicas.
+        let policies = policies::restore(&mut self.destination, policies)?;
         self.load_libraries()?;
         each_partition("partitions written", self.chain.partitions(), |it| {
             self.write(it)
         })?;
         let keys = self.compare()?;
+        // Users come last, so that their applications can't log in to half of the data.
+        users.restore_others(&mut self.destination)?;
         self.destination.finish()?;
-        Ok(keys)
+        Ok((keys, policies))
     }
 
     fn load_libraries(&mut self) -> Result<(), BackupError> {
         let last = &self.chain.last;
-        let codes = functions::decode(&last.functions()?).map_err(|_| {
-            BackupError::damaged(
-                &last.path.join(FUNCTIONS),
-                "is malformed, or from a newer server than this coterie-ctl",
-            )
-        })?;
+        let codes = functions::decode(&last.functions()?)
+            .map_err(|_| BackupError::damaged(&last.path.join(FUNCTIONS), MALFORMED))?;
         let mut codes = codes.iter();
         codes.try_for_each(|code| self.destination.load_library(code))
     }
@@ -109,7 +151,7 @@ impl Restore<'_> {
             },
         )?;
         for (partition, (found, (expected, digest))) in found.iter().zip(expected).enumerate() {
-            if found.digest != digest.text() {
+            if found.digest != Some(digest.text()) {
                 return Err(BackupError::Differs {
                     partition,
                     found: found.keys,

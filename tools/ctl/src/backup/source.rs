@@ -7,7 +7,8 @@ use coterie::engine::backup::Change;
 
 use super::error::BackupError;
 use super::files::Spool;
-use super::generation::{Part, file_of};
+use super::generation::{Origin, Part, file_of};
+use super::log::Cursor;
 use super::nodes::{Node, PAUSE, State, ask, fetch};
 use crate::client::ClientError;
 
@@ -16,6 +17,7 @@ struct Draft {
     spool: Spool,
     base: u32,
     from_ms: u64,
+    bridged: Option<Origin>,
     /// It had the log up to this offset when the pass began.
     after: u64,
 }
@@ -26,19 +28,22 @@ pub struct Source<'a> {
     /// The partitions that it is asked for.
     pub partitions: Vec<u16>,
     drafts: BTreeMap<u16, Draft>,
+    /// By partition; empty if the server is too old to tell them.
+    cursors: Vec<Cursor>,
     /// Offset up to which all drafts have the log.
     position: u64,
 }
 
 impl<'a> Source<'a> {
     /// Begins to fetch partitions into the folder of a generation.
-    pub fn new(node: Node, partitions: Vec<u16>, folder: &'a Path) -> Self {
+    pub fn new(node: Node, partitions: Vec<u16>, cursors: Vec<Cursor>, folder: &'a Path) -> Self {
         let position = node.state.end;
         Source {
             node,
             folder,
             partitions,
             drafts: BTreeMap::new(),
+            cursors,
             position,
         }
     }
@@ -54,6 +59,7 @@ impl<'a> Source<'a> {
                     spool,
                     base: part.base,
                     from_ms: part.from_ms,
+                    bridged: part.bridged,
                     after: part.end,
                 };
                 self.drafts.insert(id, draft);
@@ -86,6 +92,7 @@ impl<'a> Source<'a> {
             Draft {
                 spool,
                 base: generation,
+                bridged: None,
                 from_ms,
                 after,
             },
@@ -100,45 +107,16 @@ impl<'a> Source<'a> {
     }
 
     fn follow(&mut self, until: u64) -> Result<(), BackupError> {
-        loop {
-            let ids = 0..self.node.state.partitions.count();
-            let wanted: String = ids.map(|id| if self.has(id) { '1' } else { '0' }).collect();
-            let words = [
-                "LOG",
-                &self.position.to_string(),
-                &until.to_string(),
-                &wanted,
-            ];
-            let (next, more, length) = ask(&mut self.node.client, &words, |it| {
-                Some((it.number("next")?, it.number("more")?, it.number("bytes")?))
-            })?;
-            let changes = fetch(&mut self.node.client, length)?;
-            self.take_in(&changes)?;
-            self.position = next;
-            if more == 0 {
-                return Ok(());
+        // Partitions that have no base yet are read too, since their cursors must see every change.
+        let range = (self.position, until);
+        self.position = self.node.read_log(range, &self.partitions, |changes| {
+            for change in changes {
+                if let Some(cursor) = self.cursors.get_mut(change.partition.index()) {
+                    cursor.advance(change);
+                }
             }
-        }
-    }
-
-    fn take_in(&mut self, mut changes: &[u8]) -> Result<(), BackupError> {
-        let mut items: BTreeMap<u16, Vec<u8>> = BTreeMap::new();
-        while !changes.is_empty() {
-            let change;
-            (change, changes) =
-                Change::split(changes).ok_or_else(|| self.node.client.unexpected())?;
-            let id = change.partition.0;
-            match self.drafts.get(&id) {
-                Some(draft) if change.end.to_u64() <= draft.after => {}
-                _ if change.item.is_empty() => _ = self.drafts.remove(&id),
-                _ => items.entry(id).or_default().extend_from_slice(change.item),
-            }
-        }
-        for (id, items) in items {
-            if let Some(draft) = self.drafts.get_mut(&id) {
-                draft.spool.append(&items)?;
-            }
-        }
+            take_in(&mut self.drafts, changes)
+        })?;
         Ok(())
     }
 
@@ -169,9 +147,31 @@ impl<'a> Source<'a> {
                 unheard: unheard.binary_search(&id).is_ok(),
                 keys: 0,
                 digest: String::new(),
+                position: self.cursors.get(usize::from(id)).and_then(|it| it.position),
+                bridged: draft.bridged,
+                bridge: None,
             };
             parts.push((id, part));
         }
         Ok(parts)
     }
+}
+
+fn take_in(drafts: &mut BTreeMap<u16, Draft>, changes: &[Change<'_>]) -> Result<(), BackupError> {
+    let mut items: BTreeMap<u16, Vec<u8>> = BTreeMap::new();
+    for change in changes {
+        let id = change.partition.0;
+        match drafts.get(&id) {
+            None => {}
+            Some(draft) if change.end.to_u64() <= draft.after => {}
+            Some(_) if change.item.is_empty() => _ = drafts.remove(&id),
+            Some(_) => items.entry(id).or_default().extend_from_slice(change.item),
+        }
+    }
+    for (id, items) in items {
+        if let Some(draft) = drafts.get_mut(&id) {
+            draft.spool.append(&items)?;
+        }
+    }
+    Ok(())
 }

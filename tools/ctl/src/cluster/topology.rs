@@ -52,7 +52,7 @@ impl Topology {
         Topology::read(&answer).ok_or_else(|| client.unexpected())
     }
 
-    fn read(frame: &Frame) -> Option<Topology> {
+    pub fn read(frame: &Frame) -> Option<Topology> {
         let numbers = |frame: &Frame| list(frame)?.iter().map(integer).collect();
         let member = |frame: &Frame| {
             Some(Member {

@@ -1,0 +1,235 @@
+//! Named users of `coterie-ctl`, the permissions that copies need, and users and policies in a backup.
+
+use std::process::Output;
+
+use coterie_harness::{Cluster, Connection, Link, Options, Server, Setup};
+use serde_json::{Value, json};
+
+use super::data::{LIBRARY, digest, run};
+use super::tool::{Backup, assert_fails, options};
+
+fn small() -> Options {
+    options().flag("partitions", "2")
+}
+
+/// Runs a command line in the folder of a backup.
+fn ctl(backup: &Backup, line: &str, port: u16) -> Output {
+    let mut command = Cluster::ctl_command();
+    command.current_dir(backup.path("")).args(line.split(' '));
+    command.args(["--address", &format!("127.0.0.1:{port}")]);
+    command.output().expect("coterie-ctl runs")
+}
+
+/// Returns the rules that the manual names for a command.
+fn documented_rules(command: &str) -> String {
+    let page = include_str!("../../../docs/backup.md");
+    let (_, table) = page.split_once("## Permissions").expect("the section");
+    let (_, row) = table
+        .split_once(&format!("| `{command}` | `"))
+        .expect("the row");
+    row[..row.find('`').expect("its end")].replace('\\', "")
+}
+
+fn users(client: &mut Connection) -> Vec<String> {
+    client
+        .run("ACL LIST")
+        .items()
+        .iter()
+        .map(|it| it.text())
+        .collect()
+}
+
+/// Backs up a server with users and policies. Returns the lines of the users.
+fn backup_with_users(backup: &Backup) -> Vec<String> {
+    let original = Server::start(small());
+    let client = &mut original.connect();
+    run(
+        client,
+        &[
+            "MSET a 1 b 2",
+            "COTERIE.POLICY SET DEFAULT replicas 1",
+            "COTERIE.POLICY SET 1 replicas 2 consistency available",
+            "COTERIE.POLICY SET 2 durability always",
+            "ACL SETUSER app on >secret ~app:* &news +@read (%W~log:* +rpush)",
+            "ACL SETUSER guest on nopass +ping",
+            "ACL SETUSER ops on >old ~* +@all",
+            "ACL SETUSER default off",
+        ],
+    );
+    assert_eq!(
+        backup.run("backup --user ops --password old", original.port())["has_users"],
+        true
+    );
+    users(client)
+}
+
+#[test]
+fn the_documented_permissions_suffice() {
+    let backup = Backup::new();
+    let aclfile = backup.path("aclfile");
+    std::fs::write(&aclfile, "").expect("a file");
+    let original = Server::start(small());
+    let target = Server::start(small().flag("aclfile", &aclfile.to_string_lossy()));
+    run(
+        &mut original.connect(),
+        &[
+            "COTERIE.POLICY SET 1 durability always",
+            "SELECT 1",
+            "MSET a 1 b 2",
+        ],
+    );
+    original.connect().call(&["FUNCTION", "LOAD", LIBRARY]);
+    for (name, path, server) in [
+        ("backup", "b", &original),
+        ("restore", "b", &target),
+        ("export", "e.rdb", &original),
+        ("import", "e.rdb", &target),
+    ] {
+        let (client, rules) = (&mut server.connect(), documented_rules(name));
+        run(&mut target.connect(), &["FLUSHALL", "FUNCTION FLUSH"]);
+        run(client, &[&format!("ACL SETUSER {name} on >pw {rules}")]);
+        let output = ctl(
+            &backup,
+            &format!("{name} {path} --user {name} --password pw"),
+            server.port(),
+        );
+        assert!(output.status.success(), "{name}: {output:?}");
+        assert!(client.run("ACL LOG").items().is_empty(), "{name}");
+        assert_eq!(digest(client), digest(&mut original.connect()));
+    }
+    assert!(
+        std::fs::read_to_string(aclfile)
+            .expect("a file")
+            .contains("user backup on")
+    );
+    for (rules, has_users) in [("on nopass ~* +@admin +function", true), ("-acl", false)] {
+        run(
+            &mut original.connect(),
+            &[&format!("ACL SETUSER admin {rules}")],
+        );
+        assert_eq!(
+            backup.run("backup --user admin", original.port())["has_users"],
+            has_users
+        );
+    }
+}
+
+#[test]
+fn copies_keep_to_key_patterns() {
+    let (server, backup) = (Server::start(small()), Backup::new());
+    let (port, admin) = (server.port(), &mut server.connect());
+    backup.run("backup", port);
+    for keys in ["~app:*", "%W~*", "~app:* (~* +get)", "resetkeys"] {
+        run(
+            admin,
+            &[
+                "ACL LOG RESET",
+                &format!("ACL SETUSER app reset on nopass +@all {keys}"),
+            ],
+        );
+        for line in ["backup .", "restore .", "export e.rdb"] {
+            assert_fails(
+                &ctl(&backup, &format!("{line} --user app"), port),
+                "all keys",
+            );
+        }
+        assert!(!admin.run("ACL LOG").items().is_empty());
+        let client = &mut server.connect();
+        run(client, &["AUTH app any"]);
+        for words in ["BASE 0", "LOG 0 0 11", "READ"] {
+            assert!(
+                client
+                    .run(&format!("COTERIE.BACKUP {words}"))
+                    .is_error("NOPERM"),
+                "{keys}: {words}"
+            );
+        }
+        let filtered = &mut server.connect();
+        run(
+            filtered,
+            &[
+                "AUTH app any",
+                "REPLCONF rdb-only 1 rdb-filter-only functions",
+            ],
+        );
+        assert!(filtered.run("PSYNC ? -1").is_error("NOPERM"), "{keys}");
+        let reply = client.run("PSYNC ? -1");
+        assert_eq!(
+            reply.is_error("NOPERM"),
+            keys != "resetkeys",
+            "{keys}: {reply}"
+        );
+    }
+    assert!(!backup.path("000002").exists() && !backup.path("e.rdb").exists());
+}
+
+#[test]
+fn a_target_keeps_its_own_users_and_policies() {
+    let (backup, target) = (Backup::new(), Server::start(small()));
+    let (saved, client) = (backup_with_users(&backup), &mut target.connect());
+    run(
+        client,
+        &[
+            "COTERIE.POLICY SET 2 durability os",
+            "ACL SETUSER ops on >new ~* +@all",
+            "CONFIG SET requirepass own",
+        ],
+    );
+    let own = users(client);
+    let report = backup.run(
+        "restore --password own --users none --no-policies",
+        target.port(),
+    );
+    assert_eq!(report["policies"]["restored"], json!([]));
+    assert_eq!(users(client), own);
+
+    run(client, &["FLUSHALL"]);
+    let report = backup.run("restore --password own", target.port());
+    assert_eq!(
+        report["users"]["skipped"],
+        json!(["default", "guest", "ops"])
+    );
+    assert_eq!(users(client), [&saved[..1], &own].concat());
+    assert_eq!(
+        report["policies"],
+        json!({"restored": ["default", "1"], "skipped": ["2"], "refused": []})
+    );
+
+    run(
+        client,
+        &[
+            "FLUSHALL",
+            "ACL DELUSER app",
+            "ACL SETUSER ops -acl|setuser",
+        ],
+    );
+    let output = backup.output("restore --user ops --password new --json", target.port());
+    let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(
+        (output.status.code(), &report["users"]["refused"]),
+        (Some(3), &json!(["app"]))
+    );
+    assert_eq!(client.run("DBSIZE").integer(), Some(2));
+}
+
+#[test]
+fn a_cluster_gets_all_users_back_and_is_operated_by_one() {
+    let backup = Backup::new();
+    let saved = backup_with_users(&backup);
+    let cluster = Cluster::start(Setup::new(2, Link::Loopback).flag("partitions", "2"));
+    let (port, other) = (cluster.address(0).port(), &mut cluster.client(1));
+    backup.run("restore --users all", port);
+    assert_eq!(users(other), saved);
+    let policy = other.run("COTERIE.POLICY GET 2").items();
+    assert!(policy.iter().any(|it| it.text() == "always"));
+
+    backup.refuses("backup", port, "NOAUTH");
+    backup.refuses("backup --user ops --password new", port, "WRONGPASS");
+    let source = Server::start(small());
+    run(&mut source.connect(), &["MSET a 1 b 2"]);
+    let compare = format!("compare 127.0.0.1:{}", source.port());
+    for line in ["cluster nodes", "clients", "backup other", &compare] {
+        let output = ctl(&backup, &format!("{line} --user ops --password old"), port);
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+}

@@ -1,0 +1,112 @@
+//! Backs up the policies of databases, and restores those that the target has not set itself.
+
+use std::time::{Duration, Instant};
+
+use coterie::cluster::topology::{self, Refusal};
+use coterie_protocol::Frame;
+use serde::{Deserialize, Serialize};
+
+use super::destination::Destination;
+use super::error::BackupError;
+use super::nodes::{PAUSE, topology_frame};
+use super::outcome::Outcome;
+use crate::client::{Client, ClientError};
+use crate::cluster::topology::{field, integer, list, text};
+
+const KIND: &str = "policy of database";
+/// The fields that `COTERIE.POLICY SET` takes. Others follow from them.
+const FIELDS: [&str; 6] = [
+    "replicas",
+    "write_quorum",
+    "read_quorum",
+    "hinted_handoff",
+    "sloppy_quorum",
+    "durability",
+];
+/// Time for which a policy waits for the rebalancing that an earlier one has caused.
+const REBALANCED_WITHIN: Duration = Duration::from_secs(300);
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+pub struct Policy {
+    /// A number, or `default`.
+    database: String,
+    /// Names and values.
+    fields: Vec<[String; 2]>,
+}
+
+impl Policy {
+    fn read(frame: &Frame) -> Option<Policy> {
+        let value = |name| {
+            let value = field(frame, name)?;
+            text(value).or_else(|| Some(integer(value)?.to_string()))
+        };
+        let fields = FIELDS.map(|name| Some([name.to_owned(), value(name)?]));
+        Some(Policy {
+            database: value("database").unwrap_or_else(|| "default".to_owned()),
+            fields: fields.into_iter().collect::<Option<_>>()?,
+        })
+    }
+
+    /// Whether it is the default policy of a cluster that was never given another.
+    fn is_built_in(&self) -> bool {
+        let policy = topology::Policy::default();
+        let switch = |is_on| if is_on { "yes" } else { "no" };
+        let values: [&str; 6] = [
+            &policy.replicas.to_string(),
+            &policy.write_quorum.to_string(),
+            &policy.read_quorum.to_string(),
+            switch(policy.hinted_handoff),
+            switch(policy.sloppy_quorum),
+            policy.durability.map_or("default", |it| it.name()),
+        ];
+        self.database == "default" && self.fields.iter().map(|[_, it]| it.as_str()).eq(values)
+    }
+
+    fn set(&self, destination: &mut Destination) -> Result<Result<(), String>, BackupError> {
+        let mut words = vec!["COTERIE.POLICY", "SET", &self.database];
+        words.extend(self.fields.iter().flatten().map(String::as_str));
+        let mut waiting_since = None;
+        loop {
+            let answer = destination.attempt(|it| it.call(&words).map(drop))?;
+            let is_moving = |error: &String| error.contains(&Refusal::Moving.to_string());
+            if !answer.as_ref().is_err_and(is_moving) {
+                return Ok(answer);
+            }
+            let since = waiting_since.get_or_insert_with(|| {
+                eprintln!(
+                    "The {KIND} {} waits for partitions that are moving.",
+                    self.database
+                );
+                Instant::now()
+            });
+            if since.elapsed() > REBALANCED_WITHIN {
+                return Ok(answer);
+            }
+            std::thread::sleep(PAUSE);
+        }
+    }
+}
+
+/// Returns the default policy, and then those of databases that have their own.
+pub fn ask(client: &mut Client) -> Result<Vec<Policy>, ClientError> {
+    let topology = topology_frame(client)?;
+    let policies = field(&topology, "policies").and_then(list);
+    let policies = policies.and_then(|it| it.iter().map(Policy::read).collect());
+    policies.ok_or_else(|| client.unexpected())
+}
+
+pub fn restore(destination: &mut Destination, saved: &[Policy]) -> Result<Outcome, BackupError> {
+    let present = destination.attempt(ask)?.map_err(ClientError::Refused)?;
+    let mut outcome = Outcome::default();
+    for policy in saved.iter().filter(|it| !present.contains(it)) {
+        let name = policy.database.clone();
+        match present
+            .iter()
+            .any(|it| it.database == name && !it.is_built_in())
+        {
+            true => outcome.skip(KIND, name, "the target has set another one"),
+            false => outcome.note(KIND, name, policy.set(destination)?),
+        }
+    }
+    Ok(outcome)
+}
