@@ -55,7 +55,8 @@ impl Topology {
         Topology::read(&answer).ok_or_else(|| client.unexpected())
     }
 
-    pub(crate) fn read(frame: &Frame) -> Option<Topology> {
+    /// Decodes the reply; `None` if it is no topology.
+    pub fn read(frame: &Frame) -> Option<Topology> {
         let numbers = |frame: &Frame| list(frame)?.iter().map(integer).collect();
         let member = |frame: &Frame| {
             Some(Member {
