@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Dialect;
 use super::known::KnownCommands;
 
 /// A set of commands: a bit for each known command, and the first arguments with which others are allowed.
@@ -16,6 +17,8 @@ pub struct CommandSet {
     pub is_everything: bool,
     /// For commands that are not allowed as a whole: first arguments with which they are.
     first_arguments: BTreeMap<usize, Vec<Vec<u8>>>,
+    /// The rules since `+@all` or `-@all` in their order, without those that a later one of the same name overrides.
+    rules: Vec<Vec<u8>>,
 }
 
 impl CommandSet {
@@ -27,6 +30,7 @@ impl CommandSet {
             has_future: false,
             is_everything: false,
             first_arguments: BTreeMap::new(),
+            rules: Vec::new(),
         }
     }
 
@@ -115,25 +119,55 @@ impl CommandSet {
         (on.len(), off.len())
     }
 
-    /// Returns the rules that result in this set, in the form of Redis: first all commands or none, then the
-    /// categories that come closest to the set, and finally single commands.
-    pub fn rules(&self) -> Vec<u8> {
-        let adds = !self.has_future;
-        let (mut rules, mut reached) = if adds {
-            ("-@all".to_owned(), CommandSet::nothing(self.known))
-        } else {
-            ("+@all".to_owned(), CommandSet::everything(self.known))
+    /// Remembers a rule that was applied. It replaces earlier ones for its name and for the subcommands of that.
+    pub fn record(&mut self, rule: &[u8]) {
+        let name = &rule[1..];
+        let is_replaced = |old: &[u8]| match old[1..].split_at_checked(name.len()) {
+            Some((start, [] | [b'|', ..])) => start.eq_ignore_ascii_case(name),
+            _ => false,
         };
+        self.rules.retain(|old| !is_replaced(old));
+        self.rules.push(rule.to_vec());
+    }
+
+    /// Returns rules that result in this set.
+    pub fn rules(&self) -> Vec<u8> {
+        let mut text = if self.has_future { b"+@all" } else { b"-@all" }.to_vec();
+        for rule in &self.rules {
+            text.push(b' ');
+            text.extend(rule);
+        }
+        text
+    }
+
+    /// Rewrites the rules as a version of Redis shows them.
+    pub(super) fn restate(&mut self, dialect: Dialect) {
+        match dialect {
+            Dialect::Redis7 => self.rules = self.derived_rules(),
+            Dialect::Redis8 => self
+                .rules
+                .iter_mut()
+                .for_each(|it| it.make_ascii_lowercase()),
+        }
+    }
+
+    /// Derives rules from the set, as Redis 7.0 does: first the categories that come closest to it, then single commands.
+    fn derived_rules(&self) -> Vec<Vec<u8>> {
+        let adds = !self.has_future;
+        let mut reached = match adds {
+            true => CommandSet::nothing(self.known),
+            false => CommandSet::everything(self.known),
+        };
+        let mut rules = Vec::new();
         let mut left = self.clone();
         let mut applied = 0;
         while let Some((bit, name)) = left.nearest_category(adds, applied) {
             let sign = if adds { '+' } else { '-' };
-            rules += &format!(" {sign}@{name}");
+            rules.push(format!("{sign}@{name}").into_bytes());
             reached.set_categories(bit, adds);
             left.set_categories(bit, !adds);
             applied |= bit;
         }
-        let mut rules = rules.into_bytes();
         for index in self.known.top_level() {
             self.add_single(index, &mut reached, &mut rules);
         }
@@ -162,12 +196,16 @@ impl CommandSet {
     }
 
     /// Appends the rules for a command and its subcommands that `reached` does not fulfil yet.
-    fn add_single(&self, index: usize, reached: &mut CommandSet, rules: &mut Vec<u8>) {
+    fn add_single(&self, index: usize, reached: &mut CommandSet, rules: &mut Vec<Vec<u8>>) {
         let known = &self.known.all()[index];
+        // Neither this server nor Redis 7.0 has the command.
+        if index >= self.known.own_count() && !known.is_redis {
+            return;
+        }
         let is_allowed = self.contains(index);
         if reached.contains(index) != is_allowed {
             let sign = if is_allowed { '+' } else { '-' };
-            rules.extend(format!(" {sign}{}", known.name).bytes());
+            rules.push(format!("{sign}{}", known.name).into_bytes());
             reached.set(index, is_allowed);
         }
         for &subcommand in &known.subcommands {
@@ -175,8 +213,7 @@ impl CommandSet {
         }
         if !is_allowed {
             for argument in self.first_arguments(index) {
-                rules.extend(format!(" +{}|", known.name).bytes());
-                rules.extend(argument);
+                rules.push([b"+", known.name.as_bytes(), b"|", argument].concat());
             }
         }
     }

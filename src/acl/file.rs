@@ -1,4 +1,4 @@
-//! Format of a file of users (`aclfile`): a line for each, `user NAME RULE…`.
+//! Format of a file of users (`aclfile`): a line for each, `user NAME RULE…`. Lines with `#` in front are comments.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub fn parse(
     let mut errors = String::new();
     for (index, line) in text.split(|&byte| byte == b'\n').enumerate() {
         let line = line.trim_ascii();
-        if line.is_empty() {
+        if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
         let place = format!("{path}:{}", index + 1);
@@ -126,7 +126,7 @@ fn apply_all(
             }
             Err(error) if !has_failed => {
                 has_failed = true;
-                *errors += &format!("{place}: {error}. ");
+                *errors += &format!("{place}: {}. ", error.explain(rule));
             }
             Err(_) => {}
         }

@@ -1,12 +1,12 @@
-//! The commands that rules can name: those of this server, and those of Redis 7.0 that it lacks.
+//! The commands that rules can name: those of this server, and those of Redis and Valkey that it lacks.
 //!
 //! Rules written for Redis (`-replicaof`, `+@all -module`) are thus accepted, and displayed in the same form as
-//! by Redis. Commands that Redis lacks are ignored when choosing that form.
+//! by Redis. Commands that Redis 7.0 lacks are ignored when choosing the form of that version.
 
 use std::collections::HashMap;
 use std::fmt;
 
-use super::foreign::FOREIGN;
+use super::foreign::{FOREIGN, NEWER};
 
 /// A command that a rule can name.
 pub struct Known {
@@ -69,6 +69,11 @@ impl KnownCommands {
         for (name, categories) in FOREIGN {
             if !known.by_name.contains_key(name) {
                 known.add(name, categories.split(' '), true);
+            }
+        }
+        for name in NEWER.split(' ') {
+            if !known.by_name.contains_key(name) {
+                known.add(name, std::iter::empty(), false);
             }
         }
         for index in 0..known.commands.len() {

@@ -38,6 +38,15 @@ use log::Log;
 /// Name of the user that new connections are logged in as.
 pub const DEFAULT_USER: &[u8] = b"default";
 
+/// The version of Redis whose descriptions of users and refusals are followed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Dialect {
+    /// Redis 7.0.
+    Redis7,
+    /// Later versions.
+    Redis8,
+}
+
 /// Accounts in order of their names.
 pub type Accounts = BTreeMap<Vec<u8>, Arc<Account>>;
 
@@ -133,19 +142,26 @@ impl Acl {
     /// Replaces all users. The default user is reset if it is not among the new ones. Returns all former
     /// accounts but the default user's, even those whose names exist again, so that the caller can disconnect
     /// their clients.
-    pub fn replace(&self, mut users: file::Users) -> Vec<Arc<Account>> {
+    pub fn replace(&self, users: file::Users) -> Vec<Arc<Account>> {
+        self.load(users, Dialect::Redis7)
+    }
+
+    /// As [`replace`](Self::replace), but in the dialect of Redis 8, users that exist again keep their accounts.
+    pub(crate) fn load(&self, mut users: file::Users, dialect: Dialect) -> Vec<Arc<Account>> {
+        let default = users.entry(DEFAULT_USER.to_vec());
+        default.or_insert_with(|| User::everyone(self.known()));
         let mut accounts = self.accounts.lock();
-        let default = users.remove(DEFAULT_USER);
-        self.default
-            .set(default.unwrap_or_else(|| User::everyone(self.known())));
-        let new = users.into_iter().map(|(name, user)| {
-            let account = self.account(&name, user);
-            (name, Arc::new(account))
-        });
-        let mut new: Accounts = new.collect();
-        new.insert(DEFAULT_USER.to_vec(), self.default.clone());
-        let mut old = std::mem::replace(&mut *accounts, new);
-        old.remove(DEFAULT_USER);
+        let mut old = std::mem::take(&mut *accounts);
+        for (name, user) in users {
+            let stays = name == DEFAULT_USER || dialect == Dialect::Redis8;
+            let account = if stays && let Some(account) = old.remove(&name) {
+                account.set(user);
+                account
+            } else {
+                Arc::new(self.account(&name, user))
+            };
+            accounts.insert(name, account);
+        }
         old.into_values()
             .inspect(|account| close(account))
             .collect()

@@ -33,3 +33,18 @@ pub enum RuleError {
     #[error("Allowing first-arg of a subcommand is not supported")]
     FirstArgument,
 }
+
+impl RuleError {
+    /// Returns the message for this error in a rule, which says why if the rule is valid in Valkey.
+    pub(crate) fn explain(self, rule: &[u8]) -> String {
+        let rule = rule.to_ascii_lowercase();
+        let mut words = rule.split(|byte| b"( )".contains(byte));
+        if self == RuleError::Syntax && words.any(|it| it == b"resetdbs" || it.starts_with(b"db="))
+        {
+            return "Users can't be limited to databases here, and ignoring the rule would open all of them. \
+                    Use key patterns instead"
+                .to_owned();
+        }
+        self.to_string()
+    }
+}

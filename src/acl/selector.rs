@@ -1,5 +1,6 @@
 //! A set of permissions: commands, keys, channels. A user may do what any one of its selectors allows.
 
+use super::Dialect;
 use super::command_set::CommandSet;
 use super::known::KnownCommands;
 use super::request::{Access, AccessRequest};
@@ -140,18 +141,35 @@ impl Selector {
             b"nocommands" | b"-@all" => self.commands = CommandSet::nothing(self.known()),
             [b'~' | b'%', ..] => return self.add_keys(rule),
             [b'&', ..] => return self.add_channels(&rule[1..]),
-            [sign @ (b'+' | b'-'), b'@', name @ ..] => {
-                let category = self.known().category(name).ok_or(RuleError::Unknown)?;
-                self.commands.set_categories(category, *sign == b'+');
-            }
-            [b'+', ..] => return self.allow(&rule[1..]),
-            [b'-', name @ ..] => {
-                let command = self.known().find(name).ok_or(RuleError::Unknown)?;
-                self.commands.set(command, false);
-            }
+            [b'+' | b'-', ..] => return self.change_commands(rule),
+            // Valkey writes this for every user without a limit on databases.
+            b"alldbs" => {}
             _ => return Err(RuleError::Syntax),
         }
         Ok(())
+    }
+
+    /// Applies a rule that consists of a sign and a command or category.
+    fn change_commands(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+        let allows = rule[0] == b'+';
+        match &rule[1..] {
+            [b'@', name @ ..] => {
+                let category = self.known().category(name).ok_or(RuleError::Unknown)?;
+                self.commands.set_categories(category, allows);
+            }
+            name if allows => self.allow(name)?,
+            name => {
+                let command = self.known().find(name).ok_or(RuleError::Unknown)?;
+                self.commands.set(command, false);
+            }
+        }
+        self.commands.record(rule);
+        Ok(())
+    }
+
+    /// Rewrites the rules for commands as a version of Redis shows them.
+    pub(super) fn restate(&mut self, dialect: Dialect) {
+        self.commands.restate(dialect);
     }
 
     fn set_keys(&mut self, all: bool) {
@@ -280,7 +298,7 @@ impl Selector {
             })
     }
 
-    /// Rules for the commands, in the form of Redis.
+    /// Rules for the commands, in the order in which they were applied.
     pub fn command_rules(&self) -> String {
         String::from_utf8_lossy(&self.commands.rules()).into_owned()
     }

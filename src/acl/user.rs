@@ -1,5 +1,6 @@
 //! Users: how they log in, and what they may do.
 
+use super::Dialect;
 use super::known::KnownCommands;
 use super::password::PasswordHash;
 use super::request::AccessRequest;
@@ -174,6 +175,17 @@ impl User {
 
     fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.selectors)
+    }
+
+    /// Returns an equivalent user, whose flags and rules read as a version of Redis shows them.
+    pub(crate) fn restated(&self, dialect: Dialect) -> User {
+        let mut user = self.clone();
+        if dialect == Dialect::Redis8 {
+            user.sanitizes.get_or_insert(true);
+        }
+        user.root.restate(dialect);
+        user.selectors.iter_mut().for_each(|it| it.restate(dialect));
+        user
     }
 
     /// Flags of the user, as rules.

@@ -71,7 +71,7 @@ impl Proposer {
             Some(account) if was_on && !account.user().is_on => Err(CommandError::line(
                 "NOPERM this user was disabled while the command waited",
             )),
-            Some(account) => acl::admit_again(account, self.request.request()),
+            Some(account) => acl::admit_again(&self.node, account, self.request.request()),
             None => Ok(()),
         }
     }

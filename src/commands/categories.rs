@@ -5,6 +5,9 @@ use super::spec::{Categories, CommandSpec, Flags};
 /// Whether a command is in a category.
 type Membership = fn(&CommandSpec) -> bool;
 
+/// The category of the arrays of Redis 8.8. Rules may name it, though it has no commands here.
+pub const ARRAY: &str = "array";
+
 /// Categories in the order of Redis.
 const CATEGORIES: &[(&str, Membership)] = &[
     ("keyspace", |spec| {
@@ -23,6 +26,7 @@ const CATEGORIES: &[(&str, Membership)] = &[
     ("string", |spec| {
         spec.categories.contains(Categories::STRING)
     }),
+    (ARRAY, |_| false),
     ("bitmap", |spec| {
         spec.categories.contains(Categories::BITMAP)
     }),

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use coterie_protocol::Request;
 
-use super::rights::Checked;
+use super::denial::Denial;
+use super::rights::{Checked, asks_for_notices};
 use crate::acl::log::{Context, LogEntry, Reason};
 use crate::acl::{Account, Denied, User};
 use crate::commands::client::list::describe;
@@ -85,25 +86,22 @@ fn refuse(
     if is_withheld(session, command) {
         return table::unknown(request);
     }
-    note(node, session, command, request, denied, context(session));
-    no_permission(command, denied)
+    // Redis lacks this command and logs nothing. The permission is of no use until notices are on.
+    if !asks_for_notices(command.spec) || node.config.load().maintenance_notice > 0 {
+        note(node, session, command, request, denied, context(session));
+    }
+    Denial::new(node, user_name(session), command, denied).error()
+}
+
+fn user_name(session: &Session) -> &[u8] {
+    session.origin.user.as_deref().map_or(&[], Account::name)
 }
 
 /// Admits a request that has waited, by the present rules of its user. A deleted user has no permissions.
-pub fn admit_again(account: &Account, request: Request<'_>) -> CommandResult {
+pub fn admit_again(node: &Node, account: &Account, request: Request<'_>) -> CommandResult {
     let command = table::find(request)?;
     let checked = account.check(&Checked { command, request });
-    checked.map_err(|denied| no_permission(command, denied))
-}
-
-fn no_permission(command: &Command, denied: Denied) -> CommandError {
-    let what = match denied {
-        Denied::Command => format!("run the '{}' command", command.spec.name),
-        Denied::Key(_) => "access one of the keys used as arguments".to_owned(),
-        Denied::Channel(_) => "access one of the channels used as arguments".to_owned(),
-    };
-    let line = format!("NOPERM this user has no permissions to {what}");
-    CommandError::Line(line.into())
+    checked.map_err(|denied| Denial::new(node, account.name(), command, denied).error())
 }
 
 /// Admits a queued command, whose user may have lost a permission since it was queued.
@@ -115,12 +113,11 @@ pub fn admit_queued(
 ) -> CommandResult {
     check_client(session, command, request).map_err(|denied| {
         note(node, session, command, request, denied, Context::Multi);
-        let reason = text_about(
-            denied,
-            "no permission to execute the command or subcommand",
-            "no permission to touch the specified keys",
-            "no permission to access one of the channels used as arguments",
-        );
+        let reason = match denied {
+            Denied::Command => "no permission to execute the command or subcommand",
+            Denied::Key(_) => "no permission to touch the specified keys",
+            Denied::Channel(_) => "no permission to access one of the channels used as arguments",
+        };
         let line = format!(
             "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. \
              This command is no longer allowed for the following reason: {reason}"
@@ -135,33 +132,14 @@ pub fn admit_in_script(
     session: &Session,
     command: &Command,
     request: Request<'_>,
-) -> Result<(), &'static str> {
+) -> Result<(), String> {
     check(session, command, request).map_err(|denied| {
         if is_withheld(session, command) {
-            return UNKNOWN_IN_SCRIPT;
+            return UNKNOWN_IN_SCRIPT.to_owned();
         }
         note(node, session, command, request, denied, Context::Lua);
-        text_about(
-            denied,
-            "ERR The user executing the script can't run this command or subcommand",
-            "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments",
-            "ERR The user executing the script can't publish to the channel mentioned in the command",
-        )
+        Denial::new(node, user_name(session), command, denied).in_script()
     })
-}
-
-/// Returns the text that belongs to the reason of a refusal.
-fn text_about(
-    denied: Denied,
-    command: &'static str,
-    key: &'static str,
-    channel: &'static str,
-) -> &'static str {
-    match denied {
-        Denied::Command => command,
-        Denied::Key(_) => key,
-        Denied::Channel(_) => channel,
-    }
 }
 
 /// Returns the permissions that another node must apply to commands of scripts. Empty unless the user is restricted,
@@ -174,7 +152,8 @@ pub fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u8> {
         Some(account)
             if !account.is_unrestricted() && table::lookup(request).is_ok_and(is_script) =>
         {
-            account.user().permissions()
+            // The name is for error messages. It has the form of a password, which every version accepts and none uses.
+            [b">", account.name(), b" ", &account.user().permissions()].concat()
         }
         _ => Vec::new(),
     }
@@ -187,7 +166,10 @@ pub fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u8> {
 pub fn account_of_rights(node: &Node, rights: &[u8]) -> Result<Arc<Account>, CommandError> {
     let unreadable = "NOPERM the permissions of the script's user are malformed";
     let user = User::of_rules(node.acl.known(), rights).ok_or(CommandError::line(unreadable))?;
-    Ok(Arc::new(node.acl.account(b"(of another node)", user)))
+    let first = rights.split(|&byte| byte == b' ').next();
+    let name = first.and_then(|word| word.strip_prefix(b">"));
+    let name = name.unwrap_or(b"(of another node)");
+    Ok(Arc::new(node.acl.account(name, user)))
 }
 
 /// Logs a client in.
@@ -256,11 +238,6 @@ fn note(
 
 fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context) -> LogEntry {
     let now_ms = node.now_ms();
-    let name = session
-        .origin
-        .user
-        .as_ref()
-        .map(|account| account.name().to_vec());
     let mut client = describe(session, request, now_ms);
     client.truncate(client.trim_end().len());
     LogEntry {
@@ -268,7 +245,7 @@ fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context)
         reason: Reason::Command,
         context,
         object: Vec::new(),
-        username: name.unwrap_or_default(),
+        username: user_name(session).to_vec(),
         time_ms: now_ms,
         client,
     }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use coterie_protocol::{ReplyWriter, RespVersion};
 
 use super::agreed;
-use super::users::{all_channels, end_clients};
+use super::denial::dialect;
+use super::users::{all_channels, end_clients, end_listeners};
 use crate::acl::file::{Users, parse};
 use crate::acl::{DEFAULT_USER, User};
 use crate::commands::agreement::Proposer;
@@ -62,8 +63,10 @@ pub fn load_at_start(node: &Node) -> Result<(), String> {
 
 /// Replaces all users by those of a file, or changes nothing if the file has errors. Blocks on the disk.
 fn load(node: &Node, path: &Path) -> Result<(), String> {
-    let gone = node.acl.replace(read(node, path)?);
+    let gone = node.acl.load(read(node, path)?, dialect(node));
     end_clients(node, &gone);
+    let accounts: Vec<_> = node.acl.accounts().values().cloned().collect();
+    accounts.iter().for_each(|it| end_listeners(node, it));
     Ok(())
 }
 

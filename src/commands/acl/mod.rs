@@ -2,6 +2,7 @@
 
 pub(super) mod agreed;
 mod check;
+mod denial;
 mod files;
 mod rights;
 #[cfg(test)]
@@ -15,12 +16,13 @@ use super::categories;
 use super::help::{help as list_of, wrong_subcommand};
 use super::table as commands;
 use super::{CommandError, CommandResult, Control};
-use crate::acl::Denied;
+use crate::acl::Dialect;
 
 pub use check::{
     UNKNOWN_IN_SCRIPT, account_of_rights, admit, admit_again, admit_in_script, admit_queued,
     authenticate, is_allowed, log_in, rights_of_script, wrong,
 };
+use denial::{Denial, dialect};
 pub use files::load_at_start;
 use rights::Checked;
 pub use rights::known_commands;
@@ -43,8 +45,13 @@ fn whoami(call: &mut Control<'_, '_>) -> CommandResult {
 fn cat(call: &mut Control<'_, '_>) -> CommandResult {
     let request = call.request;
     let Some(name) = request.get(2) else {
-        call.reply.array(categories::names().len());
-        categories::names().for_each(|name| call.reply.bulk(name.as_bytes()));
+        let is_listed =
+            |name: &&str| *name != categories::ARRAY || dialect(call.node) == Dialect::Redis8;
+        let names: Vec<_> = categories::names().filter(is_listed).collect();
+        call.reply.array(names.len());
+        names
+            .iter()
+            .for_each(|name| call.reply.bulk(name.as_bytes()));
         return Ok(());
     };
     if request.len() > 3 {
@@ -150,20 +157,13 @@ fn dryrun(call: &mut Control<'_, '_>) -> CommandResult {
     if !command.spec.accepts(request.len()) {
         return Err(CommandError::Arity(command.spec.name.into()));
     }
-    let (before, what, after): (&str, &[u8], &str) =
-        match account.check(&Checked { command, request }) {
-            Ok(()) => {
-                call.reply.ok();
-                return Ok(());
-            }
-            Err(Denied::Command) => ("run", command.spec.name.as_bytes(), "command"),
-            Err(Denied::Key(place)) => ("access", request.arg(place), "key"),
-            Err(Denied::Channel(place)) => ("access", request.arg(place), "channel"),
-        };
-    let before = format!("This user has no permissions to {before} the '");
-    let after = format!("' {after}");
-    call.reply
-        .bulk(&[before.as_bytes(), what, after.as_bytes()].concat());
+    match account.check(&Checked { command, request }) {
+        Ok(()) => call.reply.ok(),
+        Err(denied) => {
+            let denial = Denial::new(call.node, name, command, denied);
+            call.reply.bulk(&denial.in_detail(request));
+        }
+    }
     Ok(())
 }
 

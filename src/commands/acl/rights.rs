@@ -27,6 +27,11 @@ fn is_of_redis(spec: &CommandSpec) -> bool {
     !spec.flags.contains(Flags::INTERNAL) && !spec.name.starts_with("coterie.") && since <= (7, 0)
 }
 
+/// Returns whether this is the request for maintenance notices, which client libraries send on each new connection.
+pub fn asks_for_notices(spec: &CommandSpec) -> bool {
+    spec.name == "client|maint_notifications"
+}
+
 /// A request and its command, for checking permissions.
 pub struct Checked<'r> {
     /// The command.

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::known_commands;
 use super::rights::Checked;
 use crate::acl::file::{self, Users};
-use crate::acl::{Account, Acl, Denied, User, merge_selectors};
+use crate::acl::{Account, Acl, Denied, Dialect, User, merge_selectors};
 use crate::commands::table;
 
 fn parse(path: &str, text: &[u8], all_channels: bool) -> Result<Users, String> {
@@ -199,6 +199,12 @@ proptest! {
         if is_plain && (count(b'('), count(b')')) == (selectors, selectors) {
             let users = parse("text", &line, false).expect("what was written is read");
             prop_assert_eq!(users[b"somebody".as_slice()].line(b"somebody"), line);
+            // These rules are derived from the permissions, so dropping an overridden rule has changed none.
+            let derived = |user: &User| {
+                let rules = user.restated(Dialect::Redis7).root().command_rules();
+                std::collections::BTreeSet::from_iter(rules.split(' ').map(str::to_owned))
+            };
+            prop_assert_eq!(derived(&users[b"somebody".as_slice()]), derived(&user));
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::ReplyWriter;
 
 use super::agreed;
+use super::denial::dialect;
 use crate::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_selectors};
 use crate::cluster::topology::Entries;
 use crate::commands::agreement::Proposer;
@@ -69,7 +70,7 @@ fn changed(
     for rule in rules {
         user.apply(rule, all_channels).map_err(|error| {
             let before = "ERR Error in ACL SETUSER modifier '";
-            CommandError::quoting(before, rule, &format!("': {error}"))
+            CommandError::quoting(before, rule, &format!("': {}", error.explain(rule)))
         })?;
     }
     Ok(user)
@@ -154,7 +155,8 @@ pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
     let accounts = call.node.acl.accounts();
     call.reply.array(accounts.len());
     for (name, account) in accounts.iter() {
-        call.reply.bulk(&account.user().line(name));
+        let user = account.user().restated(dialect(call.node));
+        call.reply.bulk(&user.line(name));
     }
     Ok(())
 }
@@ -165,7 +167,7 @@ pub fn getuser(call: &mut Control<'_, '_>) -> CommandResult {
         reply.null();
         return Ok(());
     };
-    let user = account.user();
+    let user = account.user().restated(dialect(call.node));
     reply.map(6);
     reply.bulk(b"flags");
     let flags: Vec<_> = user.flags().collect();

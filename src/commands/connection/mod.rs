@@ -14,9 +14,6 @@ pub use table::COMMANDS;
 
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. \
     Are you sure your configuration is correct?";
-const HELLO_UNAUTHENTICATED: &str = "NOAUTH HELLO must be called with the client already authenticated, \
-    otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP \
-    protocol version at the same time";
 
 fn ping(call: &mut Control<'_, '_>) -> CommandResult {
     let as_message = call.session.is_subscriber() && call.session.origin.resp == RespVersion::Resp2;
@@ -90,30 +87,54 @@ fn hello(call: &mut Control<'_, '_>) -> CommandResult {
         Some(version) => Some(parse_version(version)?),
         None => None,
     };
-    let mut options = call.request.skip(2).iter();
-    // Like Redis, applies the options one by one: those before an invalid one take effect.
-    while let Some(option) = options.next() {
-        if option.eq_ignore_ascii_case(b"auth")
-            && let (Some(user), Some(password)) = (options.next(), options.next())
-        {
-            authenticate(call, user, password)?;
-        } else if option.eq_ignore_ascii_case(b"setname")
-            && let Some(name) = options.next()
-        {
-            set_name(&call.session.origin.client, valid_name(name)?);
-        } else {
-            let before = "ERR Syntax error in HELLO option '";
-            return Err(CommandError::quoting(before, option, "'"));
-        }
-    }
-    if !call.session.authenticated {
-        return Err(CommandError::line(HELLO_UNAUTHENTICATED));
-    }
+    apply_hello_options(call)?;
     if let Some(version) = version {
         call.session.set_resp(version);
         call.reply.set_version(version);
     }
     greet(call);
+    Ok(())
+}
+
+/// Logs the client in and names it. Redis 7.0 applies each option as it reads it; later versions apply all or none.
+fn apply_hello_options(call: &mut Control<'_, '_>) -> CommandResult {
+    let one_by_one = call.node.config.load().redis_version.is_before_7_2();
+    let (mut login, mut name) = (None, None);
+    let mut options = call.request.skip(2).iter();
+    while let Some(option) = options.next() {
+        if option.eq_ignore_ascii_case(b"auth")
+            && let (Some(user), Some(password)) = (options.next(), options.next())
+        {
+            match one_by_one {
+                true => authenticate(call, user, password)?,
+                false => login = Some((user, password)),
+            }
+        } else if option.eq_ignore_ascii_case(b"setname")
+            && let Some(given) = options.next()
+        {
+            match one_by_one {
+                true => set_name(&call.session.origin.client, valid_name(given)?),
+                false => name = Some(valid_name(given)?),
+            }
+        } else {
+            let before = "ERR Syntax error in HELLO option '";
+            return Err(CommandError::quoting(before, option, "'"));
+        }
+    }
+    if let Some((user, password)) = login {
+        authenticate(call, user, password)?;
+    }
+    if !call.session.authenticated {
+        let hello = if one_by_one { "HELLO" } else { "HELLO <proto>" };
+        let line = format!(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the {hello} AUTH <user> \
+             <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
+        );
+        return Err(CommandError::Line(line.into()));
+    }
+    if let Some(name) = name {
+        set_name(&call.session.origin.client, name);
+    }
     Ok(())
 }
 

@@ -158,10 +158,21 @@ fn command() -> impl Strategy<Value = Vec<String>> {
 
 #[test]
 fn fuzz_users() {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let oracle = Server::start(Options::new(Program::Redis8));
+    compare_users(&Server::subject(), &oracle, |reply| reply);
+}
+
+#[test]
+fn fuzz_users_of_redis_7() {
+    let subject = Server::start(Options::new(Program::Subject).flag("redis-version", "7.0.15"));
+    let oracle = Server::oracle();
+    let own = own_commands(&mut subject.connect(), &mut oracle.connect());
+    compare_users(&subject, &oracle, |reply| plain(reply, &own));
+}
+
+fn compare_users(subject: &Server, oracle: &Server, normalize: impl Fn(Reply) -> Reply) {
     let ours = RefCell::new(subject.connect());
     let theirs = RefCell::new(oracle.connect());
-    let own = own_commands(&mut ours.borrow_mut(), &mut theirs.borrow_mut());
     let strategy = (vec(vec(rule(), 1..6), 1..5), vec(command(), 1..25));
     let mut runner = TestRunner::new(config());
     let result = runner.run(&strategy, |(changes, commands)| {
@@ -178,8 +189,8 @@ fn fuzz_users() {
             lines.push(line);
         }
         for line in &lines {
-            let our = plain(ours.borrow_mut().call(line), &own);
-            let their = plain(theirs.borrow_mut().call(line), &own);
+            let our = normalize(ours.borrow_mut().call(line));
+            let their = normalize(theirs.borrow_mut().call(line));
             if our != their {
                 let text = lines.iter().map(|line| line.join(" "));
                 let text: Vec<String> = text.collect();
@@ -237,7 +248,7 @@ fn with_file(text: &[u8]) -> (tempfile::TempDir, Options) {
 
 #[test]
 fn users_are_saved_and_loaded() {
-    let (directory, options) = with_file(b"user default on nopass ~* &* +@all\n");
+    let (directory, options) = with_file(b"# Who is who\nuser default on nopass ~* &* +@all\n");
     let mut server = Server::start(options);
     let mut client = server.connect();
     client.run("ACL SETUSER alice on >secret ~a* %R~r* &c* +@all -@dangerous (+set ~x)");
@@ -250,12 +261,23 @@ fn users_are_saved_and_loaded() {
     server.restart();
     let mut client = server.connect();
     assert_eq!(client.run("ACL LIST"), users);
-    // Loading replaces all users, and disconnects clients that were authenticated as one of the old ones.
-    let mut alice = server.connect();
-    assert!(alice.run("AUTH alice secret").is_ok());
-    client.run("ACL SETUSER carol on nopass");
-    assert!(client.run("ACL LOAD").is_ok());
+    // Loading disconnects the clients of deleted users, and subscribers that lose their channel.
+    client.expect_ok("ACL SETUSER carol on nopass");
+    client.expect_ok("ACL SETUSER alice &news");
+    let [mut alice, mut subscriber, mut carol] = ["alice", "alice", "carol"].map(|name| {
+        let mut connection = server.connect();
+        connection.expect_ok(&format!("AUTH {name} secret"));
+        connection
+    });
+    subscriber.run("SUBSCRIBE news");
+    client.expect_ok("ACL LOAD");
     assert_eq!(client.run("ACL LIST"), users);
+    assert!(carol.is_closed() && subscriber.is_closed());
+    assert!(alice.run("PUBLISH news x").is_error("NOPERM"));
+    // Redis 7.0 disconnects all but the default user.
+    client.expect_ok("CONFIG SET redis-version 7.0.15");
+    client.expect_ok("ACL LOAD");
+    let users = client.run("ACL LIST");
     assert!(alice.is_closed());
     // A damaged file changes nothing.
     let path = directory.path().join("users.acl");

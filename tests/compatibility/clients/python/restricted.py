@@ -101,8 +101,8 @@ assert any(entry["context"] == "lua" for entry in log), log
 equal(admin.acl_log_reset(), True)
 equal(admin.acl_log(), [])
 equal(admin.acl_dryrun("worker", "get", "jobs:1"), "OK")
-denied = "This user has no permissions to access the 'secret' key"
-equal(admin.acl_dryrun("worker", "get", "secret"), denied)
+denied = admin.acl_dryrun("worker", "get", "secret")
+assert denied.endswith(" has no permissions to access the 'secret' key"), denied
 equal(admin.acl_whoami(), "default")
 equal(admin.acl_deluser("worker"), 1)
 refused(lambda: worker.get("jobs:1"), (redis.exceptions.AuthenticationError, redis.exceptions.ConnectionError))
