@@ -9,6 +9,7 @@ use super::error::ValueError;
 use super::kind::{Kind, integer, memory, natural};
 use super::parameter::Change::{AtStart, Live};
 use super::parameter::{Alias, Parameter};
+use super::substitutes::Substitute;
 use super::table::LARGEST;
 use super::values::Field as _;
 
@@ -19,6 +20,8 @@ pub(super) struct Inert {
     values: BTreeMap<&'static str, String>,
     /// The parameters that were set, even if to their defaults.
     given: BTreeSet<&'static str>,
+    /// The values of other settings that were replaced by similar ones, by the names of their parameters.
+    pub(super) substitutes: BTreeMap<&'static str, &'static Substitute>,
 }
 
 /// Settings with the same values are equal, whether a default was spelled out or not.
@@ -157,7 +160,9 @@ const fn port() -> Kind {
 }
 
 const WHO: Kind = Kind::Keyword(&["no", "yes", "local"]);
-const WHEN_STOPPED: Kind = Kind::Keywords(&["default", "save", "nosave", "now", "force"]);
+const WHEN_STOPPED: Kind = Kind::Keywords(&[
+    "default", "save", "nosave", "now", "force", "safe", "failover",
+]);
 const FACILITIES: Kind = Kind::Keyword(&[
     "user", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
 ]);
@@ -179,14 +184,14 @@ pub(super) static INERT: &[Parameter] = inert! {
     "aof-rewrite-incremental-fsync" = "yes", Kind::Bool, Live;
     "aof-timestamp-enabled" = "no", Kind::Bool, Live;
     "aof-use-rdb-preamble" = "yes", Kind::Bool, Live;
-    "aof_rewrite_cpulist" = "", Kind::Text, AtStart;
+    "aof_rewrite_cpulist" = "", Kind::Text, AtStart, "aof-rewrite-cpulist";
     "appenddirname" = "appendonlydir", Kind::Text, AtStart;
     "appendfilename" = "appendonly.aof", Kind::Text, AtStart;
     "appendonly" = "yes", Kind::Bool, Live;
     "auto-aof-rewrite-min-size" = "67108864", size(), Live;
     "auto-aof-rewrite-percentage" = "100", natural(), Live;
-    "bgsave_cpulist" = "", Kind::Text, AtStart;
-    "bio_cpulist" = "", Kind::Text, AtStart;
+    "bgsave_cpulist" = "", Kind::Text, AtStart, "bgsave-cpulist";
+    "bio_cpulist" = "", Kind::Text, AtStart, "bio-cpulist";
     "cluster-allow-pubsubshard-when-down" = "yes", Kind::Bool, Live;
     "cluster-allow-reads-when-down" = "no", Kind::Bool, Live;
     "cluster-allow-replica-migration" = "yes", Kind::Bool, Live;
@@ -207,7 +212,7 @@ pub(super) static INERT: &[Parameter] = inert! {
     "enable-module-command" = "no", WHO, AtStart;
     "enable-protected-configs" = "no", WHO, AtStart;
     "ignore-warnings" = "", Kind::Text, Live;
-    "io-threads" = "1", integer(1, 128), AtStart;
+    "io-threads" = "1", integer(1, 256), AtStart;
     "io-threads-do-reads" = "no", Kind::Bool, AtStart;
     "jemalloc-bg-thread" = "yes", Kind::Bool, Live;
     "list-compress-depth" = "0", natural(), Live;
@@ -223,7 +228,7 @@ pub(super) static INERT: &[Parameter] = inert! {
     "rdbchecksum" = "yes", Kind::Bool, AtStart;
     "rdbcompression" = "yes", Kind::Bool, Live;
     "repl-disable-tcp-nodelay" = "no", Kind::Bool, Live;
-    "repl-diskless-load" = "disabled", Kind::Keyword(&["disabled", "on-empty-db", "swapdb"]), Live;
+    "repl-diskless-load" = "disabled", Kind::Keyword(&["disabled", "on-empty-db", "swapdb", "flushdb", "flush-before-load"]), Live;
     "repl-diskless-sync" = "yes", Kind::Bool, Live;
     "repl-diskless-sync-delay" = "5", natural(), Live;
     "repl-diskless-sync-max-replicas" = "0", natural(), Live;
@@ -238,7 +243,7 @@ pub(super) static INERT: &[Parameter] = inert! {
     "replica-serve-stale-data" = "yes", Kind::Bool, Live, "slave-serve-stale-data";
     "sanitize-dump-payload" = "no", Kind::Keyword(&["no", "yes", "clients"]), Live;
     "save" = "", Kind::SavePoints, Live;
-    "server_cpulist" = "", Kind::Text, AtStart;
+    "server_cpulist" = "", Kind::Text, AtStart, "server-cpulist";
     "set-proc-title" = "yes", Kind::Bool, AtStart;
     "shutdown-on-sigint" = "default", WHEN_STOPPED, Live;
     "shutdown-on-sigterm" = "default", WHEN_STOPPED, Live;
@@ -268,6 +273,63 @@ pub(super) static INERT: &[Parameter] = inert! {
     "max-new-tls-connections-per-cycle" = "1", integer(1, 1000), Live;
     "set-max-listpack-entries" = "128", count(), Live;
     "set-max-listpack-value" = "64", size(), Live;
+};
+
+/// Further settings of Redis 8.8 and Valkey 9.1, including those that `CONFIG GET *` hides and `CONFIG REWRITE` writes.
+pub(super) static NEWER: &[Parameter] = inert! {
+    "active-defrag-cycle-us" = "500", integer(0, 100_000), Live;
+    "aof-load-corrupt-tail-max-size" = "0", count(), Live;
+    "array-slice-size" = "4096", integer(256, 65_536), Live;
+    "array-sparse-kmax" = "10", integer(0, 256), Live;
+    "array-sparse-kmin" = "5", integer(0, 256), Live;
+    "availability-zone" = "", Kind::Text, Live;
+    "cluster-announce-human-nodename" = "", Kind::Text, Live;
+    "cluster-blacklist-ttl" = "60", count(), Live;
+    "cluster-compatibility-sample-ratio" = "0", integer(0, 100), Live;
+    "cluster-config-save-behavior" = "sync", Kind::Keyword(&["sync", "best-effort"]), Live;
+    "cluster-databases" = "1", integer(1, i32::MAX as i64), AtStart;
+    "cluster-manual-failover-timeout" = "5000", integer(1, i32::MAX as i64), Live;
+    "cluster-message-gossip-perc" = "10", integer(1, 100), Live;
+    "cluster-ping-interval" = "0", count(), Live;
+    "cluster-slot-migration-handoff-max-lag-bytes" = "1048576", size(), Live;
+    "cluster-slot-migration-log-max-len" = "1000", count(), Live;
+    "cluster-slot-migration-max-archived-tasks" = "32", integer(1, i32::MAX as i64), Live;
+    "cluster-slot-migration-sync-buffer-drain-timeout" = "60000", count(), Live;
+    "cluster-slot-migration-write-pause-timeout" = "10000", count(), Live;
+    "debug-context" = "", Kind::Text, Live;
+    "dual-channel-replication-enabled" = "no", Kind::Bool, Live;
+    "enable-debug-assert" = "no", Kind::Bool, AtStart;
+    "events-per-io-thread" = "", Kind::Obsolete, AtStart;
+    "extended-redis-compatibility" = "no", Kind::Bool, Live;
+    "hash-seed" = "", Kind::Text, AtStart;
+    "io-threads-always-active" = "no", Kind::Bool, Live;
+    "key-load-delay" = "0", integer(i32::MIN as i64, i32::MAX as i64), Live;
+    "key-memory-histograms" = "no", Kind::Bool, Live;
+    "lazyexpire-nested-arbitrary-keys" = "yes", Kind::Bool, Live;
+    "loading-process-events-interval-bytes" = "524288", integer(1024, i32::MAX as i64), Live;
+    "log-timestamp-format" = "legacy", Kind::Keyword(&["legacy", "iso8601", "milliseconds"]), Live;
+    "lookahead" = "16", integer(1, i32::MAX as i64), Live;
+    "lua-enable-deprecated-api" = "no", Kind::Bool, AtStart, "lua-enable-insecure-api";
+    "min-io-threads-avoid-copy-reply" = "7", natural(), Live;
+    "min-string-size-avoid-copy-reply" = "16384", natural(), Live;
+    "min-string-size-avoid-copy-reply-threaded" = "65536", natural(), Live;
+    "mptcp" = "no", Kind::Bool, AtStart;
+    "prefetch-batch-max-size" = "16", integer(0, 128), Live;
+    "rdb-key-save-delay" = "0", integer(i32::MIN as i64, i32::MAX as i64), Live;
+    "rdb-version-check" = "strict", Kind::Keyword(&["strict", "relaxed"]), Live;
+    "rdma-bind" = "", Kind::List, Live;
+    "rdma-completion-vector" = "-1", integer(-1, 1024), AtStart;
+    "rdma-rx-size" = "1048576", size(), AtStart;
+    "repl-mptcp" = "no", Kind::Bool, AtStart;
+    "repl-rdb-channel" = "yes", Kind::Bool, Live;
+    "replica-full-sync-buffer-limit" = "0", size(), Live;
+    "slot-migration-max-failover-repl-bytes" = "0", Kind::Text, Live;
+    "slowlog-entry-max-argc" = "32", integer(2, i32::MAX as i64), Live;
+    "slowlog-entry-max-string-len" = "128", integer(1, i64::MAX), Live;
+    "tls-auto-reload-interval" = "0", natural(), Live;
+    "use-exit-on-panic" = "no", Kind::Bool, Live;
+    "vset-force-single-threaded-execution" = "no", Kind::Bool, Live;
+    "watchdog-period" = "0", natural(), Live;
 };
 
 /// Makes a table from rows of `"name" = values, when it can change, other names… => "what to do instead";`.
@@ -307,6 +369,18 @@ pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
         "XCFGSET key IDMP-DURATION seconds sets this for each stream: leave it out";
     "stream-idmp-maxsize" = &["100"], Live =>
         "XCFGSET key IDMP-MAXSIZE count sets this for each stream: leave it out";
+    "cluster-announce-client-ipv4" = &[""], Live, "cluster-announce-client-ipv6" =>
+        "clients would be sent to another address than this: use 'cluster-announce-ip' or 'cluster-announce-hostname'";
+    "cluster-announce-client-port" = &["0"], Live, "cluster-announce-client-tls-port" =>
+        "clients would be sent to another port than this: use 'cluster-announce-port'";
+    "import-mode" = &["no"], Live =>
+        "keys would still expire and be evicted during the import: migrate with REPLICAOF or 'coterie-ctl import'";
+    "rdma-port" = &["0"], Live =>
+        "RDMA is not supported, so its clients could not connect: use 'port' or 'tls-port'";
+    "tls-auth-clients-user" = &["off"], Live =>
+        "a certificate does not select a user, so clients would get the default user's permissions: have them send AUTH";
+    "unixsocketgroup" = &[""], AtStart =>
+        "'unixsocketperm' would apply to another group than this: put the socket into a setgid directory of that group";
     "loadmodule" = &[], AtStart =>
         "there are no modules: leave this out. Functions (FUNCTION LOAD) and scripts run inside the server";
     "sentinel" = &[], AtStart =>

@@ -31,6 +31,7 @@ mod parameter;
 mod redis_conf;
 pub(crate) mod redis_files;
 mod rewrite;
+mod substitutes;
 mod suggest;
 mod table;
 mod toml_file;

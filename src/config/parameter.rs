@@ -1,10 +1,10 @@
 //! Rows of the parameter table, and finding parameters by name.
 
 use super::error::{ConfigError, Place, ValueError};
-use super::inert::{self, ELSEWHERE, INERT};
+use super::inert::{self, ELSEWHERE, INERT, NEWER};
 use super::kind::Kind;
-use super::suggest;
 use super::table::{Config, PARAMETERS, TESTS};
+use super::{substitutes, suggest};
 
 /// When a parameter can be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +122,14 @@ impl NamedParameter {
                 text = theirs;
             }
         }
-        (self.parameter.set)(config, text)
+        let name = self.parameter.name;
+        let substitute = substitutes::find(name, text);
+        (self.parameter.set)(config, substitute.map_or(text, |it| it.2))?;
+        match substitute {
+            Some(substitute) => config.inert.substitutes.insert(name, substitute),
+            None => config.inert.substitutes.remove(name),
+        };
+        Ok(())
     }
 
     /// Sets the value from a client's bytes.
@@ -138,7 +145,7 @@ impl NamedParameter {
 
 /// Returns all parameters, in the order of the table.
 pub(super) fn all() -> impl Iterator<Item = &'static Parameter> {
-    PARAMETERS.iter().chain(INERT).chain(ELSEWHERE)
+    PARAMETERS.iter().chain(INERT).chain(NEWER).chain(ELSEWHERE)
 }
 
 /// Returns all parameters under all their names, aliases included.

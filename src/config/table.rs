@@ -332,9 +332,9 @@ parameters! {
         /// that has data of its own or joins a cluster.
         replicaof: Option<super::Address> = "", Kind::Address, AtStart, Alias { name: "slaveof", spellings: &[] };
         /// User to log in as at the server that is followed; empty for the default user.
-        masteruser: String = "", Kind::Text, Live;
+        masteruser: String = "", Kind::Text, Live, Alias { name: "primaryuser", spellings: &[] };
         /// Password for the server that is followed; empty for none.
-        masterauth: Secret = "", Kind::Text, Live;
+        masterauth: Secret = "", Kind::Text, Live, Alias { name: "primaryauth", spellings: &[] };
         /// Use TLS towards the server that is followed. Its certificate must be from an authority of tls-ca-cert-file;
         /// that of tls-cert-file is shown to it, if there is one.
         tls_replication: bool = "no", Kind::Bool, Live;

@@ -248,6 +248,9 @@ fn tell_ineffective(config: &Config) {
         let names = names.join(", ");
         tracing::warn!("these settings of redis-server have no effect here: {names}");
     }
+    for substitute in config.substitutes() {
+        tracing::warn!("{substitute}");
+    }
 }
 
 fn engine_options(config: &Config) -> Result<EngineOptions, NodeError> {

@@ -82,12 +82,9 @@ fn the_table_is_sound() {
     for parameter in parameter::all() {
         let summary = parameter.summary();
         assert!(summary.ends_with('.') && summary.len() > 10, "{summary}");
-        assert!(
-            parameter
-                .name
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || b"-_".contains(&byte))
-        );
+        assert!(parameter.name.bytes().all(|byte| byte.is_ascii_lowercase()
+            || byte.is_ascii_digit()
+            || b"-_".contains(&byte)));
         assert!(lookup(&parameter.name.to_ascii_uppercase()).is_some());
     }
 }

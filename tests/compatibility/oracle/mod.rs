@@ -19,6 +19,7 @@ mod newer_data;
 mod newer_dumps;
 mod newer_propagation;
 mod newer_scripts;
+mod newer_settings;
 mod pipelines;
 mod raw;
 mod recordings;

@@ -1,6 +1,6 @@
 //! Flags and configuration files written for `redis-server`.
 
-use coterie_harness::process::Process;
+use coterie_harness::process::{Process, failure};
 
 /// Starts a server with these arguments after those that every test needs.
 fn with(words: &str) -> Process {
@@ -99,4 +99,49 @@ fn the_standard_input_may_have_the_settings() {
         (get(&process, "timeout"), get(&process, "hz")),
         ("7".into(), "20".into())
     );
+}
+
+#[test]
+fn settings_of_redis_8_and_valkey_start_it() {
+    let text = "array-slice-size 512\nprimaryauth word\nmaxmemory-policy volatile-lrm\nloglevel nothing\n\
+                log-format legacy\nbusy-reply-threshold 0\nnotify-keyspace-events Kga\nserver-cpulist 0\n\
+                user default on nopass ~* &* alldbs +@all -@array -vadd\n";
+    let process = Process::start(
+        "conf --port {port} --log-segment-size 1mb",
+        &[("conf", text)],
+        "",
+    );
+    for (name, value) in [
+        ("masterauth", "word"),
+        ("maxmemory-policy", "volatile-lru"),
+        ("loglevel", "warning"),
+        ("lua-time-limit", "86400000"),
+        ("notify-keyspace-events", "gK"),
+    ] {
+        assert_eq!(get(&process, name), value);
+    }
+    for warning in [
+        "no effect here: array-slice-size, server_cpulist",
+        "'maxmemory-policy volatile-lrm' is read as 'maxmemory-policy volatile-lru'",
+    ] {
+        assert!(process.log().contains(warning), "{}", process.log());
+    }
+}
+
+#[test]
+fn what_is_unsafe_to_ignore_is_refused_with_the_reason() {
+    for (line, reason) in [
+        ("tls-auth-clients-user CN", "default user's permissions"),
+        ("unixsocketgroup web", "another group"),
+        ("cluster-announce-client-ipv6 ::1", "another address"),
+        ("notify-keyspace-events KEo", "would miss changes"),
+        ("user app on db=0,1 +@all", "limited to databases"),
+        ("user app on (+get resetdbs)", "limited to databases"),
+    ] {
+        let said = failure(
+            "conf --port {port} --log-segment-size 1mb",
+            &[("conf", line)],
+        );
+        assert!(said.contains(reason), "{line}: {said}");
+    }
 }
