@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use coterie::config::{Config, Loaded, logging};
-use coterie::running::Prepared;
+use coterie::running::restart;
 use coterie::service;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
@@ -32,7 +32,9 @@ fn run() -> Result<(), Box<dyn Error>> {
             return Ok(());
         }
     };
-    if config.daemonize && !service::is_supervised(&config) && !service::is_detached() {
+    let stays =
+        service::is_supervised(&config) || service::is_detached() || service::is_restarted();
+    if config.daemonize && !stays {
         return Ok(service::detach(&config)?);
     }
     let log_control = logging::init(&config)?;
@@ -55,11 +57,10 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     // Handled from here on, as recovery may take a while: closing the terminal does not stop the
     // server.
     let mut hangup = signal(SignalKind::hangup())?;
-    let prepared = Prepared::new(config)?;
+    let prepared = restart::prepare(config)?;
     // Before the first client is served: a signal must not end the process with a write that the log has not synced.
     let node = prepared.node().clone();
     node.set_log_control(log_control.clone());
-    node.allow_restart(service::flaw_in_settings);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     // The task below does not run while the last steps of a stop block this thread, so the handlers note signals too.
@@ -90,7 +91,7 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     has_stopped.store(node.wants_restart(), SeqCst);
     if node.wants_restart() && !was_signalled.load(SeqCst) {
         tracing::info!("starting again");
-        let Err(error) = service::start_again(&node.config.load());
+        let Err(error) = restart::start_again(&node);
         return Err(format!("can't start again: {error}").into());
     }
     Ok(())

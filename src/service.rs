@@ -4,11 +4,12 @@ use std::convert::Infallible;
 use std::env;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Seek as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::net::Shutdown;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -16,11 +17,14 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::config::{Config, Supervisor};
+use crate::config::{Config, ConfigError, Loaded, Supervisor};
 
 /// Environment variable that marks a process started by [`detach`]. Its standard input is a socket: it reads the
 /// parent's input from there, and reports to it whether the start succeeded.
 const DETACHED: &str = "COTERIE_DETACHED";
+/// Environment variable with the number of bytes that a restart has left in the standard input, before its read position.
+/// Its name is outside the prefix of settings, so a version that does not know it still starts.
+const HANDOVER: &str = "_COTERIE_HANDOVER";
 /// Report to the parent when the server accepts connections.
 const READY: &str = "ready";
 /// The running program, even if its file was removed.
@@ -85,8 +89,38 @@ fn same_command(program: &Path) -> Command {
 
 /// Loads the settings as [`start_again`] would, and returns the error, if any. This blocks on the disk.
 pub fn flaw_in_settings(config: &Config) -> Option<String> {
-    let loaded = Config::load_with(env::args_os().skip(1), env::vars_os(), config.input());
-    Some(loaded.err()?.to_string().replace('\n', " "))
+    Some(
+        reload_settings(config)
+            .err()?
+            .to_string()
+            .replace('\n', " "),
+    )
+}
+
+/// Loads the settings as [`start_again`] would. This blocks on the disk.
+pub(crate) fn reload_settings(config: &Config) -> Result<Config, ConfigError> {
+    match Config::load_with(env::args_os().skip(1), env::vars_os(), config.input())? {
+        Loaded::Run(config) => Ok(*config),
+        // Such a command line starts no server.
+        Loaded::Print(_) => Ok(config.clone()),
+    }
+}
+
+/// Checks that the program at this one's path runs, which one that is truncated or lacks a library does not. Blocks.
+pub(crate) fn check_program() -> io::Result<()> {
+    let path = program();
+    match Command::new(&path).arg("--version").output() {
+        Ok(output) if !output.status.success() => {
+            let (path, said) = (path.display(), String::from_utf8_lossy(&output.stderr));
+            Err(io::Error::other(format!(
+                "'{path} --version' fails ({}) {}",
+                output.status,
+                said.trim()
+            )))
+        }
+        // If it can't be executed at all, the running program starts again.
+        _ => Ok(()),
+    }
 }
 
 /// Replaces this process by a new start of its command line. The process id stays, so a supervisor sees no end. The
@@ -95,13 +129,50 @@ pub fn flaw_in_settings(config: &Config) -> Option<String> {
 /// # Errors
 /// The program can't be executed.
 pub fn start_again(config: &Config) -> io::Result<Infallible> {
-    // Settings that came from the standard input can't be read from there twice.
+    start_again_with(config, &[])
+}
+
+/// As [`start_again`], with state that the new start gets from [`take_handover`]. It never touches the disk.
+pub(crate) fn start_again_with(config: &Config, handover: &[u8]) -> io::Result<Infallible> {
     let mut input = File::from(memfd_create("settings", MemfdFlags::CLOEXEC)?);
+    input.write_all(handover)?;
+    // Settings that came from the standard input can't be read from there twice.
     input.write_all(config.input())?;
-    input.rewind()?;
-    let error = same_command(&program()).stdin(input.try_clone()?).exec();
+    input.seek(SeekFrom::Start(handover.len() as u64))?;
+    let length = handover.len().to_string();
+    let execute = |path: &Path, input: File| {
+        same_command(path)
+            .env(HANDOVER, &length)
+            .stdin(input)
+            .exec()
+    };
+    let error = execute(&program(), input.try_clone()?);
     tracing::warn!(%error, "can't execute the program at its path: using the running one");
-    Err(same_command(RUNNING_PROGRAM.as_ref()).stdin(input).exec())
+    Err(execute(RUNNING_PROGRAM.as_ref(), input))
+}
+
+/// Whether this start is a restart of the same process.
+pub fn is_restarted() -> bool {
+    env::var_os(HANDOVER).is_some()
+}
+
+/// Returns the state that was given to [`start_again_with`]; empty at a first start. Call after the settings were read.
+pub(crate) fn take_handover(config: &Config) -> io::Result<Vec<u8>> {
+    let Some(length) = env::var(HANDOVER)
+        .ok()
+        .and_then(|it| it.parse::<usize>().ok())
+    else {
+        return Ok(Vec::new());
+    };
+    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    // A version without handovers passes the variable on, with nothing but the settings.
+    if input.metadata()?.len() != length.saturating_add(config.input().len()) as u64 {
+        return Ok(Vec::new());
+    }
+    let mut handover = vec![0; length];
+    input.read_exact_at(&mut handover, 0)?;
+    input.set_len(0)?;
+    Ok(handover)
 }
 
 /// Starts a new session, without the terminal, in a process that [`detach`] has started.

@@ -76,12 +76,13 @@ pub mod table;
 mod time_limit;
 mod transactions;
 mod unit;
+pub(crate) mod unsaved;
 mod value;
 mod wait;
 mod weighing;
 mod whole_partitions;
 
-pub(crate) use acl::{admit as check_rights, log_in};
+pub(crate) use acl::{admit as check_rights, configured_users, log_in};
 pub use acl::{known_commands, load_at_start as load_users};
 pub use aside::{Haste, run_aside};
 pub use blocking::{Patience, Wait, serve_always};

@@ -43,7 +43,7 @@ impl ValueError {
     pub(super) const NOT_EVENT_CLASSES: Self =
         Self::fixed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
     pub(super) const UNSUPPORTED_EVENTS: Self = Self::fixed(
-        "the events of o, c, S, T, I and V are not published here, so their subscribers would miss changes",
+        "the subkey notifications S, T, I and V are not published here, so their subscribers would miss changes",
     );
     pub(super) const PERCENTILES: Self =
         Self::fixed("Invalid latency-tracking-info-percentiles parameters");

@@ -143,6 +143,16 @@ pub fn init(config: &Config) -> Result<LogControl, LoggingError> {
     Ok(control)
 }
 
+/// Checks that [`init`] could open the log file.
+pub(crate) fn check_file(config: &Config) -> Result<(), LoggingError> {
+    config
+        .logfile
+        .as_deref()
+        .map(LogFile::open)
+        .transpose()
+        .map(drop)
+}
+
 /// Creates a logger that writes to `writer`.
 fn subscriber(
     config: &Config,

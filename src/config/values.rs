@@ -152,7 +152,7 @@ impl Field for EventClasses {
             |letters: &str| EventClasses::parse(&text.replace(|it| letters.contains(it), ""));
         // There are no arrays, so none of their events is missed.
         let classes = EventClasses::parse(text).or_else(|| without("a"));
-        classes.ok_or_else(|| match without("aocSTIV") {
+        classes.ok_or_else(|| match without("aSTIV") {
             Some(_) => ValueError::UNSUPPORTED_EVENTS,
             None => ValueError::NOT_EVENT_CLASSES,
         })

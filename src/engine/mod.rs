@@ -50,6 +50,7 @@ pub(crate) use followed::Change;
 pub use modes::{CHANGED_OVER, Modes};
 pub use ordered::{FOLLOWED, START, StartBody};
 pub use past::{JOINED, NotJoined};
+pub(crate) use recovery::check_databases;
 pub use recovery::{RecoveryError, RecoverySummary};
 pub use replicated::{COORDINATED, FORGET, RECEIVED, effects_of};
 pub(crate) use transaction::Beside;

@@ -148,7 +148,7 @@ pub(super) fn open(
         &recovery,
         options.threads.max(1),
     )?;
-    check_databases(&store)?;
+    check_databases(&store, store.databases())?;
     let summary = RecoverySummary {
         checkpoint_entries,
         records: recovery.record_count(),
@@ -217,10 +217,10 @@ fn check_layout(configured: Partitions, payload: &[u8]) -> Result<(), RecoveryEr
     }
 }
 
-fn check_databases(store: &Store) -> Result<(), RecoveryError> {
+/// Checks that all keys are in the first `configured` databases.
+pub(crate) fn check_databases(store: &Store, configured: u32) -> Result<(), RecoveryError> {
     for id in store.ids() {
         let mut partition = store.lock(id);
-        let configured = store.databases();
         for half in partition.halves() {
             partition.show(half);
             let used = |database: &DatabaseId| {

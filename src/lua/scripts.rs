@@ -79,6 +79,16 @@ impl Scripts {
         text
     }
 
+    /// Returns the source of each cached script, and whether it was loaded explicitly. The others are in their order.
+    pub(crate) fn sources(&self) -> Vec<(Vec<u8>, bool)> {
+        let known = self.known.lock();
+        let mut loaded = known.texts.clone();
+        let executed = known.executed.iter().filter_map(|name| loaded.remove(name));
+        let mut sources: Vec<_> = executed.map(|text| (text.to_vec(), false)).collect();
+        sources.extend(loaded.values().map(|text| (text.to_vec(), true)));
+        sources
+    }
+
     /// Removes all scripts from the cache.
     pub fn clear(&self) {
         *self.known.lock() = Known::default();

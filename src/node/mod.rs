@@ -5,6 +5,7 @@ pub mod blocked;
 pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
+pub(crate) mod configured;
 pub(crate) mod feed;
 pub mod following;
 pub mod latency;
@@ -76,6 +77,9 @@ struct ClusterPlace {
 
 /// Returns why a node that runs with these settings could not start again.
 pub type RestartCheck = fn(&Config) -> Option<String>;
+
+/// Returns why a node could not start again.
+type NodeCheck = Box<dyn Fn(&Node) -> Option<String> + Send + Sync>;
 
 /// A running node, shared by its connections and background tasks.
 pub struct Node {
@@ -163,7 +167,9 @@ pub struct Node {
     log_control: OnceLock<LogControl>,
     phase: watch::Sender<Phase>,
     /// Set if the program around this node can start it again.
-    restart_check: OnceLock<RestartCheck>,
+    restart_check: OnceLock<NodeCheck>,
+    /// What the files said when the node last read or wrote them; `None` if it can't restart.
+    pub(crate) configured: Mutex<Option<configured::Configured>>,
     /// Whether the last request to stop was one to start again.
     wants_restart: AtomicBool,
     failure: OnceLock<String>,
@@ -244,6 +250,7 @@ impl Node {
             log_control: OnceLock::new(),
             phase: watch::Sender::new(Phase::Running),
             restart_check: OnceLock::new(),
+            configured: Mutex::new(None),
             wants_restart: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_removed: AtomicBool::new(false),
@@ -503,13 +510,18 @@ impl Node {
 
     /// Notes that the program around this node starts it again if it [wants that](Self::wants_restart).
     pub fn allow_restart(&self, check: RestartCheck) {
+        self.allow_restart_unless(Box::new(move |node| check(&node.config.load())));
+    }
+
+    /// As [`allow_restart`](Self::allow_restart), with a check that sees the whole node.
+    pub(crate) fn allow_restart_unless(&self, check: NodeCheck) {
         self.restart_check.get_or_init(|| check);
     }
 
     /// Returns why a new start would fail, as far as that can be known. This blocks on the disk.
     pub fn restart_obstacle(&self) -> Option<String> {
         match self.restart_check.get() {
-            Some(check) => check(&self.config.load()),
+            Some(check) => check(self),
             None => Some("it is still starting, or is part of another program".to_owned()),
         }
     }

@@ -3,6 +3,8 @@
 mod background;
 pub(crate) mod cluster;
 pub mod import;
+mod preflight;
+pub mod restart;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,12 +14,14 @@ use tokio::task::JoinSet;
 
 use crate::clock::{Clock, Steady};
 use crate::commands;
+use crate::commands::unsaved::Unsaved;
 pub use crate::config::log_durability;
 use crate::config::{Config, descriptors, redis_files};
 use crate::engine::{Engine, EngineOptions, RecoveryError};
 use crate::http::{self, Http, HttpError};
 use crate::lasting::lasting;
 use crate::node::checkpoints::make_checkpoint_in_turn;
+use crate::node::configured::Configured;
 use crate::node::{Node, Phase, uses_counted};
 use crate::server::{Server, StartError};
 use crate::tls::{CertificateError, Certificates};
@@ -79,17 +83,19 @@ pub enum NodeError {
 
 impl Prepared {
     /// Opens the data directory and joins the cluster. Call within a tokio runtime, which is blocked during recovery.
-    pub fn new(mut config: Config) -> Result<Prepared, NodeError> {
+    pub fn new(config: Config) -> Result<Prepared, NodeError> {
+        Prepared::with(configured(config)?, &Unsaved::default())
+    }
+
+    /// As [`new`](Self::new), with the changes that a restart keeps.
+    fn with(configured: Configured, unsaved: &Unsaved) -> Result<Prepared, NodeError> {
         let known = commands::known_commands();
-        let mut turned_off = config.rename_command.iter();
-        if let Some(name) = turned_off.find(|name| known.find(name.as_bytes()).is_none()) {
-            return Err(NodeError::Command(name.clone()));
-        }
+        let mut config = unsaved.settings_over(&configured.config);
         // A process that only embeds a node keeps its limit of open files.
         if config.client_port() != 0 || config.unixsocket.is_some() {
             descriptors::fit_clients(&mut config);
         }
-        tell_ineffective(&config);
+        tell_ineffective(&configured.config);
         // Before the recovery, which may take long.
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
@@ -115,8 +121,9 @@ impl Prepared {
         }
         let loaded = &node.statistics.loaded_keys;
         loaded.store(summary.checkpoint_entries, Relaxed);
-        commands::load_users(&node).map_err(NodeError::Users)?;
-        node.agreed.note_own(&node.acl, node.config.load_full());
+        node.acl.replace(configured.users);
+        node.agreed.note_own(&node.acl, configured.config.into());
+        unsaved.restore(&node);
         commands::open_functions(&node)?;
         if let Some(first_start) = first_start {
             first_start.finish(&node)?;
@@ -230,6 +237,17 @@ impl Running {
     }
 }
 
+/// Checks the commands that the settings name, and loads their users. Blocks on the disk.
+fn configured(config: Config) -> Result<Configured, NodeError> {
+    let known = commands::known_commands();
+    let mut turned_off = config.rename_command.iter();
+    if let Some(name) = turned_off.find(|name| known.find(name.as_bytes()).is_none()) {
+        return Err(NodeError::Command(name.clone()));
+    }
+    let users = commands::configured_users(&config).map_err(NodeError::Users)?;
+    Ok(Configured { config, users })
+}
+
 /// Tells of a repair before this start, and drops its note: all copies know by now that they are short (R11).
 fn settle_repair(engine: &Engine) {
     if engine.log().loss() == Some(wal::Loss::Repair) {
@@ -247,6 +265,9 @@ fn tell_ineffective(config: &Config) {
     if !names.is_empty() {
         let names = names.join(", ");
         tracing::warn!("these settings of redis-server have no effect here: {names}");
+    }
+    if config.aclfile.is_some() && !config.requirepass.is_empty() {
+        tracing::warn!("requirepass is ignored because aclfile is set, unless it is changed later");
     }
     for substitute in config.substitutes() {
         tracing::warn!("{substitute}");

@@ -8,12 +8,13 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 
 use super::agreed;
 use super::denial::dialect;
+use super::rights::known_commands;
 use super::users::{all_channels, end_clients, end_listeners};
 use crate::acl::file::{Users, parse};
 use crate::acl::{DEFAULT_USER, User};
 use crate::commands::agreement::Proposer;
-use crate::commands::{CommandError, Control, Deferred};
-use crate::config::replace_file;
+use crate::commands::{CommandError, Control, Deferred, unsaved};
+use crate::config::{Config, replace_file};
 use crate::node::Node;
 use crate::text::plain;
 
@@ -32,38 +33,40 @@ const BOTH: &str =
 /// # Errors
 /// The users can't be loaded. The text contains all errors.
 pub fn load_at_start(node: &Node) -> Result<(), String> {
-    let config = node.config.load();
-    match &config.aclfile {
-        Some(_) if !config.user.is_empty() => Err(BOTH.to_owned()),
-        Some(path) => {
-            if !config.requirepass.is_empty() {
-                tracing::warn!(
-                    "requirepass is ignored because aclfile is set, unless it is changed later"
-                );
-            }
-            load(node, path)
-        }
-        None if config.user.is_empty() => Ok(()),
+    node.acl.replace(configured_users(&node.config.load())?);
+    Ok(())
+}
+
+/// Returns the users that a start with these settings has. Blocks on the disk.
+///
+/// # Errors
+/// The users can't be loaded. The text contains all errors.
+pub fn configured_users(config: &Config) -> Result<Users, String> {
+    let mut default = User::everyone(known_commands());
+    let mut users = match &config.aclfile {
+        Some(_) if !config.user.is_empty() => return Err(BOTH.to_owned()),
+        Some(path) => read(config, path)?,
         None => {
+            default.set_password(config.requirepass.expose().as_bytes());
             let lines = config.user.iter().map(|line| format!("user {line}\n"));
             let text: String = lines.collect();
-            let mut users = parse(
-                node.acl.known(),
+            parse(
+                known_commands(),
                 "setting 'user'",
                 text.as_bytes(),
-                all_channels(node),
-            )?;
-            let default = || User::clone(&node.acl.default_account().user());
-            users.entry(DEFAULT_USER.to_vec()).or_insert_with(default);
-            node.acl.replace(users);
-            Ok(())
+                all_channels(config),
+            )?
         }
-    }
+    };
+    users.entry(DEFAULT_USER.to_vec()).or_insert(default);
+    Ok(users)
 }
 
 /// Replaces all users by those of a file, or changes nothing if the file has errors. Blocks on the disk.
 fn load(node: &Node, path: &Path) -> Result<(), String> {
-    let gone = node.acl.load(read(node, path)?, dialect(node));
+    let gone = node
+        .acl
+        .load(read(&node.config.load(), path)?, dialect(node));
     end_clients(node, &gone);
     let accounts: Vec<_> = node.acl.accounts().values().cloned().collect();
     accounts.iter().for_each(|it| end_listeners(node, it));
@@ -74,7 +77,7 @@ fn load(node: &Node, path: &Path) -> Result<(), String> {
 /// unless the file names it.
 async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), CommandError> {
     let node = proposer.node.clone();
-    let users = tokio::task::spawn_blocking(move || read(&node, &path)).await;
+    let users = tokio::task::spawn_blocking(move || read(&node.config.load(), &path)).await;
     let users = users
         .map_err(CommandError::err)?
         .map_err(CommandError::err)?;
@@ -94,7 +97,7 @@ async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), Comma
 }
 
 /// Reads a file of users. Blocks on the disk.
-fn read(node: &Node, path: &Path) -> Result<Users, String> {
+fn read(config: &Config, path: &Path) -> Result<Users, String> {
     let shown = path.display();
     let text = std::fs::read(path).map_err(|error| {
         format!(
@@ -104,7 +107,7 @@ fn read(node: &Node, path: &Path) -> Result<Users, String> {
     })?;
     let text =
         plain(&text).map_err(|error| format!("Error loading ACLs, file '{shown}': {error}"))?;
-    parse(node.acl.known(), &shown.to_string(), &text, all_channels(node)).map_err(|errors| {
+    parse(known_commands(), &shown.to_string(), &text, all_channels(config)).map_err(|errors| {
         format!("{errors}WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
     })
 }
@@ -160,7 +163,8 @@ async fn done(
     resp: RespVersion,
     work: fn(&Node, &Path) -> Result<(), String>,
 ) -> Vec<u8> {
-    let worked = tokio::task::spawn_blocking(move || work(&node, &path)).await;
+    let work = move || work(&node, &path).map(|()| unsaved::note_aclfile(&node));
+    let worked = tokio::task::spawn_blocking(work).await;
     let mut out = Vec::new();
     let mut reply = ReplyWriter::new(&mut out, resp);
     match worked {

@@ -23,7 +23,7 @@ pub use check::{
     authenticate, is_allowed, log_in, rights_of_script, wrong,
 };
 use denial::{Denial, dialect};
-pub use files::load_at_start;
+pub use files::{configured_users, load_at_start};
 use rights::Checked;
 pub use rights::known_commands;
 pub use table::COMMANDS;

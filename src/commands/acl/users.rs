@@ -12,13 +12,13 @@ use crate::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_select
 use crate::cluster::topology::Entries;
 use crate::commands::agreement::Proposer;
 use crate::commands::{CommandError, CommandResult, Control, Deferred};
-use crate::config::ChannelDefault;
+use crate::config::{ChannelDefault, Config};
 use crate::node::Node;
 use crate::node::pubsub::Topic;
 
 /// Returns whether new users may use every channel.
-pub fn all_channels(node: &Node) -> bool {
-    node.config.load().acl_pubsub_default == ChannelDefault::All
+pub fn all_channels(config: &Config) -> bool {
+    config.acl_pubsub_default == ChannelDefault::All
 }
 
 pub fn setuser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
@@ -62,7 +62,7 @@ fn changed(
     account: Option<&Account>,
     rules: &[Vec<u8>],
 ) -> Result<User, CommandError> {
-    let all_channels = all_channels(node);
+    let all_channels = all_channels(&node.config.load());
     let mut user = match account {
         Some(account) => User::clone(&account.user()),
         None => User::new(node.acl.known(), all_channels),

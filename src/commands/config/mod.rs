@@ -5,7 +5,7 @@ mod table;
 
 use super::call::{Control, Deferred};
 use super::error::{CommandError, CommandResult};
-use super::help;
+use super::{help, unsaved};
 use crate::commands::report::totals::Totals;
 use crate::config::{Config, descriptors};
 use crate::node::statistics::Baseline;
@@ -111,7 +111,8 @@ fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
 fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
-        let written = tokio::task::spawn_blocking(move || node.rewrite_config()).await;
+        let write = move || node.rewrite_config().map(|()| unsaved::note_rewrite(&node));
+        let written = tokio::task::spawn_blocking(write).await;
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match written {

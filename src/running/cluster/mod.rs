@@ -26,7 +26,9 @@ use crate::cluster::topology::{Description, TopologyHandle};
 use crate::cluster::transport::Transport;
 use crate::node::Node;
 
+pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
+pub(super) use start::{internal_bind, internal_doors};
 
 /// A node's place in its cluster, created once all components have started.
 #[derive(Clone)]
@@ -66,6 +68,6 @@ impl ClusterNode {
     }
 }
 
-fn is_connected(transport: &Transport, id: NodeId) -> bool {
+pub(super) fn is_connected(transport: &Transport, id: NodeId) -> bool {
     transport.link(id).is_some_and(|link| link.is_up())
 }

@@ -17,7 +17,7 @@ const READ_EVERY: Duration = Duration::from_millis(500);
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the secrets that the settings name, at the start: the first may come from a pipe then. Blocks on the disk.
-pub(super) fn read(config: &Config) -> Result<Secrets, ClusterError> {
+pub fn read(config: &Config) -> Result<Secrets, ClusterError> {
     read_by(config, |path| Ok(Secret::new(word(&fs::read(path)?))))
 }
 

@@ -266,7 +266,7 @@ fn transport_options(
 }
 
 /// Returns the setting with the addresses to listen on for other nodes.
-fn internal_bind(config: &Config) -> &[String] {
+pub fn internal_bind(config: &Config) -> &[String] {
     if config.cluster_bind.is_empty() {
         &config.bind
     } else {
@@ -276,7 +276,11 @@ fn internal_bind(config: &Config) -> &[String] {
 
 /// Returns the addresses to listen on: those of `bind`. Without a secret, nodes only talk to nodes on the same machine,
 /// so these are loopback addresses.
-fn internal_doors(bind: &[String], port: u16, has_secret: bool) -> Result<Vec<Door>, ClusterError> {
+pub fn internal_doors(
+    bind: &[String],
+    port: u16,
+    has_secret: bool,
+) -> Result<Vec<Door>, ClusterError> {
     let door = |word: &String| match Door::read(word, port) {
         Ok(door) if has_secret => Ok(door),
         Ok(door) => Ok(door.local()),

@@ -122,7 +122,13 @@ fn no_node_is_restarted_after_one_that_stays_away() {
     let mut cluster = Cluster::start(setup);
     let [first, second] = [1, 2].map(|node| cluster.node_id(node));
     let before = run_id(&cluster, 2);
-    fs::remove_file(&secret).expect("it is there");
+    fs::write(&secret, "").expect("a file");
+    expect_failure(&cluster, &[&first], "the cluster secret has changed");
+    fs::write(&secret, "one for all").expect("a file");
+    // Damage in the data directory shows only at the start.
+    let libraries = cluster.dir(1).join("functions");
+    let _ = fs::remove_file(&libraries);
+    fs::create_dir(libraries).expect("a folder in place of the file");
 
     let gone = format!("node {} is not back after 1 s", &first[..8]);
     expect_failure(&cluster, &[&first, &second, "--timeout", "1"], &gone);

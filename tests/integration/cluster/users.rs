@@ -40,12 +40,20 @@ fn setting(cluster: &Cluster, node: usize, name: &str) -> String {
 #[test]
 fn a_change_is_on_every_node_when_it_is_answered() {
     let cluster = Cluster::start(setup(3));
-    change(&cluster, 1, "ACL SETUSER alice on >wonder ~a:* +@all");
+    change(
+        &cluster,
+        1,
+        "ACL SETUSER alice on >wonder ~a:* +@all -time -@geo",
+    );
     change(&cluster, 2, "CONFIG SET busy-reply-threshold 77 hz 33");
     for node in 0..3 {
         let mut client = cluster.client(node);
         assert!(client.run("AUTH alice wonder").is_ok());
         assert!(client.run("GET b").is_error("NOPERM"));
+        let listed = client.run("ACL LIST").items()[0].text();
+        assert!(listed.ends_with("+@all -time -@geo"), "{listed}");
+        let refusal = client.call(&["EVAL", "return redis.pcall('time')", "1", "a:1"]);
+        assert!(refusal.text().contains("User alice has no"), "{refusal}");
         assert_eq!(setting(&cluster, node, "lua-time-limit"), "77");
         assert_eq!(setting(&cluster, node, "hz") == "33", node == 2);
     }

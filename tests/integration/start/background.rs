@@ -188,5 +188,10 @@ fn a_restart_follows_the_link_to_the_program_whatever_the_process_is_called() {
     assert!(running.ends_with("upgraded"), "{running:?}");
 
     std::fs::remove_file(path("current")).expect("the link");
+    std::os::unix::fs::symlink("/bin/false", path("current")).expect("a link");
+    let refusal = run("COTERIE.NODE RESTART FORCE").expect("it answers");
+    assert!(refusal.text().contains("--version' fails"), "{refusal}");
+
+    std::fs::remove_file(path("current")).expect("the link");
     restart();
 }

@@ -3,4 +3,5 @@
 mod background;
 mod logs;
 mod messages;
+mod restart;
 mod settings;

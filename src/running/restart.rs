@@ -1,0 +1,49 @@
+//! Restarts a node that is its process' own program (`COTERIE.NODE RESTART`), with what it has in memory only.
+
+use std::convert::Infallible;
+use std::io;
+
+use super::{NodeError, Prepared, configured, preflight};
+use crate::commands::unsaved::Unsaved;
+use crate::config::Config;
+use crate::node::Node;
+use crate::service;
+
+/// As [`Prepared::new`], for settings from the command line of this process. The node takes over what [`start_again`] has
+/// left, and accepts requests to restart.
+pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
+    let unsaved = handed_over(&config).map_err(|error| {
+        NodeError::Users(format!(
+            "those from before the restart are unreadable: {error}"
+        ))
+    })?;
+    let configured = configured(config)?;
+    let prepared = Prepared::with(configured.clone(), &unsaved)?;
+    *prepared.node.configured.lock() = Some(configured);
+    prepared.node.allow_restart_unless(Box::new(|node| {
+        let obstacle = preflight::check(node).err()?;
+        Some(obstacle.to_string().replace(['\r', '\n'], " "))
+    }));
+    Ok(prepared)
+}
+
+fn handed_over(config: &Config) -> io::Result<Unsaved> {
+    match service::take_handover(config)?.as_slice() {
+        [] => Ok(Unsaved::default()),
+        bytes => Ok(serde_json::from_slice(bytes)?),
+    }
+}
+
+/// Replaces the process of a stopped node as [`service::start_again`] does, and hands its unsaved changes over.
+///
+/// # Errors
+/// The program can't be executed.
+pub fn start_again(node: &Node) -> io::Result<Infallible> {
+    let config = node.config.load();
+    let unsaved = Unsaved::of(node, preflight::reread(&config).ok().as_ref());
+    if !unsaved.overridden.is_empty() {
+        let names = unsaved.overridden.join(", ");
+        tracing::warn!("edits of the files override what commands had changed: {names}");
+    }
+    service::start_again_with(&config, &serde_json::to_vec(&unsaved)?)
+}
