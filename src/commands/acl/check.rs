@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use coterie_protocol::Request;
 
-use super::denial::Denial;
+use super::denial::{Denial, dialect};
 use super::rights::{Checked, asks_for_notices};
 use crate::acl::log::{Context, LogEntry, Reason};
-use crate::acl::{Account, Denied, User};
+use crate::acl::{Account, Denied, Dialect, User};
 use crate::commands::client::list::describe;
 use crate::commands::session::Session;
 use crate::commands::table::{self, Command};
@@ -102,6 +102,20 @@ pub fn admit_again(node: &Node, account: &Account, request: Request<'_>) -> Comm
     let command = table::find(request)?;
     let checked = account.check(&Checked { command, request });
     checked.map_err(|denied| Denial::new(node, account.name(), command, denied).error())
+}
+
+/// Admits a blocked request when it is executed again, by the present rules of its user. Redis 7.0 does not check them.
+pub fn admit_unblocked(node: &Node, session: &Session, request: Request<'_>) -> CommandResult {
+    let is_restricted = session
+        .origin
+        .user
+        .as_ref()
+        .is_some_and(|it| !it.is_unrestricted());
+    // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
+    if !is_restricted || session.request.operation.is_some() || dialect(node) == Dialect::Redis7 {
+        return Ok(());
+    }
+    admit(node, session, table::find(request)?, request)
 }
 
 /// Admits a queued command, whose user may have lost a permission since it was queued.

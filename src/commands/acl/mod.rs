@@ -20,7 +20,7 @@ use crate::acl::Dialect;
 
 pub use check::{
     UNKNOWN_IN_SCRIPT, account_of_rights, admit, admit_again, admit_in_script, admit_queued,
-    authenticate, is_allowed, log_in, rights_of_script, wrong,
+    admit_unblocked, authenticate, is_allowed, log_in, rights_of_script, wrong,
 };
 use denial::{Denial, dialect};
 pub use files::{configured_users, load_at_start};

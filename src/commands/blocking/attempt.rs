@@ -8,6 +8,7 @@ use coterie_protocol::{Epoch, Request};
 
 use super::Patience;
 use crate::cluster::replication::Peer;
+use crate::commands::acl;
 use crate::commands::admission::check_resources;
 use crate::commands::aside::needs;
 use crate::commands::beside::Held;
@@ -78,6 +79,7 @@ fn try_once(
         debug_assert!(false, "only data is waited for");
         return Err(CommandError::Arity(spec.name.into()));
     };
+    acl::admit_unblocked(node, session, request)?;
     if let Some(line) = following::refusal(node, &session.origin, spec.flags) {
         return Err(CommandError::line(line));
     }

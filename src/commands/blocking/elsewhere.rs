@@ -13,6 +13,7 @@ use super::places::{AWAIT_MAX, Answer, Verb, as_parked};
 use crate::cluster::replication::{Operation, Peer};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
+use crate::commands::acl;
 use crate::commands::conclude::{READ_FAILED, RETRY_AFTER, TRIES_MAX, TRY_AGAIN, WRITE_UNKNOWN};
 use crate::commands::leading::{UNKNOWN, partition_of, told_last};
 use crate::commands::routing::Way;
@@ -146,7 +147,17 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
                 }
             }
         }
+        if let Some(refusal) = refusal(parked) {
+            return Some(refusal);
+        }
     }
+}
+
+/// Returns the reply for a client that has lost its permission while it waited. Only its own node knows its user.
+fn refusal(parked: &Parked) -> Option<Vec<u8>> {
+    let session = Session::of(parked.origin.clone());
+    let denied = acl::admit_unblocked(&parked.node, &session, parked.request().request()).err()?;
+    Some(error(parked.origin.resp, &denied.to_line()))
 }
 
 /// Returns the leader that executes the request, if it is not the peer.

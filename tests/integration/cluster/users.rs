@@ -38,6 +38,30 @@ fn setting(cluster: &Cluster, node: usize, name: &str) -> String {
 }
 
 #[test]
+fn a_blocked_client_gets_no_data_after_its_permission_is_revoked() {
+    let cluster = Cluster::start(setup(2));
+    change(&cluster, 0, "ACL SETUSER worker on nopass ~* +@all");
+    // One waits at the key's leader, and one through the other node.
+    let workers = [0, 1].map(|node| {
+        let mut worker = cluster.client(node);
+        worker.expect_ok("AUTH worker any");
+        worker.send(b"BLPOP jobs 0\r\n").expect("it is open");
+        worker
+    });
+    let queued = |node| cluster.client(node).info("clients_in_queues");
+    wait_until("both wait", || queued(0) + queued(1) == 2);
+    change(&cluster, 0, "ACL SETUSER worker resetkeys");
+    change(&cluster, 0, "RPUSH jobs one");
+    for mut worker in workers {
+        assert_eq!(
+            worker.read().text(),
+            "-NOPERM No permissions to access a key"
+        );
+    }
+    assert_eq!(cluster.client(0).run("LPOP jobs").text(), "one");
+}
+
+#[test]
 fn a_change_is_on_every_node_when_it_is_answered() {
     let cluster = Cluster::start(setup(3));
     change(
