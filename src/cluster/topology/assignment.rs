@@ -6,8 +6,8 @@
 //! to nodes: how many each node and each zone gets of it is bounded by the share rounded down and up, which is always
 //! possible (the shares themselves are a fractional solution, and the bounds are integral), and a replica that stays
 //! where it is costs least. So no other assignment within these bounds moves fewer replicas. A second flow chooses each
-//! partition's preferred coordinator. The idea of computing a layout as a flow is Garage's
-//! (<https://garagehq.deuxfleurs.fr/_/pdf/>).
+//! partition's preferred coordinator, and further ones the replica that takes over from it. The idea of computing a
+//! layout as a flow is Garage's (<https://garagehq.deuxfleurs.fr/_/pdf/>).
 
 use std::collections::BTreeMap;
 
@@ -50,10 +50,15 @@ pub fn assign(candidates: &[Candidate], present: &[Present], replicas: usize) ->
     }
     let zones = Zones::new(&candidates, present.len(), replicas);
     let holders = choose_holders(&candidates, &zones, present, replicas);
-    let first = choose_first(&holders, present, &candidates, replicas);
+    let options: Vec<_> = holders.iter().cloned().zip(present).collect();
+    let first = choose_at(0, &options, &candidates);
+    let mut heads: Vec<Vec<usize>> = first.into_iter().map(|first| vec![first]).collect();
+    if replicas > 1 {
+        add_successors(&mut heads, &options, &candidates, &zones);
+    }
     let mut targets = Vec::with_capacity(present.len());
-    for ((holders, first), present) in holders.iter().zip(first).zip(present) {
-        targets.push(order(holders, first, present, &candidates, &zones));
+    for ((holders, head), present) in holders.iter().zip(heads).zip(present) {
+        targets.push(order(holders, &head, present, &candidates, &zones));
     }
     targets
 }
@@ -238,37 +243,69 @@ fn zones_partitions(zones: &Zones, replicas: usize) -> f64 {
     zones.zone_shares.iter().sum::<f64>() / replicas as f64
 }
 
-/// Chooses the preferred coordinator of each partition. Each node gets its part of the partitions that it holds.
-fn choose_first(
-    holders: &[Vec<usize>],
-    present: &[Present],
+/// Indexes of the candidates among which one is chosen for a partition, and the partition's present replicas.
+type Options<'p> = (Vec<usize>, &'p Present);
+
+/// Appends the second replica to the first of each partition. It leads when the first is lost, so the partitions of each
+/// first replica are divided among the other nodes.
+fn add_successors(
+    heads: &mut [Vec<usize>],
+    holders: &[Options<'_>],
     candidates: &[&Candidate],
-    replicas: usize,
-) -> Vec<usize> {
-    let rewards = Rewards::new(holders.len());
+    zones: &Zones,
+) {
+    for first in 0..candidates.len() {
+        let is_elsewhere = |index: &usize| zones.of[*index] != zones.of[first];
+        let led = heads.iter_mut().zip(holders);
+        let led = led.filter(|(head, _)| head[0] == first);
+        let (heads, options): (Vec<_>, Vec<_>) = led
+            .map(|(head, (holders, present))| {
+                let mut others = holders.clone();
+                others.retain(|index| *index != first);
+                // A database with two replicas must have them in two zones.
+                if others.iter().any(is_elsewhere) {
+                    others.retain(is_elsewhere);
+                }
+                (head, (others, *present))
+            })
+            .unzip();
+        for (head, second) in heads.into_iter().zip(choose_at(1, &options, candidates)) {
+            head.push(second);
+        }
+    }
+}
+
+/// Chooses the replica at one position of each partition's order. Each node gets its part of the partitions for which it
+/// is an option.
+fn choose_at(position: usize, options: &[Options<'_>], candidates: &[&Candidate]) -> Vec<usize> {
+    let rewards = Rewards::new(options.len());
     let mut network = Network::new();
     let source = network.vertex();
     let sink = network.vertex();
     let nodes: Vec<Vertex> = candidates.iter().map(|_| network.vertex()).collect();
-    let mut held = vec![0u32; candidates.len()];
-    holders.iter().flatten().for_each(|&index| held[index] += 1);
-    for (&node, &held) in nodes.iter().zip(&held) {
-        let share = f64::from(held) / replicas as f64;
+    let mut shares = vec![0.0; candidates.len()];
+    for (holders, _) in options {
+        for &index in holders {
+            shares[index] += 1.0 / holders.len() as f64;
+        }
+    }
+    for (&node, &share) in nodes.iter().zip(&shares) {
         bounded_edge(&mut network, node, sink, share, rewards.node);
     }
-    let mut edges: Vec<Vec<(usize, Edge)>> = Vec::with_capacity(holders.len());
-    for (number, (holders, present)) in holders.iter().zip(present).enumerate() {
+    let mut edges: Vec<Vec<(usize, Edge)>> = Vec::with_capacity(options.len());
+    for (number, (holders, present)) in options.iter().enumerate() {
         let partition = network.vertex();
         network.edge(source, partition, 1, 0);
         let mut of_partition = Vec::with_capacity(holders.len());
         for turn in 0..holders.len() {
             let index = holders[(turn + number) % holders.len()];
-            let node = Some(&candidates[index].node);
+            let node = candidates[index].node;
+            let is_there = |order: &[NodeId]| order.iter().take(position + 1).any(|it| *it == node);
             let mut reward = 0;
-            if present.replicas.first() == node {
+            if is_there(&present.replicas) {
                 reward += rewards.kept;
             }
-            if present.planned.first() == node {
+            if is_there(&present.planned) {
                 reward += rewards.planned;
             }
             of_partition.push((index, network.edge(partition, nodes[index], 1, -reward)));
@@ -276,20 +313,20 @@ fn choose_first(
         edges.push(of_partition);
     }
     network.run(source, sink);
-    let first = |edges: Vec<(usize, Edge)>| {
+    let chosen = |edges: Vec<(usize, Edge)>| {
         let fallback = edges[0].0;
         (edges.into_iter())
             .find(|&(_, edge)| network.flow(edge) > 0)
             .map_or(fallback, |(index, _)| index)
     };
-    edges.into_iter().map(first).collect()
+    edges.into_iter().map(chosen).collect()
 }
 
-/// Orders the replicas of a partition: the coordinator first, then always one in the zone that was used least, and
+/// Orders the replicas of a partition: those of `head` first, then always one in the zone that was used least, and
 /// among those the nodes that hold the partition already first.
 fn order(
     holders: &[usize],
-    first: usize,
+    head: &[usize],
     present: &Present,
     candidates: &[&Candidate],
     zones: &Zones,
@@ -303,11 +340,15 @@ fn order(
         };
         (place(&present.replicas), place(&present.planned), *index)
     };
-    let mut rest: Vec<usize> = holders.iter().copied().filter(|&i| i != first).collect();
+    let mut rest: Vec<usize> = holders
+        .iter()
+        .copied()
+        .filter(|i| !head.contains(i))
+        .collect();
     rest.sort_by_key(place);
     let mut used = vec![0; zones.members.len()];
-    used[zones.of[first]] = 1;
-    let mut ordered = vec![candidates[first].node];
+    head.iter().for_each(|&index| used[zones.of[index]] += 1);
+    let mut ordered: Vec<NodeId> = head.iter().map(|&index| candidates[index].node).collect();
     while let Some(next) = (0..rest.len()).min_by_key(|&at| used[zones.of[rest[at]]]) {
         let index = rest.remove(next);
         used[zones.of[index]] += 1;

@@ -11,6 +11,7 @@ mod restarts;
 mod secrets;
 mod status;
 mod streams;
+mod successors;
 mod transactions;
 mod users;
 mod walks;

@@ -201,6 +201,42 @@ fn a_heavy_node_holds_each_partition_once_and_no_more() {
     );
 }
 
+/// Returns how many partitions of a lost node each of the others takes over.
+fn successors(assignment: &[Vec<NodeId>], lost: NodeId) -> Vec<usize> {
+    let led = assignment.iter().filter(|nodes| nodes[0] == lost);
+    let rest: Vec<_> = led.map(|nodes| nodes[1..].to_vec()).collect();
+    counts_of_first(&rest).into_values().collect()
+}
+
+#[test]
+fn no_survivor_gets_more_than_half_of_a_lost_nodes_partitions() {
+    for zones in [1, 3] {
+        let all: Vec<Candidate> = (0..9).map(|n| candidate(n, n % zones, 100)).collect();
+        let mut placed = assign(&all[..2], &present(&vec![vec![node(0)]; PARTITIONS]), 3);
+        for count in 3..=all.len() {
+            placed = assign(&all[..count], &present(&placed), 3);
+            for lost in &all[..count] {
+                let shares = successors(&placed, lost.node);
+                let half = shares.iter().sum::<usize>().div_ceil(2);
+                assert!(shares.iter().all(|it| *it <= half), "{count}: {shares:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_layout_with_one_successor_for_each_node_is_reordered_in_place() {
+    let all: Vec<Candidate> = (0..3).map(|n| candidate(n, 0, 100)).collect();
+    let rotated = |first: u8| (first..first + 3).map(|n| node(n % 3)).collect();
+    let before: Vec<Vec<NodeId>> = (0..60).map(rotated).collect();
+    let after = assign(&all, &present(&before), 3);
+    assert!(before.iter().zip(&after).all(|(old, new)| old[0] == new[0]));
+    for lost in &all {
+        assert_eq!(successors(&before, lost.node), [20]);
+        assert_eq!(successors(&after, lost.node), [10, 10]);
+    }
+}
+
 /// Plain consistent hashing: each node has `points` points on a ring, and a partition's replicas are the next nodes on
 /// it.
 fn ring(nodes: u8, points: u32, partitions: usize, replicas: usize) -> Vec<Vec<NodeId>> {
