@@ -41,7 +41,13 @@ impl EvictionPolicy {
         )
     }
 
-    fn volatile_only(self) -> bool {
+    /// Returns whether any key may be evicted.
+    pub(crate) fn evicts(self) -> bool {
+        self.0 != MaxmemoryPolicy::Noeviction
+    }
+
+    /// Returns whether only keys with an expiry may be.
+    pub(crate) fn volatile_only(self) -> bool {
         use MaxmemoryPolicy::*;
         matches!(
             self.0,
@@ -129,7 +135,7 @@ impl Engine {
         settings: &EvictionSettings,
         moment: Moment,
     ) -> Result<usize, OutOfMemory> {
-        if settings.policy.0 == MaxmemoryPolicy::Noeviction {
+        if !settings.policy.evicts() {
             return Err(OutOfMemory);
         }
         let mut evicted = 0;

@@ -251,6 +251,7 @@ fn load(
         let workers: Vec<_> = (0..threads)
             .map(|turn| {
                 scope.spawn(move || {
+                    crate::store::arena::join();
                     Loader::new((store, *access), marks, turn, threads).run(checkpoint, log)
                 })
             })

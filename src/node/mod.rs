@@ -352,6 +352,13 @@ impl Node {
         let limit_bytes = settings
             .limit_bytes
             .min(self.shared_limit_bytes.load(Ordering::Relaxed));
+        if self.engine.store().allocated_bytes() as u64 <= limit_bytes {
+            return Ok(0);
+        }
+        // Asked first, since this node may begin to lead just after it has found nothing to evict.
+        let is_up_to_leaders = self
+            .replication()
+            .is_some_and(|it| it.leaves_eviction_to_leaders(settings.policy));
         let evicted = match self.engine.evict(
             &EvictionSettings {
                 limit_bytes,
@@ -360,7 +367,8 @@ impl Node {
             moment,
         ) {
             Err(OutOfMemory)
-                if self.engine.store().allocated_bytes() as u64 <= settings.limit_bytes =>
+                if is_up_to_leaders
+                    || self.engine.store().allocated_bytes() as u64 <= settings.limit_bytes =>
             {
                 0
             }

@@ -14,7 +14,7 @@ use crate::clock::{Clock, Steady};
 use crate::commands;
 pub use crate::config::log_durability;
 use crate::config::{Config, descriptors, redis_files};
-use crate::engine::{Engine, EngineOptions, RecoveryError};
+use crate::engine::{Engine, EngineOptions, EvictionPolicy, RecoveryError};
 use crate::http::{self, Http, HttpError};
 use crate::lasting::lasting;
 use crate::node::checkpoints::make_checkpoint_in_turn;
@@ -93,6 +93,9 @@ impl Prepared {
         // Before the recovery, which may take long.
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
+        if config.maxmemory > 0 && EvictionPolicy::of(config.maxmemory_policy).evicts() {
+            crate::store::arena::share();
+        }
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) =
             Engine::open_counting(engine_options(&config)?, uses_counted(&config))?;

@@ -121,6 +121,7 @@ impl Worker {
             };
             if started.send(Ok(runtime.handle().clone())).is_ok() {
                 crate::wakeups::become_worker();
+                crate::store::arena::join();
                 // Also ends when the sender is dropped.
                 let _ = runtime.block_on(stopped);
             }

@@ -4,6 +4,7 @@ pub mod access;
 // The address sanitizer sees only the allocations of the system's allocator.
 #[cfg(not(fuzzing))]
 mod allocator;
+pub(crate) mod arena;
 mod blocks;
 mod buckets;
 mod checksum;

@@ -98,6 +98,7 @@ pub struct Replication {
     actor: AtomicU16,
     clustered: AtomicBool,
     merging: Merging,
+    window: outflow::Window,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
     /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
@@ -171,6 +172,7 @@ impl Replication {
             actor: AtomicU16::new(0),
             clustered: AtomicBool::new(false),
             merging: Merging::new(partitions),
+            window: outflow::Window::default(),
             sync_bytes_per_second: AtomicU64::new(0),
             round_interval_ms: AtomicU64::new(10_000),
             repaired_keys: AtomicU64::new(0),

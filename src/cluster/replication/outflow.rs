@@ -1,5 +1,6 @@
 //! The sending end of log streams: their limits, how far the log may be sent, and why a stream ends.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::wire;
@@ -8,10 +9,33 @@ use crate::wal::{Durability, Log, LogOffset, TailError};
 
 /// A batch is sent when it has grown to this.
 pub(super) const BATCH_BYTES: usize = 128 * 1024;
-/// Records under way that the peer has not acknowledged, in bytes: its memory is bounded by this.
-pub(super) const WINDOW_BYTES: usize = 8 * 1024 * 1024;
+/// Bounds of a [`Window`].
+const WINDOW_BYTES_MIN: u64 = 512 * 1024;
+const WINDOW_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// A stream that ended is begun again after this; a broken link has its own back-off.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(10);
+
+/// The limit of the bytes that a peer was sent and has not acknowledged. A peer that catches up holds that much of each
+/// sender in its memory, and in a cache all leaders evict keys to make up for it.
+pub(super) struct Window(AtomicUsize);
+
+impl Default for Window {
+    fn default() -> Self {
+        Window(AtomicUsize::new(WINDOW_BYTES_MAX as usize))
+    }
+}
+
+impl Window {
+    pub fn bytes(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Adapts it to the memory that a peer can spare for each sender.
+    pub fn fit(&self, spare_bytes: u64) {
+        let bytes = spare_bytes.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
+        self.0.store(bytes as usize, Ordering::Relaxed);
+    }
+}
 
 /// Why a stream has to begin again.
 #[derive(Debug, thiserror::Error)]

@@ -211,6 +211,7 @@ fn start_on(
     // All tasks of the cluster run on the transport's runtime.
     let (send, receive) = std::sync::mpsc::sync_channel(1);
     transport.runtime().spawn(async move {
+        crate::store::arena::join();
         let _ = send.send(begin.run().await);
     });
     receive

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use super::hints::Skip;
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::outflow::{
-    self, BATCH_BYTES, Ended, RETRY_AFTER, WINDOW_BYTES, grown, sendable,
+    self, BATCH_BYTES, Ended, RETRY_AFTER, grown, sendable,
 };
 use crate::cluster::replication::peers::Peer;
 use crate::cluster::replication::wire::{self, Reader, SentRecord};
@@ -130,7 +130,7 @@ impl<'a> Stream<'a> {
                 return Err(Ended::Fenced);
             }
             let limit = sendable(&log);
-            if self.in_flight_bytes > WINDOW_BYTES {
+            if self.in_flight_bytes > self.replication.window.bytes() {
                 changed.await;
             } else if reader.position() < limit {
                 self.send_batch(&mut reader, limit).await?;

@@ -7,11 +7,24 @@
 use std::sync::atomic::Ordering;
 
 use crate::cluster::replication::Replication;
+use crate::engine::EvictionPolicy;
 
 /// One part in this many of the limit is left for writes whose evictions are still under way.
 const HEADROOM: u64 = 32;
 
 impl Replication {
+    /// Returns whether this node passes writes on although its memory is full. It leads nothing, as after a restart, so it
+    /// can't evict; the leaders make room for each write or refuse it.
+    pub(crate) fn leaves_eviction_to_leaders(&self, policy: EvictionPolicy) -> bool {
+        let store = self.engine.store();
+        // No leader would refuse a write of a database that merges when no key with an expiry is left.
+        let is_unchecked = policy.volatile_only() && store.is_merging();
+        self.is_clustered()
+            && policy.evicts()
+            && !is_unchecked
+            && !store.ids().any(|id| self.ordered.leaders.is_ready(id))
+    }
+
     /// Tells others this node's limit for data, or that it evicts nothing. Returns from how many bytes on it is this node's
     /// turn to evict. Locks each partition for a moment.
     pub fn share_eviction(&self, limit_bytes: Option<u64>) -> u64 {
@@ -22,13 +35,18 @@ impl Replication {
             .symptoms
             .bytes_per_partition
             .store(own.unwrap_or(0), Ordering::Relaxed);
-        let Some(own) = own else { return u64::MAX };
+        let Some(own) = own else {
+            self.window.fit(u64::MAX);
+            return u64::MAX;
+        };
         let peers = self.peers.all();
         let others = peers.iter().skip(1).filter(|peer| peer.is_connected());
         let others = others
             .map(|peer| peer.health().bytes_per_partition)
             .filter(|bytes| *bytes > 0);
         let limit = others.fold(own, u64::min) * held;
+        let senders = self.routes().topology.members.len().max(2) as u64 - 1;
+        self.window.fit(limit / HEADROOM / senders);
 
         let (mut led, mut led_bytes) = (0, 0);
         for partition in self.ordered.leaders.led() {

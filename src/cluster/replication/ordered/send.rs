@@ -18,9 +18,7 @@ use super::wire::{self, About, Item, News};
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::intake::QUEUED_BATCHES_MAX;
-use crate::cluster::replication::outflow::{
-    self, Ended, RETRY_AFTER, WINDOW_BYTES, grown, sendable,
-};
+use crate::cluster::replication::outflow::{self, Ended, RETRY_AFTER, grown, sendable};
 use crate::cluster::replication::peers::Peer;
 use crate::cluster::replication::thrift::PAUSE;
 use crate::cluster::transport::{Link, Service};
@@ -175,7 +173,9 @@ impl Sending<'_> {
                 .piece
                 .as_ref()
                 .is_some_and(|piece| piece.at <= reader.position());
-            if self.in_flight_bytes > WINDOW_BYTES || self.in_flight.len() >= WINDOW_BATCHES {
+            if self.in_flight_bytes > self.replication.window.bytes()
+                || self.in_flight.len() >= WINDOW_BATCHES
+            {
                 changed.await;
             } else if is_due {
                 self.send_piece(reader.position()).await?;
