@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::lock::{Mutex, place};
 use bytes::Bytes;
@@ -33,8 +32,6 @@ use crate::commands::session::{Consistency, Origin, Session};
 use crate::node::Node;
 use crate::node::clients::Client;
 
-/// Time limit for learning the epoch whose routes a request was sent by.
-const LEARNT_WITHIN: Duration = Duration::from_millis(500);
 /// Maximum number of requests of one node that wait to be executed. Beyond it, the node is disconnected.
 const QUEUED_REQUESTS_MAX: usize = 65_536;
 
@@ -130,8 +127,7 @@ impl Executor<'_> {
             {
                 // With older routes, this request would be refused. If the new ones arrived right after that, the client's
                 // next request would be executed all the same, out of order.
-                let reached = replication.reached(head.epoch);
-                let _ = timeout(LEARNT_WITHIN, reached).await;
+                replication.await_epoch(head.epoch).await;
             }
             let to = (from, call);
             let Some((place, request)) = self.unwrap(&head, OwnedRequest::new(&arguments), &to)

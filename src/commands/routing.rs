@@ -214,7 +214,7 @@ impl Router<'_> {
             return Ok(Way::Here(partition, Levels::default()));
         }
         if !is_local {
-            let live = route.first_live(&policy).cloned();
+            let live = route.coordinator(&policy).cloned();
             return live
                 .map(|peer| Way::Forward(partition, peer))
                 .ok_or(NO_REPLICAS_TO_READ);
@@ -238,14 +238,14 @@ impl Router<'_> {
     fn route_write(&self, partition: PartitionId, plain: bool) -> Result<Way, CommandError> {
         let (route, policy) = (self.routes.route(partition), self.policy());
         if !route.is_local(&policy) {
-            let live = route.first_live(&policy).cloned();
+            let live = route.coordinator(&policy).cloned();
             return live
                 .map(|peer| Way::Forward(partition, peer))
                 .ok_or(NO_REPLICAS);
         }
         if !plain
             && !self.session.origin.forwarded
-            && let Some(first) = route.first_live(&policy)
+            && let Some(first) = route.coordinator(&policy)
             && first.index != 0
         {
             return Ok(Way::Forward(partition, first.clone()));

@@ -112,7 +112,7 @@ impl WholePartitions {
     fn other(&self, route: &Route) -> Option<Arc<Peer>> {
         let mut readers = route.readers(&self.policy).iter();
         readers
-            .find(|peer| peer.index != 0 && peer.is_live())
+            .find(|peer| peer.index != 0 && peer.is_live() && !peer.is_stale())
             .cloned()
     }
 

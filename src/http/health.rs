@@ -43,6 +43,11 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if let Some(failure) = &view.log_failure {
         found.push(format!("The log takes no writes: {failure}."));
     }
+    if node.has_stale_topology()
+        && let Some(failure) = node.topology_failure()
+    {
+        found.push(format!("The node can't follow the topology: {failure}."));
+    }
     let (slots, all) = (Slots::count(view), view.topology.placements.len());
     if slots.failed > 0 {
         found.push(format!(

@@ -48,6 +48,11 @@ pub trait Cluster: Send + Sync {
         false
     }
 
+    /// Returns why this node can't follow changes of the topology; `None` if it can.
+    fn topology_failure(&self) -> Option<String> {
+        None
+    }
+
     /// Proposes a change of the topology. Resolves once the cluster has agreed on it.
     fn propose(&self, change: Proposal) -> Answer<Result<Epoch, ProposalError>>;
 
@@ -155,7 +160,7 @@ pub type Peer = PeerView;
 pub struct PeerView {
     /// Whether the member is considered alive.
     pub liveness: Liveness,
-    /// Whether it was heard from recently. Only then does it count for quorums.
+    /// Whether it was heard from recently, and its topology is not stale. Only then does it count for quorums.
     pub answers: bool,
     /// Approximate number of bytes of this node's log that it has not acknowledged; `None` if it has acknowledged
     /// nothing yet.
@@ -292,6 +297,20 @@ impl ClusterView {
         placements
             .filter(|placement| placement.change.is_some())
             .count()
+    }
+}
+
+impl Node {
+    /// Returns whether other nodes have had a later topology for a while. This node's slots, policies and users may then
+    /// be out of date, and it replicates nothing.
+    pub(crate) fn has_stale_topology(&self) -> bool {
+        self.replication()
+            .is_some_and(|it| it.peers.own().is_stale())
+    }
+
+    /// See [`Cluster::topology_failure`].
+    pub(crate) fn topology_failure(&self) -> Option<String> {
+        self.cluster()?.topology_failure()
     }
 }
 

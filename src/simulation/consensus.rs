@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::{NodeId, PartitionId};
+use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 
 use super::machine::Machine;
 use super::{Ms, one_in, one_of};
@@ -37,6 +37,14 @@ impl Consensus {
                 moves: vec![(partition, to)],
             });
         }
+    }
+
+    /// Begins a new epoch in which nothing moves.
+    pub fn change_unused_policy(&mut self) {
+        let mut policy = self.topology.default_policy;
+        policy.hinted_handoff = false;
+        let database = DatabaseId(1);
+        self.agree(&Change::SetPolicy { database, policy });
     }
 
     /// Returns whether nothing moves, and all machines know that.

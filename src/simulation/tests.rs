@@ -192,6 +192,16 @@ fn a_longer_failure_timeout_delays_only_the_failover_of_a_silent_node() {
 }
 
 #[test]
+fn a_node_with_a_stale_topology_hands_over_without_errors() {
+    for seed in few_seeds() {
+        let verdict = simulate(seed, None, || {
+            three_nodes(DEFAULT_TIMEOUT).run_stale_topology(450)
+        });
+        assert_eq!(verdict.err(), None, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_large_value_excuses_a_pause() {
     let scenarios = [World::run_pause, World::run_read_without_lease];
     for (seed, scenario) in few_seeds().flat_map(|seed| scenarios.map(|it| (seed, it))) {

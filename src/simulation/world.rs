@@ -105,6 +105,32 @@ impl World {
         self.finish()
     }
 
+    /// Keeps a new topology from one node for seconds. The others must take its partitions, serve their clients within
+    /// `limit`, and give the partitions back afterwards.
+    pub fn run_stale_topology(mut self, limit: Ms) -> Result<Vec<Call>, String> {
+        const LENGTH: Ms = 2000;
+        let (first, victim) = (self.warm_up()?, random_range(0..self.machines.len()));
+        self.consensus.change_unused_policy();
+        self.faults.over_at = self.now + LENGTH;
+        for (number, machine) in self.machines.iter_mut().enumerate() {
+            if number == victim {
+                machine.uninformed_until = self.faults.over_at;
+            } else {
+                machine.next_topology = Some(self.consensus.topology.clone());
+            }
+        }
+        (1..LENGTH).try_for_each(|_| self.work(8))?;
+        let stale = self.machines[victim].process.as_ref().expect("it runs");
+        if self.ids().any(|id| stale.node.engine.copy_of(id).leads()) {
+            return Err("misplaced: a node with a stale topology leads".to_owned());
+        }
+        self.await_first_replicas()?;
+        self.heal()?;
+        self.check_served(first, Some(victim), limit)
+            .map_err(|call| format!("disturbed: a stale topology, {call}"))?;
+        self.finish()
+    }
+
     /// Freezes a node for a time, just after a value of some size. No leader may change, and no client of any node may see
     /// an error.
     pub fn run_pause(mut self, length: Ms, value_bytes: usize) -> Result<Vec<Call>, String> {

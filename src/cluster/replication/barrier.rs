@@ -57,7 +57,7 @@ impl Quorum {
     pub fn needed(&self, peers: &Peers) -> u8 {
         if self.terms.sloppy {
             self.need
-                .min(peers.connected(self.members).count_ones() as u8)
+                .min(peers.acknowledging(self.members).count_ones() as u8)
         } else {
             self.need
         }

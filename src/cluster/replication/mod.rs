@@ -8,6 +8,7 @@
 //! | `copies` | how many replicas have the log, for `WAIT` |
 //! | `routes` | where each partition's requests go |
 //! | `epochs` | which epochs still have requests under way |
+//! | `staleness` | whether this node has fallen behind the topology |
 //! | `hearing`, `silence` | which peers are heard |
 //! | `grace` | how much longer they may take with a large value or a long command |
 //! | `outflow`, `intake` | the two ends of a log stream |
@@ -33,6 +34,7 @@ mod outflow;
 pub mod peers;
 pub mod routes;
 mod silence;
+mod staleness;
 mod thrift;
 mod vouch;
 mod waiters;
@@ -94,6 +96,7 @@ pub struct Replication {
     max_drift_ms: AtomicU64,
     in_force: ArcSwap<InForce>,
     epoch: watch::Sender<Epoch>,
+    missing: Mutex<Option<staleness::Missing>>,
     /// 0 before the topology gave one out.
     actor: AtomicU16,
     clustered: AtomicBool,
@@ -169,6 +172,7 @@ impl Replication {
             clock,
             max_drift_ms: AtomicU64::new(0),
             epoch: watch::Sender::new(epoch),
+            missing: Mutex::default(),
             actor: AtomicU16::new(0),
             clustered: AtomicBool::new(false),
             merging: Merging::new(partitions),

@@ -15,6 +15,7 @@ pub use super::following::Following;
 use super::grace::Grace;
 use super::hearing::Hearing;
 use super::ordered::{Fitness, Health, Lacking, Lease};
+use super::staleness::TopologyReport;
 use crate::clock::now_ns;
 use crate::cluster::transport::Link;
 use crate::wal::LogOffset;
@@ -80,6 +81,9 @@ pub struct Peer {
     health: Mutex<Health>,
     /// When it last reported its health, which it does with each request for a lease, in nanoseconds.
     reported_ns: AtomicU64,
+    /// The fields of its latest [`TopologyReport`].
+    epoch: AtomicU64,
+    is_stale: AtomicBool,
     hearing: Mutex<Hearing>,
     /// The same, but with the pauses that `failure-timeout-ms` tolerates.
     strict_hearing: Mutex<Hearing>,
@@ -111,6 +115,8 @@ impl Peer {
             grace: Grace::default(),
             health: Mutex::default(),
             reported_ns: AtomicU64::new(0),
+            epoch: AtomicU64::new(0),
+            is_stale: AtomicBool::new(false),
             hearing: Mutex::default(),
             strict_hearing: Mutex::default(),
             lost: Notify::new(),
@@ -272,6 +278,22 @@ impl Peer {
     pub fn set_health(&self, health: Health) {
         *self.health.lock() = health;
         self.reported_ns.store(now_ns(), Ordering::Relaxed);
+    }
+
+    /// Notes its report on its topology. Returns whether that has become stale, or has ceased to be.
+    pub(super) fn set_topology_report(&self, report: TopologyReport) -> bool {
+        self.epoch.store(report.epoch.0, Ordering::Relaxed);
+        self.is_stale.swap(report.is_stale, Ordering::Relaxed) != report.is_stale
+    }
+
+    /// Returns the epoch that it has reported last.
+    pub(super) fn epoch(&self) -> Epoch {
+        Epoch(self.epoch.load(Ordering::Relaxed))
+    }
+
+    /// Whether its topology is stale, so that it acknowledges no writes of other nodes.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.is_stale.load(Ordering::Relaxed)
     }
 
     /// Returns the time since its latest report.
@@ -484,6 +506,13 @@ impl Peers {
     /// Those of a set that are connected.
     pub fn connected(&self, set: NodeSet) -> NodeSet {
         self.those_of(set, Peer::is_connected)
+    }
+
+    /// Those of a set that are connected, and can acknowledge writes of this node.
+    pub(super) fn acknowledging(&self, set: NodeSet) -> NodeSet {
+        self.those_of(set, |peer| {
+            peer.index == 0 || peer.is_connected() && !peer.is_stale()
+        })
     }
 
     /// Those of a set that are connected, and are worth waiting for.

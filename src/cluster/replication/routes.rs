@@ -286,8 +286,15 @@ impl Route {
         quorum(self.readers(policy), level, terms(policy, chosen))
     }
 
-    /// The first replica that is live: it coordinates read-modify-writes. If none was heard from for a moment, one that
-    /// is connected at least.
+    /// The replica that coordinates read-modify-writes where replicas merge: the first live one, unless its topology is
+    /// stale. Such a replica lacks the writes of the others.
+    pub(crate) fn coordinator(&self, policy: &Policy) -> Option<&Arc<Peer>> {
+        let mut readers = self.readers(policy).iter();
+        let current = readers.find(|peer| peer.is_live() && !peer.is_stale());
+        current.or_else(|| self.first_live(policy))
+    }
+
+    /// The first replica that is live. If none was heard from for a moment, one that is connected at least.
     pub fn first_live(&self, policy: &Policy) -> Option<&Arc<Peer>> {
         let readers = self.readers(policy);
         let live = readers.iter().find(|peer| peer.is_live());

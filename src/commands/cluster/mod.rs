@@ -58,8 +58,7 @@ fn view(call: &Control<'_, '_>) -> (ClusterView, Endpoints) {
 }
 
 fn info(call: &mut Control<'_, '_>) -> CommandResult {
-    let needs_copies = |id| call.node.cluster().is_some_and(|it| it.needs_copies(id));
-    let text = summary::text(&ClusterView::of(call.node), needs_copies);
+    let text = summary::text(&ClusterView::of(call.node), Some(call.node));
     call.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use coterie_protocol::NodeId;
 
+use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, Liveness, Serving};
 
 /// Number of slots, by whether clients can use them through this node.
@@ -53,8 +54,12 @@ fn state(serving: Serving) -> Liveness {
     }
 }
 
-/// Returns the text of `CLUSTER INFO`.
-pub fn text(view: &ClusterView, needs_copies: impl Fn(NodeId) -> bool) -> String {
+/// Returns the text of `CLUSTER INFO`. The node adds what its view does not have.
+pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
+    let needs_copies = |id| {
+        node.and_then(Node::cluster)
+            .is_some_and(|it| it.needs_copies(id))
+    };
     let mut text = String::new();
     let mut field = |name: &str, value: &dyn std::fmt::Display| {
         // Writing to a string can't fail.
@@ -64,7 +69,8 @@ pub fn text(view: &ClusterView, needs_copies: impl Fn(NodeId) -> bool) -> String
     let topology = &view.topology;
     let placements = topology.placements.iter();
     let holders: BTreeSet<&NodeId> = placements.flat_map(|it| &it.replicas).collect();
-    let state = if slots.failed == 0 { "ok" } else { "fail" };
+    let is_ok = slots.failed == 0 && !node.is_some_and(Node::has_stale_topology);
+    let state = if is_ok { "ok" } else { "fail" };
     let assigned = slots.ok + slots.doubtful + slots.failed;
     field("cluster_state", &state);
     field("cluster_slots_assigned", &assigned);
@@ -98,6 +104,8 @@ pub fn text(view: &ClusterView, needs_copies: impl Fn(NodeId) -> bool) -> String
     // A line break would end the field.
     let failure = view.log_failure.as_deref().unwrap_or_default();
     field("coterie_log_failure", &failure.replace(['\r', '\n'], " "));
+    let failure = node.and_then(Node::topology_failure).unwrap_or_default();
+    field("coterie_topology_failure", &failure);
     for (id, peer) in &view.peers {
         let answers = u8::from(peer.answers);
         let behind = peer.behind_bytes.map_or(-1, |bytes| bytes as i64);

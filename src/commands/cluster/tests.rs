@@ -138,7 +138,7 @@ fn a_moving_partition_is_where_reads_go() {
         };
         topology(&mut three).placements[0].change = Some(change);
         assert_eq!(three.replicas(PartitionId(0))[0], id(first), "{step:?}");
-        assert!(summary::text(&three, |_| false).contains("\r\ncluster_moving_partitions:1\r\n"));
+        assert!(summary::text(&three, None).contains("\r\ncluster_moving_partitions:1\r\n"));
         assert_covered(&three);
     }
 }
@@ -148,9 +148,9 @@ fn a_moving_partition_is_where_reads_go() {
 fn a_partition_counts_as_moving_until_it_has_all_its_replicas() {
     let mut three = view(3, 4);
     topology(&mut three).placements[0].replicas.pop();
-    assert!(summary::text(&three, |_| false).contains("\r\ncluster_moving_partitions:1\r\n"));
+    assert!(summary::text(&three, None).contains("\r\ncluster_moving_partitions:1\r\n"));
     topology(&mut three).members.get_mut(&id(3)).unwrap().weight = 0;
-    assert!(summary::text(&three, |_| false).contains("\r\ncluster_moving_partitions:0\r\n"));
+    assert!(summary::text(&three, None).contains("\r\ncluster_moving_partitions:0\r\n"));
 }
 
 #[test]
@@ -272,7 +272,7 @@ fn a_shard_is_all_slots_with_the_same_replicas() {
 #[test]
 fn the_state_tells_whether_slots_can_be_used() {
     let field = |view: &ClusterView, name: &str| {
-        let text = summary::text(view, |_| false);
+        let text = summary::text(view, None);
         let mut lines = text.split("\r\n");
         let line = lines.find(|line| line.split(':').next() == Some(name));
         line.map(|line| line.split(':').nth(1).unwrap().to_owned())

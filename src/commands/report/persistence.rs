@@ -125,5 +125,9 @@ fn log(node: &Node, status: &CheckpointStatus, log: &LogStatus) -> Vec<Field> {
             "log_failure",
             Value::text(failure.cloned().unwrap_or_default()),
         ),
+        Field::new(
+            "topology_failure",
+            Value::text(node.topology_failure().unwrap_or_default()),
+        ),
     ]
 }

@@ -13,7 +13,7 @@ type Row = (&'static str, &'static str, fn(&PeerView) -> Option<u64>);
 
 #[rustfmt::skip]
 const OF_PEERS: [Row; 3] = [
-    ("coterie_peer_up", "Whether another member was heard from lately.", |it| Some(it.answers.into())),
+    ("coterie_peer_up", "Whether another member was heard from lately, and follows the topology.", |it| Some(it.answers.into())),
     ("coterie_replica_lag_bytes", "This node's log that a member has not acknowledged.", |it| it.behind_bytes),
     ("coterie_peer_unsent_bytes", "Bytes that wait to be sent to a member.", |it| Some(it.unsent_bytes as u64)),
 ];
@@ -28,7 +28,7 @@ pub fn write(node: &Node, out: &mut Exposition) {
         u8::from(is_ready),
     );
     members(&view, out);
-    availability(&view, out);
+    availability(node, &view, out);
     leaders(&view, &leads(node, &view), out);
     peers(&view, out);
 }
@@ -49,9 +49,10 @@ fn members(view: &ClusterView, out: &mut Exposition) {
 }
 
 #[rustfmt::skip]
-fn availability(view: &ClusterView, out: &mut Exposition) {
+fn availability(node: &Node, view: &ClusterView, out: &mut Exposition) {
     let slots = Slots::count(view);
-    out.gauge("redis_cluster_state", "Whether enough replicas of all slots answer.", u8::from(slots.failed == 0));
+    let is_ok = slots.failed == 0 && !node.has_stale_topology();
+    out.gauge("redis_cluster_state", "Whether enough replicas of all slots answer, and the topology is current.", u8::from(is_ok));
     out.gauge("redis_cluster_slots_assigned", "All slots.", slots.ok + slots.doubtful + slots.failed);
     out.gauge("redis_cluster_slots_ok", "Slots of which enough replicas answer.", slots.ok);
     out.gauge("redis_cluster_slots_pfail", "Slots that depend on suspected nodes or a full log.", slots.doubtful);

@@ -56,9 +56,19 @@ pub(super) async fn begin(upkeep: Upkeep) {
 }
 
 /// Answers a call of [`Service::Common`].
-pub(super) async fn answer(node: &Node, body: &[u8]) {
-    if let Ok(revision) = body.try_into().map(u64::from_le_bytes) {
-        let _late = timeout(IN_FORCE_WITHIN, node.agreed.reached(revision)).await;
+pub(super) async fn answer(cluster: &ClusterNode, body: &[u8]) {
+    let Ok(revision) = body.try_into().map(u64::from_le_bytes) else {
+        return;
+    };
+    let unwritable = async {
+        while cluster.topology.write_failure().is_none() {
+            sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        _late = timeout(IN_FORCE_WITHIN, cluster.node.agreed.reached(revision)) => {}
+        // The caller's client would wait in vain.
+        () = unwritable => {}
     }
 }
 

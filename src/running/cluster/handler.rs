@@ -95,10 +95,10 @@ impl Handler for Dispatch {
                     from.reply(call, &[]);
                 });
             }
-            (Service::Common, Some(call), _) => {
-                let (node, from) = (self.node.clone(), from.clone());
+            (Service::Common, Some(call), Some(cluster)) => {
+                let (cluster, from) = (cluster.clone(), from.clone());
                 tokio::spawn(async move {
-                    agreement::answer(&node, &body).await;
+                    agreement::answer(&cluster, &body).await;
                     from.reply(call, &[]);
                 });
             }

@@ -39,7 +39,7 @@ impl cluster_view::Cluster for ClusterNode {
             own: self.own,
             peers,
             leader: status.leader,
-            has_quorum: status.has_quorum,
+            has_quorum: status.has_quorum && !self.node.has_stale_topology(),
             log_failure: cluster_view::log_failure(self.node.engine.log()),
             messages_sent: counters.datagrams_sent,
             messages_received: counters.datagrams_received,
@@ -52,6 +52,18 @@ impl cluster_view::Cluster for ClusterNode {
             let mut led = self.replication.ordered.leaders.led();
             !peer.lacks.is_empty() && led.any(|partition| peer.lacks.has(partition))
         })
+    }
+
+    fn topology_failure(&self) -> Option<String> {
+        let lag = || {
+            let (own, latest) = (
+                self.replication.routes().epoch,
+                self.replication.latest_epoch(),
+            );
+            format!("it is at epoch {own}, and other nodes are at {latest}")
+        };
+        let failure = self.topology.write_failure();
+        failure.or_else(|| self.node.has_stale_topology().then(lag))
     }
 
     fn propose(
@@ -168,6 +180,7 @@ impl ClusterNode {
         let connected = link.is_up();
         let peer = self.replication.peers.find(id);
         let is_heard = peer.as_ref().is_none_or(|peer| peer.is_connected());
+        let is_stale = peer.as_ref().is_some_and(|peer| peer.is_stale());
         let followed = peer.map(|peer| peer.followed_all());
         let followed = followed.filter(|offset| *offset != LogOffset::ZERO);
         cluster_view::PeerView {
@@ -181,7 +194,7 @@ impl ClusterNode {
                 _ => Liveness::Suspect,
             },
             connected,
-            answers: is_heard,
+            answers: is_heard && !is_stale,
             behind_bytes: followed.map(|offset| self.node.engine.log_bytes_since(offset)),
             connected_ms: status
                 .connected_since

@@ -17,5 +17,6 @@ mod once;
 mod partitions;
 mod registers;
 mod sketches;
+mod stale_topology;
 mod superseded;
 mod workload;

@@ -43,7 +43,8 @@ pub enum Fitness {
     Slow,
     /// It hands its partitions over: it is about to stop, or reaches no majority.
     Leaving,
-    /// Its log takes no writes, or too slowly. Others take its partitions, since it may not be able to hand them over.
+    /// Its log takes no writes, or too slowly, or its topology is stale. Others take its partitions, since it may not be
+    /// able to hand them over.
     Unable,
 }
 
@@ -78,7 +79,7 @@ impl Replication {
         let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
         let is_slow = self.engine.log().is_slow();
         let is_full = self.lacks_room() || !self.engine.log().can_grow();
-        health.fitness = if is_full || is_slow && self.has_synced() {
+        health.fitness = if is_full || own.is_stale() || is_slow && self.has_synced() {
             Fitness::Unable
         } else if is_leaving {
             Fitness::Leaving

@@ -80,7 +80,9 @@ impl Replication {
     fn ask_for_leases(&self) {
         let asked = now_ns();
         let partitions = self.ordered.leaders.led().collect();
+        let report = self.examine_topology();
         let message = Renewal::Asked(Grant { asked, partitions }, self.examine()).encode();
+        let message = postcard::to_extend(&report, message).expect("a vector takes everything");
         for peer in self.peers.all().iter().skip(1) {
             let sent = self.transport.send_datagram(peer.id, &message);
             let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > LEASE_NS * 3 / 4;
@@ -100,8 +102,13 @@ impl Replication {
         let (Some(member), Some(peer)) = (member, self.peers.find(from)) else {
             return;
         };
-        match postcard::from_bytes(payload) {
-            Ok(Renewal::Asked(wanted, health)) => {
+        match postcard::take_from_bytes(payload) {
+            Ok((Renewal::Asked(wanted, health), report)) => {
+                // Earlier versions send none.
+                if peer.set_topology_report(postcard::from_bytes(report).unwrap_or_default()) {
+                    // Sloppy quorums may be met without it.
+                    self.waiters.marks_moved();
+                }
                 if peer.health().fitness != health.fitness {
                     self.ordered.look();
                 }
@@ -116,7 +123,7 @@ impl Replication {
                     None => drop(self.transport.send_datagram(from, &message)),
                 }
             }
-            Ok(Renewal::Granted(grant)) => {
+            Ok((Renewal::Granted(grant), _)) => {
                 let mut latest = peer.lease.0.lock();
                 // Answers may overtake each other.
                 if grant.asked > latest.asked {
@@ -125,7 +132,7 @@ impl Replication {
                     self.count_leases();
                 }
             }
-            Ok(Renewal::Large(bytes)) => self.allow_for(bytes),
+            Ok((Renewal::Large(bytes), _)) => self.allow_for(bytes),
             Err(error) => tracing::debug!(peer = %from, %error, "bad message about leases"),
         }
     }

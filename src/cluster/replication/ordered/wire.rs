@@ -113,7 +113,7 @@ impl Claim {
 /// A message about leases.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Renewal {
-    /// "Do you still follow me in these partitions?"
+    /// "Do you still follow me in these partitions?" A report on the topology follows it: see `staleness.rs`.
     Asked(Grant, Health),
     /// "I do in these."
     Granted(Grant),

@@ -324,6 +324,11 @@ impl TopologyHandle {
         self.core.status()
     }
 
+    /// Returns why this node can't write the topology's files; `None` if it can.
+    pub(crate) fn write_failure(&self) -> Option<String> {
+        self.core.patience.failure()
+    }
+
     /// Proposes a change to the leader, and waits until this node knows of it. Returns the epoch that contains the
     /// change.
     pub async fn propose(&self, change: Change) -> Result<Epoch, ProposeError> {
@@ -360,7 +365,11 @@ impl TopologyHandle {
 
     /// Answers another node's `Channel::Raft` call.
     pub async fn handle_raft(&self, _from: NodeId, request: &[u8]) -> Vec<u8> {
-        super::network::answer(&self.core.raft, request).await
+        match self.write_failure() {
+            // The library would queue each of the leader's attempts, with its entries, for as long as the disk is full.
+            Some(failure) => super::network::reply::<(), _>(Err(failure)),
+            None => super::network::answer(&self.core.raft, request).await,
+        }
     }
 
     /// Answers another node's `Channel::Topology` call.

@@ -197,7 +197,7 @@ pub(super) async fn answer(raft: &Raft, request: &[u8]) -> Vec<u8> {
     }
 }
 
-fn reply<T: Serialize, E: ToString>(result: Result<T, E>) -> Vec<u8> {
+pub(super) fn reply<T: Serialize, E: ToString>(result: Result<T, E>) -> Vec<u8> {
     encode(&result.map_err(|error| error.to_string()))
 }
 

@@ -16,6 +16,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 pub(super) struct Patience {
     /// Number of writers whose latest attempt has failed.
     stuck: AtomicUsize,
+    /// The error of the writer that got stuck last.
+    failure: Mutex<String>,
     ended: Mutex<bool>,
     ends: Condvar,
 }
@@ -33,6 +35,7 @@ impl Patience {
             Err(error) => error,
         };
         tracing::error!(%error, "{what} can't be written: this node takes no part in changes of the cluster until it can");
+        *self.failure.lock() = format!("{what} can't be written: {error}");
         self.stuck.fetch_add(1, Ordering::Relaxed);
         let mut pause = FIRST_PAUSE;
         let result = loop {
@@ -61,6 +64,11 @@ impl Patience {
     /// Whether any write is being retried.
     pub(super) fn is_stuck(&self) -> bool {
         self.stuck.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns why a write is being retried, if one is.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.is_stuck().then(|| self.failure.lock().clone())
     }
 
     /// Stops all retries, as the node stops: from now on each write is tried only once.

@@ -158,8 +158,9 @@ fn nodes(topology: &Topology, answers: &Answers) -> Table {
             Some(Ok(info)) => {
                 let [unreadable, unwritable] = info.failing(partitions);
                 let failure = info.text("coterie_log_failure");
-                let remark = match failure {
-                    "" => String::new(),
+                let remark = match (failure, info.text("coterie_topology_failure")) {
+                    ("", "") => String::new(),
+                    ("", reason) => format!("can't follow the topology: {reason}"),
                     _ => format!("its log takes no writes: {failure}"),
                 };
                 [served(unreadable), served(unwritable), remark]
@@ -192,6 +193,7 @@ fn as_json(topology: &Topology, report: &Report, answers: &Answers) -> Value {
         let info = answer.as_ref().and_then(|it| it.as_ref().ok());
         let failing = info.map(|it| it.failing(partitions));
         let log_failure = info.map(|it| it.text("coterie_log_failure"));
+        let topology_failure = info.map(|it| it.text("coterie_topology_failure"));
         json!({
             "id": member.id,
             "address": member.address,
@@ -200,6 +202,7 @@ fn as_json(topology: &Topology, report: &Report, answers: &Answers) -> Value {
             "unwritable": failing.map(|it| it[1]),
             "behind_bytes": behind(answers, &member.id),
             "log_failure": log_failure.filter(|it| !it.is_empty()),
+            "topology_failure": topology_failure.filter(|it| !it.is_empty()),
             "error": answer.as_ref().and_then(|it| it.as_ref().err()),
         })
     };

@@ -1,0 +1,89 @@
+//! A node can't write the topology's log, while its write-ahead log has room left.
+
+use coterie_harness::{Cluster, Connection, Detection, Link, Setup};
+use rustix::process::Resource;
+
+/// Increments keys of most partitions, which must then have this value.
+fn count_to(client: &mut Connection, value: i64) {
+    for key in 0..40 {
+        let reply = client.run(&format!("INCR key:{key}"));
+        assert_eq!(reply.integer(), Some(value), "{reply}");
+    }
+}
+
+fn await_field(cluster: &Cluster, node: usize, field: &str, wanted: &str) {
+    cluster.eventually(|| match cluster.cluster_info(node, field) {
+        Some(value) if value == wanted => Ok(()),
+        other => Err(format!("node {node}: {field} is {other:?}, not {wanted:?}")),
+    });
+}
+
+fn start() -> Cluster {
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", "16");
+    Cluster::start(setup.detection(Detection::Moderate))
+}
+
+/// Has the topology change while no file of a node can grow. Returns a client of another node.
+fn leave_behind(cluster: &Cluster, sick: usize) -> Connection {
+    let mut healthy = cluster.client((sick + 1) % 3);
+    cluster.limit(sick, Resource::Fsize, Some(16));
+    let reply = healthy.run("COTERIE.POLICY SET 9 durability everysec");
+    assert!(reply.integer().is_some(), "{reply}");
+    healthy
+}
+
+#[test]
+fn the_node_hands_over_says_why_and_recovers() {
+    let cluster = start();
+    let mut healthy = leave_behind(&cluster, 1);
+    count_to(&mut healthy, 1);
+    await_field(&cluster, 1, "cluster_state", "fail");
+    await_field(&cluster, 2, "coterie_partitions_under_replicated", "16");
+    await_field(&cluster, 2, "cluster_state", "ok");
+    cluster.eventually(|| match cluster.statistic(1, "led_partitions") {
+        Some(0) => Ok(()),
+        led => Err(format!("it leads {led:?} partitions")),
+    });
+    count_to(&mut healthy, 2);
+    count_to(&mut cluster.client(1), 3);
+    assert!(healthy.run("ACL SETUSER late").is_ok());
+
+    let reason = "the topology's log can't be written: File too large";
+    let info = cluster.client(1).run("INFO persistence").text();
+    assert!(
+        info.contains(&format!("topology_failure:{reason}")),
+        "{info}"
+    );
+    let status = cluster.ctl(2, &["cluster", "status"]);
+    let text = String::from_utf8_lossy(&status.stdout);
+    assert!(
+        status.status.code() == Some(3) && text.contains(reason),
+        "{text}"
+    );
+
+    cluster.limit(1, Resource::Fsize, None);
+    await_field(&cluster, 1, "coterie_topology_failure", "");
+    await_field(&cluster, 2, "coterie_partitions_under_replicated", "0");
+    cluster.wait_until_all_lead();
+    count_to(&mut healthy, 4);
+    cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
+fn an_eventually_consistent_database_goes_on_without_the_node() {
+    let cluster = start();
+    cluster.set_policy("0", "read_quorum one write_quorum all sloppy_quorum yes");
+    cluster.wait_until_merging(true);
+    let mut healthy = leave_behind(&cluster, 1);
+    for node in [0, 2] {
+        await_field(&cluster, node, "coterie_partitions_under_replicated", "16");
+    }
+    // The stale node does not get these values, so it must not execute the increments.
+    for key in 0..40 {
+        let reply = healthy.run(&format!("SET key:{key} 10"));
+        assert!(reply.is_ok(), "{reply}");
+    }
+    count_to(&mut healthy, 11);
+    cluster.limit(1, Resource::Fsize, None);
+    cluster.wait_until_replicas_agree(3);
+}
