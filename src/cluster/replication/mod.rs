@@ -8,6 +8,7 @@
 //! | `copies` | how many replicas have the log, for `WAIT` |
 //! | `routes` | where each partition's requests go |
 //! | `epochs` | which epochs still have requests under way |
+//! | `staleness` | whether this node has fallen behind the topology |
 //! | `hearing`, `silence` | which peers are heard |
 //! | `grace` | how much longer they may take with a large value or a long command |
 //! | `outflow`, `intake` | the two ends of a log stream |
@@ -33,6 +34,7 @@ mod outflow;
 pub mod peers;
 pub mod routes;
 mod silence;
+mod staleness;
 mod thrift;
 mod vouch;
 mod waiters;
@@ -94,10 +96,12 @@ pub struct Replication {
     max_drift_ms: AtomicU64,
     in_force: ArcSwap<InForce>,
     epoch: watch::Sender<Epoch>,
+    missing: Mutex<Option<staleness::Missing>>,
     /// 0 before the topology gave one out.
     actor: AtomicU16,
     clustered: AtomicBool,
     merging: Merging,
+    window: outflow::Window,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
     /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
@@ -168,9 +172,11 @@ impl Replication {
             clock,
             max_drift_ms: AtomicU64::new(0),
             epoch: watch::Sender::new(epoch),
+            missing: Mutex::default(),
             actor: AtomicU16::new(0),
             clustered: AtomicBool::new(false),
             merging: Merging::new(partitions),
+            window: outflow::Window::default(),
             sync_bytes_per_second: AtomicU64::new(0),
             round_interval_ms: AtomicU64::new(10_000),
             repaired_keys: AtomicU64::new(0),

@@ -65,8 +65,7 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
 
 /// Returns the text of `CLUSTER INFO`.
 pub(crate) fn cluster_info(node: &crate::node::Node) -> String {
-    let needs_copies = |id| node.cluster().is_some_and(|it| it.needs_copies(id));
-    summary::text(&ClusterView::of(node), needs_copies)
+    summary::text(&ClusterView::of(node), Some(node))
 }
 
 fn nodes(call: &mut Control<'_, '_>) -> CommandResult {

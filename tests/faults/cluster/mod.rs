@@ -1,5 +1,6 @@
 //! Clusters under load, whose nodes die, freeze, come back, and lose each other.
 
+mod cache;
 mod damage;
 mod exact;
 mod faults;
@@ -16,5 +17,6 @@ mod once;
 mod partitions;
 mod registers;
 mod sketches;
+mod stale_topology;
 mod superseded;
 mod workload;
