@@ -86,6 +86,25 @@ impl ClusterId {
     pub fn seed(self) -> u64 {
         self.0 as u64
     }
+
+    /// Returns the id that the cluster has after a recovery from a lost majority. The seed stays, the highest 16 bits
+    /// count the recoveries, and `unique` tells rival recoveries apart.
+    #[must_use]
+    pub fn successor(self, unique: u64) -> ClusterId {
+        let generation = u64::from(self.generation().wrapping_add(1));
+        ClusterId::new(generation << 48 | unique >> 16, self.seed())
+    }
+
+    /// Returns whether both clusters have the same origin, and this one has been through more recoveries.
+    pub fn succeeds(self, other: ClusterId) -> bool {
+        // The count begins at a random number, so it may wrap.
+        let ahead = self.generation().wrapping_sub(other.generation());
+        self.seed() == other.seed() && ahead.cast_signed() > 0
+    }
+
+    fn generation(self) -> u16 {
+        (self.0 >> 112) as u16
+    }
 }
 
 impl fmt::Display for ClusterId {

@@ -295,6 +295,12 @@ impl Line<'_> {
             .verify(|key| transcript.verify(Side::Dialler, &body, key))
             .map_err(unproven)?;
         let is_client = who.is_client();
+        let welcome =
+            || transcript.introduce(Side::Acceptor, &shared.introduction(Purpose::Link), key);
+        if !is_client && shared.cluster().succeeds(who.cluster) {
+            // It is refused below. But refusals are not signed, and a node stops serving only on proof of a recovery.
+            self.say(Kind::Welcome, &welcome()).await?;
+        }
         let clock_offset_ms = if is_client {
             // A client has no cluster, partitions or clock to compare. Its address is where the
             // connection comes from.
@@ -311,12 +317,7 @@ impl Line<'_> {
         };
         admit(&peer).await?;
         shared.met(peer.who.node, peer.who.address);
-        let me = shared.introduction(Purpose::Link);
-        self.say(
-            Kind::Welcome,
-            &transcript.introduce(Side::Acceptor, &me, key),
-        )
-        .await?;
+        self.say(Kind::Welcome, &welcome()).await?;
         Ok(peer)
     }
 }
@@ -356,6 +357,9 @@ fn examine(shared: &Shared, who: &Introduction, sent_ms: u64, side: Side) -> Res
         Side::Acceptor => ours == ClusterId(0),
     };
     if who.cluster != ours && !stranger {
+        if who.cluster.succeeds(ours) {
+            shared.handler.met_successor(who.node, who.cluster);
+        }
         return Err(Refusal::new(
             Reason::Cluster,
             format!(

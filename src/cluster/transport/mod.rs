@@ -87,6 +87,11 @@ pub trait Handler: Send + Sync + 'static {
         let _ = (from, address, payload);
     }
 
+    /// Handles the proof of `peer` that it belongs to a [successor](ClusterId::successor) of this node's cluster.
+    fn met_successor(&self, peer: NodeId, successor: ClusterId) {
+        let _ = (peer, successor);
+    }
+
     /// Handles the refusal of the node at `address` to communicate with this one.
     fn refused(&self, address: SocketAddr, refusal: &Refusal) {
         let _ = (address, refusal);
