@@ -18,7 +18,7 @@ mod payloads;
 
 use std::sync::atomic::Ordering;
 
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
 
 use super::modes::Modes;
 use super::{EFFECTS, Engine};
@@ -102,6 +102,28 @@ impl Engine {
                 guard.go_alone();
                 self.log_ordered(&mut guard, COPY, &[]);
             }
+        }
+    }
+
+    /// Makes a copy electable if it was being filled when its cluster was recovered.
+    pub(crate) fn abandon_filling(&self, partition: PartitionId, own: Actor) {
+        let mut guard = self.store.lock(partition);
+        if guard
+            .copy()
+            .is_some_and(|copy| copy.standing().filling.is_some())
+        {
+            guard.change_copy(|copy| copy.abandon_filling(own));
+            self.log_copy(&mut guard);
+        }
+    }
+
+    /// Drops a copy that a recovered cluster does not use, and its vote: the terms there may be lower.
+    pub(crate) fn reset_copy(&self, partition: PartitionId) {
+        self.forget(partition, Epoch(u64::MAX));
+        let mut guard = self.store.lock(partition);
+        if guard.is_ordered() {
+            guard.change_copy(|copy| *copy = PartitionCopy::default());
+            self.log_copy(&mut guard);
         }
     }
 

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use crate::cluster::topology::{
-    Amendment, Member, MemberState, Move, Placement, Policy, Step, Topology, Wait,
+    Amendment, Member, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Topology, Wait,
 };
 use crate::config::doors::Door;
 use crate::config::{Config, Redirect};
@@ -59,6 +59,14 @@ pub trait Cluster: Send + Sync {
     /// Proposes an amendment. Resolves to `true` once the nodes that can be reached have it in force, and to `false` if
     /// another one came first.
     fn amend(&self, _amendment: Amendment) -> Answer<Result<bool, ProposalError>> {
+        Box::pin(async { Err(ProposalError::no_member()) })
+    }
+
+    /// Plans a recovery from a lost majority. If the id of that plan is `confirmed`, the survivors restart with it.
+    fn recover(
+        &self,
+        _confirmed: Option<ClusterId>,
+    ) -> Answer<Result<RecoveryPlan, ProposalError>> {
         Box::pin(async { Err(ProposalError::no_member()) })
     }
 

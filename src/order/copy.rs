@@ -39,6 +39,15 @@ pub struct Standing {
     pub is_short: bool,
 }
 
+impl Standing {
+    /// Returns whether the copy is a state that the partition once had: it is not being filled, nor has it lost its start
+    /// or been [damaged](PartitionCopy::set_damaged).
+    pub(crate) fn is_complete(&self) -> bool {
+        let is_damaged = self.position.term == Term::ZERO || self.position.end.to_u64() & 1 == 1;
+        self.filling.is_none() && !(self.is_short && is_damaged)
+    }
+}
+
 /// Refusal of a message of an earlier term. Its sender must not lead any more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outdated {
@@ -282,6 +291,14 @@ impl PartitionCopy {
         if let Some(before) = self.position.end.to_u64().checked_sub(1) {
             self.position.end = LogOffset::from_u64(before | 1);
         }
+    }
+
+    /// Lets a half-filled copy stand for election, since its source may be lost for good. It ranks below every complete
+    /// copy, and its odd position, made from the node's actor, equals no other.
+    pub(crate) fn abandon_filling(&mut self, own: Actor) {
+        self.position = Position::new(Term::ZERO, LogOffset::from_u64(u64::from(own.0) << 1 | 1));
+        self.state = State::Apart;
+        self.set_short();
     }
 
     /// Records that the leader has sent everything again that may have been lost.

@@ -11,6 +11,7 @@ mod moves;
 mod placement;
 mod plan;
 mod plane;
+mod recovery;
 mod state;
 
 pub use change::{Change, Description, MAX_MEMBERS, MAX_REPLICAS, Refusal, Stage};
@@ -25,6 +26,8 @@ pub use join::{JOIN_VERSION, JoinError, JoinRequest, Joined, decode_answer};
 pub use moves::waits::Wait;
 pub use plan::Progress;
 pub use plane::{BoxFuture, DataPlane, SyncSummary};
+pub use recovery::RecoveryPlan;
+pub(crate) use recovery::{Remains, Survivors};
 pub use state::{Member, MemberState, Move, Placement, Policy, Step, Topology};
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod load;
 mod node;
 mod policy;
 mod reading;
+mod recover;
 mod table;
 #[cfg(test)]
 mod tests;

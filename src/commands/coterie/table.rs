@@ -217,6 +217,14 @@ const NODE: &[CommandSpec] = &[
         &[NODE_ID],
     ),
     command(
+        "coterie.node|recover",
+        -2,
+        Handler::Deferred(super::recover::recover),
+        CHANGES.union(Flags::NO_MULTI),
+        "Plans or carries out the recovery from a lost majority.",
+        &[Argument::new("plan-id", "string").optional()],
+    ),
+    command(
         "coterie.node|remove",
         3,
         Handler::Deferred(super::node::remove),

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use coterie_protocol::NodeId;
 use coterie_protocol::internal::{BULK_VERSION, COMMON_VERSION};
+use coterie_protocol::{ClusterId, NodeId};
 
 use super::start::topology_directory;
-use super::{ClusterNode, agreement, restore, search};
+use super::{ClusterNode, agreement, recovery, restore, search};
 use crate::cluster::replication::ordered::wire::LEASE;
 use crate::cluster::topology::answer_to_outdated;
 use crate::cluster::topology::{BoxFuture, Channel, RaftTransport, TransportError};
@@ -62,6 +62,14 @@ impl Handler for Dispatch {
                     (topology_directory(&self.node.config.load()), from.clone());
                 tokio::spawn(
                     async move { from.reply(call, &restore::answer(own, directory).await) },
+                );
+            }
+            (Service::Membership, Some(call), Some(cluster))
+                if body.starts_with(recovery::PREFIX) =>
+            {
+                let (cluster, from) = (cluster.clone(), from.clone());
+                tokio::spawn(
+                    async move { from.reply(call, &cluster.answer_recovery(&body).await) },
                 );
             }
             (Service::Membership, Some(call), _) => {
@@ -143,6 +151,12 @@ impl Handler for Dispatch {
         }
     }
 
+    fn met_successor(&self, peer: NodeId, successor: ClusterId) {
+        if let Some(cluster) = self.cluster.get().cloned() {
+            tokio::spawn(async move { cluster.follow_successor(peer, successor).await });
+        }
+    }
+
     fn refused(&self, address: SocketAddr, refusal: &Refusal) {
         tracing::debug!(%address, %refusal, "refused by a node");
     }
@@ -199,8 +213,8 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
+    use coterie_protocol::Partitions;
     use coterie_protocol::internal::execute::{ExecuteHead, execution};
-    use coterie_protocol::{ClusterId, Partitions};
 
     use super::*;
     use crate::cluster::transport::{CallError, Options};

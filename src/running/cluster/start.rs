@@ -15,12 +15,12 @@ use super::removal::Former;
 use super::restore::restore;
 use super::seed::Seed;
 use super::upkeep::{Upkeep, set_topology};
-use super::{ClusterNode, agreement, is_connected, secrets};
+use super::{ClusterNode, agreement, is_connected, recovery, secrets};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::Replication;
 use crate::cluster::topology::{
-    self, Description, JOIN_VERSION, JoinError, JoinRequest, Joined, Options, Policy, Salvage,
-    Timing, TopologyHandle,
+    self, Description, JOIN_VERSION, JoinError, JoinRequest, Joined, Options, Policy, RecoveryPlan,
+    Salvage, Timing, TopologyHandle,
 };
 use crate::cluster::transport::{self, CallError, Secrets, Service, Transport};
 use crate::commands;
@@ -133,6 +133,9 @@ pub fn known_seed(config: &Config) -> Result<Option<u64>, ClusterError> {
 pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError> {
     let config = node.config.load_full();
     let directory = topology_directory(&config);
+    if let Some(plan) = RecoveryPlan::committed(&directory).map_err(topology::StartError::from)? {
+        wait(recovery::install(&plan, node, &directory))?.map_err(topology::StartError::from)?;
+    }
     let former = TopologyHandle::removal_in(&directory).map_err(topology::StartError::from)?;
     if let Some(topology) = former {
         node.set_removed();

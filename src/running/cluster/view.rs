@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::NodeId;
+use coterie_protocol::{ClusterId, NodeId};
 use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
 use crate::cluster::membership;
-use crate::cluster::topology::{Amendment, Change, ProposeError, Topology};
+use crate::cluster::topology::{Amendment, Change, ProposeError, RecoveryPlan, Topology};
 use crate::node::cluster_view::{
     self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
 };
@@ -99,6 +99,14 @@ impl cluster_view::Cluster for ClusterNode {
     fn amend(&self, amendment: Amendment) -> Answer<Result<bool, ProposalError>> {
         let cluster = self.clone();
         self.on_own_thread(async move { ClusterNode::amend(&cluster, amendment).await })
+    }
+
+    fn recover(&self, confirmed: Option<ClusterId>) -> Answer<Result<RecoveryPlan, ProposalError>> {
+        let cluster = self.clone();
+        self.on_own_thread(async move {
+            let planned = ClusterNode::recover(&cluster, confirmed).await;
+            planned.map_err(|error| ProposalError::Refused(error.to_string()))
+        })
     }
 
     fn wait(

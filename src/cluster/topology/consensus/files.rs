@@ -45,7 +45,8 @@ pub(super) fn read_synced(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn sync_directory(path: &Path) -> io::Result<()> {
+/// Syncs the directory that contains a path.
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(parent) => File::open(parent)?.sync_all(),
         None => Ok(()),

@@ -13,6 +13,7 @@ mod machine;
 mod network;
 mod patience;
 mod proposals;
+mod recovery;
 mod salvage;
 mod snapshots;
 mod standing;

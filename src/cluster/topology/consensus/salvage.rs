@@ -4,17 +4,18 @@
 //! commit. Each vote and each entry that it had is also at the node that asked for it. So it takes the latest log and
 //! a higher term than any from so many others that no majority is left without one of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
 use coterie_protocol::NodeId;
-use openraft::{EmptyNode, EntryPayload, Membership};
+use openraft::{CommittedLeaderId, EmptyNode, EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
 use super::log::{self, Soundness, State};
 use super::snapshots::{self, Image};
-use super::types::{LogId, Vote};
+use super::types::{LogId, SnapshotMeta, StoredMembership, Vote};
+use super::voters::choose_voters;
 use super::{files, standing};
 use crate::cluster::topology::Topology;
 
@@ -60,6 +61,30 @@ impl Salvage {
             of_snapshot,
             of_log,
         })
+    }
+
+    /// Returns the files of a new consensus group. They are the same for all members of the topology, except for the vote.
+    pub(super) fn starting_from(topology: &Topology, own: NodeId) -> Salvage {
+        let members: BTreeSet<NodeId> = topology.members.keys().copied().collect();
+        let nobody = NodeId::default();
+        let voters = choose_voters(topology, &members, nobody, |_| true, |_| true);
+        let first = Some(LogId::new(CommittedLeaderId::new(1, nobody), 1));
+        let meta = SnapshotMeta {
+            last_log_id: first,
+            last_membership: StoredMembership::new(first, Membership::new(vec![voters], members)),
+            snapshot_id: topology.cluster.to_string(),
+        };
+        let mut log = State::default();
+        (log.vote, log.committed, log.purged) = (Some(Vote::new(2, own)), first, first);
+        Salvage {
+            snapshot: Some(Image {
+                meta,
+                topology: topology.clone(),
+            }),
+            log,
+            of_snapshot: Soundness::Whole,
+            of_log: Soundness::Whole,
+        }
     }
 
     /// Returns the names of the damaged files of a node.
@@ -192,8 +217,6 @@ impl Salvage {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::super::types::RaftEntry;
     use super::*;
     use Soundness::{Damaged, Whole};

@@ -5,6 +5,7 @@ mod changes;
 mod cluster;
 mod consensus;
 mod moves;
+mod recovery;
 mod simulation;
 
 use coterie_protocol::NodeId;

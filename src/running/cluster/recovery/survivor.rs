@@ -1,0 +1,175 @@
+//! Each member's part in a recovery: it reports what it has, stores the plan, and installs it when it starts again.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use coterie_protocol::{ClusterId, Epoch, NodeId};
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use crate::cluster::replication::ordered::wire::Claim;
+use crate::cluster::topology::RecoveryPlan;
+use crate::node::Node;
+use crate::node::cluster_view::{log_failure, own_id};
+use crate::running::cluster::start::topology_directory;
+use crate::running::cluster::{ClusterNode, removal};
+
+/// Beginning of requests and responses. Earlier versions answer as to a search for members.
+pub(in crate::running::cluster) const PREFIX: &[u8] = b"recovery 1";
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Request {
+    Report,
+    Prepare(Box<RecoveryPlan>),
+    Commit(ClusterId),
+}
+
+/// The state of the node after the request, or why it can't take part.
+pub(super) type Response = Result<Report, String>;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) node: NodeId,
+    pub(super) epoch: Epoch,
+    /// The members that it hears.
+    pub(super) hears: Vec<NodeId>,
+    /// Its replica of each partition.
+    pub(super) replicas: Vec<Claim>,
+}
+
+pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
+    // Plain values can always be serialized.
+    postcard::to_extend(message, PREFIX.to_vec()).unwrap_or_default()
+}
+
+pub(super) fn decode<'b, T: Deserialize<'b>>(body: &'b [u8]) -> Option<T> {
+    postcard::from_bytes(body.strip_prefix(PREFIX)?).ok()
+}
+
+impl ClusterNode {
+    /// Answers a call of the coordinator.
+    pub(in crate::running::cluster) async fn answer_recovery(&self, body: &[u8]) -> Vec<u8> {
+        let Some(request) = decode(body) else {
+            return Vec::new();
+        };
+        let is_commit = matches!(request, Request::Commit(_));
+        let response = self.take_step(request).await;
+        if is_commit && response.is_ok() {
+            self.node.restart();
+        }
+        encode(&response)
+    }
+
+    /// Carries out a request, on a thread that may block.
+    pub(super) async fn take_step(&self, request: Request) -> Response {
+        let cluster = self.clone();
+        let done = spawn_blocking(move || {
+            match request {
+                Request::Report => cluster.check_restart()?,
+                Request::Prepare(plan) => {
+                    check_plan(&plan, &cluster.node)?;
+                    plan.prepare(&cluster.directory())?;
+                }
+                Request::Commit(successor) => {
+                    if !RecoveryPlan::commit(&cluster.directory(), successor)? {
+                        return Err(io::Error::other("another recovery has replaced the plan"));
+                    }
+                }
+            }
+            Ok(cluster.report())
+        });
+        let done = done.await.unwrap_or_else(|error| Err(error.into()));
+        done.map_err(|error| error.to_string())
+    }
+
+    /// Reacts to a node that has proven in a handshake to belong to a successor of this cluster.
+    pub(in crate::running::cluster) async fn follow_successor(
+        &self,
+        peer: NodeId,
+        successor: ClusterId,
+    ) {
+        // A node that this cluster has given up itself has no say, however often it was recovered on its own.
+        if self.node.is_removed() || !self.topology.current().members.contains_key(&peer) {
+            return;
+        }
+        let directory = self.directory();
+        let committed = spawn_blocking(move || RecoveryPlan::commit(&directory, successor)).await;
+        // If the commit or the restart is not possible now, the next handshake leads here again.
+        match committed.unwrap_or_else(|error| Err(error.into())) {
+            Ok(true) => _ = self.node.restart(),
+            Ok(false) => {
+                tracing::error!(%peer, %successor, "the cluster was recovered without this node");
+                removal::note(&self.node, &self.topology).await;
+            }
+            Err(error) => {
+                tracing::error!(%error, "can't commit the plan of the cluster's recovery")
+            }
+        }
+    }
+
+    fn directory(&self) -> PathBuf {
+        topology_directory(&self.node.config.load())
+    }
+
+    fn check_restart(&self) -> io::Result<()> {
+        let obstacle = if self.node.is_removed() {
+            "it was removed from the cluster".to_owned()
+        } else if let Some(failure) = log_failure(self.node.engine.log()) {
+            format!("its write-ahead log takes no writes ({failure})")
+        } else if let Some(obstacle) = self.node.restart_obstacle() {
+            format!("it would not start again ({obstacle})")
+        } else {
+            return Ok(());
+        };
+        Err(io::Error::other(obstacle))
+    }
+
+    fn report(&self) -> Report {
+        let (engine, links) = (&self.node.engine, self.transport.links());
+        let copies = engine.store().ids().map(|id| engine.copy_of(id));
+        Report {
+            node: self.own,
+            epoch: self.topology.current().epoch,
+            hears: links
+                .iter()
+                .filter(|it| it.is_live())
+                .map(|it| it.peer())
+                .collect(),
+            replicas: copies
+                .map(|it| Claim::new(it.promised(), it.standing()))
+                .collect(),
+        }
+    }
+}
+
+fn check_plan(plan: &RecoveryPlan, node: &Node) -> io::Result<()> {
+    let partitions = usize::from(node.engine.store().layout().count());
+    let fits = plan
+        .topology
+        .members
+        .contains_key(&own_id(node.engine.log().id()))
+        && [plan.remains.len(), plan.topology.placements.len()] == [partitions; 2];
+    fits.then_some(())
+        .ok_or_else(|| io::Error::other("the recovery plan is not meant for this node"))
+}
+
+/// Makes a starting node a member of the successor. Blocks for its I/O.
+pub(in crate::running::cluster) async fn install(
+    plan: &RecoveryPlan,
+    node: &Node,
+    directory: &Path,
+) -> io::Result<()> {
+    check_plan(plan, node)?;
+    let (engine, log) = (&node.engine, node.engine.log());
+    let own = own_id(log.id());
+    for partition in engine.store().ids() {
+        match plan.keeps(own, partition.index()) {
+            true => engine.abandon_filling(partition, plan.topology.members[&own].actor),
+            false => engine.reset_copy(partition),
+        }
+    }
+    log.wait_until_synced(log.appended()).await;
+    plan.install(directory, own)?;
+    tracing::warn!(cluster = %plan.topology.cluster, lost = plan.lost.len(), "the cluster is recovered without its lost members");
+    Ok(())
+}
