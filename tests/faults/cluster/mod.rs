@@ -14,6 +14,7 @@ mod moved;
 mod network;
 mod once;
 mod partitions;
+mod recovery;
 mod registers;
 mod sketches;
 mod superseded;

@@ -6,6 +6,7 @@ mod doctor;
 mod fields;
 mod guarantees;
 mod policies;
+mod recovery;
 mod reports;
 mod restarts;
 mod secrets;

@@ -36,7 +36,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Shows the health, nodes and partitions of a cluster
+    /// Shows the health, nodes and partitions of a cluster, and recovers it from a lost majority
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Restarts, drains, removes and replaces nodes of a cluster
@@ -99,6 +99,8 @@ enum Error {
     Compare(#[from] compare::CompareError),
     #[error(transparent)]
     Keys(#[from] keys::Uncounted),
+    #[error(transparent)]
+    Recover(#[from] cluster::recover::RecoverError),
     #[error(transparent)]
     Restart(#[from] cluster::restart::RestartError),
     #[error(transparent)]

@@ -5,6 +5,7 @@ mod json;
 pub mod node;
 mod obstacle;
 pub mod progress;
+pub mod recover;
 pub mod restart;
 mod status;
 pub mod survey;
@@ -46,6 +47,11 @@ pub enum Command {
     Nodes(#[command(flatten)] Question),
     /// Lists the partitions and the nodes that hold them
     Partitions(#[command(flatten)] Question),
+    /// Continues with the surviving nodes when a majority is lost for good
+    ///
+    /// Shows which data may be missing, and asks before it changes anything. Start every node that still has its data
+    /// first: the others can never return with theirs.
+    Recover(recover::Arguments),
 }
 
 pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
@@ -53,6 +59,7 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
         Command::Status(question) => status::status(&question, output),
         Command::Nodes(question) => list(&question, nodes, json::nodes, output),
         Command::Partitions(question) => list(&question, partitions, json::partitions, output),
+        Command::Recover(arguments) => recover::run(&arguments, output),
     }
 }
 
