@@ -15,6 +15,7 @@ mod moved;
 mod network;
 mod once;
 mod partitions;
+mod recovery;
 mod registers;
 mod sketches;
 mod stale_topology;
