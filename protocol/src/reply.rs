@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Write};
 
 use crate::error::ProtocolError;
-use crate::text::format_double;
+use crate::text::{DoubleFormat, format_double};
 
 /// Version of the protocol that replies are written in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -191,13 +191,22 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A floating-point number. In RESP2 a bulk string.
+    /// A floating-point number with up to 17 digits. In RESP2 a bulk string.
     pub fn double(&mut self, value: f64) {
+        self.double_in(DoubleFormat::SeventeenDigits, value);
+    }
+
+    /// A floating-point number in a format. In RESP2 a bulk string.
+    pub fn double_in(&mut self, format: DoubleFormat, value: f64) {
         match self.version {
-            RespVersion::Resp2 => self.bulk_double(value),
+            RespVersion::Resp2 => {
+                let mark = self.mark();
+                format.write(value, self.out);
+                self.end_bulk(mark);
+            }
             RespVersion::Resp3 => {
                 self.out.push(b',');
-                format_double(value, self.out);
+                format.write(value, self.out);
                 self.raw(b"\r\n");
             }
         }

@@ -1,12 +1,12 @@
 //! Numbers as text, and glob patterns, by the rules of Redis.
 //!
 //! Values, arguments and stream ids arrive as text. Which texts are numbers, and how a number is written, is visible in
-//! replies, so both follow Redis 7.0 exactly.
+//! replies, so both follow Redis.
 
 mod float;
 pub mod glob;
 
-pub use float::{format_double, parse_f64};
+pub use float::{DoubleFormat, format_double, parse_f64};
 
 /// Parses a signed integer: an optional minus and decimal digits without leading zeros. No plus, no spaces, no `-0`.
 ///

@@ -403,7 +403,7 @@ parameters! {
         commandlog_large_reply_max_len: u64 = "128", integer(0, i64::MAX), Live;
         /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS); cpu, net and mem mean yes.
         cluster_slot_stats_enabled: bool = "no", Kind::Keywords(&["no", "yes", "cpu", "net", "mem"]), Live;
-        /// Version of Redis that INFO, HELLO and scripts report. It changes no behaviour.
+        /// Version of Redis that INFO, HELLO and scripts report. Below 7.2, commands reply as in Redis 7.0.
         redis_version: RedisVersion = "8.2.3", Kind::Version, Live;
         /// Milliseconds after which a script counts as running for too long: other clients get BUSY, and SCRIPT KILL
         /// stops it. After twice that time it is stopped.

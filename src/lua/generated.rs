@@ -314,6 +314,15 @@ fn word() -> impl Strategy<Value = Word> {
 }
 
 impl Word {
+    /// Whether an argument that the server received reads back as this one.
+    fn is(&self, sent: &[u8]) -> bool {
+        match self {
+            Word::Text(bytes) => bytes == sent,
+            Word::Number(number) => String::from_utf8_lossy(sent).parse() == Ok(*number),
+            Word::Wrong(_) => false,
+        }
+    }
+
     /// The argument as a Lua expression.
     fn literal(&self) -> String {
         match self {
@@ -400,20 +409,15 @@ impl Call {
         }
     }
 
-    /// Lua code that calls the command, records the reply, and formats the arguments with C's `%.17g`.
+    /// Lua code that calls the command and records the reply.
     fn script(&self) -> String {
         let literals: Vec<_> = self.words.iter().map(Word::literal).collect();
-        let mut script = format!(
-            "do local words, call = {{{}}}, {} out[#out + 1] = show(call(unpack(words, 1, {})))",
+        format!(
+            "do local words, call = {{{}}}, {} out[#out + 1] = show(call(unpack(words, 1, {}))) end ",
             literals.join(", "),
             self.way.function(),
             self.words.len()
-        );
-        if self.refused().is_none() {
-            script += " for _, word in ipairs(words) do
-                told[#told + 1] = type(word) == 'number' and string.format('%.17g', word) or word end";
-        }
-        script + " end "
+        )
     }
 }
 
@@ -424,16 +428,16 @@ proptest! {
     fn fuzz_commands_and_replies(calls in prop::collection::vec(call(), 1..5)) {
         let mut interpreter = Interpreter::new().expect("there is memory");
         let body: String = calls.iter().map(Call::script).collect();
-        let text = format!(
-            "{SHOW} local out, told = {{}}, {{}} {body}
-             for _, word in ipairs(told) do out[#out + 1] = word end return out"
-        );
+        let text = format!("{SHOW} local out = {{}} {body} return out");
         let asked = calls.iter().filter(|call| call.refused().is_none());
-        let replies = asked.map(|call| call.reply.encoded()).collect();
+        let replies = asked.clone().map(|call| call.reply.encoded()).collect();
         let mut host = Answering { replies, ..Answering::default() };
         let seen = host.run(&mut interpreter, &text);
-        let words = host.asked.concat();
-        let expected: Vec<_> = calls.iter().map(Call::shown).chain(words).collect();
+        for (call, sent) in asked.zip(&host.asked) {
+            prop_assert_eq!(call.words.len(), sent.len());
+            prop_assert!(call.words.iter().zip(sent).all(|(word, sent)| word.is(sent)), "{}", text);
+        }
+        let expected: Vec<_> = calls.iter().map(Call::shown).collect();
         prop_assert_eq!(seen, Ok(expected), "{}", text);
         prop_assert_eq!(host.asked.len(), host.replies.len());
     }

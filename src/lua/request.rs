@@ -1,9 +1,10 @@
 //! Builds requests from the arguments of `redis.call` and similar functions.
 
 use coterie_protocol::OwnedRequest;
-use coterie_protocol::text::format_double;
+use coterie_protocol::text::{DoubleFormat, format_double};
 use mlua::{Lua, MultiValue, Value};
 
+use super::version::RedisVersion;
 use super::watch::{Budget, MEMORY_BYTES_MAX};
 
 /// Error for arguments that are neither strings nor numbers.
@@ -43,13 +44,18 @@ pub(super) fn of_words(
     Ok(Ok(request))
 }
 
-/// Formats a number as an argument of a command: with at most 17 digits, as Redis 7.0 does.
+/// Formats a number as an argument of a command.
 pub(super) fn number(number: f64, take: impl FnOnce(&[u8])) {
     let integer = number as i64;
     if number.abs() < 1e17 && (integer as f64).to_bits() == number.to_bits() {
         return take(itoa::Buffer::new().format(integer).as_bytes());
     }
     let mut out = Vec::new();
-    format_double(number, &mut out);
+    // Unlike in replies, NaN keeps its sign in all versions, and later ones drop that of zero.
+    if number.is_nan() || RedisVersion::in_scripts().is_before_7_2() {
+        format_double(number, &mut out);
+    } else {
+        DoubleFormat::Shortest.write(number + 0.0, &mut out);
+    }
     take(&out);
 }

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::error::is_marked;
 use super::launcher::Returned;
+use super::version::RedisVersion;
 use super::watch::Budget;
 
 /// Maximum depth of nested tables; deeper ones are replaced by an error.
@@ -91,7 +92,8 @@ impl Results<'_, '_> {
         } else if let Some(text) = string_field(table, "ok")? {
             self.reply.simple(single_line(&text));
         } else if let Value::Number(_) | Value::Integer(_) = table.raw_get::<Value>("double")? {
-            self.reply.double(table.raw_get("double")?);
+            let doubles = RedisVersion::in_scripts().doubles();
+            self.reply.double_in(doubles, table.raw_get("double")?);
         } else if let Value::Table(map) = table.raw_get("map")? {
             let mark = self.reply.begin_map();
             let mut length = 0;

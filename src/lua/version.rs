@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
+use coterie_protocol::text::DoubleFormat;
+
 /// Version of Redis that clients and scripts are told, unless the setting `redis-version` names another.
 pub const REDIS_VERSION: &str = "8.2.3";
 
@@ -25,6 +27,14 @@ impl RedisVersion {
     /// Returns whether replies that later versions of Redis have changed keep the form of Redis 7.0.
     pub(crate) fn is_before_7_2(self) -> bool {
         self.0 < 0x07_02_00
+    }
+
+    /// Returns how this version writes floating-point numbers.
+    pub(crate) fn doubles(self) -> DoubleFormat {
+        match self.is_before_7_2() {
+            true => DoubleFormat::SeventeenDigits,
+            false => DoubleFormat::Shortest,
+        }
     }
 
     /// Returns the version as `redis.REDIS_VERSION_NUM` has it.

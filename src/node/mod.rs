@@ -5,6 +5,7 @@ pub mod blocked;
 pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
+mod dialect;
 pub(crate) mod feed;
 pub mod following;
 pub mod latency;

@@ -1,4 +1,4 @@
-//! Floating-point numbers: what C's `strtod` accepts, and what `printf("%.17g")` writes.
+//! Floating-point numbers: what C's `strtod` accepts, and how Redis writes them.
 
 use std::fmt::{self, Write};
 
@@ -131,6 +131,48 @@ fn round(mantissa: u64, inexact: bool, exponent: i64) -> f64 {
     f64::from_bits((biased << 52) + kept + u64::from(up))
 }
 
+/// How a floating-point number is written. Either text reads back as the same number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DoubleFormat {
+    /// With the fewest digits, as Redis does from 7.2 on: `0.1`, `1e-7`.
+    Shortest,
+    /// As Redis 7.0 does: `0.10000000000000001`. See [`format_double`].
+    SeventeenDigits,
+}
+
+/// Magnitude up to which Redis writes whole numbers with all their digits.
+const INTEGER_MAX: f64 = (1u64 << 62) as f64;
+
+impl DoubleFormat {
+    /// Appends a number.
+    pub fn write(self, value: f64, out: &mut Vec<u8>) {
+        match self {
+            DoubleFormat::Shortest if value.is_nan() => out.extend_from_slice(b"nan"),
+            DoubleFormat::Shortest if value.is_finite() => format_shortest(value, out),
+            _ => format_double(value, out),
+        }
+    }
+}
+
+fn format_shortest(value: f64, out: &mut Vec<u8>) {
+    if value.is_sign_negative() {
+        out.push(b'-');
+    }
+    let value = value.abs();
+    if value <= INTEGER_MAX && value.trunc() == value {
+        return out.extend_from_slice(itoa::Buffer::new().format(value as u64).as_bytes());
+    }
+    let decimal = Decimal::of(format_args!("{value:e}"));
+    // Redis writes up to 7 zeros before the point and 6 places after it, and any number of places near 1.
+    let last_power = decimal.exponent + 1 - decimal.length as i32;
+    if (-6..=7).contains(&last_power) || decimal.exponent.abs() < 4 {
+        decimal.write_positional(out);
+    } else {
+        decimal.write_scientific(1, out);
+    }
+}
+
 /// Appends a number as Redis 7.0 writes it in replies: 17 significant digits without trailing zeros, in scientific notation below
 /// 10^-4 and from 10^17 on (C's `%.17g`); `inf`, `-inf`, `nan`.
 pub fn format_double(value: f64, out: &mut Vec<u8>) {
@@ -154,64 +196,76 @@ pub fn format_double(value: f64, out: &mut Vec<u8>) {
     if value.is_sign_negative() {
         out.push(b'-');
     }
-    format_magnitude(value.abs(), out);
+    let decimal = Decimal::of(format_args!("{:.16e}", value.abs()));
+    if (-4..17).contains(&decimal.exponent) {
+        decimal.write_positional(out);
+    } else {
+        decimal.write_scientific(2, out);
+    }
 }
 
-/// Appends the text of a finite number that is not negative.
-fn format_magnitude(value: f64, out: &mut Vec<u8>) {
-    let mut text = Scientific {
-        bytes: [0; 24],
-        length: 0,
-    };
-    // d.dddddddddddddddde[-]x: 18 bytes up to the `e`, at most 4 after it.
-    let written = write!(text, "{value:.16e}");
-    debug_assert!(written.is_ok());
-    let text = &text.bytes[..text.length];
-    let split = text
-        .iter()
-        .position(|byte| *byte == b'e')
-        .unwrap_or(text.len());
-    let exponent = match text.get(split + 1..) {
-        Some([b'-', digits @ ..]) => -decimal_exponent(digits),
-        Some(digits) => decimal_exponent(digits),
-        None => 0,
-    };
-    let mut digits = [b'0'; 17];
-    let source = text[..split].iter().filter(|byte| **byte != b'.');
-    for (digit, byte) in digits.iter_mut().zip(source) {
-        *digit = *byte;
+/// The significant digits of a number, and the power of ten of the first one.
+struct Decimal {
+    digits: [u8; 17],
+    length: usize,
+    exponent: i32,
+}
+
+impl Decimal {
+    /// Takes a finite number without a sign in Rust's scientific notation, with at most 17 digits.
+    fn of(number: fmt::Arguments<'_>) -> Self {
+        let mut text = Scientific {
+            bytes: [0; 24],
+            length: 0,
+        };
+        // d.dddddddddddddddde[-]x: 18 bytes up to the `e`, at most 4 after it.
+        let written = text.write_fmt(number);
+        debug_assert!(written.is_ok());
+        let mut parts = text.bytes[..text.length].split(|byte| *byte == b'e');
+        let mantissa = parts.next().unwrap_or_default();
+        let exponent = match parts.next().unwrap_or_default() {
+            [b'-', digits @ ..] => -decimal_exponent(digits),
+            digits => decimal_exponent(digits),
+        };
+        let mut digits = [b'0'; 17];
+        let source = mantissa.iter().filter(|byte| **byte != b'.');
+        for (digit, byte) in digits.iter_mut().zip(source) {
+            *digit = *byte;
+        }
+        let last = digits.iter().rposition(|digit| *digit != b'0');
+        Decimal {
+            digits,
+            length: last.unwrap_or(0) + 1,
+            exponent,
+        }
     }
-    let significant = digits
-        .iter()
-        .rposition(|digit| *digit != b'0')
-        .map_or(1, |last| last + 1);
-    let digits = &digits[..significant];
-    match exponent {
-        0..17 => {
-            let whole = exponent as usize + 1;
-            out.extend_from_slice(&digits[..whole.min(significant)]);
-            out.resize(out.len() + whole.saturating_sub(significant), b'0');
-            if significant > whole {
-                out.push(b'.');
-                out.extend_from_slice(&digits[whole..]);
-            }
+
+    fn write_positional(&self, out: &mut Vec<u8>) {
+        if let Ok(exponent) = usize::try_from(self.exponent) {
+            return self.write_digits(exponent + 1, out);
         }
-        -4..0 => {
-            out.extend_from_slice(b"0.");
-            out.resize(out.len() + (-exponent - 1) as usize, b'0');
-            out.extend_from_slice(digits);
-        }
-        _ => {
-            out.push(digits[0]);
-            if significant > 1 {
-                out.push(b'.');
-                out.extend_from_slice(&digits[1..]);
-            }
-            out.extend_from_slice(if exponent < 0 { b"e-" } else { b"e+" });
-            if exponent.abs() < 10 {
-                out.push(b'0');
-            }
-            out.extend_from_slice(itoa::Buffer::new().format(exponent.abs()).as_bytes());
+        out.extend_from_slice(b"0.");
+        out.resize(out.len() + (-self.exponent - 1) as usize, b'0');
+        out.extend_from_slice(&self.digits[..self.length]);
+    }
+
+    /// Pads the exponent with zeros to `width` digits.
+    fn write_scientific(&self, width: usize, out: &mut Vec<u8>) {
+        self.write_digits(1, out);
+        out.extend_from_slice(if self.exponent < 0 { b"e-" } else { b"e+" });
+        let mut buffer = itoa::Buffer::new();
+        let exponent = buffer.format(self.exponent.abs());
+        out.resize(out.len() + width.saturating_sub(exponent.len()), b'0');
+        out.extend_from_slice(exponent.as_bytes());
+    }
+
+    /// Writes `whole` digits, and the others after a point.
+    fn write_digits(&self, whole: usize, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.digits[..whole.min(self.length)]);
+        out.resize(out.len() + whole.saturating_sub(self.length), b'0');
+        if self.length > whole {
+            out.push(b'.');
+            out.extend_from_slice(&self.digits[whole..self.length]);
         }
     }
 }
@@ -387,7 +441,11 @@ mod tests {
     proptest! {
         #[test]
         fn a_written_number_reads_back(value in prop::num::f64::ANY.prop_filter("a number", |value| !value.is_nan())) {
-            prop_assert_eq!(parse_f64(text(value).as_bytes()).map(f64::to_bits), Some(value.to_bits()));
+            for format in [DoubleFormat::Shortest, DoubleFormat::SeventeenDigits] {
+                let mut text = Vec::new();
+                format.write(value, &mut text);
+                prop_assert_eq!(parse_f64(&text).map(f64::to_bits), Some(value.to_bits()));
+            }
         }
 
         #[test]

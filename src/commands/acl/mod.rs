@@ -122,7 +122,7 @@ fn log(call: &mut Control<'_, '_>) -> CommandResult {
         }
         reply.bulk(b"age-seconds");
         let age_ms = call.now_ms.saturating_sub(entry.time_ms);
-        reply.double(age_ms as f64 / 1000.0);
+        reply.double_in(call.node.doubles(), age_ms as f64 / 1000.0);
         reply.bulk(b"client-info");
         reply.bulk(entry.client.as_bytes());
         for (name, value) in [

@@ -11,7 +11,7 @@ pub fn geopos(call: &mut Call<'_, '_>) -> CommandResult {
     call.reply.array(call.request.len() - 2);
     for member in call.request.iter().skip(2) {
         match set.and_then(|set| set.score(member)) {
-            Some(score) => write_place(call.reply, Place::from_score(score)),
+            Some(score) => write_place(call.reply, call.node.doubles(), Place::from_score(score)),
             None => call.reply.null_array(),
         }
     }

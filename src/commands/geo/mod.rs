@@ -10,7 +10,7 @@ mod selection;
 mod shape;
 mod table;
 
-use coterie_protocol::text::parse_f64;
+use coterie_protocol::text::{DoubleFormat, parse_f64};
 use coterie_protocol::{ReplyWriter, RespVersion};
 
 pub use table::COMMANDS;
@@ -47,13 +47,17 @@ fn place(longitude: &[u8], latitude: &[u8]) -> Result<Place, CommandError> {
 }
 
 /// Writes an array of longitude and latitude.
-fn write_place(reply: &mut ReplyWriter<'_>, place: Place) {
+fn write_place(reply: &mut ReplyWriter<'_>, doubles: DoubleFormat, place: Place) {
     reply.array(2);
-    write_degrees(reply, place.longitude);
-    write_degrees(reply, place.latitude);
+    for degrees in [place.longitude, place.latitude] {
+        match doubles {
+            DoubleFormat::SeventeenDigits => write_degrees(reply, degrees),
+            _ => reply.double_in(doubles, degrees),
+        }
+    }
 }
 
-/// Writes a number with up to 17 decimal places, without trailing zeros.
+/// Writes a coordinate as Redis 7.0 does: with up to 17 decimal places, without trailing zeros.
 fn write_degrees(reply: &mut ReplyWriter<'_>, degrees: f64) {
     let digits = format!("{degrees:.17}");
     let digits = digits.trim_end_matches('0').trim_end_matches('.');

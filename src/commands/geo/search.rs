@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 
+use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::{ReplyWriter, Request};
 
 use super::area::cells;
@@ -94,7 +95,7 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     call.haste
         .allow_bytes(found.iter().map(|it| it.member.len()).sum())?;
     let Some(destination) = selection.destination else {
-        write(call.reply, &selection, &found);
+        write(call.reply, call.node.doubles(), &selection, &found);
         return Ok(());
     };
     let kept = |found: &Found<'_>| {
@@ -144,7 +145,12 @@ fn find<'a>(
     Ok(within.take(limit.unwrap_or(usize::MAX)).collect())
 }
 
-fn write(reply: &mut ReplyWriter<'_>, selection: &Selection<'_>, found: &[Found<'_>]) {
+fn write(
+    reply: &mut ReplyWriter<'_>,
+    doubles: DoubleFormat,
+    selection: &Selection<'_>,
+    found: &[Found<'_>],
+) {
     let details = [
         selection.with_distance,
         selection.with_score,
@@ -164,7 +170,7 @@ fn write(reply: &mut ReplyWriter<'_>, selection: &Selection<'_>, found: &[Found<
             reply.integer(found.score as i64);
         }
         if selection.with_place {
-            write_place(reply, found.place);
+            write_place(reply, doubles, found.place);
         }
     }
 }

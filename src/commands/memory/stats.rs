@@ -1,6 +1,7 @@
 //! `MEMORY STATS`: memory figures under the names that Redis uses.
 
 use coterie_protocol::ReplyWriter;
+use coterie_protocol::text::DoubleFormat;
 
 use crate::commands::report::MemoryFigures;
 use crate::commands::report::totals::DatabaseTotals;
@@ -29,7 +30,7 @@ fn write_numbers(reply: &mut ReplyWriter<'_>, numbers: &[(&str, Number)]) {
         reply.bulk(name.as_bytes());
         match number {
             Number::Bytes(bytes) => reply.integer(*bytes),
-            Number::Ratio(ratio) => reply.double(*ratio),
+            Number::Ratio(ratio) => reply.double_in(DoubleFormat::Shortest, *ratio),
         }
     }
 }

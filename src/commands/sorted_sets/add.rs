@@ -171,7 +171,7 @@ pub fn add(call: &mut Call<'_, '_>, options: Options, members: &[(f64, &[u8])]) 
         call.notify(EventClasses::SORTED_SET, event, key);
     }
     match (options.increments, latest) {
-        (true, Some(score)) => call.reply.double(score),
+        (true, Some(score)) => call.reply.double_in(call.node.doubles(), score),
         (true, None) => call.reply.null(),
         (false, _) if options.counts_changes => call.reply.integer(added + updated),
         (false, _) => call.reply.integer(added),

@@ -106,7 +106,12 @@ fn answer(call: &mut Call<'_, '_>, name: &str, operation: Operation) -> CommandR
     let query = Query::parse(call, name, operation, Purpose::Answer)?;
     let members = query.combine(call);
     let form = Form::new(query.with_scores, call.reply.version());
-    form.write(call.reply, members.len(), borrowed(&members));
+    form.write(
+        call.reply,
+        call.node.doubles(),
+        members.len(),
+        borrowed(&members),
+    );
     Ok(())
 }
 

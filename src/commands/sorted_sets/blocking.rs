@@ -30,7 +30,7 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     call.reply.bulk(key);
     for (member, score) in members {
         call.reply.bulk(&member);
-        call.reply.double(score);
+        call.reply.double_in(call.node.doubles(), score);
     }
     Ok(())
 }

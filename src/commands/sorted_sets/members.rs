@@ -1,6 +1,6 @@
 //! Commands on members: scores, ranks, removal and `ZSCAN`.
 
-use coterie_protocol::text::format_double;
+use coterie_protocol::text::{DoubleFormat, format_double};
 use hashbrown::HashSet;
 
 use super::{change, removed, sorted_set};
@@ -47,7 +47,7 @@ pub fn zcard(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn zscore(call: &mut Call<'_, '_>) -> CommandResult {
     let member = call.request.arg(2);
     match sorted_set(call)?.and_then(|set| set.score(member)) {
-        Some(score) => call.reply.double(score),
+        Some(score) => call.reply.double_in(call.node.doubles(), score),
         None => call.reply.null(),
     }
     Ok(())
@@ -59,7 +59,7 @@ pub fn zmscore(call: &mut Call<'_, '_>) -> CommandResult {
     call.reply.array(call.request.len() - 2);
     for member in call.request.iter().skip(2) {
         match set.and_then(|set| set.score(member)) {
-            Some(score) => call.reply.double(score),
+            Some(score) => call.reply.double_in(call.node.doubles(), score),
             None => call.reply.null(),
         }
     }
@@ -94,7 +94,7 @@ fn rank(call: &mut Call<'_, '_>, reverse: bool, command: &'static str) -> Comman
         Some((rank, Some(score))) => {
             call.reply.array(2);
             call.reply.integer(rank as i64);
-            call.reply.double(score);
+            call.reply.double_in(call.node.doubles(), score);
         }
         None if with_score => call.reply.null_array(),
         None => call.reply.null(),
@@ -106,13 +106,15 @@ fn rank(call: &mut Call<'_, '_>, reverse: bool, command: &'static str) -> Comman
 /// digits.
 const PACKED_INTEGER_MAX: f64 = 4_611_686_018_427_387_904.0;
 
-/// Formats a score as `ZSCAN` returns it.
-fn write_score(score: f64, is_compact: bool, digits: &mut Vec<u8>) {
+/// Formats a score as `ZSCAN` returns it. Outside listpacks, all versions of Redis write 17 digits.
+fn write_score(score: f64, is_compact: bool, doubles: DoubleFormat, digits: &mut Vec<u8>) {
     digits.clear();
-    if is_compact && score.abs() <= PACKED_INTEGER_MAX && score.trunc() == score {
+    if !is_compact {
+        format_double(score, digits);
+    } else if score.abs() <= PACKED_INTEGER_MAX && score.trunc() == score {
         digits.extend_from_slice(itoa::Buffer::new().format(score as i64).as_bytes());
     } else {
-        format_double(score, digits);
+        doubles.write(score, digits);
     }
 }
 
@@ -126,7 +128,12 @@ pub fn zscan(call: &mut Call<'_, '_>) -> CommandResult {
             let is_compact = is_compact_sorted_set(set, &config);
             let mut digits = Vec::new();
             let mut visit = |member: &[u8], score: f64| {
-                write_score(score, is_compact, &mut digits);
+                write_score(
+                    score,
+                    is_compact,
+                    config.redis_version.doubles(),
+                    &mut digits,
+                );
                 visit(&[member, &digits]);
             };
             if is_compact {

@@ -11,6 +11,7 @@ mod range;
 mod span;
 mod table;
 
+use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::{ReplyWriter, RespVersion};
 
 pub use add::{Options, add, has_no_options};
@@ -140,6 +141,7 @@ impl Form {
     fn write<'a>(
         self,
         reply: &mut ReplyWriter<'_>,
+        doubles: DoubleFormat,
         count: usize,
         members: impl Iterator<Item = (Text<'a>, f64)>,
     ) {
@@ -150,7 +152,7 @@ impl Form {
             }
             reply.bulk(&member);
             if self != Form::Members {
-                reply.double(score);
+                reply.double_in(doubles, score);
             }
         }
     }

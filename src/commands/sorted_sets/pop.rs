@@ -54,7 +54,12 @@ fn pop_some(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     let key = call.request.arg(1);
     let members = pop(call, key, end, count)?;
     let form = Form::new(true, call.reply.version());
-    form.write(call.reply, members.len(), borrowed(&members));
+    form.write(
+        call.reply,
+        call.node.doubles(),
+        members.len(),
+        borrowed(&members),
+    );
     Ok(())
 }
 
@@ -68,7 +73,12 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     });
     call.haste
         .allow_bytes(found.map_or(0, |(member, _)| member.len()))?;
-    Form::Flat.write(call.reply, found.iter().len(), found.into_iter());
+    Form::Flat.write(
+        call.reply,
+        call.node.doubles(),
+        found.iter().len(),
+        found.into_iter(),
+    );
     if let Some((member, _)) = found {
         let member = SmallVec::<[u8; 64]>::from_slice(&member);
         change(call, &[removed(key, &member)])?;
@@ -182,7 +192,12 @@ impl Many {
         let members = pop(call, key, self.end, self.count)?;
         call.reply.array(2);
         call.reply.bulk(key);
-        Form::Pairs.write(call.reply, members.len(), borrowed(&members));
+        Form::Pairs.write(
+            call.reply,
+            call.node.doubles(),
+            members.len(),
+            borrowed(&members),
+        );
         Ok(true)
     }
 }

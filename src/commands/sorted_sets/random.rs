@@ -16,7 +16,7 @@ pub fn zrandmember(call: &mut Call<'_, '_>) -> CommandResult {
         set,
         choice,
         |reply, score| {
-            reply.double(Score::decode(score));
+            reply.double_in(call.node.doubles(), Score::decode(score));
         },
     )
 }

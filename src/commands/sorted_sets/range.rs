@@ -76,9 +76,14 @@ fn answer(call: &mut Call<'_, '_>, preset: Preset) -> CommandResult {
     let form = Form::new(query.with_scores, call.reply.version());
     let (count, members) = (ranks.len(), set.members_at(ranks));
     if query.reverse {
-        form.write(call.reply, count, members.rev());
+        form.write(
+            call.reply,
+            config.redis_version.doubles(),
+            count,
+            members.rev(),
+        );
     } else {
-        form.write(call.reply, count, members);
+        form.write(call.reply, config.redis_version.doubles(), count, members);
     }
     Ok(())
 }
