@@ -281,6 +281,8 @@ fn run_locked(
         && spec.flags.contains(Flags::BLOCKING)
     {
         cold_path();
+        // A consumer of a stream is registered before it waits.
+        transaction.commit_in_place();
         return Ok(Unlocked::Done(match data.patience {
             Patience::Used(..) => Ran::Nothing,
             // Registered while the keys are locked, so that no change is missed.

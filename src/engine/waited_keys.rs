@@ -11,6 +11,7 @@ use coterie_protocol::DatabaseId;
 use tokio::sync::Notify;
 
 use crate::lock::{Mutex, MutexGuard, place};
+use crate::store::Attribute;
 use crate::store::effect::{Effect, Effects, Kind};
 use crate::wakeups::is_held_back;
 
@@ -121,6 +122,9 @@ impl WaitedKeys {
         let mut tables = self.tables.lock();
         for (database, effect) in Effects::new(database, effects).flatten() {
             match (effect.key(), &effect) {
+                // Otherwise every poll of a consumer would have all the others look for entries.
+                (_, Effect::AttributeSet { name, .. })
+                    if matches!(Attribute::decode(name), Some(Attribute::Consumer(..))) => {}
                 (Some(key), _) => self.note(&mut tables, database, key),
                 (None, Effect::Swap { with }) => {
                     self.note_all(&mut tables, database);

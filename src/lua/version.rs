@@ -29,6 +29,11 @@ impl RedisVersion {
         self.0 < 0x07_02_00
     }
 
+    /// Returns whether this is a release of the given series or a later one.
+    pub(crate) fn is_at_least(self, major: u8, minor: u8) -> bool {
+        self.0 >= u32::from_be_bytes([0, major, minor, 0])
+    }
+
     /// Returns how this version writes floating-point numbers.
     pub(crate) fn doubles(self) -> DoubleFormat {
         match self.is_before_7_2() {

@@ -135,9 +135,22 @@ impl Patience<'_> {
     }
 }
 
-impl Call<'_, '_> {
-    /// Blocks the client because there is no data yet. The handler must call this before it makes any change, and
-    /// return the result.
+impl<'c> Call<'c, '_> {
+    /// Returns how the command chooses among its keys. From Redis 7.2 on, one that is woken by data of its kind looks at
+    /// all of them, like a new one.
+    pub(in crate::commands) fn resumption(&self) -> Patience<'c> {
+        let Patience::Used(kind, key) = self.patience else {
+            return Patience::Allowed;
+        };
+        let found = self.transaction.find(self.database, key).map(Entry::kind);
+        match found == Some(kind) && !self.node.acts_as_redis_7_0() {
+            true => Patience::Allowed,
+            false => self.patience,
+        }
+    }
+
+    /// Blocks the client because there is no data yet. The handler must return the result. Changes that it has made are
+    /// kept, but no reply waits for them, so they must be harmless to lose or repeat.
     pub fn wait(&mut self, wait: Wait) -> CommandResult {
         Err(CommandError::Blocked(Box::new(wait)))
     }

@@ -283,8 +283,9 @@ pub fn first_list<'c>(
 ) -> Result<Option<&'c [u8]>, CommandError> {
     for index in keys {
         let key = call.request.arg(index);
+        let patience = call.resumption();
         let entry = call.transaction.get(call.database, key);
-        if call.patience.ignores(key, entry) {
+        if patience.ignores(key, entry) {
             continue;
         }
         if list_of(entry)?.is_some() {

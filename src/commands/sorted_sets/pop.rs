@@ -124,8 +124,9 @@ pub fn first_sorted_set<'c>(
     let request = call.request;
     for index in keys {
         let key = request.arg(index);
+        let patience = call.resumption();
         let entry = call.transaction.get(call.database, key);
-        if call.patience.ignores(key, entry) {
+        if patience.ignores(key, entry) {
             continue;
         }
         if sorted_set_of(entry)?.is_some() {

@@ -6,13 +6,13 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
 
 use super::change::Change;
+use super::consumer::{Attempt, Received};
 use super::id::{first_of_range, id};
 use super::release::delivered_again;
 use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
 use crate::commands::{Call, CommandError, CommandResult, Haste};
-use crate::store::events::EventClasses;
-use crate::store::{ConsumerState, Fields, Group, PendingState, StreamId, StreamView};
+use crate::store::{Fields, Group, PendingState, StreamId, StreamView};
 
 /// Number of pending entries that `XAUTOCLAIM` examines for each one that it may return.
 const ATTEMPTS: usize = 10;
@@ -100,14 +100,10 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
         state.last_delivered = last_id;
         change.group(name, &state);
     }
-    let is_new = group.consumer(consumer).is_none();
+    let attempt = Attempt::new(group, name, consumer);
     let mark = call.reply.begin_array();
     let claimed = claim.make(group, stream, call.reply);
     call.reply.end_array(mark, claimed.count);
-    let has_claimed = claimed.count > 0;
-    if has_claimed {
-        change.consumer(name, consumer, &there(now_ms));
-    }
     for (id, state) in claimed.changed {
         match state {
             None => change.settle(name, id),
@@ -121,19 +117,13 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
             }
         }
     }
-    change.make(call, key)?;
-    if is_new && has_claimed {
-        call.notify(EventClasses::STREAM, "xgroup-createconsumer", key);
-    }
-    Ok(())
+    attempt.finish(call, key, change, received(claimed.count > 0))
 }
 
-/// Returns the state of a consumer that claims entries now. A consumer that claims nothing is not created, and its
-/// times stay as they are.
-fn there(now_ms: u64) -> ConsumerState {
-    ConsumerState {
-        seen_ms: now_ms,
-        active_ms: now_ms,
+fn received(has_claimed: bool) -> Received {
+    match has_claimed {
+        true => Received::Pending,
+        false => Received::Nothing,
     }
 }
 
@@ -272,7 +262,7 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let attempts = count.saturating_mul(ATTEMPTS);
     (call.haste).allow_elements(attempts.min(group.pending().len()))?;
-    let is_new = group.consumer(consumer).is_none();
+    let attempt = Attempt::new(group, name, consumer);
     let mut walk = Walk {
         name,
         consumer,
@@ -281,15 +271,7 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
         change: Change::default(),
     };
     let has_claimed = walk.run(group, stream, first, count, call.reply)?;
-    let mut change = walk.change;
-    if has_claimed {
-        change.consumer(name, consumer, &there(now_ms));
-    }
-    change.make(call, key)?;
-    if is_new && has_claimed {
-        call.notify(EventClasses::STREAM, "xgroup-createconsumer", key);
-    }
-    Ok(())
+    attempt.finish(call, key, walk.change, received(has_claimed))
 }
 
 /// Returns how many entries `XAUTOCLAIM` may return, and whether only their ids.

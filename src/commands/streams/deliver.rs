@@ -7,16 +7,16 @@ use std::time::Duration;
 use coterie_protocol::ReplyWriter;
 
 use super::change::Change;
+use super::consumer::{Attempt, Received};
 use super::id::id;
 use super::progress::Progress;
 use super::read::Reading;
-use super::release::{delivered_again, is_held, seen_consumer};
+use super::release::{delivered_again, is_held};
 use super::reply::{write_claimed, write_entry, write_id};
 use super::{no_group, stream};
 use crate::commands::blocking::Patience;
 use crate::commands::value::stream_of;
 use crate::commands::{Call, CommandError, CommandResult};
-use crate::store::events::EventClasses;
 use crate::store::{Group, Kind, Pending, PendingState, StreamId, StreamView};
 
 /// Least time until a client that waits with `CLAIM` looks again, so that short idle times don't keep it busy.
@@ -42,16 +42,23 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
             "ERR Missing GROUP option for XREADGROUP",
         ));
     };
+    // Later versions execute the command like a new one after a wait, also if its stream is gone.
+    let is_7_0 = call.node.acts_as_redis_7_0();
+    let patience = if is_7_0 {
+        call.patience
+    } else {
+        Patience::Allowed
+    };
     let mut wanted = Vec::new();
     for index in 0..reading.keys.len() {
         let key = reading.key(request, index);
         let given = reading.id(request, index);
         // After a wait, a stream that is named twice is served once.
-        let is_used = matches!(call.patience, Patience::Used(..));
+        let is_used = matches!(patience, Patience::Used(..));
         wanted.push(if is_used && wanted.contains(&Wanted::New) {
             Wanted::Nothing
         } else {
-            wanted_of(call, key, given, group)?
+            wanted_of(call, patience, key, given, group)?
         });
     }
     let delivery = Delivery {
@@ -59,7 +66,8 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
         consumer,
         no_ack: reading.no_ack,
         min_idle_ms: reading.min_idle_ms,
-        limit: reading.limit(call.patience),
+        limit: reading.limit(patience),
+        is_7_0,
     };
     // Entries are written to a buffer first: `deliver` needs the whole call, to which the reply belongs.
     let mut written = Vec::new();
@@ -80,12 +88,13 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
 /// Returns which entries of the stream at a key are asked for.
 fn wanted_of(
     call: &mut Call<'_, '_>,
+    patience: Patience<'_>,
     key: &[u8],
     given: &[u8],
     group: &[u8],
 ) -> Result<Wanted, CommandError> {
     let entry = call.transaction.get(call.database, key);
-    if let Patience::Used(_, ready) = call.patience {
+    if let Patience::Used(_, ready) = patience {
         if ready != key {
             return Ok(Wanted::Nothing);
         }
@@ -127,6 +136,7 @@ struct Delivery<'a> {
     no_ack: bool,
     min_idle_ms: Option<u64>,
     limit: usize,
+    is_7_0: bool,
 }
 
 impl Delivery<'_> {
@@ -159,7 +169,12 @@ impl Delivery<'_> {
             call.haste.allow_elements(group.pending().len())?;
             idle = self.longest_idle(group, stream, now_ms.checked_sub(min_idle_ms));
         }
+        let attempt = Attempt::new(group, self.group, self.consumer);
         if wanted == Wanted::New && !is_behind && idle.is_empty() {
+            // An entry wakes all consumers that wait, and must not cost a write for each.
+            if let Patience::Allowed = call.patience {
+                attempt.finish(call, key, Change::default(), Received::Nothing)?;
+            }
             return Ok(false);
         }
         if call.haste.allow_part(stream, self.limit).is_err() {
@@ -175,16 +190,15 @@ impl Delivery<'_> {
             call.haste.allow_part(stream, available + idle.len())?;
         }
         reply.bulk(key);
-        let known = seen_consumer(group, self.consumer);
-        let mut state = known.map(|consumer| consumer.state()).unwrap_or_default();
-        state.seen_ms = now_ms;
-        let is_new = known.is_none();
+        let mut received = Received::Reply;
         let mut change = Change::default();
         let mark = reply.begin_array();
         let count = if let Wanted::History(after) = wanted {
             self.give_history(group, stream, after, now_ms, reply, &mut change)
         } else {
-            state.active_ms = now_ms;
+            if !self.no_ack || !idle.is_empty() || self.is_7_0 {
+                received = Received::Pending;
+            }
             self.give_idle(&idle, stream, now_ms, reply, &mut change);
             let rest = Delivery {
                 limit: self.limit - idle.len(),
@@ -193,11 +207,7 @@ impl Delivery<'_> {
             idle.len() + rest.give_new(group, stream, now_ms, reply, &mut change)
         };
         reply.end_array(mark, count);
-        change.consumer(self.group, self.consumer, &state);
-        change.make(call, key)?;
-        if is_new {
-            call.notify(EventClasses::STREAM, "xgroup-createconsumer", key);
-        }
+        attempt.finish(call, key, change, received)?;
         Ok(true)
     }
 
@@ -276,7 +286,7 @@ impl Delivery<'_> {
         change: &mut Change,
     ) -> usize {
         let mut state = group.state();
-        let progress = Progress::of(stream);
+        let progress = Progress::of(stream, self.is_7_0);
         let new = stream.indices(Bound::Excluded(state.last_delivered), Bound::Unbounded);
         let pending = PendingState {
             consumer: self.consumer,

@@ -121,10 +121,17 @@ pub fn xsetid(call: &mut Call<'_, '_>) -> CommandResult {
         }
         at += 2;
     }
+    // Redis 7.0 accepts an id below a deleted one, so a source or a file (client 0) may send it.
+    let is_replayed = call.node.following.is_on() || call.transaction.moment().client == 0;
     let Some(stream) = stream(call.transaction, call.database, key)? else {
         return Err(CommandError::NoSuchKey);
     };
     let mut mark = stream.mark();
+    if last_id < mark.max_deleted_id && !is_replayed && !call.node.acts_as_redis_7_0() {
+        return refusal(
+            "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+        );
+    }
     if stream.last_entry().is_some_and(|(last, _)| last_id < last) {
         return refusal(
             "ERR The ID specified in XSETID is smaller than the target stream top item",

@@ -6,6 +6,7 @@ use super::release::{is_held, seen_consumer};
 use super::{c_text, integer, no_group_of_key, stream};
 use crate::commands::help::{help, wrong_subcommand};
 use crate::commands::{Call, CommandError, CommandResult, Control};
+use crate::node::Node;
 use crate::store::events::EventClasses;
 use crate::store::{Attribute, ConsumerState, GroupState, StreamMark, StreamView};
 
@@ -31,6 +32,21 @@ const HELP: &[&str] = &[
 struct Options {
     makes_stream: bool,
     entries_read: Option<u64>,
+}
+
+impl Options {
+    /// Returns the count of `ENTRIESREAD`. Only Redis 7.0 lets it exceed the entries that were ever added.
+    fn entries_read(&self, stream: Option<StreamView<'_>>, node: &Node) -> Option<u64> {
+        let (read, added) = (
+            self.entries_read?,
+            stream.map_or(0, |it| it.mark().entries_added),
+        );
+        Some(if node.acts_as_redis_7_0() {
+            read
+        } else {
+            read.min(added)
+        })
+    }
 }
 
 fn options(call: &Call<'_, '_>, is_create: bool) -> Result<Options, CommandError> {
@@ -89,7 +105,7 @@ pub fn create(call: &mut Call<'_, '_>) -> CommandResult {
     }
     let state = GroupState {
         last_delivered,
-        entries_read: options.entries_read,
+        entries_read: options.entries_read(stream, call.node),
     };
     let mut change = Change::default();
     if stream.is_none() {
@@ -105,7 +121,7 @@ pub fn create(call: &mut Call<'_, '_>) -> CommandResult {
 /// `XGROUP SETID`: sets the last id that counts as delivered to the group.
 pub fn setid(call: &mut Call<'_, '_>) -> CommandResult {
     let options = options(call, false)?;
-    let request = call.request;
+    let (request, node) = (call.request, call.node);
     let (key, name) = (request.arg(2), request.arg(3));
     let stream = existing(call)?;
     if stream.group(name).is_none() {
@@ -120,7 +136,7 @@ pub fn setid(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let state = GroupState {
         last_delivered,
-        entries_read: options.entries_read,
+        entries_read: options.entries_read(Some(stream), node),
     };
     let mut change = Change::default();
     change.group(name, &state);

@@ -8,7 +8,8 @@ use super::{idempotence, integer, no_group_of_key, release, stream};
 use crate::commands::help::{help, wrong_subcommand};
 use crate::commands::{Call, CommandError, CommandResult, Control};
 use crate::engine::Transaction;
-use crate::store::{Consumer, Group, StreamView};
+use crate::lua::RedisVersion;
+use crate::store::{Consumer, Group, Idempotence, StreamView};
 
 const HELP: &[&str] = &[
     "CONSUMERS <key> <groupname>",
@@ -64,7 +65,7 @@ fn active_ms(consumer: &Consumer) -> Option<u64> {
 /// `XINFO GROUPS`: lists the groups of a stream.
 pub fn groups(call: &mut Call<'_, '_>) -> CommandResult {
     let stream = existing(call.transaction, call.database, call.request.arg(2))?;
-    let progress = Progress::of(stream);
+    let progress = Progress::of(stream, call.node.acts_as_redis_7_0());
     let reply = &mut *call.reply;
     reply.array(stream.groups().count());
     for (name, group) in stream.groups() {
@@ -124,8 +125,11 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
     call.haste.allow_elements(shown)?;
     call.haste.allow_part(stream, shown.min(stream.len()))?;
     let reply = &mut *call.reply;
-    // Clients such as go-redis refuse fields that they don't know, so only a stream with idempotent adds has these.
-    let state = stream.idempotence();
+    // Clients such as go-redis refuse fields that they don't know. So those of a later version than the reported one are
+    // shown only for streams that use its features.
+    let version = call.node.config.load().redis_version;
+    let unused = version.is_at_least(8, 6).then(Idempotence::default);
+    let state = stream.idempotence().or(unused);
     reply.map(if full.is_some() { 9 } else { 10 } + state.map_or(0, |_| idempotence::DESCRIBED));
     write_numbers(reply, stream, node);
     if let Some(state) = state {
@@ -134,8 +138,8 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
     match full {
         None => write_ends(reply, stream),
         // `COUNT 0` shows all entries.
-        Some(0) => write_full(reply, stream, usize::MAX),
-        Some(count) => write_full(reply, stream, count),
+        Some(0) => write_full(reply, stream, usize::MAX, version),
+        Some(count) => write_full(reply, stream, count, version),
     }
     Ok(())
 }
@@ -186,22 +190,28 @@ fn write_ends(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>) {
     }
 }
 
-fn write_full(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>, count: usize) {
-    let progress = Progress::of(stream);
+fn write_full(
+    reply: &mut ReplyWriter<'_>,
+    stream: StreamView<'_>,
+    count: usize,
+    version: RedisVersion,
+) {
+    let progress = Progress::of(stream, version.is_before_7_2());
     reply.bulk(b"entries");
     write_entries(reply, stream.entries(0..stream.len()).take(count));
     reply.bulk(b"groups");
     reply.array(stream.groups().count());
     for (name, group) in stream.groups() {
         let released = release::released(group);
-        reply.map(7 + usize::from(released > 0));
+        let shows_released = released > 0 || version.is_at_least(8, 8);
+        reply.map(7 + usize::from(shows_released));
         reply.bulk(b"name");
         reply.bulk(name);
         write_position(reply, group, &progress);
         let pending = group.pending();
         reply.bulk(b"pel-count");
         reply.integer(pending.len() as i64);
-        if released > 0 {
+        if shows_released {
             reply.bulk(b"nacked-count");
             reply.integer(released as i64);
         }

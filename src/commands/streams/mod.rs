@@ -3,6 +3,7 @@
 mod add;
 mod change;
 mod claim;
+mod consumer;
 mod deliver;
 mod entries;
 mod group;

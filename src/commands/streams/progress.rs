@@ -10,15 +10,18 @@ pub struct Progress {
     mark: StreamMark,
     length: u64,
     first: StreamId,
+    /// Whether to count like Redis 7.0, which overlooks entries that were removed before a group read them.
+    is_7_0: bool,
 }
 
 impl Progress {
     /// Collects the facts of a stream.
-    pub fn of(stream: StreamView<'_>) -> Self {
+    pub fn of(stream: StreamView<'_>, is_7_0: bool) -> Self {
         Progress {
             mark: stream.mark(),
             length: stream.len() as u64,
             first: stream.entry(0).map_or(StreamId::MIN, |(id, _)| id),
+            is_7_0,
         }
     }
 
@@ -55,8 +58,14 @@ impl Progress {
 
     /// Advances a group to an entry that is delivered to it for the first time.
     pub fn advance(&self, state: &mut GroupState, id: StreamId) {
+        let is_next = match self.is_7_0 {
+            true => !self.has_gaps_from(id),
+            false => {
+                state.last_delivered >= self.first && !self.has_gaps_from(state.last_delivered)
+            }
+        };
         match state.entries_read {
-            Some(read) if !self.has_gaps_from(id) => state.entries_read = Some(read + 1),
+            Some(read) if is_next => state.entries_read = Some(read.wrapping_add(1)),
             _ if self.mark.entries_added > 0 => state.entries_read = self.number_of(id),
             _ => {}
         }
@@ -68,6 +77,10 @@ impl Progress {
         let added = self.mark.entries_added;
         if added == 0 {
             return Some(0);
+        }
+        let is_before_all = state.last_delivered.max(self.mark.max_deleted_id) < self.first;
+        if !self.is_7_0 && (self.length == 0 || is_before_all) {
+            return Some(self.length as i64);
         }
         let read = match state.entries_read {
             Some(read) if !self.has_gaps_from(state.last_delivered) => read,

@@ -15,7 +15,7 @@ use crate::commands::value::stream_of;
 use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::{Kind, StreamId, StreamView};
 
-/// Maximum number of entries per stream after a wait, if `COUNT` is not given.
+/// Maximum number of entries per stream that Redis 7.0 returns after a wait, if `COUNT` is not given.
 const COUNT_AFTER_WAITING: usize = 1000;
 
 /// The arguments of `XREAD` and `XREADGROUP`.
@@ -60,7 +60,7 @@ impl<'a> Reading<'a> {
                 reading.count = usize::try_from(count).unwrap_or(0);
                 at += 2;
             } else if is("streams") && more > 0 {
-                reading.keys = streams(request, at + 1)?;
+                reading.keys = streams(request, at + 1, is_group)?;
                 break;
             } else if is("group") && more >= 2 {
                 only_in_group(is_group, "GROUP")?;
@@ -136,14 +136,22 @@ fn min_idle(text: &[u8]) -> Result<u64, CommandError> {
 }
 
 /// Returns the positions of the keys that follow `STREAMS`.
-fn streams(request: Request<'_>, first: usize) -> Result<Range<usize>, CommandError> {
+fn streams(
+    request: Request<'_>,
+    first: usize,
+    is_group: bool,
+) -> Result<Range<usize>, CommandError> {
     let rest = request.len() - first;
     if rest.is_multiple_of(2) {
         return Ok(first..first + rest / 2);
     }
-    Err(CommandError::line(
-        "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
-    ))
+    let (command, ids) = match is_group {
+        true => ("xreadgroup", "an ID or '>'"),
+        false => ("xread", "an ID, '+', or '$'"),
+    };
+    Err(CommandError::err(format_args!(
+        "Unbalanced '{command}' list of streams: for each stream key {ids} must be specified."
+    )))
 }
 
 fn only_in_group(is_group: bool, option: &str) -> Result<(), CommandError> {
@@ -183,14 +191,15 @@ pub fn keys(request: Request<'_>) -> Positions {
 pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let reading = Reading::parse(request, false)?;
+    let patience = call.resumption();
     let mut after = Vec::new();
     for index in 0..reading.keys.len() {
         let key = reading.key(request, index);
         let entry = call.transaction.get(call.database, key);
         // After a wait, a stream that is named twice is served once.
-        let is_used = matches!(call.patience, Patience::Used(..));
+        let is_used = matches!(patience, Patience::Used(..));
         let is_again = is_used && after.iter().any(|after| *after != StreamId::MAX);
-        if is_again || call.patience.ignores(key, entry) {
+        if is_again || patience.ignores(key, entry) {
             // No id is higher, so the stream is left out.
             after.push(StreamId::MAX);
             continue;
@@ -208,7 +217,7 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
             _ => id(reading.id(request, index))?,
         });
     }
-    let limit = reading.limit(call.patience);
+    let limit = reading.limit(patience);
     let (transaction, database) = (&mut *call.transaction, call.database);
     let served = write_streams(call.reply, 0..after.len(), |reply, index| {
         let key = reading.key(request, index);
