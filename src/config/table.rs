@@ -215,7 +215,8 @@ parameters! {
         hll_sparse_max_bytes: u64 = "3000", memory(0, LARGEST), Live;
         /// Keyspace events to publish, and their channels: that of the key (K) or of the event (E). Classes are generic
         /// (g), strings ($), lists (l), sets (s), hashes (h), sorted sets (z), streams (t), expired (x), evicted (e)
-        /// and module (d) keys, all of these (A), new keys (n) and misses (m). Empty for none.
+        /// and module (d) keys, all of these (A), new keys (n), overwritten keys (o), changed types (c) and misses (m).
+        /// Empty for none.
         notify_keyspace_events: EventClasses = "", Kind::EventClasses, ClusterWide;
     }
     "Durability" {

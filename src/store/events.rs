@@ -34,11 +34,15 @@ bitflags! {
         const MODULE = 1 << 12;
         /// `n`: a key was created.
         const NEW = 1 << 13;
+        /// `o`: the whole value of a key was replaced.
+        const OVERWRITTEN = 1 << 14;
+        /// `c`: a value was replaced by one of another type.
+        const TYPE_CHANGED = 1 << 15;
     }
 }
 
 impl EventClasses {
-    /// `A`: every class except misses and new keys.
+    /// `A`: every class except misses, new keys and replaced values.
     pub const ALL: EventClasses = EventClasses::GENERIC
         .union(EventClasses::STRING)
         .union(EventClasses::LIST)
@@ -53,7 +57,7 @@ impl EventClasses {
     pub const WAYS: EventClasses = EventClasses::KEYSPACE.union(EventClasses::KEYEVENT);
 
     /// Letters in the order in which they are shown.
-    const LETTERS: [(char, EventClasses); 14] = [
+    const LETTERS: [(char, EventClasses); 16] = [
         ('g', EventClasses::GENERIC),
         ('$', EventClasses::STRING),
         ('l', EventClasses::LIST),
@@ -65,6 +69,8 @@ impl EventClasses {
         ('t', EventClasses::STREAM),
         ('d', EventClasses::MODULE),
         ('n', EventClasses::NEW),
+        ('o', EventClasses::OVERWRITTEN),
+        ('c', EventClasses::TYPE_CHANGED),
         ('K', EventClasses::KEYSPACE),
         ('E', EventClasses::KEYEVENT),
         ('m', EventClasses::MISS),

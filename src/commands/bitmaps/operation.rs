@@ -129,7 +129,9 @@ pub fn bitop(call: &mut Call<'_, '_>) -> CommandResult {
             encoding: StringEncoding::Raw,
             expire_at: None,
         };
+        let old = call.transaction.overwritten_kind(call.database, key);
         call.transaction.apply(call.database, &effect);
+        call.transaction.notify_overwritten(call.database, key, old);
         call.notify(EventClasses::STRING, "set", key);
     } else if call.transaction.peek_quietly(call.database, key).is_some() {
         call.transaction

@@ -126,6 +126,7 @@ fn restore(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let effects = copied.effects(key);
     call.reserve(&effects, 0)?;
+    let old = call.transaction.overwritten_kind(database, key);
     call.transaction.apply_all(database, &effects);
     if let Some(access) = options.access(&call.transaction.moment().access) {
         call.transaction.set_access(database, key, access);
@@ -134,6 +135,7 @@ fn restore(call: &mut Call<'_, '_>) -> CommandResult {
         call.notify(EventClasses::NEW, "new", key);
     }
     call.notify(EventClasses::GENERIC, "restore", key);
+    call.transaction.notify_overwritten(database, key, old);
     call.reply.ok();
     Ok(())
 }

@@ -86,6 +86,7 @@ fn rename_key(call: &mut Call<'_, '_>, replace: bool) -> Result<bool, CommandErr
         return Ok(false);
     }
     call.transaction.note_change(from);
+    let old = call.transaction.overwritten_kind(database, to);
     copy_value(call, from, database, to)?;
     call.transaction
         .apply(database, &Effect::Delete { key: from });
@@ -94,6 +95,7 @@ fn rename_key(call: &mut Call<'_, '_>, replace: bool) -> Result<bool, CommandErr
     }
     call.notify(EventClasses::GENERIC, "rename_from", from);
     call.notify(EventClasses::GENERIC, "rename_to", to);
+    call.transaction.notify_overwritten(database, to, old);
     Ok(true)
 }
 
@@ -113,12 +115,14 @@ fn copy(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
+    let old = call.transaction.overwritten_kind(database, to);
     copy_value(call, from, database, to)?;
     let transaction = &mut *call.transaction;
     if replaces {
         transaction.notify(database, EventClasses::NEW, "new", to);
     }
     transaction.notify(database, EventClasses::GENERIC, "copy_to", to);
+    transaction.notify_overwritten(database, to, old);
     call.reply.integer(1);
     Ok(())
 }

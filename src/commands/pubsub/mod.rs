@@ -123,8 +123,8 @@ fn spublish(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 /// Publishes a message. The reply is the number of receivers. If the connection itself is subscribed, it receives the
-/// message before the reply. In a transaction or script, the message is sent together with the changes, and after the
-/// reply, so that it can't be mistaken for the reply.
+/// message after the reply, or before it as in Redis 7.0. In a transaction or script, the message is sent together with
+/// the changes, and always after the reply, so that it can't be mistaken for the reply.
 fn send(call: &mut Control<'_, '_>, shard: bool) {
     let (channel, message) = (call.request.arg(1), call.request.arg(2));
     if let Some(transaction) = &mut call.transaction {
@@ -144,7 +144,7 @@ fn send(call: &mut Control<'_, '_>, shard: bool) {
     let receivers = call.node.publish(shard, channel, message);
     let outbox = &call.session.origin.client.outbox;
     let is_between = call.session.queue.is_none() && call.session.reply_mode == ReplyMode::On;
-    if outbox.is_busy() && is_between {
+    if outbox.is_busy() && is_between && call.node.acts_as_redis_7_0() {
         let mut messages = Vec::new();
         outbox.take(&mut messages, OWN_BYTES);
         call.reply.raw(&messages);

@@ -109,6 +109,7 @@ fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     call.transaction.count_lookups();
     let members = combine(call, 2..call.request.len(), operation, usize::MAX)?;
     let key = call.request.arg(1);
+    let old = call.transaction.overwritten_kind(call.database, key);
     let is_there = call.transaction.is_there(call.database, key);
     let deletion = (is_there || call.transaction.is_replicated()).then_some(Effect::Delete { key });
     if deletion.is_some() || members.len() > 0 {
@@ -124,6 +125,7 @@ fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
         Operation::Union => "sunionstore",
         Operation::Difference => "sdiffstore",
     };
+    call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::SET, event, key, is_there);
     call.reply.integer(members.len() as i64);
     Ok(())

@@ -173,6 +173,7 @@ fn results<'e>(
 
 /// Stores the results as a list. An empty result deletes the key.
 fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResult {
+    let old = call.transaction.overwritten_kind(call.database, key);
     let is_there = call.transaction.is_there(call.database, key);
     let texts: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
     let changes = insert_changes(None, 0, &texts, call.transaction.actor());
@@ -185,6 +186,7 @@ fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResu
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);
     }
+    call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::LIST, "sortstore", key, is_there);
     call.reply.integer(values.len() as i64);
     Ok(())

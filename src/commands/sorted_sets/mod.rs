@@ -104,6 +104,7 @@ pub fn replace(
     let encoded = |(_, score): &Scored| Score::encode(packing.kept(*score));
     let scores: Vec<[u8; 8]> = members.iter().map(encoded).collect();
     let mut effects = Vec::with_capacity(members.len() + 1);
+    let old = call.transaction.overwritten_kind(call.database, key);
     let is_there = call.transaction.is_there(call.database, key);
     if is_there || call.transaction.is_replicated() {
         effects.push(Effect::Delete { key });
@@ -111,6 +112,7 @@ pub fn replace(
     let pairs = members.iter().zip(&scores);
     effects.extend(pairs.map(|((member, _), score)| scored(key, member, score)));
     change(call, &effects)?;
+    call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::SORTED_SET, event, key, is_there);
     call.reply.integer(members.len() as i64);
     Ok(())

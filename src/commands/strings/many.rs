@@ -61,15 +61,17 @@ fn check_pairs(call: &Call<'_, '_>, command: &'static str) -> CommandResult {
 
 fn store_pairs(call: &mut Call<'_, '_>) {
     for index in (1..call.request.len()).step_by(2) {
-        let value = call.request.arg(index + 1);
+        let (key, value) = (call.request.arg(index), call.request.arg(index + 1));
         let effect = Effect::Put {
-            key: call.request.arg(index),
+            key,
             value,
             encoding: StringEncoding::of(value),
             expire_at: None,
         };
+        let old = call.transaction.overwritten_kind(call.database, key);
         call.transaction.apply(call.database, &effect);
-        call.notify(EventClasses::STRING, "set", call.request.arg(index));
+        call.transaction.notify_overwritten(call.database, key, old);
+        call.notify(EventClasses::STRING, "set", key);
     }
 }
 
@@ -125,7 +127,9 @@ pub fn msetex(call: &mut Call<'_, '_>) -> CommandResult {
             encoding,
             expire_at,
         };
+        let old = call.transaction.overwritten_kind(call.database, key);
         call.transaction.apply(call.database, &effect);
+        call.transaction.notify_overwritten(call.database, key, old);
         // Redis sends the events in this order, unlike those of `SET`.
         if time.is_some() {
             call.notify(EventClasses::GENERIC, "expire", key);

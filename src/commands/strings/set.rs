@@ -227,7 +227,10 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
             comparison.holds(string_of(old)?.map(Entry::value), given, call.haste)?
         }
     };
-    if sets {
+    let is_past = time.is_some_and(|at| at <= call.transaction.now_ms());
+    if sets && is_past && !call.node.acts_as_redis_7_0() {
+        discard(call, exists);
+    } else if sets {
         store(call, call.request.arg(2), expire_at);
         if time.is_some() {
             call.notify(EventClasses::GENERIC, "expire", call.request.arg(1));
@@ -241,22 +244,36 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
+/// Deletes the call's key, in place of storing a value that has expired already.
+fn discard(call: &mut Call<'_, '_>, exists: bool) {
+    let key = call.request.arg(1);
+    if exists || call.transaction.is_replicated() {
+        call.transaction
+            .apply(call.database, &Effect::Delete { key });
+    }
+    if exists {
+        call.notify(EventClasses::GENERIC, "del", key);
+    }
+}
+
 /// Sets the call's key to a string.
 fn store(call: &mut Call<'_, '_>, value: &[u8], expire_at: Option<u64>) {
+    let key = call.request.arg(1);
+    let old = call.transaction.overwritten_kind(call.database, key);
     let effect = Effect::Put {
-        key: call.request.arg(1),
+        key,
         value,
         encoding: StringEncoding::of(value),
         expire_at,
     };
     match call.haste.shared(value) {
-        Some(value) => {
-            call.transaction
-                .put_large(call.database, call.request.arg(1), value, expire_at)
-        }
+        Some(value) => call
+            .transaction
+            .put_large(call.database, key, value, expire_at),
         None => call.transaction.apply(call.database, &effect),
     }
-    call.notify(EventClasses::STRING, "set", call.request.arg(1));
+    call.transaction.notify_overwritten(call.database, key, old);
+    call.notify(EventClasses::STRING, "set", key);
 }
 
 /// `SETNX`: sets a key to a string, unless the key exists.

@@ -5,6 +5,7 @@ use coterie_protocol::DatabaseId;
 use super::Transaction;
 use crate::engine::watch::{Notice, Wanted};
 use crate::store::events::EventClasses;
+use crate::store::{Entry, Kind};
 
 /// Number of notices at which they are no longer held back when a message is published.
 const KEPT_MAX: usize = 1000;
@@ -40,6 +41,37 @@ impl Transaction<'_> {
                 database,
                 key: key.into(),
             });
+        }
+    }
+
+    /// Returns the type of a value that is about to be replaced, for [`Transaction::notify_overwritten`]. `None` if there
+    /// is none, or nobody wants to know.
+    #[inline]
+    pub(crate) fn overwritten_kind(&self, database: DatabaseId, key: &[u8]) -> Option<Kind> {
+        if !self
+            .wanted
+            .wants(EventClasses::OVERWRITTEN | EventClasses::TYPE_CHANGED)
+        {
+            return None;
+        }
+        self.find(database, key).map(Entry::kind)
+    }
+
+    /// Records the events for a value of the type `old` that was replaced by another one.
+    #[inline]
+    pub(crate) fn notify_overwritten(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        old: Option<Kind>,
+    ) {
+        if let Some(old) = old
+            && let Some(new) = self.find(database, key).map(Entry::kind)
+        {
+            self.notify(database, EventClasses::OVERWRITTEN, "overwritten", key);
+            if new != old {
+                self.notify(database, EventClasses::TYPE_CHANGED, "type_changed", key);
+            }
         }
     }
 
