@@ -9,7 +9,7 @@ use crate::config::MaxmemoryPolicy;
 use crate::store::Kind;
 use crate::store::effect::StringEncoding;
 
-/// Redis shares one object for each integer below this number.
+/// Redis 7.0 shares one object for each integer below this number.
 const SHARED_INTEGERS: u64 = 10_000;
 /// Reference count that Redis reports for a shared integer.
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
@@ -132,7 +132,7 @@ fn encoding(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// Replies with 1, because a value has one owner, except for integers that Redis would share.
+/// Replies with 1, because a value has one owner, except for integers that Redis 7.0 would share.
 fn refcount(call: &mut Call<'_, '_>) -> CommandResult {
     let config = call.node.config.load();
     let keeps_uses = !matches!(
@@ -142,7 +142,8 @@ fn refcount(call: &mut Call<'_, '_>) -> CommandResult {
             | MaxmemoryPolicy::VolatileRandom
             | MaxmemoryPolicy::VolatileTtl
     );
-    let shares_integers = config.maxmemory == 0 || !keeps_uses;
+    let shares_integers =
+        config.redis_version.is_before_7_2() && (config.maxmemory == 0 || !keeps_uses);
     let Some(entry) = call
         .transaction
         .peek_quietly(call.database, call.request.arg(2))

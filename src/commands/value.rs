@@ -2,7 +2,14 @@
 
 use super::error::CommandError;
 use crate::config::Config;
+use crate::store::effect::StringEncoding;
+use crate::store::rdb::listpack_bytes;
 use crate::store::{Entry, HashView, Kind, ListView, SetView, SortedSetView, StreamView};
+
+/// Length of a key and its string together up to which Redis 8 keeps both in one cache line.
+const EMBEDDED_BYTES_MAX: usize = 41;
+/// Size of a listpack without elements.
+const EMPTY_LISTPACK_BYTES: u64 = 7;
 
 /// Returns the entry if it holds a string; an error if it holds another type.
 pub fn string_of(entry: Option<&Entry>) -> Result<Option<&Entry>, CommandError> {
@@ -50,25 +57,54 @@ pub fn kind_name(entry: &Entry) -> &'static str {
 
 /// Returns the encoding that Redis would use for a value, as `OBJECT ENCODING` reports it.
 pub fn encoding_name(entry: &Entry, config: &Config) -> &'static str {
-    let compact = |is_compact, compact, large| if is_compact { compact } else { large };
+    let is_7_0 = config.redis_version.is_before_7_2();
     match entry.kind() {
-        Kind::String => entry.encoding().name(),
-        Kind::Hash => {
-            let is_compact = entry.hash().is_some_and(|hash| is_compact(hash, config));
-            compact(is_compact, "listpack", "hashtable")
+        Kind::String => {
+            let is_long = entry.key().len() + entry.value().len() > EMBEDDED_BYTES_MAX;
+            match entry.encoding() {
+                StringEncoding::Embedded if is_long && !is_7_0 => "raw",
+                encoding => encoding.name(),
+            }
         }
-        Kind::Set => {
-            let is_compact = entry.set().is_some_and(|set| is_compact_set(set, config));
-            compact(is_compact, "intset", "hashtable")
-        }
-        Kind::SortedSet => {
-            let set = entry.sorted_set();
-            let is_compact = set.is_some_and(|set| is_compact_sorted_set(set, config));
-            compact(is_compact, "listpack", "skiplist")
-        }
-        Kind::List => "quicklist",
+        Kind::Hash => match entry.hash().filter(|hash| is_compact(*hash, config)) {
+            Some(hash) if hash.has_expiring_fields() && !is_7_0 => "listpackex",
+            Some(_) => "listpack",
+            None => "hashtable",
+        },
+        Kind::Set => match entry.set() {
+            Some(set) if is_compact_set(set, config) => "intset",
+            Some(set) if is_listpack_set(set, config) => "listpack",
+            _ => "hashtable",
+        },
+        Kind::SortedSet => match entry.sorted_set() {
+            Some(set) if is_compact_sorted_set(set, config) => "listpack",
+            _ => "skiplist",
+        },
+        Kind::List => match entry.list() {
+            Some(list) if !is_7_0 && fits_listpack(list, config) => "listpack",
+            _ => "quicklist",
+        },
         Kind::Stream => "stream",
     }
+}
+
+/// Returns whether a list fits into one listpack now.
+fn fits_listpack(list: ListView<'_>, config: &Config) -> bool {
+    let (length_max, bytes_max): (usize, u64) = match config.list_max_listpack_size {
+        length @ 0.. => (length.max(1) as usize, 8192),
+        class => (usize::MAX, 2048 << class.unsigned_abs().min(5)),
+    };
+    let mut sizes = list.values().map(|value| listpack_bytes(&value));
+    let room = bytes_max - EMPTY_LISTPACK_BYTES;
+    list.len() <= length_max && sizes.try_fold(room, u64::checked_sub).is_some()
+}
+
+/// Returns whether Redis would encode a set that is no intset as a listpack: it has never had many members or a long one.
+pub fn is_listpack_set(set: SetView<'_>, config: &Config) -> bool {
+    !config.redis_version.is_before_7_2()
+        && !set.is_of_integers()
+        && set.peak_len() as u64 <= config.set_max_listpack_entries
+        && set.longest_bytes() as u64 <= config.set_max_listpack_value
 }
 
 /// Returns whether Redis would encode a hash as a listpack: it has never had many fields or a long one.

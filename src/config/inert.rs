@@ -266,8 +266,6 @@ pub(super) static INERT: &[Parameter] = inert! {
     "locale-collate" = "", Kind::Text, Live;
     "max-new-connections-per-cycle" = "10", integer(1, 1000), Live;
     "max-new-tls-connections-per-cycle" = "1", integer(1, 1000), Live;
-    "set-max-listpack-entries" = "128", count(), Live;
-    "set-max-listpack-value" = "64", size(), Live;
 };
 
 /// Makes a table from rows of `"name" = values, when it can change, other names… => "what to do instead";`.

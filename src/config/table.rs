@@ -196,8 +196,11 @@ parameters! {
             Alias { name: "hash-max-ziplist-value", spellings: &[] };
         /// Number of members up to which OBJECT ENCODING tells that a set of integers is an intset.
         set_max_intset_entries: u64 = "512", integer(0, i64::MAX), Live;
-        /// Accepted for compatibility, without an effect: size of a node of a list in Redis, in elements, or from -1 (4
-        /// kB) to -5 (64 kB).
+        /// Number of members up to which OBJECT ENCODING tells that any other set is a listpack.
+        set_max_listpack_entries: u64 = "128", integer(0, i64::MAX), Live;
+        /// Length of the longest member, in bytes, up to which a set is a listpack.
+        set_max_listpack_value: u64 = "64", memory(0, LARGEST), Live;
+        /// Size up to which OBJECT ENCODING tells that a list is a listpack: in elements, or from -1 (4 kB) to -5 (64 kB).
         list_max_listpack_size: i64 = "-2", integer(i32::MIN as i64, i32::MAX as i64), Live,
             Alias { name: "list-max-ziplist-size", spellings: &[] };
         /// Number of members up to which OBJECT ENCODING tells that a sorted set is a listpack, and ZSCAN returns it at

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{added, change, removed, set};
 use crate::commands::aside::Haste;
 use crate::commands::scan::{element_cursor, elements};
-use crate::commands::value::{is_compact_set, set_of};
+use crate::commands::value::{is_compact_set, is_listpack_set, set_of};
 use crate::commands::{Call, CommandResult};
 use crate::store::Kind;
 use crate::store::SetView;
@@ -156,8 +156,8 @@ pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
     let set = set_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let walk = set.map(|set| {
         move |count, visit: &mut dyn FnMut(&[&[u8]])| {
-            if is_compact_set(set, &config) {
-                // The whole set is returned at once, whatever the cursor, as Redis does with an intset.
+            if is_compact_set(set, &config) || is_listpack_set(set, &config) {
+                // The whole set is returned at once, whatever the cursor, as Redis does with these encodings.
                 set.members().for_each(|member| visit(&[&member]));
                 return None;
             }

@@ -84,6 +84,14 @@ impl<'a> HashView<'a> {
         }
     }
 
+    /// Whether any field has an expiry.
+    pub(crate) fn has_expiring_fields(self) -> bool {
+        match self.0 {
+            Form::Small(small) => small.next_lapse().is_some(),
+            Form::Object(collection) => collection.next_lapse().is_some(),
+        }
+    }
+
     /// Fields and their values, in no particular order.
     pub fn pairs(self) -> impl Iterator<Item = (Text<'a>, Text<'a>)> {
         self.0.iter()
