@@ -4,6 +4,7 @@ use super::call::Control;
 use super::error::CommandResult;
 use super::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
 use crate::commands::report::{self, Section, Topic, render};
+use crate::node::error_codes::with_original_bytes;
 
 /// Title of a section that is no [`Topic`], because other crates may match on all of those.
 const HOT_KEYS: &str = "Hotkeys";
@@ -55,7 +56,8 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
             });
         }
     }
-    call.reply.verbatim("txt", render(&sections).as_bytes());
+    call.reply
+        .verbatim("txt", &with_original_bytes(render(&sections)));
     Ok(())
 }
 

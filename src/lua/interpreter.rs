@@ -93,6 +93,11 @@ pub trait Host {
     /// Whether the script's user may execute a command; `None` if the command does not exist.
     fn may_call(&mut self, request: Request<'_>) -> Option<bool>;
 
+    /// Whether `redis.acl_check_cmd` refuses a request for its number of arguments.
+    fn refuses_arity(&self, _request: Request<'_>) -> bool {
+        false
+    }
+
     /// Reports an error in the script's result; `is_new` is false if it comes from a command, which has
     /// reported it already.
     fn failed(&mut self, _line: &[u8], _is_new: bool) {}
@@ -390,6 +395,9 @@ impl ScriptSession<'_> {
     fn check(&self, lua: &Lua, words: &MultiValue) -> mlua::Result<Answer> {
         let text = match request::of_words(lua, words)? {
             Err(text) => text,
+            Ok(request) if self.host.borrow().refuses_arity(request.request()) => {
+                "ERR Wrong number of args for redis.acl_check_cmd()"
+            }
             Ok(request) => match self.host.borrow_mut().may_call(request.request()) {
                 Some(allowed) => return Ok(Ok(Value::Boolean(allowed))),
                 None => "ERR Invalid command passed to redis.acl_check_cmd()",
@@ -419,7 +427,7 @@ pub(super) fn log(host: &mut dyn Host, lua: &Lua, arguments: &MultiValue) -> mlu
         1 => LogLevel::Verbose,
         2 => LogLevel::Notice,
         3 => LogLevel::Warning,
-        _ => return Ok(Err("ERR Invalid debug level.".to_owned())),
+        _ => return Ok(Err("ERR Invalid log level.".to_owned())),
     };
     let mut text = Vec::new();
     let mut budget = Budget::of_string(lua);

@@ -384,6 +384,7 @@ for _, name in ipairs {
 } do
     globals[name] = nil
 end
+globals.os = { clock = host.clock }
 -- Scripts may query the memory in use, but not control the garbage collector.
 function globals.collectgarbage(what)
     if what == 'count' then

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Instant;
 
 use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
 
@@ -126,6 +127,10 @@ fn define_host(lua: &Lua, host: &Table, watch: &Watch) -> mlua::Result<()> {
     host.raw_set("failed", lua.create_function(error::failed)?)?;
     host.raw_set("caught", lua.create_function(error::caught)?)?;
     host.raw_set("handled", lua.create_function(error::handled)?)?;
+    // Scripts time themselves with it. The CPU time of the process, which Redis returns, would include other workers.
+    let began = Instant::now();
+    let clock = lua.create_function(move |_, ()| Ok(began.elapsed().as_secs_f64()))?;
+    host.raw_set("clock", clock)?;
     let used = lua.create_function(|lua, ()| Ok(lua.used_memory() as f64 / 1024.0))?;
     host.raw_set("used_kilobytes", used)
 }

@@ -10,8 +10,8 @@ use hashbrown::HashMap;
 use crate::lock::Mutex;
 use crate::lua::Digest;
 
-/// Maximum number of scripts cached by `EVAL`, of which the oldest are evicted. Scripts that were loaded
-/// explicitly stay.
+/// Maximum number of scripts cached by `EVAL`, of which the least recently used are evicted. Scripts that were
+/// loaded explicitly stay.
 const EXECUTED_MAX: usize = 500;
 /// A script is stopped after this multiple of its time limit.
 const STOPPED_AFTER: u32 = 2;
@@ -28,8 +28,9 @@ pub struct Scripts {
 
 #[derive(Default)]
 struct Known {
-    texts: HashMap<Digest, Arc<[u8]>>,
-    /// Scripts that were not loaded explicitly, the oldest first.
+    /// Sources, and whether they were loaded explicitly.
+    texts: HashMap<Digest, (Arc<[u8]>, bool)>,
+    /// Scripts that were not loaded explicitly, the least recently used first.
     executed: VecDeque<Digest>,
     bytes: usize,
 }
@@ -45,7 +46,14 @@ pub struct Watched {
 impl Scripts {
     /// Returns the source of a script, if it is cached.
     pub fn get(&self, name: Digest) -> Option<Arc<[u8]>> {
-        self.known.lock().texts.get(&name).cloned()
+        let mut known = self.known.lock();
+        let (text, is_loaded) = known.texts.get(&name).cloned()?;
+        // Scripts in frequent use are found at the end.
+        if !is_loaded && let Some(at) = known.executed.iter().rposition(|other| *other == name) {
+            known.executed.remove(at);
+            known.executed.push_back(name);
+        }
+        Some(text)
     }
 
     /// Caches a script. With `is_loaded`, it stays until the cache is cleared.
@@ -59,16 +67,17 @@ impl Scripts {
         if is_loaded {
             executed.retain(|other| *other != name);
         }
-        if let Some(text) = texts.get(&name) {
+        if let Some((text, was_loaded)) = texts.get_mut(&name) {
+            *was_loaded |= is_loaded;
             return text.clone();
         }
         let text: Arc<[u8]> = text.into();
         *bytes += text.len();
-        texts.insert(name, text.clone());
+        texts.insert(name, (text.clone(), is_loaded));
         if !is_loaded {
             executed.push_back(name);
             if executed.len() > EXECUTED_MAX
-                && let Some(text) = executed
+                && let Some((text, _)) = executed
                     .pop_front()
                     .and_then(|oldest| texts.remove(&oldest))
             {

@@ -6,6 +6,7 @@ pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
 mod dialect;
+pub(crate) mod error_codes;
 pub(crate) mod feed;
 pub mod following;
 pub mod latency;

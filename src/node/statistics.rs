@@ -320,16 +320,21 @@ impl Statistics {
 
     /// Counts an error reply by its code, the first word. A reply without a code counts as `ERR`, as in Redis.
     pub fn count_error(&self, line: &str) {
+        self.count_error_bytes(line.as_bytes());
+    }
+
+    /// The same for a line that need not be UTF-8.
+    pub(crate) fn count_error_bytes(&self, line: &[u8]) {
         self.error_replies.fetch_add(1, Relaxed);
-        let code = match line.split_once(' ') {
-            Some((code, _)) if code.len() <= Self::ERROR_CODE_BYTES_MAX => code,
-            _ => "ERR",
-        };
+        let code = super::error_codes::name_of(match line.iter().position(|byte| *byte == b' ') {
+            Some(end) if end <= Self::ERROR_CODE_BYTES_MAX => &line[..end],
+            _ => b"ERR",
+        });
         let mut errors = self.errors.lock();
-        if let Some(count) = errors.get_mut(code) {
+        if let Some(count) = errors.get_mut(&code) {
             *count += 1;
         } else if errors.len() < Self::ERROR_CODES_MAX {
-            errors.insert(code.to_owned(), 1);
+            errors.insert(code, 1);
         }
     }
 

@@ -12,10 +12,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "blmove",
         arity: 6,
         handler: Handler::Data(blocking::blmove),
-        flags: Flags::WRITE
-            .union(Flags::DENYOOM)
-            .union(Flags::NOSCRIPT)
-            .union(Flags::BLOCKING),
+        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::BLOCKING),
         keys: BOTH,
         key_specs: &[KeySpec::first(POPPED), KeySpec::range(PUSHED, 2, 0, 1)],
         docs: Docs {
@@ -60,7 +57,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "blpop",
         arity: -3,
         handler: Handler::Data(blocking::blpop),
-        flags: Flags::WRITE.union(Flags::NOSCRIPT).union(Flags::BLOCKING),
+        flags: Flags::WRITE.union(Flags::BLOCKING),
         keys: Keys::Range {
             first: 1,
             last: -2,
@@ -81,7 +78,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "brpop",
         arity: -3,
         handler: Handler::Data(blocking::brpop),
-        flags: Flags::WRITE.union(Flags::NOSCRIPT).union(Flags::BLOCKING),
+        flags: Flags::WRITE.union(Flags::BLOCKING),
         keys: Keys::Range {
             first: 1,
             last: -2,
@@ -102,10 +99,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: "brpoplpush",
         arity: 4,
         handler: Handler::Data(blocking::brpoplpush),
-        flags: Flags::WRITE
-            .union(Flags::DENYOOM)
-            .union(Flags::NOSCRIPT)
-            .union(Flags::BLOCKING),
+        flags: Flags::WRITE.union(Flags::DENYOOM).union(Flags::BLOCKING),
         keys: BOTH,
         key_specs: &[KeySpec::first(POPPED), KeySpec::range(PUSHED, 2, 0, 1)],
         docs: Docs {

@@ -174,6 +174,11 @@ impl Host for UnitHost<'_, '_> {
         Some(acl::is_allowed(self.unit.session(), command, request))
     }
 
+    fn refuses_arity(&self, request: Request<'_>) -> bool {
+        table::lookup(request).is_ok_and(|command| !command.spec.accepts(request.len()))
+            && !self.unit.node().acts_as_redis_7_0()
+    }
+
     fn failed(&mut self, line: &[u8], is_new: bool) {
         if self.given_up.is_some() {
             return;
@@ -181,7 +186,7 @@ impl Host for UnitHost<'_, '_> {
         self.has_failed = true;
         if is_new {
             let statistics = &self.unit.node().statistics;
-            statistics.count_error(&String::from_utf8_lossy(line));
+            statistics.count_error_bytes(line);
         }
     }
 

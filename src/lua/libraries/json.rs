@@ -20,6 +20,7 @@ struct Settings {
     keep_buffer: bool,
     encode_invalid: Invalid,
     decode_invalid: bool,
+    marks_arrays: bool,
 }
 
 /// How to encode numbers that JSON cannot represent.
@@ -40,7 +41,11 @@ const DEFAULTS: Settings = Settings {
     keep_buffer: true,
     encode_invalid: Invalid::Refused,
     decode_invalid: true,
+    marks_arrays: false,
 };
+
+/// Field of a metatable that has its table encoded as an array, even if that is empty.
+const ARRAY_MARK: &str = "__is_cjson_array";
 
 type Shared = Rc<Cell<Settings>>;
 
@@ -143,6 +148,10 @@ fn define_settings(lua: &Lua, library: &Table, settings: &Shared) -> mlua::Resul
             Invalid::Refused => Value::Boolean(false),
             Invalid::Null => Value::String(lua.create_string("null")?),
         })
+    })?;
+    setting("decode_array_with_array_mt", |_, arguments, settings| {
+        settings.marks_arrays = flag(arguments, 0, settings.marks_arrays)?;
+        one(Value::Boolean(settings.marks_arrays))
     })?;
     setting("decode_invalid_numbers", |_, arguments, settings| {
         settings.decode_invalid = flag(arguments, 0, settings.decode_invalid)?;
@@ -290,6 +299,11 @@ impl Encoder {
 
     /// Length of a table that is an array; `None` if it is an object.
     fn array_length(&self, table: &Table) -> Result<Option<i64>, Failure> {
+        if let Some(metatable) = table.metatable()
+            && metatable.raw_get::<bool>(ARRAY_MARK)?
+        {
+            return Ok(Some(table.raw_len() as i64));
+        }
         let (mut last, mut items, mut is_array) = (0_i64, 0_i64, true);
         table.for_each(|key: Value, _: Value| {
             match as_number(&key) {
@@ -471,6 +485,9 @@ impl Decoder<'_> {
     fn array(&mut self, depth: usize) -> Result<Value, Failure> {
         self.check_depth(depth)?;
         let table = self.lua.create_table()?;
+        if self.settings.marks_arrays {
+            table.set_metatable(Some(self.lua.create_table_from([(ARRAY_MARK, true)])?))?;
+        }
         self.at += 1;
         if self.peek() == Some(b']') {
             self.at += 1;

@@ -10,10 +10,7 @@ const TIMEOUT: Argument = Argument::new("timeout", "double");
 /// Common properties of `BZPOPMIN` and `BZPOPMAX`.
 const ONE: CommandSpec = CommandSpec {
     arity: -3,
-    flags: Flags::WRITE
-        .union(Flags::NOSCRIPT)
-        .union(Flags::BLOCKING)
-        .union(Flags::FAST),
+    flags: Flags::WRITE.union(Flags::BLOCKING).union(Flags::FAST),
     keys: Keys::Range {
         first: 1,
         last: -2,
