@@ -218,6 +218,11 @@ fn run_locked(
         .and_then(|levels| Once::of(session, levels, spec.keys.of(request)));
     let scope = match (spec.locks, batch.partition.take()) {
         (Locks::Keys, Some(partition)) => Scope::Partition(partition),
+        // In a cluster, keys whose names depend on data are in the partition of the others.
+        (Locks::Asked(asks), _) if data.here.is_some() && asks(request) => {
+            keys = spec.keys.of(request);
+            Scope::Keys(&mut keys)
+        }
         (locks, _) if locks.covers_everything(request) => Scope::All,
         (locks, _) => {
             keys = spec.keys.of(request);

@@ -152,8 +152,7 @@ impl Session {
         }
     }
 
-    /// `RESET`: returns to the state of a new connection. Like Redis, keeps the protection from eviction, and the name
-    /// and version of the client library.
+    /// `RESET`: returns to the state of a new connection. Like Redis, keeps the name and version of the client library.
     pub fn reset(&mut self) {
         self.origin.database = DatabaseId(0);
         self.set_resp(RespVersion::Resp2);
@@ -170,6 +169,7 @@ impl Session {
         }
         let mut details = self.origin.client.details.lock();
         details.name.clear();
+        details.no_evict = false;
         details.awaits_notice = None;
     }
 

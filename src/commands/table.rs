@@ -261,7 +261,10 @@ pub(super) fn unknown(request: Request<'_>) -> CommandError {
     let parts: [&[u8]; 4] = [
         b"ERR unknown command '",
         &name,
-        b"', with args beginning with: ",
+        match request.len() {
+            1 => b"'",
+            _ => b"', with args beginning with: ",
+        },
         &arguments,
     ];
     CommandError::Bytes(parts.concat())

@@ -206,7 +206,7 @@ impl<'u> Unit<'u> {
 
     /// Returns whether all data that a command needs is locked.
     pub fn covers(&self, spec: &CommandSpec, request: Request<'_>) -> bool {
-        // In a cluster, no command reads keys whose names depend on data.
+        // In a cluster, keys whose names depend on data are in the partition of the others.
         let asks = !self.transaction.is_limited() && spec.locks.covers_everything(request);
         self.transaction.covers_everything()
             || !spec.locks.is_all()

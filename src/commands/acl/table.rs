@@ -40,6 +40,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "acl|deluser",
             arity: -3,
+            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             handler: Handler::Agreed(deluser),
             flags: ADMIN,
             secrets: Secrets::None,
@@ -159,6 +160,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "acl|save",
             arity: 2,
+            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             handler: Handler::Deferred(save_command),
             flags: ADMIN,
             docs: Docs {
@@ -171,6 +173,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "acl|setuser",
             arity: -3,
+            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             handler: Handler::Agreed(setuser),
             flags: ADMIN,
             secrets: Secrets::From(2),

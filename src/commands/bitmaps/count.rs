@@ -1,5 +1,6 @@
 //! Counting and finding bits: `BITCOUNT`, `BITPOS`.
 
+use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use crate::commands::value::string_of;
@@ -37,6 +38,9 @@ impl Unit {
     }
 }
 
+/// Start and end of a range as the client gave them.
+type Range = (i64, i64, Unit);
+
 fn parse_index(text: &[u8]) -> Result<i64, CommandError> {
     parse_i64(text).ok_or(CommandError::NotInteger)
 }
@@ -54,32 +58,51 @@ fn resolve(start: i64, end: i64, unit: Unit, length: usize) -> Option<BitRange> 
     })
 }
 
+/// Parses the optional start, end and unit at these three arguments, in the order in which Redis checks them.
+fn parse_range(
+    request: Request<'_>,
+    at: usize,
+    is_unit_first: bool,
+) -> Result<Range, CommandError> {
+    if request.len() > at + 3 {
+        return Err(CommandError::Syntax);
+    }
+    let start = request.get(at).map_or(Ok(0), parse_index)?;
+    let end = request.get(at + 1).map_or(Ok(-1), parse_index);
+    match request.get(at + 2).map_or(Ok(Unit::Byte), Unit::parse) {
+        Err(error) if is_unit_first => Err(error),
+        unit => Ok((start, end?, unit?)),
+    }
+}
+
+/// Returns the call's string with the range; `None` if it is missing. Redis 7.0 looks at the range only if there is a string.
+fn operands<'t>(
+    call: &'t mut Call<'_, '_>,
+    range: Result<Range, CommandError>,
+) -> Result<Option<(&'t [u8], Range)>, CommandError> {
+    match range {
+        Err(error) if !call.node.acts_as_redis_7_0() => Err(error),
+        range => string_of(call.transaction.get(call.database, call.request.arg(1)))?
+            .map(|entry| Ok((entry.value(), range?)))
+            .transpose(),
+    }
+}
+
 /// `BITCOUNT`: returns the number of set bits.
 pub fn bitcount(call: &mut Call<'_, '_>) -> CommandResult {
-    let request = call.request;
-    let entry = call.transaction.get(call.database, request.arg(1));
-    let Some(entry) = string_of(entry)? else {
-        // For a missing key, Redis ignores the other arguments.
+    let (request, haste) = (call.request, call.haste);
+    let range = match request.len() {
+        3 => Err(CommandError::Syntax),
+        _ => parse_range(request, 2, false),
+    };
+    let Some((value, (start, end, unit))) = operands(call, range)? else {
         call.reply.integer(0);
         return Ok(());
     };
-    let value = entry.value();
-    let (start, end, unit) = match request.len() {
-        2 => (0, -1, Unit::Byte),
-        4 | 5 => {
-            let (start, end) = (parse_index(request.arg(2))?, parse_index(request.arg(3))?);
-            // Clamping would turn two positions before the first byte into the first byte.
-            if start < 0 && end < 0 && start > end {
-                call.reply.integer(0);
-                return Ok(());
-            }
-            let unit = request.get(4).map_or(Ok(Unit::Byte), Unit::parse)?;
-            (start, end, unit)
-        }
-        _ => return Err(CommandError::Syntax),
-    };
-    let range = resolve(start, end, unit, value.len());
-    call.haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
+    // Clamping would turn two positions before the first byte into the first byte.
+    let is_reversed = start < 0 && start > end;
+    let range = resolve(start, end, unit, value.len()).filter(|_| !is_reversed);
+    haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
     let count = range.map_or(0, |range| count_ones(value, range));
     call.reply.integer(count as i64);
     Ok(())
@@ -102,7 +125,7 @@ fn count_ones(value: &[u8], BitRange { first, last }: BitRange) -> u64 {
 
 /// `BITPOS`: returns the position of the first set or clear bit.
 pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
-    let request = call.request;
+    let (request, haste) = (call.request, call.haste);
     let bit = match parse_index(request.arg(2))? {
         0 => false,
         1 => true,
@@ -110,21 +133,13 @@ pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
             return Err(CommandError::line("ERR The bit argument must be 1 or 0."));
         }
     };
-    let entry = call.transaction.get(call.database, request.arg(1));
-    let Some(entry) = string_of(entry)? else {
-        // A missing key is an endless row of zeros. Again, Redis ignores the other arguments.
+    let Some((value, (start, end, unit))) = operands(call, parse_range(request, 3, true))? else {
+        // A missing key is an endless row of zeros.
         call.reply.integer(if bit { -1 } else { 0 });
         return Ok(());
     };
-    let value = entry.value();
-    if request.len() > 6 {
-        return Err(CommandError::Syntax);
-    }
-    let start = request.get(3).map_or(Ok(0), parse_index)?;
-    let unit = request.get(5).map_or(Ok(Unit::Byte), Unit::parse)?;
-    let end = request.get(4).map_or(Ok(-1), parse_index)?;
     let range = resolve(start, end, unit, value.len());
-    call.haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
+    haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
     let found = range.map(|range| match find(value, bit, range) {
         Some(at) => at as i64,
         // Without `end`, the string counts as followed by zeros.

@@ -8,6 +8,7 @@ use coterie_protocol::{Epoch, Request};
 
 use super::Patience;
 use crate::cluster::replication::Peer;
+use crate::commands::acl;
 use crate::commands::admission::check_resources;
 use crate::commands::aside::needs;
 use crate::commands::beside::Held;
@@ -73,7 +74,12 @@ fn try_once(
     batch: &mut Batch,
 ) -> Result<Result<Attempt, Delay>, CommandError> {
     let start = out.len();
-    let spec = table::find(request)?.spec;
+    let command = table::find(request)?;
+    let spec = command.spec;
+    if let Patience::Used(..) = patience {
+        // Its user may have lost permissions during the wait.
+        acl::admit(node, session, command, request)?;
+    }
     let Handler::Data(handler) = spec.handler else {
         debug_assert!(false, "only data is waited for");
         return Err(CommandError::Arity(spec.name.into()));

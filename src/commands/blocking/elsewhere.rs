@@ -13,6 +13,7 @@ use super::places::{AWAIT_MAX, Answer, Verb, as_parked};
 use crate::cluster::replication::{Operation, Peer};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
+use crate::commands::acl;
 use crate::commands::conclude::{READ_FAILED, RETRY_AFTER, TRIES_MAX, TRY_AGAIN, WRITE_UNKNOWN};
 use crate::commands::leading::{UNKNOWN, partition_of, told_last};
 use crate::commands::routing::Way;
@@ -145,6 +146,11 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
                     return None;
                 }
             }
+        }
+        if let Some(account) = &parked.origin.user
+            && let Err(refusal) = acl::admit_again(account, parked.request().request())
+        {
+            return Some(error(parked.origin.resp, &refusal.to_line()));
         }
     }
 }

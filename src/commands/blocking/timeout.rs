@@ -11,7 +11,7 @@ use crate::commands::{CommandError, long_double};
 /// Parses a timeout in seconds, rounded up to milliseconds; `None` for 0, which means no limit.
 ///
 /// # Errors
-/// The text is not a number, or it is negative. Like Redis, numbers that are too large count as negative.
+/// The text is not a number, or it is negative or too large.
 pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
     // The usual timeouts are whole seconds, and exact without arithmetic in software.
     if let Some(seconds) = parse_i64(text).and_then(|number| u32::try_from(number).ok()) {
@@ -27,7 +27,8 @@ pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
         .to_i128_r(64, Round::TowardPositive, &mut is_exact);
     let milliseconds = match u64::try_from(rounded.value) {
         Ok(milliseconds) if !rounded.status.contains(Status::INVALID_OP) => milliseconds,
-        _ => return Err(CommandError::line("ERR timeout is negative")),
+        Ok(_) => return Err(CommandError::line("ERR timeout is out of range")),
+        Err(_) => return Err(CommandError::line("ERR timeout is negative")),
     };
     Ok((milliseconds > 0).then(|| Duration::from_millis(milliseconds)))
 }
@@ -51,7 +52,8 @@ mod tests {
         assert_eq!(read("1e3"), milliseconds(1_000_000));
         let negative = Err("ERR timeout is negative".to_owned());
         assert_eq!(read("-1"), negative);
-        assert_eq!(read("1e30"), negative);
+        assert_eq!(read("-1e30"), negative);
+        assert_eq!(read("1e30"), Err("ERR timeout is out of range".to_owned()));
         assert_eq!(
             read("x"),
             Err("ERR timeout is not a float or out of range".to_owned())

@@ -222,7 +222,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         flags: ADMIN,
         docs: Docs {
             summary: "Suspends the commands of all clients, or only their writes.",
-            since: "2.9.50",
+            since: "3.0.0",
             history: &[("6.2.0", "Option `mode`, with `WRITE`.")],
             arguments: PAUSE_ARGUMENTS,
             ..DOCS
@@ -253,6 +253,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "client|setinfo",
         arity: 4,
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         handler: Handler::Control(super::setinfo),
         docs: Docs {
             summary: "Sets the name or version of this connection's client library.",
@@ -265,6 +266,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "client|setname",
         arity: 3,
+        tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         handler: Handler::Control(super::setname),
         docs: Docs {
             summary: "Sets the name of this connection.",

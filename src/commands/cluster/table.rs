@@ -39,7 +39,7 @@ const fn tells(name: &'static str, handler: Handler, summary: &'static str) -> C
         name,
         arity: 2,
         handler,
-        flags: PLAIN,
+        flags: Flags::LOADING.union(PLAIN),
         docs: Docs { summary, ..DOCS },
         ..CommandSpec::NEW
     }
@@ -70,7 +70,7 @@ const fn of_node(
 ) -> CommandSpec {
     CommandSpec {
         arity: 3,
-        flags: ADMIN,
+        flags: Flags::LOADING.union(ADMIN),
         secrets: Secrets::None,
         docs: Docs {
             summary,
@@ -173,6 +173,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             ..DOCS
         },
         locks: Locks::All,
+        flags: PLAIN,
         ..tells(
             "cluster|countkeysinslot",
             Handler::Deferred(super::keys::count),
@@ -189,6 +190,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             ..DOCS
         },
         locks: Locks::All,
+        flags: PLAIN,
         ..tells(
             "cluster|getkeysinslot",
             Handler::Deferred(super::keys::get),

@@ -4,7 +4,7 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_u64;
 
 use crate::commands::spec::{Begin, Find};
-use crate::commands::{CommandError, CommandSpec, KeyFlags, KeySpec};
+use crate::commands::{CommandError, CommandSpec, Flags, KeyFlags, KeySpec};
 
 /// Returns the keys of a request in order, and how the command uses them.
 pub fn of(request: Request<'_>) -> Result<Vec<(&[u8], KeyFlags)>, CommandError> {
@@ -18,6 +18,9 @@ pub fn of(request: Request<'_>) -> Result<Vec<(&[u8], KeyFlags)>, CommandError> 
         ));
     }
     let all: Vec<usize> = spec.keys.positions(request).collect();
+    if all.is_empty() && spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
+        return Ok(Vec::new());
+    }
     if all.is_empty() {
         return Err(CommandError::err("Invalid arguments specified for command"));
     }

@@ -64,7 +64,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     },
     CommandSpec {
         name: "command|getkeys",
-        arity: -4,
+        arity: -3,
         handler: Handler::Control(super::getkeys),
         docs: Docs {
             summary: "Finds the keys among the arguments of a command.",
@@ -75,7 +75,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     },
     CommandSpec {
         name: "command|getkeysandflags",
-        arity: -4,
+        arity: -3,
         handler: Handler::Control(super::getkeysandflags),
         docs: Docs {
             summary: "Finds the keys among the arguments of a command, and how it uses them.",

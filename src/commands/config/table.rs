@@ -83,6 +83,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "config|resetstat",
             arity: 2,
+            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             handler: Handler::Control(reset_statistics),
             locks: Locks::All,
             flags: Flags::ADMIN
@@ -100,6 +101,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
         CommandSpec {
             name: "config|rewrite",
             arity: 2,
+            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
             handler: Handler::Deferred(rewrite),
             flags: Flags::ADMIN
                 .union(Flags::NOSCRIPT)

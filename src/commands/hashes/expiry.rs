@@ -24,7 +24,7 @@ const DONE: i64 = 1;
 const DELETED: i64 = 2;
 
 /// Condition for a new expiry to replace the present one. A field without an expiry lives for ever.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Condition {
     Always,
     NoTime,
@@ -123,20 +123,40 @@ pub(super) fn resolve(
     })
 }
 
-/// Parses what follows the time: the fields, with the condition before them or, as Redis 8 allows, behind them.
+/// Parses what follows the time: the fields and a condition, in any order.
 fn conditional_fields(request: Request<'_>) -> Result<(Condition, Vec<&[u8]>), CommandError> {
-    const NOT_POSITIVE: &str = "ERR Parameter `numFields` should be greater than 0";
-    if let Some(condition) = Condition::parse(request.arg(3)) {
-        return Ok((condition, fields(request, 4, NOT_POSITIVE)?));
-    }
-    let last = request.len() - 1;
-    let is_last_left = parse_i64(request.arg(4)) == Some(last as i64 - 5) && last > 5;
-    match Condition::parse(request.arg(last)) {
-        Some(condition) if is_last_left && request.arg(3).eq_ignore_ascii_case(b"fields") => {
-            Ok((condition, (5..last).map(|at| request.arg(at)).collect()))
+    let (mut condition, mut is_ambiguous, mut fields) = (None, false, None);
+    let mut at = 3;
+    while let Some(word) = request.get(at) {
+        at += 1;
+        if word.eq_ignore_ascii_case(b"fields") {
+            if fields.is_some() {
+                return Err(CommandError::err("FIELDS keyword specified multiple times"));
+            }
+            at += 1 + fields.insert(counted_fields(request.skip(at))?).len();
+        } else if let Some(given) = Condition::parse(word) {
+            is_ambiguous |= *condition.get_or_insert(given) != given;
+        } else {
+            return Err(CommandError::quoting("ERR unknown argument: ", word, ""));
         }
-        _ => Ok((Condition::Always, fields(request, 3, NOT_POSITIVE)?)),
     }
+    let fields = fields.ok_or(CommandError::line("ERR missing FIELDS argument"))?;
+    if is_ambiguous {
+        return Err(CommandError::err("Multiple condition flags specified"));
+    }
+    Ok((condition.unwrap_or(Condition::Always), fields))
+}
+
+/// Parses a number and as many fields, which other arguments may follow.
+fn counted_fields(words: Request<'_>) -> Result<Vec<&[u8]>, CommandError> {
+    let count = words.get(0).and_then(parse_i64);
+    let error = match count.and_then(|count| usize::try_from(count).ok()) {
+        _ if words.len() < 2 => "ERR FIELDS requires at least numfields and one field argument",
+        None | Some(0) => "ERR Parameter `numFields` should be greater than 0",
+        Some(count) if count >= words.len() => "ERR wrong number of arguments",
+        Some(count) => return Ok(words.iter().skip(1).take(count).collect()),
+    };
+    Err(CommandError::line(error))
 }
 
 fn set_times(call: &mut Call<'_, '_>, form: Form, command: &str) -> CommandResult {

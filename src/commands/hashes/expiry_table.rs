@@ -45,7 +45,7 @@ const fn setter(
 ) -> CommandSpec {
     CommandSpec {
         arity: -6,
-        flags: Flags::WRITE.union(Flags::FAST).union(Flags::DENYOOM),
+        flags: Flags::WRITE.union(Flags::FAST),
         key_specs: UPDATED,
         ..teller(name, handler, summary, arguments)
     }
@@ -213,16 +213,22 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Returns when fields expire, as Unix times in milliseconds.",
         &[KEY, FIELDS],
     ),
-    teller(
-        "hpttl",
-        hpttl,
-        "Returns the remaining milliseconds until fields expire.",
-        &[KEY, FIELDS],
-    ),
-    teller(
-        "httl",
-        httl,
-        "Returns the remaining seconds until fields expire.",
-        &[KEY, FIELDS],
-    ),
+    CommandSpec {
+        tips: &["nondeterministic_output"],
+        ..teller(
+            "hpttl",
+            hpttl,
+            "Returns the remaining milliseconds until fields expire.",
+            &[KEY, FIELDS],
+        )
+    },
+    CommandSpec {
+        tips: &["nondeterministic_output"],
+        ..teller(
+            "httl",
+            httl,
+            "Returns the remaining seconds until fields expire.",
+            &[KEY, FIELDS],
+        )
+    },
 ];

@@ -8,7 +8,7 @@ use crate::store::Kind;
 
 /// `HSCAN`: returns fields with their values.
 pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {
-    let cursor = element_cursor(call.request)?;
+    let cursor = element_cursor(call)?;
     let config = call.node.config.load();
     let hash = hash_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let walk = hash.map(|hash| {

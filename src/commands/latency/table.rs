@@ -159,7 +159,7 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
                 .union(Flags::LOADING)
                 .union(Flags::STALE),
             secrets: Secrets::None,
-            tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
+            tips: &["request_policy:all_nodes", "response_policy:agg_sum"],
             docs: Docs {
                 summary: "Deletes the recorded latency spikes of events.",
                 since: "2.8.13",

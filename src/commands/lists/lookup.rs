@@ -92,8 +92,11 @@ impl Search {
                             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
                         ));
                     }
-                    // Redis can't negate this number and treats it like a rank below 1, which skips nothing.
-                    i64::MIN => 0,
+                    i64::MIN => {
+                        return Err(CommandError::line(
+                            "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
+                        ));
+                    }
                     rank => rank.unsigned_abs() - 1,
                 };
             } else if option.eq_ignore_ascii_case(b"count") {

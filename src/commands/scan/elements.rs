@@ -4,7 +4,7 @@ use coterie_protocol::{ReplyWriter, Request};
 
 use super::ScanOptions;
 use crate::commands::aside::Haste;
-use crate::commands::{CommandError, CommandResult};
+use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::{Kind, POSITION_BITS};
 use coterie_protocol::text::glob::{self, Case};
 
@@ -12,8 +12,9 @@ use coterie_protocol::text::glob::{self, Case};
 const CURSOR_MASK: u64 = (1 << POSITION_BITS) - 1;
 
 /// Parses the cursor of such a command.
-pub fn element_cursor(request: Request<'_>) -> Result<u64, CommandError> {
-    Ok(super::parse_cursor(request.arg(2))? & CURSOR_MASK)
+pub fn element_cursor(call: &Call<'_, '_>) -> Result<u64, CommandError> {
+    let text = super::walk::checked_cursor(call.node, call.request.arg(2))?;
+    Ok(super::parse_cursor(text)? & CURSOR_MASK)
 }
 
 /// Replies with the elements that `walk` visits. `walk` receives the minimum number of elements to visit and a function

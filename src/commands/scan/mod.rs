@@ -108,7 +108,7 @@ async fn names<V: View>(mut walk: Walk<V>, filter: Filter, resp: RespVersion) ->
 }
 
 fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
-    let cursor = Cursor::parse(control.request.arg(1))?;
+    let cursor = Cursor::parse(walk::checked_cursor(control.node, control.request.arg(1))?)?;
     let options = ScanOptions::parse(control.request, 2, None)?;
     let filter = Filter {
         pattern: options.pattern.map(<[u8]>::to_vec),

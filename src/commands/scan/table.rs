@@ -28,7 +28,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Deferred(randomkey),
         flags: Flags::READONLY,
         categories: Categories::KEYSPACE,
-        tips: &["request_policy:all_shards", "nondeterministic_output"],
+        tips: &[
+            "request_policy:all_shards",
+            "response_policy:special",
+            "nondeterministic_output",
+        ],
         docs: Docs {
             summary: "Returns the name of a random key.",
             group: "generic",
@@ -64,7 +68,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Deferred(scan),
         flags: Flags::READONLY,
         categories: Categories::KEYSPACE,
-        tips: &["nondeterministic_output", "request_policy:special"],
+        tips: &[
+            "nondeterministic_output",
+            "request_policy:special",
+            "response_policy:special",
+        ],
         docs: Docs {
             summary: "Returns the names of the keys in the selected database, a few with each call.",
             since: "2.8.0",

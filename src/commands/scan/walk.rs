@@ -4,9 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use crate::commands::{CommandError, Control};
+use crate::node::Node;
 use crate::store::{Entry, POSITION_BITS, View};
 
 /// Time that a scan runs before it yields to other tasks on its thread.
@@ -42,11 +44,22 @@ impl Cursor {
     }
 }
 
-/// Parses the number of a cursor like C's `strtoul`, which Redis uses: a sign is allowed, an empty text is 0, and
-/// everything after a NUL is ignored.
+const INVALID_CURSOR: CommandError = CommandError::line("ERR invalid cursor");
+
+/// Refuses an empty or negative cursor, which only Redis 7.0 accepts.
+pub fn checked_cursor<'t>(node: &Node, text: &'t [u8]) -> Result<&'t [u8], CommandError> {
+    let is_odd = matches!(text, [] | [0, ..]) || parse_i64(text).is_some_and(i64::is_negative);
+    match is_odd && !node.acts_as_redis_7_0() {
+        true => Err(INVALID_CURSOR),
+        false => Ok(text),
+    }
+}
+
+/// Parses the number of a cursor like C's `strtoul`, which Redis uses: leading spaces and a sign are allowed, an empty
+/// text is 0, and everything after a NUL is ignored.
 pub fn parse_cursor(text: &[u8]) -> Result<u64, CommandError> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
-    let (negative, digits) = match text {
+    let (negative, digits) = match text.trim_ascii_start() {
         [b'-', digits @ ..] => (true, digits),
         [b'+', digits @ ..] => (false, digits),
         digits => (false, digits),
@@ -56,9 +69,7 @@ pub fn parse_cursor(text: &[u8]) -> Result<u64, CommandError> {
         number.checked_mul(10)?.checked_add(digit.into())
     });
     let is_lone_sign = digits.is_empty() && !text.is_empty();
-    let number = number
-        .filter(|_| !is_lone_sign)
-        .ok_or(CommandError::line("ERR invalid cursor"))?;
+    let number = number.filter(|_| !is_lone_sign).ok_or(INVALID_CURSOR)?;
     Ok(if negative {
         number.wrapping_neg()
     } else {
@@ -228,10 +239,10 @@ mod tests {
 
     #[test]
     fn cursors_are_read_as_c_reads_them() {
-        for text in ["", "0", "+0", "-0", "000", "0\0x"] {
+        for text in ["", "0", "+0", " 0", "-0", "000", "0\0x"] {
             assert_eq!(Cursor::parse(text.as_bytes()).ok(), Some(Cursor::START));
         }
-        for text in ["-", "+", " 0", "0 ", "1x", "18446744073709551616"] {
+        for text in ["-", "+", " ", "0 ", "1x", "18446744073709551616"] {
             assert!(Cursor::parse(text.as_bytes()).is_err(), "{text:?}");
         }
         assert!(Cursor::parse(b"-1").is_ok());

@@ -151,7 +151,7 @@ pub fn smove(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// `SSCAN`: returns the members, a few with each call.
 pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
-    let cursor = element_cursor(call.request)?;
+    let cursor = element_cursor(call)?;
     let config = call.node.config.load();
     let set = set_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let walk = set.map(|set| {

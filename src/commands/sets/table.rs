@@ -158,7 +158,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::WHOLE_VALUES),
         keys: Keys::ALL,
         key_specs: &[
-            KeySpec::range(KeyFlags::RW.union(KeyFlags::UPDATE), 1, 0, 1),
+            KeySpec::range(KeyFlags::OW.union(KeyFlags::UPDATE), 1, 0, 1),
             KeySpec::range(KeyFlags::RO.union(KeyFlags::ACCESS), 2, -1, 1),
         ],
         docs: Docs {

@@ -39,7 +39,7 @@ fn keys_of_sort(request: Request<'_>) -> Positions {
     })
 }
 
-/// Whether the command reads keys that elements name. All partitions are locked then.
+/// Whether the command reads keys that elements name. All partitions are locked then; in a cluster, the whole one of its key.
 fn reads_other_keys(request: Request<'_>) -> bool {
     (2..request.len().saturating_sub(1)).any(|index| {
         let word = request.arg(index);
@@ -50,7 +50,8 @@ fn reads_other_keys(request: Request<'_>) -> bool {
 
 fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
     let (request, database) = (call.request, call.database);
-    let mut options = Options::parse(request, may_store, call.transaction.is_limited())?;
+    let is_confined = call.transaction.is_limited() || !call.transaction.covers_everything();
+    let mut options = Options::parse(request, may_store, is_confined)?;
     let key = request.arg(1);
     let found = call.transaction.get(database, key);
     let kind = found.map(Entry::kind);

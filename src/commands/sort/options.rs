@@ -5,6 +5,7 @@ use std::ops::Range;
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
+use super::pattern::stays_in_slot;
 use crate::commands::CommandError;
 
 /// Parsed options of `SORT`.
@@ -29,12 +30,20 @@ impl<'a> Options<'a> {
     /// Parses the arguments after the key.
     ///
     /// # Errors
-    /// The options are invalid or not available in a cluster, where keys that elements name may be on any node.
+    /// The options are invalid, or in a cluster name keys that may be on another node.
     pub fn parse(
         request: Request<'a>,
         may_store: bool,
         is_clustered: bool,
     ) -> Result<Self, CommandError> {
+        let local = |option: &str, pattern: &'a [u8]| {
+            if is_clustered && !stays_in_slot(pattern, request.arg(1)) {
+                return Err(CommandError::err(format_args!(
+                    "{option} option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
+                )));
+            }
+            Ok(pattern)
+        };
         let mut options = Options::default();
         let mut index = 2;
         while let Some(word) = request.get(index) {
@@ -54,16 +63,12 @@ impl<'a> Options<'a> {
                     index += 1;
                 }
                 (Some(pattern), _) if is(b"by") => {
-                    options.set_by(pattern, is_clustered)?;
+                    options.by = Some(local("BY", pattern)?);
+                    options.keeps_order |= !pattern.contains(&b'*');
                     index += 1;
                 }
                 (Some(pattern), _) if is(b"get") => {
-                    if is_clustered {
-                        return Err(CommandError::line(
-                            "ERR GET option of SORT denied in Cluster mode.",
-                        ));
-                    }
-                    options.get.push(pattern);
+                    options.get.push(local("GET", pattern)?);
                     index += 1;
                 }
                 _ => return Err(CommandError::Syntax),
@@ -71,18 +76,6 @@ impl<'a> Options<'a> {
             index += 1;
         }
         Ok(options)
-    }
-
-    fn set_by(&mut self, pattern: &'a [u8], is_clustered: bool) -> Result<(), CommandError> {
-        self.by = Some(pattern);
-        if !pattern.contains(&b'*') {
-            self.keeps_order = true;
-        } else if is_clustered {
-            return Err(CommandError::line(
-                "ERR BY option of SORT denied in Cluster mode.",
-            ));
-        }
-        Ok(())
     }
 
     /// Returns the range of wanted elements out of `length` (`LIMIT`). A negative count means all that remain.

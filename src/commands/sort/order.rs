@@ -37,8 +37,7 @@ pub fn score(text: &[u8]) -> Option<f64> {
     let spaces = text.iter().take_while(|byte| is_space(byte)).count();
     match &text[spaces..] {
         b"" => (spaces == 0).then_some(0.0),
-        // C, too, reports numbers that are too small for full precision as out of range.
-        number => parse_f64(number).filter(|score| !score.is_subnormal()),
+        number => parse_f64(number),
     }
 }
 

@@ -1,10 +1,21 @@
 //! Patterns of `SORT` that name keys by element: `weight_*`, `object_*->field`, or `#` for the element itself.
 
-use coterie_protocol::DatabaseId;
+use coterie_protocol::{DatabaseId, Slot};
 
 use crate::engine::Transaction;
 use crate::store::Text;
 use crate::store::effect::Kind;
+
+/// Returns whether all keys that a pattern can name are in the slot of a key: it has the same hash tag before its `*`.
+pub fn stays_in_slot(pattern: &[u8], key: &[u8]) -> bool {
+    let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
+        return true;
+    };
+    let prefix = &pattern[..star];
+    let mut from_brace = prefix.iter().skip_while(|byte| **byte != b'{');
+    let has_tag = from_brace.position(|byte| *byte == b'}') > Some(1);
+    has_tag && Slot::of(prefix) == Slot::of(key)
+}
 
 /// Returns the value that a pattern names for an element: a string, or the hash field after `->`.
 pub fn look_up<'t>(

@@ -120,7 +120,7 @@ fn write_score(score: f64, is_compact: bool, doubles: DoubleFormat, digits: &mut
 
 /// `ZSCAN`: returns the members and their scores, a few with each call.
 pub fn zscan(call: &mut Call<'_, '_>) -> CommandResult {
-    let cursor = element_cursor(call.request)?;
+    let cursor = element_cursor(call)?;
     let config = call.node.config.load();
     let set = sorted_set_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let walk = set.map(|set| {

@@ -290,7 +290,6 @@ pub static COMMANDS: &[CommandSpec] = &[
         flags: GROW,
         keys: EVERY_SECOND,
         key_specs: &[KeySpec::range(CREATES, 1, -1, 2)],
-        tips: &["request_policy:multi_shard", "response_policy:agg_min"],
         docs: Docs {
             summary: "Sets several keys to strings at once, unless any of them exists.",
             since: "1.0.1",

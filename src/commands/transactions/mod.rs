@@ -48,11 +48,9 @@ pub fn flags(session: &Session, spec: &CommandSpec) -> Flags {
     }
 }
 
-/// Returns whether a command is refused when memory is over its limit. That applies to every queued command, because
-/// queueing takes memory.
+/// Returns whether a command is refused when memory is over its limit.
 pub fn needs_memory(session: &Session, spec: &CommandSpec) -> bool {
     flags(session, spec).contains(Flags::DENYOOM)
-        || session.queue.is_some() && !spec.flags.contains(Flags::ENDS_MULTI)
 }
 
 /// Queues a command, and replies with `QUEUED`.
