@@ -6,7 +6,13 @@ const ESCAPE: u32 = 0x10_FE00;
 /// Returns the name under which a code is counted. Like Redis, replaces what would break a line of `INFO`.
 pub(super) fn name_of(code: &[u8]) -> String {
     let escaped = |byte: &u8| char::from_u32(ESCAPE + u32::from(*byte));
-    let safe = |letter| if "#:\r\n".contains(letter) { '_' } else { letter };
+    let safe = |letter| {
+        if "#:\r\n".contains(letter) {
+            '_'
+        } else {
+            letter
+        }
+    };
     let mut name = String::with_capacity(code.len());
     for chunk in code.utf8_chunks() {
         name.extend(chunk.valid().chars().map(safe));

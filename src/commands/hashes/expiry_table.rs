@@ -153,32 +153,35 @@ pub static COMMANDS: &[CommandSpec] = &[
             ],
         ))
     },
-    of_version_8(setter(
-        "hsetex",
-        hsetex,
-        "Sets fields, on request with a condition and an expiry.",
-        &[
-            KEY,
-            Argument::one_of(
-                "condition",
-                &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
-            )
-            .optional(),
-            Argument::one_of(
-                "expiration",
-                &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
-            )
-            .optional(),
-            Argument::block(
-                "fields",
-                &[
-                    Argument::new("numfields", "integer"),
-                    PAIR.flagged(&["multiple"]),
-                ],
-            )
-            .after("FIELDS"),
-        ],
-    )),
+    CommandSpec {
+        flags: Flags::WRITE.union(Flags::FAST).union(Flags::DENYOOM),
+        ..of_version_8(setter(
+            "hsetex",
+            hsetex,
+            "Sets fields, on request with a condition and an expiry.",
+            &[
+                KEY,
+                Argument::one_of(
+                    "condition",
+                    &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
+                )
+                .optional(),
+                Argument::one_of(
+                    "expiration",
+                    &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
+                )
+                .optional(),
+                Argument::block(
+                    "fields",
+                    &[
+                        Argument::new("numfields", "integer"),
+                        PAIR.flagged(&["multiple"]),
+                    ],
+                )
+                .after("FIELDS"),
+            ],
+        ))
+    },
     teller(
         "hexpiretime",
         hexpiretime,

@@ -51,11 +51,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec {
         flags: Flags::LOADING.union(Flags::STALE),
         tips: &[],
-        ..subcommand(
-            "hotkeys|help",
-            Handler::Control(super::help),
-            "Lists the subcommands.",
-        )
+        docs: Docs {
+            summary: "Lists the subcommands.",
+            since: "8.6.1",
+            group: "server",
+            ..Docs::NEW
+        },
+        ..subcommand("hotkeys|help", Handler::Control(super::help), "")
     },
     subcommand(
         "hotkeys|reset",

@@ -1,5 +1,7 @@
 //! `ZRANDMEMBER`: members taken at random.
 
+use coterie_protocol::text::DoubleFormat::Shortest;
+
 use crate::commands::sampling::{Choice, answer};
 use crate::commands::value::sorted_set_of;
 use crate::commands::{Call, CommandResult};
@@ -15,8 +17,9 @@ pub fn zrandmember(call: &mut Call<'_, '_>) -> CommandResult {
         (limit, call.haste),
         set,
         choice,
-        |reply, score| {
-            reply.double_in(call.node.doubles(), Score::decode(score));
+        match call.node.doubles() {
+            Shortest => |reply, score| reply.double_in(Shortest, Score::decode(score)),
+            _ => |reply, score| reply.double(Score::decode(score)),
         },
     )
 }
