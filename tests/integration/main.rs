@@ -10,6 +10,7 @@ mod local_cluster;
 mod native;
 mod pages;
 mod recorded;
+mod redis_8;
 mod redis_crate;
 mod scenarios;
 mod start;

@@ -5,7 +5,7 @@ use coterie_harness::{Options, Program, Protocol};
 
 fn all_scripts_agree(protocol: Protocol) {
     let run = |script: &Script| {
-        script.differences_from_recording(Options::new(Program::Subject), protocol)
+        script.differences_from_recording(Options::subject_like(script.reference), protocol)
     };
     report(&Vec::from_iter(Script::all().iter().flat_map(run)));
 }
@@ -27,8 +27,8 @@ fn differences_are_found() {
         .flag("databases", "8")
         .flag("proto-max-bulk-len", "1mb");
     for (name, protocol, command) in [
-        ("redis7/connection", Protocol::Resp3, "SELECT 15"),
-        ("redis7/strings_ranges", Protocol::Resp2, "SETRANGE"),
+        ("redis8/connection", Protocol::Resp3, "SELECT 15"),
+        ("redis8/strings_ranges", Protocol::Resp2, "SETRANGE"),
     ] {
         let found = Script::named(name).differences_from_recording(other.clone(), protocol);
         let is_named = |text: &String| text.contains(name) && text.contains(command);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use coterie_harness::{
-    Connection, Protocol, Reply, Server, encode_command, split_line, wait_until,
+    Connection, Options, Program, Protocol, Reply, Server, encode_command, split_line, wait_until,
 };
 
 /// A server, a client that executes commands, and the replies that it and blocked clients got.
@@ -68,12 +68,23 @@ pub fn send(connection: &mut Connection, line: &str) {
 
 /// Plays a scene on both servers in both protocol versions; the recorded replies must agree.
 pub fn compare(scene: impl Fn(&mut Stage)) {
+    compare_with(Program::Redis8, scene);
+}
+
+/// The same with Redis 8.8, and with Redis 7.0 for a subject that reports that version.
+pub fn compare_in_both_versions(scene: impl Fn(&mut Stage)) {
+    compare_with(Program::Redis8, &scene);
+    compare_with(Program::Oracle, &scene);
+}
+
+fn compare_with(reference: Program, scene: impl Fn(&mut Stage)) {
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
-        let transcripts = [Server::subject(), Server::oracle()].map(|server| {
-            let mut stage = Stage::new(server, protocol);
-            scene(&mut stage);
-            stage.transcript
-        });
+        let transcripts =
+            [Options::subject_like(reference), Options::new(reference)].map(|options| {
+                let mut stage = Stage::new(Server::start(options), protocol);
+                scene(&mut stage);
+                stage.transcript
+            });
         let [ours, theirs] = transcripts;
         assert_eq!(ours, theirs, "subject and oracle differ");
     }
@@ -234,8 +245,27 @@ fn several_members_serve_several_waiters() {
 }
 
 #[test]
+fn several_keys_get_data_at_once() {
+    compare_in_both_versions(|stage| {
+        for (wait, add, element) in [
+            ("BLPOP a b 0", "RPUSH", "x"),
+            ("BZPOPMIN a b 0", "ZADD", "0.1 x"),
+            ("XREAD BLOCK 0 STREAMS a b $ $", "XADD", "1 f x"),
+        ] {
+            let mut waiter = stage.waiter(wait);
+            stage.run("MULTI");
+            stage.run(&format!("{add} b {element}"));
+            stage.run(&format!("{add} a {element}"));
+            stage.run("EXEC");
+            stage.read(wait, &mut waiter);
+            stage.run("DEL a b");
+        }
+    });
+}
+
+#[test]
 fn other_types_are_waited_out() {
-    compare(|stage| {
+    compare_in_both_versions(|stage| {
         let mut waiter = stage.waiter("BLPOP k other 0");
         let mut mover = stage.waiter("BLMOVE k wrong LEFT LEFT 0");
         stage.run("SET k v");
@@ -346,7 +376,7 @@ fn a_pipeline_goes_on_behind() {
 #[test]
 fn a_thousand_clients_wait_and_are_served_in_order() {
     const CLIENTS: usize = 1000;
-    for server in [Server::subject(), Server::oracle()] {
+    for server in [Server::subject(), Server::redis_8()] {
         let mut stage = Stage::new(server, Protocol::Resp2);
         let mut waiters = Vec::new();
         for number in 0..CLIENTS {

@@ -5,370 +5,45 @@ use std::collections::BTreeMap;
 use coterie_harness::scripts::report;
 use coterie_harness::{Connection, Options, Program, Protocol, Reply, Server};
 
-/// Every command that both servers have; subcommands are written `container|name`.
-const COMMANDS: &[&str] = &[
-    // values of any type
-    "sort",
-    "sort_ro",
-    "dump",
-    "restore",
-    // modules
-    "module",
-    "module|help",
-    "module|list",
-    "module|load",
-    "module|loadex",
-    "module|unload",
-    // ACL
-    "acl",
-    "acl|cat",
-    "acl|deluser",
-    "acl|dryrun",
-    "acl|genpass",
-    "acl|getuser",
-    "acl|help",
-    "acl|list",
-    "acl|load",
-    "acl|log",
-    "acl|save",
-    "acl|setuser",
-    "acl|users",
-    "acl|whoami",
-    // strings
-    "append",
-    "decr",
-    "decrby",
-    "get",
-    "getdel",
-    "getex",
-    "getrange",
-    "getset",
-    "incr",
-    "incrby",
-    "incrbyfloat",
-    "lcs",
-    "mget",
-    "mset",
-    "msetnx",
-    "psetex",
-    "set",
-    "setex",
-    "setnx",
-    "setrange",
-    "strlen",
-    "substr",
-    // bitmaps
-    "bitcount",
-    "bitfield",
-    "bitfield_ro",
-    "bitop",
-    "bitpos",
-    "getbit",
-    "setbit",
-    // hashes
-    "hdel",
-    "hexists",
-    "hget",
-    "hgetall",
-    "hincrby",
-    "hincrbyfloat",
-    "hkeys",
-    "hlen",
-    "hmget",
-    "hmset",
-    "hrandfield",
-    "hscan",
-    "hset",
-    "hsetnx",
-    "hstrlen",
-    "hvals",
-    // HyperLogLog
-    "pfadd",
-    "pfcount",
-    "pfdebug",
-    "pfmerge",
-    "pfselftest",
-    // lists
-    "blmove",
-    "blmpop",
-    "blpop",
-    "brpop",
-    "brpoplpush",
-    "lindex",
-    "linsert",
-    "llen",
-    "lmove",
-    "lmpop",
-    "lpop",
-    "lpos",
-    "lpush",
-    "lpushx",
-    "lrange",
-    "lrem",
-    "lset",
-    "ltrim",
-    "rpop",
-    "rpoplpush",
-    "rpush",
-    "rpushx",
-    // sets
-    "sadd",
-    "scard",
-    "sdiff",
-    "sdiffstore",
-    "sinter",
-    "sintercard",
-    "sinterstore",
-    "sismember",
-    "smembers",
-    "smismember",
-    "smove",
-    "spop",
-    "srandmember",
-    "srem",
-    "sscan",
-    "sunion",
-    "sunionstore",
-    // streams
-    "xack",
-    "xadd",
-    "xautoclaim",
-    "xclaim",
-    "xdel",
-    "xgroup",
-    "xgroup|create",
-    "xgroup|createconsumer",
-    "xgroup|delconsumer",
-    "xgroup|destroy",
-    "xgroup|help",
-    "xgroup|setid",
-    "xinfo",
-    "xinfo|consumers",
-    "xinfo|groups",
-    "xinfo|help",
-    "xinfo|stream",
-    "xlen",
-    "xpending",
-    "xrange",
-    "xread",
-    "xreadgroup",
-    "xrevrange",
-    "xsetid",
-    "xtrim",
-    // functions
-    "fcall",
-    "fcall_ro",
-    "function",
-    "function|delete",
-    "function|dump",
-    "function|flush",
-    "function|help",
-    "function|kill",
-    "function|list",
-    "function|load",
-    "function|restore",
-    "function|stats",
-    // scripts
-    "eval",
-    "eval_ro",
-    "evalsha",
-    "evalsha_ro",
-    "script",
-    "script|debug",
-    "script|exists",
-    "script|flush",
-    "script|help",
-    "script|kill",
-    "script|load",
-    // sorted sets
-    "bzmpop",
-    "bzpopmax",
-    "bzpopmin",
-    "zadd",
-    "zcard",
-    "zcount",
-    "zdiff",
-    "zdiffstore",
-    "zincrby",
-    "zinter",
-    "zintercard",
-    "zinterstore",
-    "zlexcount",
-    "zmpop",
-    "zmscore",
-    "zpopmax",
-    "zpopmin",
-    "zrandmember",
-    "zrange",
-    "zrangebylex",
-    "zrangebyscore",
-    "zrangestore",
-    "zrem",
-    "zremrangebylex",
-    "zremrangebyrank",
-    "zremrangebyscore",
-    "zrevrange",
-    "zrevrangebylex",
-    "zrevrangebyscore",
-    "zscan",
-    "zscore",
-    "zunion",
-    "zunionstore",
-    // geospatial
-    "geoadd",
-    "geodist",
-    "geohash",
-    "geopos",
-    "georadius",
-    "georadius_ro",
-    "georadiusbymember",
-    "georadiusbymember_ro",
-    "geosearch",
-    "geosearchstore",
-    // keys
-    "copy",
-    "del",
-    "exists",
-    "expire",
-    "expireat",
-    "expiretime",
-    "keys",
-    "move",
-    "object",
-    "object|encoding",
-    "object|freq",
-    "object|help",
-    "object|idletime",
-    "object|refcount",
-    "persist",
-    "pexpire",
-    "pexpireat",
-    "pexpiretime",
-    "pttl",
-    "randomkey",
-    "rename",
-    "renamenx",
-    "scan",
-    "touch",
-    "ttl",
-    "type",
-    "unlink",
-    // cluster
-    "asking",
-    "cluster",
-    "cluster|addslots",
-    "cluster|addslotsrange",
-    "cluster|bumpepoch",
-    "cluster|count-failure-reports",
-    "cluster|countkeysinslot",
-    "cluster|delslots",
-    "cluster|delslotsrange",
-    "cluster|failover",
-    "cluster|flushslots",
-    "cluster|forget",
-    "cluster|getkeysinslot",
-    "cluster|help",
-    "cluster|info",
-    "cluster|keyslot",
-    "cluster|links",
-    "cluster|meet",
-    "cluster|myid",
-    "cluster|nodes",
-    "cluster|replicas",
-    "cluster|replicate",
-    "cluster|reset",
-    "cluster|saveconfig",
-    "cluster|set-config-epoch",
-    "cluster|setslot",
-    "cluster|shards",
-    "cluster|slaves",
-    "cluster|slots",
-    "readonly",
-    "readwrite",
-    "wait",
-    // transactions
-    "discard",
-    "exec",
-    "multi",
-    "unwatch",
-    "watch",
-    // connection
-    "auth",
-    "client",
-    "client|caching",
-    "client|getname",
-    "client|getredir",
-    "client|id",
-    "client|info",
-    "client|kill",
-    "client|list",
-    "client|no-evict",
-    "client|pause",
-    "client|reply",
-    "client|setname",
-    "client|tracking",
-    "client|trackinginfo",
-    "client|unpause",
-    "echo",
-    "hello",
-    "ping",
-    "quit",
-    "reset",
-    "select",
-    // pub/sub
-    "psubscribe",
-    "publish",
-    "pubsub",
-    "pubsub|channels",
-    "pubsub|help",
-    "pubsub|numpat",
-    "pubsub|numsub",
-    "pubsub|shardchannels",
-    "pubsub|shardnumsub",
-    "punsubscribe",
-    "spublish",
-    "ssubscribe",
-    "subscribe",
-    "sunsubscribe",
-    "unsubscribe",
-    // server
-    "bgrewriteaof",
-    "bgsave",
-    "command",
-    "command|count",
-    "command|docs",
-    "command|getkeys",
-    "command|info",
-    "command|list",
-    "config",
-    "config|get",
-    "config|resetstat",
-    "config|rewrite",
-    "config|set",
-    "dbsize",
-    "debug",
-    "flushall",
-    "flushdb",
-    "info",
-    "lastsave",
-    "latency",
-    "latency|latest",
-    "latency|history",
-    "latency|reset",
-    "lolwut",
-    "memory",
-    "memory|stats",
-    "memory|usage",
-    "monitor",
-    "save",
-    "shutdown",
-    "slowlog",
-    "slowlog|get",
-    "slowlog|len",
-    "slowlog|reset",
-    "swapdb",
-    "time",
+/// Beginnings of the names of commands that may be missing: vector sets, arrays, and the tools of Redis' own failover and
+/// slot migration. Subcommands are written `container|name`.
+const LEFT_OUT: &[&str] = &[
+    "V",
+    "ar",
+    "failover",
+    "restore-asking",
+    "trimslots",
+    "cluster|migration",
+    "cluster|syncslots",
 ];
+
+/// Commands and their fields that differ, and why.
+const INTENDED: &[(&[&str], &[&str], &str)] = &[
+    (
+        &["replicaof", "slaveof"],
+        &["arity", "flags"],
+        "they take options, and are refused in transactions",
+    ),
+    (
+        &["subscribe", "psubscribe", "ssubscribe"],
+        &["flags"],
+        "clients may subscribe when memory is full, as in Redis 8.2.3",
+    ),
+    (
+        &["wait", "waitaof"],
+        &["flags", "ACL categories"],
+        "scripts can't call them, and users without @blocking keep them",
+    ),
+];
+
+/// Returns the names of all commands of Redis that this server must have.
+fn commands() -> Vec<String> {
+    let names = Server::redis_8().connect().run("COMMAND LIST").items();
+    let mut names: Vec<_> = names.iter().map(Reply::text).collect();
+    names.retain(|name| !LEFT_OUT.iter().any(|start| name.starts_with(start)));
+    assert!(names.len() > 350);
+    names
+}
 
 const FIELDS: [&str; 9] = [
     "name",
@@ -393,7 +68,9 @@ fn command_info_resp3() {
 }
 
 fn compare_info(protocol: Protocol) {
-    compare_rows(COMMANDS, Program::Oracle, protocol);
+    let names = commands();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    compare_rows(&names, Program::Redis8, protocol);
 }
 
 /// Compares what `COMMAND INFO` says of these commands with a reference.
@@ -411,10 +88,13 @@ pub fn compare_rows(names: &[&str], reference: Program, protocol: Protocol) {
         }
         for (index, field) in FIELDS.iter().enumerate() {
             let (our, their) = (our.get(index), their.get(index));
-            if our.is_none()
+            let differs = our.is_none()
                 || our.map(Reply::kind) != their.map(Reply::kind)
-                || comparable(our) != comparable(their)
-            {
+                || comparable(our) != comparable(their);
+            let is_intended = INTENDED
+                .iter()
+                .any(|(names, fields, _)| names.contains(name) && fields.contains(field));
+            if differs != is_intended {
                 differences.push(format!(
                     "{name}: {field}\n  oracle:  {}\n  subject: {}",
                     show(their),
@@ -481,6 +161,7 @@ fn command_lists_agree_with_command_info() {
     names.sort();
     listed.sort();
     assert_eq!(names, listed);
+    let commands = commands();
     for container in [
         "client", "cluster", "config", "object", "command", "memory", "slowlog", "latency",
     ] {
@@ -490,7 +171,7 @@ fn command_lists_agree_with_command_info() {
             .iter()
             .map(|entry| entry.items()[0].text())
             .collect();
-        let expected: Vec<_> = COMMANDS
+        let expected: Vec<_> = commands
             .iter()
             .filter(|name| name.starts_with(&format!("{container}|")))
             .collect();
@@ -505,10 +186,10 @@ fn command_lists_agree_with_command_info() {
 
 #[test]
 fn command_docs() {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
     let (mut ours, mut theirs) = (subject.connect(), oracle.connect());
     let mut differences = Vec::new();
-    for name in COMMANDS {
+    for name in &commands() {
         let our = docs(&mut ours, name);
         let their = docs(&mut theirs, name);
         for field in ["since", "group"] {

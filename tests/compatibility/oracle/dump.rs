@@ -239,8 +239,8 @@ impl Sides {
 
 /// Runs a test on two fresh servers with generated values.
 fn run<S: Strategy>(values: S, test: impl Fn(&mut Sides, S::Value, &[usize])) {
-    let start = |program| Server::start(Options::new(program).flag("enable-debug-command", "yes"));
-    let (subject, oracle) = (start(Program::Subject), start(Program::Oracle));
+    let subject = Server::start(Options::subject_like(Program::Oracle));
+    let oracle = Server::oracle();
     let sides = std::cell::RefCell::new(Sides {
         ours: subject.connect(),
         theirs: oracle.connect(),

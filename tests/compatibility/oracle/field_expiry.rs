@@ -109,24 +109,15 @@ const SCRIPT: &[(&str, &str)] = &[
     ),
     (
         "HEXPIRE h 10 NX XX FIELDS 1 a",
-        "-ERR Mandatory argument FIELDS is missing or not at the right position",
+        "-ERR Multiple condition flags specified",
     ),
-    (
-        "HEXPIRE h 10 FELDS 1 a",
-        "-ERR Mandatory argument FIELDS is missing or not at the right position",
-    ),
+    ("HEXPIRE h 10 FELDS 1 a", "-ERR unknown argument: FELDS"),
     (
         "HEXPIRE h 10 FIELDS 0 a",
         "-ERR Parameter `numFields` should be greater than 0",
     ),
-    (
-        "HEXPIRE h 10 FIELDS 2 a",
-        "-ERR The `numfields` parameter must match the number of arguments",
-    ),
-    (
-        "HEXPIRE h 10 FIELDS 1 a b",
-        "-ERR The `numfields` parameter must match the number of arguments",
-    ),
+    ("HEXPIRE h 10 FIELDS 2 a", "-ERR wrong number of arguments"),
+    ("HEXPIRE h 10 FIELDS 1 a b", "-ERR unknown argument: b"),
     (
         "HPERSIST h FIELDS 0 a",
         "-ERR Number of fields must be a positive integer",

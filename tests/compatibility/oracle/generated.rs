@@ -57,7 +57,7 @@ fn fuzz_sequences_resp3() {
 }
 
 fn compare_sequences(protocol: Protocol) {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
     let ours = RefCell::new(subject.connect_as(protocol));
     let theirs = RefCell::new(oracle.connect_as(protocol));
     keep_expired(&mut ours.borrow_mut());
@@ -166,8 +166,14 @@ pub fn agree(
         let names: [&[u8]; 3] = [b"listpack", b"hashtable", b"skiplist"];
         return matches!(their, Reply::Bulk(name) if names.contains(&&**name));
     }
+    if is("OBJECT") && our.text() == "embstr" {
+        // Redis does not embed a string that has moved to a shorter key.
+        return matches!(&*their.text(), "embstr" | "raw");
+    }
     if is("XINFO") {
-        return without_nodes(our) == without_nodes(their);
+        // Streams are stored in another way here, and the reported version has no idempotent adds.
+        return without(our, &["radix-tree-"])
+            == without(their, &["radix-tree-", "idmp-", "pids-", "iids-"]);
     }
     let completes_id = command.iter().any(|word| word.ends_with(b"-*"));
     if is("XADD") && completes_id && their.is_error("ERR Elements are too large to be stored") {
@@ -187,19 +193,47 @@ pub fn agree(
         // Two servers set a relative expiry at different moments.
         return our.abs_diff(*their) <= if seconds { 5 } else { 5000 };
     }
+    let name = command[0].to_ascii_uppercase();
+    let has_doubles = matches!(
+        &name[..],
+        [b'Z', ..] | [b'B', b'Z', ..] | [b'G', b'E', b'O', ..]
+    );
+    if has_doubles && has_long_number(their) {
+        return by_value(our) == by_value(their);
+    }
     our_bytes == their_bytes
 }
 
-/// Returns a reply of XINFO without the fields on the nodes in which Redis stores a stream.
-fn without_nodes(reply: &Reply) -> Reply {
-    let is_of_nodes = |name: &Reply| name.text().starts_with("radix-tree-");
+/// Redis' algorithm, Grisu2, misses the shortest or the nearest digits of about one in a thousand such numbers.
+fn has_long_number(reply: &Reply) -> bool {
+    match reply {
+        Reply::Array(items) => items.iter().any(has_long_number),
+        Reply::Double(number) => number.to_string().len() >= 15,
+        other => by_value(other) != *other,
+    }
+}
+
+/// Returns a reply with the values of long numbers in place of their digits.
+fn by_value(reply: &Reply) -> Reply {
+    match reply {
+        Reply::Array(items) => Reply::Array(items.iter().map(by_value).collect()),
+        Reply::Bulk(text) if text.len() >= 15 => {
+            reply.text().parse().map_or(reply.clone(), Reply::Double)
+        }
+        other => other.clone(),
+    }
+}
+
+/// Returns a reply of XINFO without the fields that have one of these prefixes.
+fn without(reply: &Reply, prefixes: &[&str]) -> Reply {
+    let is_left_out = |name: &Reply| prefixes.iter().any(|it| name.text().starts_with(it));
     match reply {
         Reply::Array(items) if items.first() == Some(&Reply::Bulk(b"length".to_vec())) => {
-            let pairs = items.chunks(2).filter(|pair| !is_of_nodes(&pair[0]));
+            let pairs = items.chunks(2).filter(|pair| !is_left_out(&pair[0]));
             Reply::Array(pairs.flatten().cloned().collect())
         }
         Reply::Map(pairs) => {
-            let pairs = pairs.iter().filter(|(name, _)| !is_of_nodes(name));
+            let pairs = pairs.iter().filter(|(name, _)| !is_left_out(name));
             Reply::Map(pairs.cloned().collect())
         }
         other => other.clone(),
@@ -569,8 +603,6 @@ pub fn command() -> impl Strategy<Value = Command> {
     (command, 0u8..40, value()).prop_map(|(mut command, odds, extra)| {
         match odds {
             0 if command.len() > 1 => drop(command.pop()),
-            // These two take an option since Redis 7.2, so a wrong one gets another error.
-            1 if command[0].to_ascii_uppercase().ends_with(b"RANK") && command.len() == 3 => {}
             // As a timeout, the extra argument could block for ever.
             1 if !is_blocking(&command) => command.push(extra),
             _ => {}

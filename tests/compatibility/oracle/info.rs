@@ -97,10 +97,10 @@ fn every_field_of_the_oracle_is_there() {
     report(&differences);
 }
 
-/// `HELLO` describes the server as the oracle does, except for the connection's id and the version.
+/// `HELLO` describes the server as the oracle does, except for the connection's id, the version and the modules.
 #[test]
 fn hello_fields() {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
     for version in [2, 3] {
         let describe = |server: &Server| -> Vec<(String, String)> {
             let mut connection = server.connect();
@@ -111,7 +111,7 @@ fn hello_fields() {
             let fields = reply.items();
             let pairs = fields.chunks_exact(2).map(|pair| {
                 let value = match pair[0].text().as_str() {
-                    "id" | "version" => pair[1].kind().to_owned(),
+                    "id" | "version" | "modules" => pair[1].kind().to_owned(),
                     _ => pair[1].to_string(),
                 };
                 (pair[0].text(), value)

@@ -8,7 +8,7 @@ fn same_on_both<T: PartialEq + std::fmt::Debug>(
     steps: impl Fn(&Server) -> T,
 ) -> T {
     let ours = steps(&Server::start(options(Options::new(Program::Subject))));
-    let theirs = steps(&Server::start(options(Options::new(Program::Oracle))));
+    let theirs = steps(&Server::start(options(Options::new(Program::Redis8))));
     assert_eq!(
         ours, theirs,
         "the subject (left) does otherwise than the oracle (right)"
@@ -212,7 +212,7 @@ fn large_elements_are_taken_once() {
 
 #[test]
 fn an_error_of_a_script_keeps_what_it_has_changed() {
-    for server in [Server::subject(), Server::oracle()] {
+    for server in [Server::subject(), Server::redis_8()] {
         let mut connection = server.connect();
         for body in [
             "local function f(n) return 1 + f(n + 1) end return f(1)",

@@ -49,7 +49,7 @@ fn compare(sides: &mut [Connection; 2], commands: &[Vec<String>]) {
 }
 
 fn run(case: &Case) {
-    let (mut subject, oracle) = (Server::subject(), Server::oracle());
+    let (mut subject, oracle) = (Server::subject(), Server::redis_8());
     let mut sides = [subject.connect(), oracle.connect()];
     let (rng, mut added) = (&mut StdRng::seed_from_u64(0), 0);
     for round in 0..ROUNDS {

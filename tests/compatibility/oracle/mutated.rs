@@ -91,7 +91,7 @@ const UNSTEADY: [&[u8]; 33] = [
 
 #[test]
 fn fuzz_mutated_frames() {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
     for server in [&subject, &oracle] {
         keep_expired(&mut server.connect_as(Protocol::Resp2));
     }

@@ -10,9 +10,6 @@ use super::newer_scripts::{PARTITIONS, small_cluster};
 
 #[test]
 fn rows_are_those_of_the_references() {
-    let of_redis = "delex digest increx msetex hgetdel hgetex hsetex xackdel xcfgset xdelex xidmprecord xnack zrank zrevrank";
-    let of_redis: Vec<_> = of_redis.split(' ').collect();
-    compare_rows(&of_redis, Program::Redis8, Protocol::Resp3);
     compare_rows(&["delifeq"], Program::Valkey, Protocol::Resp3);
 }
 

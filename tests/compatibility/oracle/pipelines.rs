@@ -23,7 +23,7 @@ fn info(connection: &mut Connection, name: &str) -> String {
 
 /// Checks that both servers show the same.
 fn on_both<T: PartialEq + std::fmt::Debug>(observe: impl Fn(&Server) -> T) {
-    assert_eq!(observe(&Server::subject()), observe(&Server::oracle()));
+    assert_eq!(observe(&Server::subject()), observe(&Server::redis_8()));
 }
 
 fn on_one_key(mut command: Command) -> Command {
@@ -37,7 +37,7 @@ fn on_one_key(mut command: Command) -> Command {
 
 #[test]
 fn generated_commands_on_one_key_agree_and_survive_a_kill() {
-    let oracle = Server::oracle();
+    let oracle = Server::redis_8();
     let subject = RefCell::new(Server::subject());
     let commands = vec(command().prop_map(on_one_key), 20..80).prop_map(Sequence);
     // A restart takes longer than many sequences.

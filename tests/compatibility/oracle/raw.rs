@@ -2,7 +2,8 @@
 //!
 //! A case in `raw.txt` is `case NAME`, then `> "bytes"` lines. Each is written and flushed by itself; `*times:N
 //! "bytes"` after the `>` repeats the bytes N times. The case ends with `closes` if the server must hang up; otherwise
-//! a marker is sent and must come back, which shows that the stream is still in step.
+//! a marker is sent and must come back, which shows that the stream is still in step. The oracle is
+//! Redis 8.8, unless the name ends with `as in 7.0`.
 
 use std::time::Duration;
 
@@ -23,10 +24,18 @@ struct Case {
 fn raw_bytes() {
     let source = include_str!("raw.txt");
     let cases = parse(source);
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
+    let older = Server::oracle();
     let mut differences = Vec::new();
     for case in &cases {
-        let theirs = run(&oracle, case);
+        let theirs = run(
+            if case.name.ends_with("as in 7.0") {
+                &older
+            } else {
+                &oracle
+            },
+            case,
+        );
         let ours = run(&subject, case);
         let in_step = case.closes || theirs.0.ends_with(&echoed_marker());
         if theirs.1 != case.closes || !in_step {

@@ -100,7 +100,7 @@ const WITHOUT_MEMORY: &[&str] = &[
 ];
 
 fn servers() -> [Server; 2] {
-    let servers = [Server::subject(), Server::oracle()];
+    let servers = [Server::subject(), Server::redis_8()];
     for server in &servers {
         let mut connection = server.connect();
         let loaded = connection.call(&["FUNCTION", "LOAD", LIBRARY]);

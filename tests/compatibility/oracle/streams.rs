@@ -27,11 +27,6 @@ fn id() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-/// Generates ids to read from. `+` has a meaning there that Redis 7.0 lacks.
-fn start() -> impl Strategy<Value = Vec<u8>> {
-    id().prop_map(|id| if id == b"+" { b"-".to_vec() } else { id })
-}
-
 /// Generates ids for new entries, most of them higher than those of most others.
 fn new_id() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
@@ -95,7 +90,7 @@ fn entry_command() -> impl Strategy<Value = Command> {
             let marks = m.into_iter().flat_map(|(name, value)| [name, value]).collect();
             join(vec![one("XSETID"), vec![k, i], marks])
         }),
-        2 => (counted(), vec((key(), start()), 1..3)).prop_map(|(o, s)| {
+        2 => (counted(), vec((key(), id()), 1..3)).prop_map(|(o, s)| {
             let (keys, ids) = s.into_iter().unzip();
             join(vec![one("XREAD"), o, one("STREAMS"), keys, ids])
         }),
@@ -123,7 +118,7 @@ fn group_command() -> impl Strategy<Value = Command> {
         0..3,
     );
     let reading = || vec(word(&["NOACK"]), 0..2);
-    let asked = || prop_oneof![3 => Just(b">".to_vec()), 2 => start()];
+    let asked = || prop_oneof![3 => Just(b">".to_vec()), 2 => id()];
     // Minimum idle times: every pending entry reaches the first, and none the second.
     let idle = || select(&["0", "1000000000"][..]).prop_map(|idle| idle.as_bytes().to_vec());
     prop_oneof![

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use coterie_harness::wait_until;
 
-use super::blocking::{compare, send};
+use super::blocking::{compare, compare_in_both_versions, send};
 
 #[test]
 fn an_entry_serves_all_who_read() {
-    compare(|stage| {
+    compare_in_both_versions(|stage| {
         stage.run("XADD k 1-1 a 1");
         let mut new = stage.waiter("XREAD BLOCK 0 STREAMS k $");
         let mut above = stage.waiter("XREAD BLOCK 0 COUNT 1 STREAMS other k 0 1-1");
@@ -30,7 +30,7 @@ fn an_entry_serves_all_who_read() {
 
 #[test]
 fn an_entry_serves_one_of_a_group() {
-    compare(|stage| {
+    compare_in_both_versions(|stage| {
         stage.run("XGROUP CREATE k g $ MKSTREAM");
         stage.run("XGROUP CREATE k h $");
         let mut first = stage.waiter("XREADGROUP GROUP g c BLOCK 0 STREAMS k >");
@@ -76,7 +76,7 @@ fn a_transaction_serves_with_all_of_its_entries() {
 
 #[test]
 fn who_reads_in_a_group_is_told_that_it_is_gone() {
-    compare(|stage| {
+    compare_in_both_versions(|stage| {
         for line in [
             "XGROUP DESTROY k g",
             "DEL k",

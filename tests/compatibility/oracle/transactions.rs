@@ -160,7 +160,7 @@ fn compare(ours: &mut Side, theirs: &mut Side, steps: &[Step]) -> Result<(), Str
 }
 
 fn compare_transactions(protocol: Protocol) {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
     keep_expired(&mut subject.connect_as(protocol));
     keep_expired(&mut oracle.connect_as(protocol));
     let mut runner = TestRunner::new(config());

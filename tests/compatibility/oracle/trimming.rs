@@ -37,7 +37,7 @@ impl Sides {
 }
 
 fn sides(name: &str) -> (Sides, [Server; 2]) {
-    let servers = [Server::subject(), Server::oracle()];
+    let servers = [Server::subject(), Server::redis_8()];
     let sides = servers.each_ref().map(Server::connect);
     let about = name.to_owned();
     let differences = Vec::new();

@@ -245,7 +245,7 @@ fn passes(server: &Server, case: &str, key: &str) -> bool {
 
 #[test]
 fn what_changes_nothing_disturbs_no_transaction() {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
     let mut differences = Vec::new();
     for case in CASES {
         for key in ["k", "t"] {

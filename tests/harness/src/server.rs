@@ -19,9 +19,9 @@ use super::wait::{DEADLINE, wait_until};
 pub enum Program {
     /// The server under test: `coterie`, or another build of it that `COTERIE_TEST_SUBJECT` names.
     Subject,
-    /// The reference: `redis-server`, or what `COTERIE_TEST_ORACLE` names.
+    /// Redis 7.0, the reference for `redis-version 7.0.15`: `redis-server`, or what `COTERIE_TEST_ORACLE` names.
     Oracle,
-    /// Redis 8.8, the reference for what came after 7.0, or what `COTERIE_TEST_REDIS_8` names.
+    /// Redis 8.8, the reference for all commands, or what `COTERIE_TEST_REDIS_8` names.
     Redis8,
     /// Valkey 9, or what `COTERIE_TEST_VALKEY` names.
     Valkey,
@@ -80,6 +80,15 @@ impl Options {
         }
     }
 
+    /// Returns the options with which the subject answers like a reference server.
+    pub fn subject_like(reference: Program) -> Self {
+        let options = Self::new(Program::Subject);
+        match reference {
+            Program::Oracle => options.flag("redis-version", "7.0.15"),
+            _ => options,
+        }
+    }
+
     #[must_use]
     pub fn durability(mut self, durability: &'static str) -> Self {
         self.durability = durability;
@@ -132,7 +141,12 @@ impl Server {
         Self::start(Options::new(Program::Subject).flag("cluster-enabled", "yes"))
     }
 
-    /// Starts the oracle with default options.
+    /// Starts Redis 8.8 with default options.
+    pub fn redis_8() -> Self {
+        Self::start(Options::new(Program::Redis8))
+    }
+
+    /// Starts Redis 7.0 with default options.
     pub fn oracle() -> Self {
         Self::start(Options::new(Program::Oracle))
     }

@@ -34,7 +34,7 @@ pub struct Observed {
 /// A file of commands.
 pub struct Script {
     /// Its folder and file stem, such as `redis8/strings`.
-    name: String,
+    pub name: String,
     pub reference: Program,
     steps: Vec<Step>,
 }
