@@ -118,6 +118,7 @@ fn replicas_get_the_marks_of_streams_that_their_xsetid_refuses() {
     let programs = [Program::Oracle, Program::Redis8, Program::Valkey];
     let mut replicas = programs.map(|program| Replica::of(program, master.port()));
     replicas.iter_mut().for_each(Replica::wait_until_up);
+    client.expect_ok("CONFIG SET redis-version 7.0.15");
     let lowered = ["XADD x 9-5 f v", "XDEL x 9-5", "XSETID x 9-1"];
     let steps: [&[&str]; 7] = [
         // The last ID is below a deleted one, which Redis 7.0 allows, but not in one command.

@@ -3,7 +3,7 @@
 //! A case in `raw.txt` is `case NAME`, then `> "bytes"` lines. Each is written and flushed by itself; `*times:N
 //! "bytes"` after the `>` repeats the bytes N times. The case ends with `closes` if the server must hang up; otherwise
 //! a marker is sent and must come back, which shows that the stream is still in step. The oracle is
-//! Redis 8.8, unless the name ends with `as in 7.0`.
+//! Redis 8.8, and 7.0 for cases that close: 8.8 may stay silent if a malformed frame arrives in several reads.
 
 use std::time::Duration;
 
@@ -28,14 +28,7 @@ fn raw_bytes() {
     let older = Server::oracle();
     let mut differences = Vec::new();
     for case in &cases {
-        let theirs = run(
-            if case.name.ends_with("as in 7.0") {
-                &older
-            } else {
-                &oracle
-            },
-            case,
-        );
+        let theirs = run(if case.closes { &older } else { &oracle }, case);
         let ours = run(&subject, case);
         let in_step = case.closes || theirs.0.ends_with(&echoed_marker());
         if theirs.1 != case.closes || !in_step {

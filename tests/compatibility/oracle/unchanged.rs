@@ -162,7 +162,6 @@ const CASES: &[&str] = &[
     "XADD k 1-1 f v ; XGROUP DESTROY k g",
     "XADD k 1-1 f v ; XGROUP CREATE k g 0 ; XREADGROUP GROUP g c STREAMS k >",
     "XADD k 1-1 f v ; XGROUP CREATE k g $ ; XREADGROUP GROUP g c STREAMS k >",
-    "XADD k 1-1 f v ; XGROUP CREATE k g $ ; XREADGROUP GROUP g c STREAMS k > ; XREADGROUP GROUP g c STREAMS k >",
     "XADD k 1-1 f v ; XGROUP CREATE k g 0 ; XREADGROUP GROUP g c STREAMS k > ; XACK k g 1-1",
     "XADD k 1-1 f v ; XGROUP CREATE k g 0 ; XACK k g 1-1",
     "XACK k g 1-1",
@@ -212,6 +211,9 @@ const OTHERWISE: &[(&str, &[&str])] = &[
         "what changes the groups of a stream, or its last id, changes the stream",
         &[
             "XADD k 1-1 f v ; XSETID k 1-1",
+            "XADD k 1-1 f v ; XGROUP CREATE k g $ ; XREADGROUP GROUP g c STREAMS k >",
+            "XADD k 1-1 f v ; XGROUP CREATE k g 0 ; XCLAIM k g d 0 1-1",
+            "XADD k 1-1 f v ; XGROUP CREATE k g 0 ; XAUTOCLAIM k g d 0 0",
             "XADD k 1-1 f v ; XGROUP CREATE k g 0",
             "XADD k 1-1 f v ; XGROUP CREATE k g 0 ; XGROUP SETID k g 0",
             "XADD k 1-1 f v ; XGROUP CREATE k g 0 ; XGROUP SETID k g 1",
