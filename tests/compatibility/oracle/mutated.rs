@@ -95,6 +95,10 @@ fn fuzz_mutated_frames() {
     for server in [&subject, &oracle] {
         keep_expired(&mut server.connect_as(Protocol::Resp2));
     }
+    // Otherwise a flush blocks its client, which Redis drops at the end of the stream.
+    oracle
+        .connect()
+        .expect_ok("CONFIG SET lazyfree-lazy-user-flush yes");
     // A mutation may produce the name of a command that only the oracle has.
     let known = command_names(&subject);
     let foreign: Vec<_> = command_names(&oracle)
