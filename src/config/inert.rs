@@ -271,8 +271,6 @@ pub(super) static INERT: &[Parameter] = inert! {
     "locale-collate" = "", Kind::Text, Live;
     "max-new-connections-per-cycle" = "10", integer(1, 1000), Live;
     "max-new-tls-connections-per-cycle" = "1", integer(1, 1000), Live;
-    "set-max-listpack-entries" = "128", count(), Live;
-    "set-max-listpack-value" = "64", size(), Live;
 };
 
 /// Further settings of Redis 8.8 and Valkey 9.1, including those that `CONFIG GET *` hides and `CONFIG REWRITE` writes.

@@ -196,8 +196,11 @@ parameters! {
             Alias { name: "hash-max-ziplist-value", spellings: &[] };
         /// Number of members up to which OBJECT ENCODING tells that a set of integers is an intset.
         set_max_intset_entries: u64 = "512", integer(0, i64::MAX), Live;
-        /// Accepted for compatibility, without an effect: size of a node of a list in Redis, in elements, or from -1 (4
-        /// kB) to -5 (64 kB).
+        /// Number of members up to which OBJECT ENCODING tells that any other set is a listpack.
+        set_max_listpack_entries: u64 = "128", integer(0, i64::MAX), Live;
+        /// Length of the longest member, in bytes, up to which a set is a listpack.
+        set_max_listpack_value: u64 = "64", memory(0, LARGEST), Live;
+        /// Size up to which OBJECT ENCODING tells that a list is a listpack: in elements, or from -1 (4 kB) to -5 (64 kB).
         list_max_listpack_size: i64 = "-2", integer(i32::MIN as i64, i32::MAX as i64), Live,
             Alias { name: "list-max-ziplist-size", spellings: &[] };
         /// Number of members up to which OBJECT ENCODING tells that a sorted set is a listpack, and ZSCAN returns it at
@@ -215,7 +218,8 @@ parameters! {
         hll_sparse_max_bytes: u64 = "3000", memory(0, LARGEST), Live;
         /// Keyspace events to publish, and their channels: that of the key (K) or of the event (E). Classes are generic
         /// (g), strings ($), lists (l), sets (s), hashes (h), sorted sets (z), streams (t), expired (x), evicted (e)
-        /// and module (d) keys, all of these (A), new keys (n) and misses (m). Empty for none.
+        /// and module (d) keys, all of these (A), new keys (n), overwritten keys (o), changed types (c) and misses (m).
+        /// Empty for none.
         notify_keyspace_events: EventClasses = "", Kind::EventClasses, ClusterWide;
     }
     "Durability" {
@@ -403,7 +407,7 @@ parameters! {
         commandlog_large_reply_max_len: u64 = "128", integer(0, i64::MAX), Live;
         /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS); cpu, net and mem mean yes.
         cluster_slot_stats_enabled: bool = "no", Kind::Keywords(&["no", "yes", "cpu", "net", "mem"]), Live;
-        /// Version of Redis that INFO, HELLO and scripts report. It changes no behaviour.
+        /// Version of Redis that INFO, HELLO and scripts report. Below 7.2, commands reply as in Redis 7.0.
         redis_version: RedisVersion = "8.2.3", Kind::Version, Live;
         /// Milliseconds after which a script counts as running for too long: other clients get BUSY, and SCRIPT KILL
         /// stops it. After twice that time it is stopped.

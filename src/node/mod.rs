@@ -6,6 +6,8 @@ pub mod checkpoints;
 pub mod clients;
 pub mod cluster_view;
 pub(crate) mod configured;
+mod dialect;
+pub(crate) mod error_codes;
 pub(crate) mod feed;
 pub mod following;
 pub mod latency;

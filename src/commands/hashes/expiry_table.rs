@@ -45,7 +45,7 @@ const fn setter(
 ) -> CommandSpec {
     CommandSpec {
         arity: -6,
-        flags: Flags::WRITE.union(Flags::FAST).union(Flags::DENYOOM),
+        flags: Flags::WRITE.union(Flags::FAST),
         key_specs: UPDATED,
         ..teller(name, handler, summary, arguments)
     }
@@ -153,32 +153,35 @@ pub static COMMANDS: &[CommandSpec] = &[
             ],
         ))
     },
-    of_version_8(setter(
-        "hsetex",
-        hsetex,
-        "Sets fields, on request with a condition and an expiry.",
-        &[
-            KEY,
-            Argument::one_of(
-                "condition",
-                &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
-            )
-            .optional(),
-            Argument::one_of(
-                "expiration",
-                &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
-            )
-            .optional(),
-            Argument::block(
-                "fields",
-                &[
-                    Argument::new("numfields", "integer"),
-                    PAIR.flagged(&["multiple"]),
-                ],
-            )
-            .after("FIELDS"),
-        ],
-    )),
+    CommandSpec {
+        flags: Flags::WRITE.union(Flags::FAST).union(Flags::DENYOOM),
+        ..of_version_8(setter(
+            "hsetex",
+            hsetex,
+            "Sets fields, on request with a condition and an expiry.",
+            &[
+                KEY,
+                Argument::one_of(
+                    "condition",
+                    &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
+                )
+                .optional(),
+                Argument::one_of(
+                    "expiration",
+                    &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
+                )
+                .optional(),
+                Argument::block(
+                    "fields",
+                    &[
+                        Argument::new("numfields", "integer"),
+                        PAIR.flagged(&["multiple"]),
+                    ],
+                )
+                .after("FIELDS"),
+            ],
+        ))
+    },
     teller(
         "hexpiretime",
         hexpiretime,
@@ -213,16 +216,22 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Returns when fields expire, as Unix times in milliseconds.",
         &[KEY, FIELDS],
     ),
-    teller(
-        "hpttl",
-        hpttl,
-        "Returns the remaining milliseconds until fields expire.",
-        &[KEY, FIELDS],
-    ),
-    teller(
-        "httl",
-        httl,
-        "Returns the remaining seconds until fields expire.",
-        &[KEY, FIELDS],
-    ),
+    CommandSpec {
+        tips: &["nondeterministic_output"],
+        ..teller(
+            "hpttl",
+            hpttl,
+            "Returns the remaining milliseconds until fields expire.",
+            &[KEY, FIELDS],
+        )
+    },
+    CommandSpec {
+        tips: &["nondeterministic_output"],
+        ..teller(
+            "httl",
+            httl,
+            "Returns the remaining seconds until fields expire.",
+            &[KEY, FIELDS],
+        )
+    },
 ];

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{added, change, removed, set};
 use crate::commands::aside::Haste;
 use crate::commands::scan::{element_cursor, elements};
-use crate::commands::value::{is_compact_set, set_of};
+use crate::commands::value::{is_compact_set, is_listpack_set, set_of};
 use crate::commands::{Call, CommandResult};
 use crate::store::Kind;
 use crate::store::SetView;
@@ -151,13 +151,13 @@ pub fn smove(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// `SSCAN`: returns the members, a few with each call.
 pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
-    let cursor = element_cursor(call.request)?;
+    let cursor = element_cursor(call)?;
     let config = call.node.config.load();
     let set = set_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let walk = set.map(|set| {
         move |count, visit: &mut dyn FnMut(&[&[u8]])| {
-            if is_compact_set(set, &config) {
-                // The whole set is returned at once, whatever the cursor, as Redis does with an intset.
+            if is_compact_set(set, &config) || is_listpack_set(set, &config) {
+                // The whole set is returned at once, whatever the cursor, as Redis does with these encodings.
                 set.members().for_each(|member| visit(&[&member]));
                 return None;
             }

@@ -39,7 +39,7 @@ fn keys_of_sort(request: Request<'_>) -> Positions {
     })
 }
 
-/// Whether the command reads keys that elements name. All partitions are locked then.
+/// Whether the command reads keys that elements name. All partitions are locked then; in a cluster, the whole one of its key.
 fn reads_other_keys(request: Request<'_>) -> bool {
     (2..request.len().saturating_sub(1)).any(|index| {
         let word = request.arg(index);
@@ -50,7 +50,8 @@ fn reads_other_keys(request: Request<'_>) -> bool {
 
 fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
     let (request, database) = (call.request, call.database);
-    let mut options = Options::parse(request, may_store, call.transaction.is_limited())?;
+    let is_confined = call.transaction.is_limited() || !call.transaction.covers_everything();
+    let mut options = Options::parse(request, may_store, is_confined)?;
     let key = request.arg(1);
     let found = call.transaction.get(database, key);
     let kind = found.map(Entry::kind);
@@ -173,6 +174,7 @@ fn results<'e>(
 
 /// Stores the results as a list. An empty result deletes the key.
 fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResult {
+    let old = call.transaction.overwritten_kind(call.database, key);
     let is_there = call.transaction.is_there(call.database, key);
     let texts: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
     let changes = insert_changes(None, 0, &texts, call.transaction.actor());
@@ -185,6 +187,7 @@ fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResu
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);
     }
+    call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::LIST, "sortstore", key, is_there);
     call.reply.integer(values.len() as i64);
     Ok(())

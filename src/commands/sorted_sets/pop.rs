@@ -54,7 +54,12 @@ fn pop_some(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     let key = call.request.arg(1);
     let members = pop(call, key, end, count)?;
     let form = Form::new(true, call.reply.version());
-    form.write(call.reply, members.len(), borrowed(&members));
+    form.write(
+        call.reply,
+        call.node.doubles(),
+        members.len(),
+        borrowed(&members),
+    );
     Ok(())
 }
 
@@ -68,7 +73,12 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     });
     call.haste
         .allow_bytes(found.map_or(0, |(member, _)| member.len()))?;
-    Form::Flat.write(call.reply, found.iter().len(), found.into_iter());
+    Form::Flat.write(
+        call.reply,
+        call.node.doubles(),
+        found.iter().len(),
+        found.into_iter(),
+    );
     if let Some((member, _)) = found {
         let member = SmallVec::<[u8; 64]>::from_slice(&member);
         change(call, &[removed(key, &member)])?;
@@ -114,8 +124,9 @@ pub fn first_sorted_set<'c>(
     let request = call.request;
     for index in keys {
         let key = request.arg(index);
+        let patience = call.resumption();
         let entry = call.transaction.get(call.database, key);
-        if call.patience.ignores(key, entry) {
+        if patience.ignores(key, entry) {
             continue;
         }
         if sorted_set_of(entry)?.is_some() {
@@ -182,7 +193,12 @@ impl Many {
         let members = pop(call, key, self.end, self.count)?;
         call.reply.array(2);
         call.reply.bulk(key);
-        Form::Pairs.write(call.reply, members.len(), borrowed(&members));
+        Form::Pairs.write(
+            call.reply,
+            call.node.doubles(),
+            members.len(),
+            borrowed(&members),
+        );
         Ok(true)
     }
 }

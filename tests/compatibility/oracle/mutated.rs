@@ -91,10 +91,14 @@ const UNSTEADY: [&[u8]; 33] = [
 
 #[test]
 fn fuzz_mutated_frames() {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let (subject, oracle) = (Server::subject(), Server::redis_8());
     for server in [&subject, &oracle] {
         keep_expired(&mut server.connect_as(Protocol::Resp2));
     }
+    // Otherwise a flush blocks its client, which Redis drops at the end of the stream.
+    oracle
+        .connect()
+        .expect_ok("CONFIG SET lazyfree-lazy-user-flush yes");
     // A mutation may produce the name of a command that only the oracle has.
     let known = command_names(&subject);
     let foreign: Vec<_> = command_names(&oracle)
