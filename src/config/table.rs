@@ -149,6 +149,11 @@ parameters! {
         tls_key_file: Option<std::path::PathBuf> = "", Kind::File, Live;
         /// PEM file with the authorities whose certificates clients and other nodes may show.
         tls_ca_cert_file: Option<std::path::PathBuf> = "", Kind::File, Live;
+        /// PEM file with the certificate that this node shows when it connects to other nodes or to a server that it
+        /// follows; empty for tls-cert-file. Needed if that one is for servers only.
+        tls_client_cert_file: Option<std::path::PathBuf> = "", Kind::File, Live;
+        /// PEM file with the private key of tls-client-cert-file, without a passphrase.
+        tls_client_key_file: Option<std::path::PathBuf> = "", Kind::File, Live;
         /// Whether clients must show a certificate of one of these authorities, may do so, or are not asked.
         tls_auth_clients: ClientCertificates = "yes", Kind::Keyword(ClientCertificates::WORDS), Live;
         /// Versions of TLS that clients may use: "TLSv1.2", "TLSv1.3", or both if it is empty.

@@ -2,6 +2,11 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
+
+use super::advice::explain;
 
 /// Why the settings for TLS can't be put in force.
 #[derive(Debug, thiserror::Error)]
@@ -10,7 +15,10 @@ pub enum CertificateError {
     #[error("TLS needs '{0}'")]
     Unset(&'static str),
     /// Certificates of peers are to be checked, and there is nothing to check them against.
-    #[error("TLS needs 'tls-ca-cert-file', unless 'tls-auth-clients' and 'tls-cluster' are no")]
+    #[error(
+        "TLS needs 'tls-ca-cert-file', unless 'tls-auth-clients' and 'tls-cluster' are no. 'tls-ca-cert-dir' is not \
+         read: join its certificates in one file with `cat`"
+    )]
     NoAuthority,
     /// `tls-protocols` names an unknown version, or only obsolete ones.
     #[error("'tls-protocols' must name TLSv1.2, TLSv1.3 or both")]
@@ -29,8 +37,36 @@ pub enum CertificateError {
         flaw: Flaw,
     },
     /// The library refuses the combination.
-    #[error("TLS can't be set up: {0}")]
+    #[error("TLS can't be set up: {}", describe(.0))]
     Library(#[from] rustls::Error),
+}
+
+fn describe(error: &rustls::Error) -> String {
+    match error {
+        rustls::Error::Other(cause) => cause.to_string(),
+        error => error.to_string(),
+    }
+}
+
+/// Why a node that trusts the same CAs would refuse this one.
+#[derive(Debug, thiserror::Error)]
+#[error("other nodes would refuse the certificate in '{setting}', which {}", explain(.reason))]
+pub(super) struct Rejection {
+    pub(super) setting: &'static str,
+    pub(super) reason: rustls::CertificateError,
+}
+
+impl Rejection {
+    /// Returns whether it holds whichever CAs the other nodes trust.
+    pub(super) fn is_certain(&self) -> bool {
+        !matches!(self.reason, UnknownIssuer | BadSignature)
+    }
+}
+
+impl From<Rejection> for CertificateError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Library(rustls::OtherError(Arc::new(rejection)).into())
+    }
 }
 
 /// The reason why a file is unfit.
@@ -43,19 +79,27 @@ pub enum Flaw {
     #[error("is no regular file of a few megabytes at most")]
     Shape,
     /// It is in another format, or cut short.
-    #[error("holds no whole certificate in PEM format")]
+    #[error(
+        "holds no whole certificate in PEM format: `openssl x509 -in FILE -out NEW` converts other formats"
+    )]
     NoCertificate,
     /// It is in another format, cut short or encrypted.
-    #[error("holds no private key in PEM format, or one with a passphrase")]
+    #[error(
+        "holds no private key in PEM format, or one with a passphrase: `openssl pkey -in FILE -out NEW` converts \
+         it and removes the passphrase"
+    )]
     NoKey,
     /// A certificate can't be parsed.
-    #[error("holds a certificate that is damaged, or not X.509 version 3")]
+    #[error("holds a certificate that is damaged")]
     Malformed,
     /// The key can't sign.
-    #[error("holds no usable key: RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519")]
+    #[error(
+        "holds no usable key: RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519. \
+         `openssl genrsa -out NEW 3072` makes one, which needs a new certificate"
+    )]
     KeyKind,
     /// The key is that of another certificate.
-    #[error("holds a key that does not belong to the certificate in 'tls-cert-file'")]
+    #[error("holds a key that does not belong to its certificate")]
     Mismatch,
     /// The certificate's time is over.
     #[error("holds a certificate that has expired")]

@@ -4,6 +4,8 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
+use super::advice::explain;
+
 /// Why a handshake with a client or a node failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
@@ -11,16 +13,18 @@ pub enum Failure {
     #[error("the peer does not speak TLS")]
     NotTls,
     /// The peer was asked for a certificate, and has none.
-    #[error("the peer has shown no certificate")]
+    #[error(
+        "the peer has shown no certificate: it needs one with a key of RSA, ECDSA P-256 or P-384, or Ed25519"
+    )]
     NoCertificate,
     /// The peer's certificate is from an authority that is not trusted.
-    #[error("the peer's certificate is not signed by an authority in 'tls-ca-cert-file'")]
+    #[error("the peer's certificate {}", explain(&CertificateError::UnknownIssuer))]
     Foreign,
     /// The time of the peer's certificate is over.
-    #[error("the peer's certificate has expired")]
+    #[error("the peer's certificate {}", explain(&CertificateError::Expired))]
     Expired,
     /// The peer's certificate is unfit in another way.
-    #[error("the peer's certificate is unfit: {0}")]
+    #[error("the peer's certificate {}", explain(.0))]
     Unfit(CertificateError),
     /// The peer has ended the handshake.
     #[error(

@@ -1,6 +1,7 @@
 //! Reads and checks the files with the certificate, its key, and the trusted authorities.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::CryptoProvider;
@@ -12,6 +13,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{Error, RootCertStore, SupportedProtocolVersion};
 
 use super::error::{CertificateError, Flaw};
+use super::pem;
 use crate::config::{ClientCertificates, Config};
 
 /// Largest file that is read, in bytes. A system's bundle of all public authorities is a twentieth of that.
@@ -19,8 +21,9 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// The settings that certificates are made from.
 pub(super) struct Settings {
-    certificate: Named,
-    key: Named,
+    server: Identity<Named>,
+    client: Option<Identity<Named>>,
+    pub(super) links_nodes: bool,
     authorities: Option<Named>,
     pub(super) client_certificates: ClientCertificates,
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,
@@ -29,9 +32,17 @@ pub(super) struct Settings {
 /// The files as they were at one time.
 #[derive(PartialEq)]
 pub(super) struct Contents {
-    certificate: Content,
-    key: Content,
+    pub(super) server: Identity<Content>,
+    /// What the node shows when it connects to another; `None` if that is `server` too.
+    pub(super) client: Option<Identity<Content>>,
     authorities: Option<Content>,
+}
+
+/// The files of a certificate and of its key.
+#[derive(PartialEq)]
+pub(super) struct Identity<File> {
+    certificate: File,
+    key: File,
 }
 
 /// A file, and the setting that names it.
@@ -42,7 +53,7 @@ struct Named {
 }
 
 #[derive(PartialEq)]
-struct Content {
+pub(super) struct Content {
     file: Named,
     bytes: Vec<u8>,
 }
@@ -54,6 +65,13 @@ impl Settings {
         };
         let certificate = needed("tls-cert-file", config.tls_cert_file.as_deref())?;
         let key = needed("tls-key-file", config.tls_key_file.as_deref())?;
+        let client = match &config.tls_client_cert_file {
+            Some(path) if config.tls_cluster => Some(Identity {
+                certificate: Named::new("tls-client-cert-file", path)?,
+                key: needed("tls-client-key-file", config.tls_client_key_file.as_deref())?,
+            }),
+            _ => None,
+        };
         let checks_peers = config.tls_cluster || config.tls_auth_clients != ClientCertificates::No;
         let authorities = match &config.tls_ca_cert_file {
             Some(path) => Some(Named::new("tls-ca-cert-file", path)?),
@@ -61,8 +79,9 @@ impl Settings {
             None => None,
         };
         Ok(Settings {
-            certificate,
-            key,
+            server: Identity { certificate, key },
+            client,
+            links_nodes: config.tls_cluster,
             authorities,
             client_certificates: config.tls_auth_clients,
             versions: versions(&config.tls_protocols)?,
@@ -71,8 +90,8 @@ impl Settings {
 
     pub(super) fn read(&self) -> Result<Contents, CertificateError> {
         Ok(Contents {
-            certificate: self.certificate.read()?,
-            key: self.key.read()?,
+            server: self.server.read()?,
+            client: self.client.as_ref().map(Identity::read).transpose()?,
             authorities: self.authorities.as_ref().map(Named::read).transpose()?,
         })
     }
@@ -104,12 +123,11 @@ pub(super) fn read_identity(
     [certificate, key]: [(&'static str, &Path); 2],
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, CertificateError> {
-    let contents = Contents {
+    let identity = Identity {
         certificate: Named::new(certificate.0, certificate.1)?.read()?,
         key: Named::new(key.0, key.1)?.read()?,
-        authorities: None,
     };
-    contents.identity(provider)
+    identity.certified_key(provider)
 }
 
 /// Reads the authorities in the file that an option names.
@@ -156,12 +174,20 @@ impl Named {
 impl Content {
     /// Returns at least one certificate. The parser's errors are dropped, because they quote the file.
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
+        let text = pem::normalize(&self.bytes);
+        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let all = all.ok().filter(|all| !all.is_empty());
         all.ok_or_else(|| self.file.has(Flaw::NoCertificate))
     }
 
     fn authorities(&self) -> Result<RootCertStore, CertificateError> {
+        if pem::normalize(&self.bytes).contains("-----BEGIN TRUSTED CERTIFICATE") {
+            // Its trust settings may say to reject it, and the library does not read them.
+            tracing::warn!(
+                "'{}' holds a TRUSTED CERTIFICATE, which is skipped: `openssl x509 -in FILE -out NEW` converts one",
+                self.file.setting
+            );
+        }
         let mut authorities = RootCertStore::empty();
         for certificate in self.certificates()? {
             let added = authorities.add(certificate);
@@ -171,8 +197,17 @@ impl Content {
     }
 }
 
-impl Contents {
-    /// Returns the node's certificate, which is valid now, followed by those that lead to its authority.
+impl Identity<Named> {
+    fn read(&self) -> Result<Identity<Content>, CertificateError> {
+        Ok(Identity {
+            certificate: self.certificate.read()?,
+            key: self.key.read()?,
+        })
+    }
+}
+
+impl Identity<Content> {
+    /// Returns the certificate, which is valid now, followed by those that lead to its authority.
     pub(super) fn chain(&self) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
         let chain = self.certificate.certificates()?;
         check_dates(&chain[0]).map_err(|flaw| self.certificate.file.has(flaw))?;
@@ -180,19 +215,26 @@ impl Contents {
     }
 
     /// Returns the chain with its key.
-    pub(super) fn identity(
+    pub(super) fn certified_key(
         &self,
         provider: &CryptoProvider,
     ) -> Result<CertifiedKey, CertificateError> {
         let chain = self.chain()?;
-        let key = PrivateKeyDer::from_pem_slice(&self.key.bytes);
+        // Only the parser for CAs reads X.509 version 1, which peers that use OpenSSL accept. Nothing is trusted here.
+        let parsed = webpki::anchor_from_trusted_cert(&chain[0]);
+        let parsed = parsed.map_err(|_| self.certificate.file.has(Flaw::Malformed))?;
+        let key = PrivateKeyDer::from_pem_slice(pem::normalize(&self.key.bytes).as_bytes());
         let key = key.map_err(|_| self.key.file.has(Flaw::NoKey))?;
-        CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
-            Error::InconsistentKeys(_) => self.key.file.has(Flaw::Mismatch),
-            _ => self.key.file.has(Flaw::KeyKind),
-        })
+        let key = provider.key_provider.load_private_key(key);
+        let key = key.map_err(|_| self.key.file.has(Flaw::KeyKind))?;
+        if key.public_key() != Some(webpki::spki_for_anchor(&parsed)) {
+            return Err(self.key.file.has(Flaw::Mismatch));
+        }
+        Ok(CertifiedKey::new(chain, key))
     }
+}
 
+impl Contents {
     /// Returns the trusted authorities, at least one; `None` if no file is named.
     pub(super) fn authorities(&self) -> Result<Option<RootCertStore>, CertificateError> {
         self.authorities
@@ -202,17 +244,33 @@ impl Contents {
     }
 }
 
-/// Checks that a certificate is valid now. The library looks at the dates before it looks for an issuer, so a check
-/// against no authority tells them. Whom to trust is for the peers to decide.
+/// Checks that a certificate is valid now. Whom to trust is for the peers to decide.
 fn check_dates(certificate: &CertificateDer<'_>) -> Result<(), Flaw> {
     use rustls::CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
-    let parsed = ParsedCertificate::try_from(certificate).map_err(|_| Flaw::Malformed)?;
-    let nobody = RootCertStore::empty();
-    match verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], UnixTime::now(), &[]) {
-        Err(Error::InvalidCertificate(Expired | ExpiredContext { .. })) => Err(Flaw::Expired),
-        Err(Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => {
-            Err(Flaw::NotValidYet)
-        }
+    match objection_at(certificate, UnixTime::now()) {
+        Some(Expired | ExpiredContext { .. }) => Err(Flaw::Expired),
+        Some(NotValidYet | NotValidYetContext { .. }) => Err(Flaw::NotValidYet),
         _ => Ok(()),
+    }
+}
+
+/// Returns when a certificate expires; `None` if the library does not read its dates, as for X.509 version 1.
+pub(super) fn expiry(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
+    match objection_at(certificate, UnixTime::since_unix_epoch(Duration::MAX))? {
+        rustls::CertificateError::ExpiredContext { not_after, .. } => Some(not_after),
+        _ => None,
+    }
+}
+
+/// The library looks at the dates before it looks for an issuer, so a check against no authority tells them.
+fn objection_at(
+    certificate: &CertificateDer<'_>,
+    time: UnixTime,
+) -> Option<rustls::CertificateError> {
+    let parsed = ParsedCertificate::try_from(certificate).ok()?;
+    let nobody = RootCertStore::empty();
+    match verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], time, &[]) {
+        Err(Error::InvalidCertificate(reason)) => Some(reason),
+        _ => None,
     }
 }

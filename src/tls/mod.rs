@@ -1,8 +1,10 @@
 //! The certificates that a node shows and trusts, which are replaced while it runs.
 
+mod advice;
 mod error;
 mod failure;
 mod files;
+mod pem;
 mod sides;
 mod tool;
 
@@ -10,12 +12,14 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use rustls::pki_types::UnixTime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
 use crate::config::Config;
 use crate::lock::Mutex;
+use error::Rejection;
 pub use error::{CertificateError, Flaw};
 pub use failure::Failure;
 use files::{Contents, Settings};
@@ -27,14 +31,14 @@ pub struct Certificates {
     /// Read for each handshake, without a lock.
     sides: ArcSwap<Sides>,
     origin: Mutex<Origin>,
+    /// Read without the lock, which is held while the files are read.
+    problem: ArcSwapOption<String>,
 }
 
 /// The settings and files that the certificates in force were made from.
 struct Origin {
     settings: Settings,
     contents: Contents,
-    /// The present flaw of the files, so that it is logged once.
-    complaint: Option<String>,
 }
 
 impl Certificates {
@@ -44,10 +48,13 @@ impl Certificates {
     /// A file is missing or unfit.
     pub fn open(config: &Config) -> Result<Certificates, CertificateError> {
         let (sides, origin) = load(config)?;
-        Ok(Certificates {
+        let certificates = Certificates {
             sides: ArcSwap::from_pointee(sides),
             origin: Mutex::new(origin),
-        })
+            problem: ArcSwapOption::empty(),
+        };
+        certificates.note_problem(None);
+        Ok(certificates)
     }
 
     /// Puts other settings in force, and reads their files. Blocks on the disk.
@@ -57,35 +64,67 @@ impl Certificates {
     pub fn configure(&self, config: &Config) -> Result<(), CertificateError> {
         let mut in_force = self.origin.lock();
         let (sides, origin) = load(config)?;
-        self.sides.store(Arc::new(sides));
+        self.replace(sides)?;
         *in_force = origin;
-        tracing::info!("{RENEWED}");
+        self.note_problem(None);
         Ok(())
     }
 
     /// Puts the files in force if they have changed. Logs if they are unfit, or have expired. Blocks on the disk.
     pub fn refresh(&self) {
         let mut origin = self.origin.lock();
-        let complaint = self.renew(&mut origin).err().map(|error| error.to_string());
-        if let Some(error) = &complaint
-            && complaint != origin.complaint
-        {
-            tracing::warn!("{error}; the certificates that were read before stay in force");
-        }
-        origin.complaint = complaint;
+        self.note_problem(self.renew(&mut origin).err());
     }
 
     fn renew(&self, origin: &mut Origin) -> Result<(), CertificateError> {
         // Contents are compared: times of modification miss links that are turned to other files.
         let contents = origin.settings.read()?;
         if contents == origin.contents {
-            return contents.chain().map(drop);
+            return contents.server.chain().map(drop);
         }
-        let sides = Sides::new(&contents, &origin.settings)?;
-        self.sides.store(Arc::new(sides));
+        self.replace(Sides::new(&contents, &origin.settings)?)?;
         origin.contents = contents;
-        tracing::info!("{RENEWED}");
         Ok(())
+    }
+
+    /// Puts certificates in force, unless that would cut this node off from the others.
+    fn replace(&self, new: Sides) -> Result<(), Rejection> {
+        let certain = |sides: &Sides| sides.rejection().filter(Rejection::is_certain);
+        if let Some(rejection) = certain(&new)
+            && certain(&self.sides.load()).is_none()
+        {
+            return Err(rejection);
+        }
+        self.sides.store(Arc::new(new));
+        tracing::info!("the certificates were read again: new connections use them");
+        Ok(())
+    }
+
+    /// Records the problem of the files, or else of the certificates in force, and logs it once.
+    fn note_problem(&self, of_files: Option<CertificateError>) {
+        let problem = of_files
+            .map(|error| format!("{error}; the certificates that were read before stay in force"))
+            .or_else(|| Some(self.sides.load().rejection()?.to_string()))
+            .map(Arc::new);
+        if self.problem.swap(problem.clone()) != problem
+            && let Some(problem) = problem
+        {
+            tracing::warn!("{problem}");
+        }
+    }
+
+    /// Returns what is wrong with the certificates or their files, as a sentence.
+    pub(crate) fn problem(&self) -> Option<Arc<String>> {
+        self.problem.load_full()
+    }
+
+    /// Returns the seconds until the server and the client certificate in force expire, as far as they are known.
+    pub(crate) fn seconds_left(&self) -> [Option<u64>; 2] {
+        let sides = self.sides.load();
+        [Some(&sides.server), sides.client.as_ref()].map(|key| {
+            let expiry = files::expiry(key?.cert.first()?)?;
+            Some(expiry.as_secs().saturating_sub(UnixTime::now().as_secs()))
+        })
     }
 
     /// Returns the acceptor for one connection of a client. It asks for a certificate as `tls-auth-clients` says.
@@ -129,16 +168,10 @@ impl std::fmt::Debug for Certificates {
     }
 }
 
-const RENEWED: &str = "the certificates were read again: new connections use them";
-
 fn load(config: &Config) -> Result<(Sides, Origin), CertificateError> {
     let settings = Settings::of(config)?;
     let contents = settings.read()?;
     let sides = Sides::new(&contents, &settings)?;
-    let origin = Origin {
-        settings,
-        contents,
-        complaint: None,
-    };
+    let origin = Origin { settings, contents };
     Ok((sides, origin))
 }

@@ -1,5 +1,6 @@
 //! Configures handshakes: with a client, and on either side of a link between nodes.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -10,14 +11,14 @@ use rustls::crypto::{
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::sign::SingleCertAndKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::error::CertificateError;
+use super::error::{CertificateError, Rejection};
 use super::files::{Contents, Settings};
 use crate::config::ClientCertificates;
 
@@ -26,6 +27,10 @@ pub(super) struct Sides {
     pub(super) clients: TlsAcceptor,
     /// `None` without authorities.
     pub(super) nodes: Option<Mutual>,
+    pub(super) server: Arc<CertifiedKey>,
+    /// `None` if `server` is shown on both sides.
+    pub(super) client: Option<Arc<CertifiedKey>>,
+    links_nodes: bool,
 }
 
 /// Both sides of a link between nodes.
@@ -33,18 +38,25 @@ pub(super) struct Sides {
 pub(super) struct Mutual {
     pub(super) acceptor: TlsAcceptor,
     pub(super) connector: TlsConnector,
+    client_verifier: Arc<dyn ClientCertVerifier>,
+    server_verifier: Arc<AnyName>,
 }
 
 impl Sides {
     pub(super) fn new(contents: &Contents, settings: &Settings) -> Result<Sides, CertificateError> {
         let asked = settings.client_certificates;
         let provider = provider();
-        let own = Arc::new(SingleCertAndKey::from(contents.identity(&provider)?));
+        let server = Arc::new(contents.server.certified_key(&provider)?);
+        let client = contents.client.as_ref();
+        let client = client.map(|it| it.certified_key(&provider).map(Arc::new));
+        let client = client.transpose()?;
+        let own = [&server, client.as_ref().unwrap_or(&server)];
+        let own = own.map(|key| Arc::new(SingleCertAndKey::from(key.clone())));
         let authorities = contents.authorities()?.map(Arc::new);
         let mut clients = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&settings.versions)?
             .with_client_cert_verifier(verifier(&provider, authorities.clone(), asked)?)
-            .with_cert_resolver(own.clone());
+            .with_cert_resolver(own[0].clone());
         // A resumed session would not notice that its certificate has expired.
         clients.session_storage = Arc::new(NoServerSessionStorage {});
         clients.send_tls13_tickets = 0;
@@ -52,14 +64,42 @@ impl Sides {
         Ok(Sides {
             clients: Arc::new(clients).into(),
             nodes: nodes.transpose()?,
+            server,
+            client,
+            links_nodes: settings.links_nodes,
         })
+    }
+
+    /// With `tls-cluster`, verifies this node's own certificates as it verifies those of other nodes. Open links hide
+    /// a bad one until they next reconnect.
+    pub(super) fn rejection(&self) -> Option<Rejection> {
+        let nodes = self.nodes.as_ref().filter(|_| self.links_nodes)?;
+        let (now, name) = (UnixTime::now(), Ipv4Addr::UNSPECIFIED.into());
+        let (own, chain) = self.server.cert.split_first()?;
+        let as_server = (nodes.server_verifier).verify_server_cert(own, chain, &name, &[], now);
+        let (setting, client) = match &self.client {
+            Some(client) => ("tls-client-cert-file", client),
+            None => ("tls-cert-file", &self.server),
+        };
+        let (own, chain) = client.cert.split_first()?;
+        let as_client = nodes.client_verifier.verify_client_cert(own, chain, now);
+        [
+            (setting, as_client.err()),
+            ("tls-cert-file", as_server.err()),
+        ]
+        .into_iter()
+        .filter_map(|(setting, error)| match error? {
+            Error::InvalidCertificate(reason) => Some(Rejection { setting, reason }),
+            _ => None,
+        })
+        .max_by_key(Rejection::is_certain)
     }
 }
 
 impl Mutual {
     fn new(
         provider: Arc<CryptoProvider>,
-        own: Arc<SingleCertAndKey>,
+        [as_server, as_client]: [Arc<SingleCertAndKey>; 2],
         authorities: Arc<RootCertStore>,
     ) -> Result<Mutual, CertificateError> {
         let diallers = verifier(
@@ -69,23 +109,25 @@ impl Mutual {
         )?;
         let mut accepting = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(diallers)
-            .with_cert_resolver(own.clone());
-        let acceptors = AnyName {
+            .with_client_cert_verifier(diallers.clone())
+            .with_cert_resolver(as_server);
+        let acceptors = Arc::new(AnyName {
             authorities,
             algorithms: provider.signature_verification_algorithms,
-        };
+        });
         let mut dialling = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(acceptors))
-            .with_client_cert_resolver(own);
+            .with_custom_certificate_verifier(acceptors.clone())
+            .with_client_cert_resolver(as_client);
         // Links last long, and each new one is to check the certificates.
         accepting.send_tls13_tickets = 0;
         dialling.resumption = Resumption::disabled();
         Ok(Mutual {
             acceptor: Arc::new(accepting).into(),
             connector: Arc::new(dialling).into(),
+            client_verifier: diallers,
+            server_verifier: acceptors,
         })
     }
 }

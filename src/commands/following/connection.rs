@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use super::trouble::{Trouble, shown};
 use crate::config::{Address, Config};
 use crate::node::Node;
-use crate::tls::tool_side;
+use crate::tls::{Failure, tool_side};
 
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval at which a wait notices that its limit has changed.
@@ -197,7 +197,9 @@ async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Sock
         Err(_) => socket.peer_addr()?.ip().into(),
     };
     let connector = tokio::task::spawn_blocking(move || connector(&config)).await??;
-    Ok(Box::new(connector.connect(name, socket).await?))
+    let explain = |error| Failure::of(&error).map_or(error, io::Error::other);
+    let stream = connector.connect(name, socket).await;
+    Ok(Box::new(stream.map_err(explain)?))
 }
 
 /// Reads the certificates, which a node need not have for its own clients. Blocks on the disk.
@@ -206,6 +208,11 @@ fn connector(config: &Config) -> io::Result<TlsConnector> {
     let authorities = config.tls_ca_cert_file.as_deref().ok_or_else(missing)?;
     let identity = (config.tls_cert_file.as_deref()).zip(config.tls_key_file.as_deref());
     let identity = identity.map(|(own, key)| [("tls-cert-file", own), ("tls-key-file", key)]);
+    let client =
+        (config.tls_client_cert_file.as_deref()).zip(config.tls_client_key_file.as_deref());
+    let client =
+        client.map(|(own, key)| [("tls-client-cert-file", own), ("tls-client-key-file", key)]);
+    let identity = client.or(identity);
     let side = tool_side(("tls-ca-cert-file", authorities), identity).map_err(io::Error::other)?;
     Ok(Arc::new(side).into())
 }

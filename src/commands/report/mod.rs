@@ -2,6 +2,7 @@
 
 mod absent;
 mod activity;
+mod certificates;
 mod clients;
 mod commands;
 mod memory;
@@ -98,7 +99,12 @@ impl Topic {
 /// Gathers the present values of a topic. `data` gives access to the partitions.
 pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
     let mut fields = match topic {
-        Topic::Server => [server::server(node), server::listeners(node)].concat(),
+        Topic::Server => [
+            server::server(node),
+            server::listeners(node),
+            certificates::fields(node),
+        ]
+        .concat(),
         Topic::Clients => clients::clients(node),
         Topic::Memory => memory::memory(node, data),
         Topic::Persistence => persistence::persistence(node, data),

@@ -6,6 +6,7 @@
 
 mod libraries;
 mod maintenance;
+mod openssl;
 pub mod packages;
 mod programs;
 mod sentinel;

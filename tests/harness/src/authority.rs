@@ -47,11 +47,18 @@ impl Authority {
 
     /// As [`issue`](Self::issue), valid from the start of one year to that of another.
     pub fn issue_for(&self, name: &str, from: i32, until: i32) -> Identity {
+        self.issue_with(name, |fields| {
+            fields.not_before = date_time_ymd(from, 1, 1);
+            fields.not_after = date_time_ymd(until, 1, 1);
+        })
+    }
+
+    /// As [`issue`](Self::issue), after a change to the certificate's fields.
+    pub fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let mut fields = CertificateParams::new(hosts).expect("valid names");
         fields.distinguished_name.push(DnType::CommonName, name);
-        fields.not_before = date_time_ymd(from, 1, 1);
-        fields.not_after = date_time_ymd(until, 1, 1);
+        change(&mut fields);
         // Python insists on it.
         fields.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().expect("a key");

@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::time::UNIX_EPOCH;
 
 use coterie_harness::{Authority, Identity, Server, wait_until};
+use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
 
 use super::client::Client;
 use super::wait_for_log;
@@ -105,7 +107,7 @@ fn files_that_are_overwritten_are_read_again_once_they_fit() {
     fs::copy(&next.certificate, &own.certificate).expect("a copy");
     wait_for_log(
         &server,
-        "'tls-cert-file'; the certificates that were read before stay",
+        "its certificate; the certificates that were read before stay",
     );
     assert!(Client::new(port, &user).is_shown(&before));
     fs::copy(&next.key, &own.key).expect("a copy");
@@ -136,4 +138,82 @@ fn a_link_that_is_turned_replaces_the_authority_too() {
     turn_to(&new);
     wait_until("it is renewed", || Client::new(port, &user).is_served());
     assert!(!Client::open(port, &user.authority, Some(&former)).is_served());
+}
+
+#[test]
+fn files_are_read_as_editors_save_them_and_cat_joins_them() {
+    let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
+    let (own, guest) = (ours.issue("server"), theirs.issue("client"));
+    let (server, port) = own.serve(&[]);
+    let forms: [fn(&str) -> Vec<u8>; 6] = [
+        |text| format!("\u{feff}{text}").into(),
+        |text| text.trim_end().into(),
+        |text| text.replace('\n', "\t\r\n  ").into(),
+        |text| text.replace(" CERTIFICATE", " X509 CERTIFICATE").into(),
+        |text| [b"subject=caf\xe9\n", text.as_bytes()].concat(),
+        |text| {
+            let units = [0xfeff].into_iter().chain(text.encode_utf16());
+            units.flat_map(u16::to_le_bytes).collect()
+        },
+    ];
+    for (index, form) in forms.into_iter().enumerate() {
+        let save = |name: &str, parts: [&String; 2]| {
+            let parts = parts.map(|path| form(&fs::read_to_string(path).expect("a file")));
+            let path = ours.path(&format!("{name}-{index}"));
+            fs::write(&path, parts.concat()).expect("a file");
+            path
+        };
+        let pair = save("pair", [&own.certificate, &own.key]);
+        let bundle = save("bundle", [&own.authority, &guest.authority]);
+        server.connect().expect_ok(&format!(
+            "CONFIG SET tls-cert-file {pair} tls-key-file {pair} tls-ca-cert-file {bundle}"
+        ));
+        for user in [&own, &guest] {
+            let mut client = Client::open(port, &own.authority, Some(user));
+            assert!(client.is_served(), "form {index}");
+        }
+    }
+}
+
+#[test]
+fn info_tells_when_the_certificate_expires() {
+    const START_OF_2120: u64 = 4_733_510_400;
+    let left = || START_OF_2120 - UNIX_EPOCH.elapsed().expect("a clock").as_secs();
+    let authority = Authority::new("ours");
+    let (server, _) = authority.issue_for("server", 2020, 2120).serve(&[]);
+    let before = left();
+    let told = server.connect().info("tls_server_cert_expires_in_seconds");
+    assert!((left()..=before).contains(&told), "{told}");
+}
+
+#[test]
+fn a_renewal_that_other_nodes_would_refuse_is_not_put_in_force() {
+    let authority = Authority::new("ours");
+    let (own, user) = (authority.issue("node"), authority.issue("client"));
+    let before = authority.path("before");
+    fs::copy(&own.certificate, &before).expect("a copy");
+    let (server, port) = own.serve(&[("tls-cluster", "yes")]);
+    let info = || server.connect().run("INFO server").text();
+    authority.issue_with("node", |it| it.extended_key_usages = vec![ServerAuth]);
+    wait_for_log(&server, "with clientAuth");
+    assert!(info().contains("tls_certificate_problem:") && info().contains("with clientAuth"));
+    let refusal = server.connect().run("CONFIG SET tls-auth-clients yes");
+    assert!(refusal.text().contains("with clientAuth"), "{refusal}");
+    assert!(Client::new(port, &user).is_shown(&before));
+
+    let connect_as = |Identity {
+                          certificate, key, ..
+                      }: &Identity| {
+        let line =
+            format!("CONFIG SET tls-client-cert-file {certificate} tls-client-key-file {key}");
+        server.connect().expect_ok(&line);
+    };
+    connect_as(&user);
+    assert!(Client::new(port, &user).is_shown(&own.certificate));
+    assert!(!info().contains("tls_certificate_problem"));
+
+    // Other nodes may trust a CA that this one does not, so this is only a warning.
+    let foreign = Authority::new("theirs");
+    connect_as(&foreign.issue("node"));
+    assert!(info().contains("'tls-client-cert-file', which is not signed by"));
 }

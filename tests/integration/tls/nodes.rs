@@ -6,6 +6,7 @@ use coterie_harness::process::{Process, without_plain_port};
 use coterie_harness::{
     Authority, Cluster, Detection, Identity, Link, Setup, free_port, wait_until,
 };
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
 use super::client::Client;
 
@@ -82,6 +83,17 @@ fn nodes_with_a_foreign_certificate_or_without_tls_are_refused() {
     cluster.wait_for_log(0, &["refused a node", "does not speak tls"]);
     cluster.wait_until_settled(3);
     assert!(cluster.client(1).run("SET key value").is_ok());
+}
+
+#[test]
+fn nodes_connect_with_their_client_certificates() {
+    let authority = Authority::new("ours");
+    let server = authority.issue_with("server", |it| it.extended_key_usages = vec![ServerAuth]);
+    let client = authority.issue_with("client", |it| it.extended_key_usages = vec![ClientAuth]);
+    let setup = encrypted(2, &server)
+        .flag("tls-client-cert-file", &client.certificate)
+        .flag("tls-client-key-file", &client.key);
+    Cluster::start(setup).client(1).expect_ok("SET key value");
 }
 
 #[test]

@@ -71,7 +71,8 @@ pub enum Disagreement {
     #[error("the node asks for a certificate: give --cert and --key")]
     NoCertificate,
     #[error(
-        "the node refuses the certificate in --cert ({0:?}): is it signed by an authority in the node's tls-ca-cert-file?"
+        "the node refuses the certificate in --cert ({0:?}): is it signed by an authority in the node's tls-ca-cert-file? \
+         The node's log has the reason"
     )]
     Refused(AlertDescription),
     #[error(transparent)]
