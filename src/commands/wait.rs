@@ -195,6 +195,10 @@ fn deadline(call: &Control<'_, '_>, index: usize) -> Result<Option<Instant>, Com
     ))?;
     let timeout =
         u64::try_from(timeout).map_err(|_| CommandError::line("ERR timeout is negative"))?;
+    let overflows = timeout.saturating_add(call.now_ms) > i64::MAX as u64;
+    if overflows && !call.node.config.load().redis_version.is_before_7_2() {
+        return Err(CommandError::line("ERR timeout is out of range"));
+    }
     if call.transaction.is_some() {
         return Ok(Some(Instant::now()));
     }

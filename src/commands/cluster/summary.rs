@@ -7,6 +7,17 @@ use coterie_protocol::NodeId;
 
 use crate::node::cluster_view::{ClusterView, Liveness, Serving};
 
+/// Counters of Redis' `CLUSTER MIGRATION`, which never runs here.
+const SLOT_MIGRATION: [&str; 7] = [
+    "active_tasks",
+    "active_trim_running",
+    "active_trim_current_job_keys",
+    "active_trim_current_job_trimmed",
+    "stats_active_trim_started",
+    "stats_active_trim_completed",
+    "stats_active_trim_cancelled",
+];
+
 /// Number of slots, by whether clients can use them through this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Slots {
@@ -78,6 +89,9 @@ pub fn text(view: &ClusterView, needs_copies: impl Fn(NodeId) -> bool) -> String
     field("cluster_stats_messages_sent", &view.messages_sent);
     field("cluster_stats_messages_received", &view.messages_received);
     field("total_cluster_links_buffer_limit_exceeded", &0);
+    for name in SLOT_MIGRATION {
+        field(&format!("cluster_slot_migration_{name}"), &0);
+    }
 
     let down = |id: &&NodeId| view.peer(**id).liveness == Liveness::Down;
     let leader = view.leader.map(|id| id.to_string()).unwrap_or_default();

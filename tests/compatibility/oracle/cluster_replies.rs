@@ -1,6 +1,8 @@
 //! Replies that a node assembles from those of several nodes: byte for byte the same as those of `redis-server`.
 
-use coterie_harness::{Cluster, Connection, Link, Protocol, Server, Setup, escape};
+use coterie_harness::{
+    Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, escape,
+};
 
 /// Commands on keys of several partitions, and transactions in one partition with commands that another node executes.
 const LINES: &[&str] = &[
@@ -92,7 +94,7 @@ fn answer(connection: &mut Connection, line: &str) -> String {
 #[test]
 fn are_those_of_one_server() {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback));
-    let oracle = Server::oracle();
+    let oracle = Server::start(Options::new(Program::Redis8));
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         for node in 0..3 {
             let mut ours = cluster.client(node);
