@@ -55,6 +55,7 @@ impl Builder {
         if !listen {
             self.config.port = 0;
             self.config.tls_port = 0;
+            self.config.sentinel_port = 0;
             self.config.unixsocket = None;
             self.config.http_port = 0;
         }

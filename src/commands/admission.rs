@@ -31,6 +31,9 @@ pub(super) fn admit(
     request: Request<'_>,
 ) -> CommandResult {
     let spec = command.spec;
+    if session.origin.client.port_kind.is_sentinel {
+        super::sentinel::port::admit(spec)?;
+    }
     if node.scripts.is_busy() && !spec.flags.contains(Flags::ALLOW_BUSY) {
         return Err(CommandError::line(
             "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",

@@ -43,10 +43,16 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
         }
         names.any(|name| is_named(title, is_default, name))
     };
+    let kind = call.session.origin.client.port_kind;
+    if kind.is_sentinel {
+        let sections = super::sentinel::port::info(call, |title| asked(title, true));
+        call.reply.verbatim("txt", render(&sections).as_bytes());
+        return Ok(());
+    }
     let mut sections = Vec::new();
     for topic in Topic::ALL {
         if asked(topic.title(), topic.is_default()) {
-            sections.push(report::gather(call.node, call.view(), topic));
+            sections.push(report::gather_for(kind, call.node, call.view(), topic));
         }
         if topic == Topic::Cpu && asked(HOT_KEYS, true) {
             sections.push(Section {

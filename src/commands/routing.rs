@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{PartitionId, Request, Slot};
 
+use super::cluster::Endpoints;
 use super::error::{CommandError, CommandResult};
 use super::spec::{CommandSpec, Flags, Handler, Parts};
 use crate::cluster::replication::peers::OWN;
@@ -284,7 +285,9 @@ impl Router<'_> {
         let member = self.routes.topology.members.get(&peer.id);
         match member {
             Some(member) => {
-                CommandError::Bytes(format!("MOVED {slot} {}", member.address).into_bytes())
+                let endpoints = Endpoints::of(self.node, &self.session.origin.client);
+                let target = endpoints.redirection(peer.id, member);
+                CommandError::Bytes(format!("MOVED {slot} {target}").into_bytes())
             }
             None => MOVING,
         }

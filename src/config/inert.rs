@@ -190,12 +190,10 @@ pub(super) static INERT: &[Parameter] = inert! {
     "cluster-allow-pubsubshard-when-down" = "yes", Kind::Bool, Live;
     "cluster-allow-reads-when-down" = "no", Kind::Bool, Live;
     "cluster-allow-replica-migration" = "yes", Kind::Bool, Live;
-    "cluster-announce-tls-port" = "0", port(), Live;
     "cluster-config-file" = "nodes.conf", Kind::Text, AtStart;
     "cluster-link-sendbuf-limit" = "0", size(), Live;
     "cluster-migration-barrier" = "1", natural(), Live;
     "cluster-node-timeout" = "15000", count(), Live;
-    "cluster-preferred-endpoint-type" = "ip", Kind::Keyword(&["ip", "hostname", "unknown-endpoint"]), Live;
     "cluster-replica-no-failover" = "no", Kind::Bool, Live, "cluster-slave-no-failover";
     "cluster-replica-validity-factor" = "10", natural(), Live, "cluster-slave-validity-factor";
     "cluster-require-full-coverage" = "yes", Kind::Bool, Live;
@@ -309,7 +307,7 @@ pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
         "there are no modules: leave this out. Functions (FUNCTION LOAD) and scripts run inside the server";
     "sentinel" = &[], AtStart =>
         "there is no Sentinel to run: the nodes of a cluster notice by themselves who fails, and each answers clients \
-         that ask a sentinel; 'sentinel-master-name' is the name that they look for";
+         that ask a sentinel, also at a 'sentinel-port'; 'sentinel-master-name' is the name that they look for";
 };
 
 #[cfg(test)]

@@ -47,9 +47,9 @@ pub use address::Address;
 pub use error::{ConfigError, Place, RewriteError, SetError, ValueError};
 pub use table::Config;
 pub use values::{
-    ChannelDefault, ClientCertificates, DebugCommand, Durability, LogFormat, LogLevel,
-    MaxmemoryPolicy, MemoryLimit, OutputBufferLimit, OutputBufferLimits, Redirect, Secret,
-    Supervisor, log_durability,
+    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, LogFormat,
+    LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimit, OutputBufferLimits, Redirect,
+    Secret, Supervisor, log_durability,
 };
 
 pub(crate) use rewrite::replace as replace_file;

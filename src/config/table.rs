@@ -6,8 +6,8 @@ use super::kind::{Kind, integer, memory, natural};
 use super::parameter::Change::{AtStart, ClusterWide, Live, Settled};
 use super::parameter::{Alias, Parameter};
 use super::values::{
-    ChannelDefault, ClientCertificates, DebugCommand, Durability, Field, LogFormat, LogLevel,
-    MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret, Supervisor,
+    ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Field, LogFormat,
+    LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret, Supervisor,
 };
 use crate::lua::RedisVersion;
 use crate::store::events::EventClasses;
@@ -159,7 +159,6 @@ parameters! {
         /// Versions of TLS that clients may use: "TLSv1.2", "TLSv1.3", or both if it is empty.
         tls_protocols: String = "", Kind::Text, Live;
         /// Use TLS on the connections between nodes, which show each other their certificates; the same on all nodes.
-        /// Clients are then told the tls-port of nodes that have one.
         tls_cluster: bool = "no", Kind::Bool, Settled;
         /// Use TLS on the http-port, with the same certificates and the same tls-auth-clients.
         tls_http: bool = "no", Kind::Bool, Settled;
@@ -268,10 +267,15 @@ parameters! {
         cluster_announce_ip: Option<std::net::IpAddr> = "", Kind::Ip, AtStart;
         /// Port that clients are told to connect to; 0 is the one it listens on.
         cluster_announce_port: u16 = "0", integer(0, 65_535), AtStart;
+        /// Port that clients with TLS are told to connect to; 0 is the one it listens on.
+        cluster_announce_tls_port: u16 = "0", integer(0, 65_535), Live;
         /// Port that nodes are told to connect to; 0 is the one it listens on.
         cluster_announce_bus_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Host name that clients are told along with the address; empty for none.
         cluster_announce_hostname: String = "", Kind::Hostname, AtStart;
+        /// How MOVED, CLUSTER and SENTINEL name a node: by its address, by its cluster-announce-hostname, or by its port
+        /// alone. Clients that check names in certificates need hostname.
+        cluster_preferred_endpoint_type: EndpointType = "ip", Kind::Keyword(EndpointType::WORDS), Live;
         /// Local address of connections to other nodes; empty leaves it to the system.
         bind_source_addr: Option<std::net::IpAddr> = "", Kind::Ip, AtStart;
         /// Shared secret by which the nodes of a cluster authenticate each other. Without one, nodes talk only to nodes
@@ -292,6 +296,10 @@ parameters! {
         /// FLUSHDB) apply to all keys with proxy, for clients that know one node; with moved they apply to the slots
         /// that CLUSTER SLOTS names this node as the master of, for cluster clients, which ask every master.
         redirect: Redirect = "proxy", Kind::Keyword(Redirect::WORDS), ClusterWide;
+        /// TCP port at which the node answers as a Sentinel and serves no data; 0 for none. With it, only the node that
+        /// SENTINEL names reports the role of a master. It uses TLS if there is a tls-port, and port is 0 or
+        /// tls-replication or tls-cluster is set.
+        sentinel_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Names of the master that programs configured for Sentinel look for: SENTINEL MASTERS lists them, and changes
         /// of the master are published for them on the channel +switch-master. Other questions accept any name.
         sentinel_master_name: Vec<String> = "mymaster", Kind::List, ClusterWide;

@@ -513,6 +513,17 @@ keywords! {
         Optional = "optional",
     }
 
+    /// How nodes are named to clients.
+    #[non_exhaustive]
+    pub enum EndpointType {
+        /// By their IP address.
+        Ip = "ip",
+        /// By their announced host name.
+        Hostname = "hostname",
+        /// By their port alone: clients keep the host that they are connected to.
+        Unknown = "unknown-endpoint",
+    }
+
     /// Who may use the `DEBUG` command.
     pub enum DebugCommand {
         /// Nobody.

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::acl::Account;
 use crate::config::OutputBufferLimit;
+use crate::node::ports::PortKind;
 use crate::node::pubsub::{Outbox, TooSlow};
 use crate::node::tracking::Mode;
 
@@ -25,6 +26,8 @@ pub struct Client {
     pub local_address: String,
     /// Whether it connected from this machine.
     pub is_local: bool,
+    /// The kind of port that it connected to.
+    pub(crate) port_kind: PortKind,
     /// File descriptor, as `CLIENT LIST` shows it.
     pub descriptor: i32,
     /// When it connected, Unix milliseconds.
@@ -219,6 +222,7 @@ impl Client {
             address,
             local_address,
             is_local,
+            port_kind: PortKind::PLAIN,
             descriptor,
             connected_ms: now_ms,
             active_ms: AtomicU64::new(now_ms),

@@ -15,6 +15,7 @@ mod notify;
 pub mod origin;
 pub mod outstanding;
 pub(crate) mod pause;
+pub(crate) mod ports;
 pub(crate) mod processor;
 pub mod pubsub;
 pub mod rates;
@@ -95,6 +96,8 @@ pub struct Node {
     pub following: following::Following,
     /// Certificates for TLS; set at the start if the settings use it.
     pub certificates: OnceLock<Arc<Certificates>>,
+    /// The ports at which other nodes serve clients.
+    pub(crate) peer_ports: ArcSwap<ports::PeerPorts>,
     /// Connections.
     pub clients: Registry,
     /// Replicas that are Redis servers.
@@ -209,6 +212,7 @@ impl Node {
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),
             certificates: OnceLock::new(),
+            peer_ports: ArcSwap::default(),
             clients: Registry::default(),
             feeds: feed::Feeds::default(),
             monitors: Monitors::default(),

@@ -14,6 +14,7 @@ use super::socket::Socket;
 use crate::commands::session::Session;
 use crate::node::Node;
 use crate::node::clients::Client;
+use crate::node::ports::PortKind;
 
 /// The answer to a client that [`is_denied`].
 pub const PROTECTED: &str = "-DENIED Coterie is in protected mode: no password is set, so only connections from \
@@ -26,17 +27,24 @@ pub struct Arrival {
     pub address: String,
     pub local_address: String,
     pub is_local: bool,
+    pub port_kind: PortKind,
     pub descriptor: RawFd,
 }
 
 impl Arrival {
     /// Describes a client that has connected from `peer` to `local`.
-    pub fn over_tcp(id: u64, (peer, local): (SocketAddr, SocketAddr), descriptor: RawFd) -> Self {
+    pub fn over_tcp(
+        id: u64,
+        (peer, local): (SocketAddr, SocketAddr),
+        port_kind: PortKind,
+        descriptor: RawFd,
+    ) -> Self {
         Arrival {
             id,
             address: peer.to_string(),
             local_address: local.to_string(),
             is_local: peer.ip().to_canonical().is_loopback(),
+            port_kind,
             descriptor,
         }
     }
@@ -56,14 +64,16 @@ pub struct Registered {
 impl Registered {
     /// Registers a client; `None` if there are too many.
     pub fn new(node: Arc<Node>, arrival: Arrival) -> Option<Registered> {
-        let client = Arc::new(Client::new(
+        let mut client = Client::new(
             arrival.id,
             arrival.address,
             arrival.local_address,
             arrival.is_local,
             arrival.descriptor,
             node.now_ms(),
-        ));
+        );
+        client.port_kind = arrival.port_kind;
+        let client = Arc::new(client);
         let most = node.config.load().maxclients as usize;
         if !node.clients.add(client.clone(), most) {
             node.statistics.rejected_connections.fetch_add(1, Relaxed);

@@ -17,6 +17,7 @@ use super::workers::Workers;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
 use crate::node::Node;
+use crate::node::ports::PortKind;
 
 /// Pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -73,6 +74,7 @@ pub fn bind_unix(path: &Path, mode: u32) -> Result<UnixListener, ListenError> {
 /// Accepts TCP connections for ever, with TLS if there is `encryption`.
 pub async fn accept_tcp(
     listener: Arc<TcpListener>,
+    kind: PortKind,
     encryption: Option<Arc<Encryption>>,
     node: Arc<Node>,
     workers: Arc<Workers>,
@@ -84,8 +86,14 @@ pub async fn accept_tcp(
                     // Assigned here, so that ids are in order of arrival.
                     let id = node.clients.next_id();
                     let is_busy = node.scripts.is_busy();
-                    let served =
-                        serve_tcp(stream, encryption.clone(), node.clone(), id, (peer, local));
+                    let served = serve_tcp(
+                        stream,
+                        kind,
+                        encryption.clone(),
+                        node.clone(),
+                        id,
+                        (peer, local),
+                    );
                     workers.spawn(is_busy, served).await;
                 }
                 Err(error) => tracing::debug!(%error, "connection lost before it was served"),
@@ -100,12 +108,13 @@ pub async fn accept_tcp(
 
 async fn serve_tcp(
     stream: std::net::TcpStream,
+    kind: PortKind,
     encryption: Option<Arc<Encryption>>,
     node: Arc<Node>,
     id: u64,
     addresses: (SocketAddr, SocketAddr),
 ) {
-    let arrival = Arrival::over_tcp(id, addresses, stream.as_raw_fd());
+    let arrival = Arrival::over_tcp(id, addresses, kind, stream.as_raw_fd());
     let error = match encryption {
         Some(encryption) => match TcpStream::from_std(stream) {
             // Boxed, so that the tasks of other clients keep no room for TLS.
@@ -158,6 +167,7 @@ pub async fn accept_unix(
                             local_address: address.clone(),
                             address,
                             is_local: true,
+                            port_kind: PortKind::PLAIN,
                             descriptor: stream.as_fd().as_raw_fd(),
                         };
                         admit(stream, node, arrival).await;

@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use crate::config::Config;
 use crate::lasting::lasting;
 use crate::node::Node;
+use crate::node::ports::PortKind;
 use encrypted::Encryption;
 pub use listener::ListenError;
 use workers::{Worker, Workers};
@@ -49,21 +50,28 @@ impl Server {
         let mut acceptors = JoinSet::new();
         for Port {
             listener,
+            kind,
             encryption,
         } in listeners
         {
             if let Ok(address) = listener.local_addr() {
                 let tls = encryption.is_some();
-                if !tls || config.port == 0 {
+                if !kind.is_sentinel && (!tls || config.port == 0) {
                     node.port.store(address.port().into(), Relaxed);
                 }
                 let how = if tls { " with TLS" } else { "" };
-                tracing::info!(%address, threads, "ready to accept connections{how}");
+                let role = if kind.is_sentinel {
+                    " as a sentinel"
+                } else {
+                    ""
+                };
+                tracing::info!(%address, threads, "ready to accept connections{role}{how}");
             }
             let (listener, node, workers) = (Arc::new(listener), node.clone(), workers.clone());
             acceptors.spawn(lasting("accept", move || {
                 listener::accept_tcp(
                     listener.clone(),
+                    kind,
                     encryption.clone(),
                     node.clone(),
                     workers.clone(),
@@ -103,20 +111,30 @@ impl Server {
 /// A TCP socket that clients connect to.
 struct Port {
     listener: TcpListener,
+    kind: PortKind,
     /// `None` without TLS.
     encryption: Option<Arc<Encryption>>,
 }
 
-/// Opens `port` and `tls-port` at each address.
+/// Opens `port`, `tls-port` and `sentinel-port` at each address.
 fn open_ports(node: &Node, config: &Config) -> Result<Vec<Port>, ListenError> {
     let mut ports = Vec::new();
     let certificates = node.certificates.get().cloned();
-    let encrypted = certificates.map(|it| (config.tls_port, Some(Arc::new(Encryption::new(it)))));
-    for (number, encryption) in [(config.port, None)].into_iter().chain(encrypted) {
+    let encryption = certificates.map(|it| Arc::new(Encryption::new(it)));
+    let wanted = [
+        (config.port, PortKind::PLAIN),
+        (config.tls_port, PortKind::TLS),
+        (config.sentinel_port, PortKind::sentinel(config)),
+    ];
+    for (number, kind) in wanted {
+        if kind.is_tls && encryption.is_none() {
+            continue;
+        }
         for listener in listener::bind_tcp(config, number)? {
-            let encryption = encryption.clone();
+            let encryption = encryption.clone().filter(|_| kind.is_tls);
             ports.push(Port {
                 listener,
+                kind,
                 encryption,
             });
         }

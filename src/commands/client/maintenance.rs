@@ -106,7 +106,7 @@ fn give_notice(node: &Node, view: &ClusterView) -> Vec<u64> {
         // Clients act once on notices with the same number.
         writer.integer(view.topology.epoch.0 as i64);
         writer.integer(config.maintenance_notice.into());
-        match endpoint(view, &client, wanted) {
+        match endpoint(node, view, &client, wanted) {
             Some(endpoint) => writer.bulk(endpoint.as_bytes()),
             None => writer.null(),
         }
@@ -120,12 +120,18 @@ fn give_notice(node: &Node, view: &ClusterView) -> Vec<u64> {
 ///
 /// Only members on the port that it uses now will do: redis-py takes the host from a notice, and keeps its port. All
 /// connections from one machine get the same member, so that the notices of a pool agree.
-fn endpoint(view: &ClusterView, client: &Client, wanted: Destination) -> Option<String> {
+fn endpoint(
+    node: &Node,
+    view: &ClusterView,
+    client: &Client,
+    wanted: Destination,
+) -> Option<String> {
     let local: SocketAddr = client.local_address.parse().ok()?;
     let remote: SocketAddr = client.address.parse().ok()?;
+    let endpoints = Endpoints::of(node, client);
     let named = |member: &Member| match wanted {
         Destination::Ip => {
-            let ip = Endpoints { local: local.ip() }.ip(member);
+            let ip = endpoints.ip(member);
             Some(SocketAddr::new(ip, local.port()).to_string())
         }
         Destination::Hostname => Some(format!("{}:{}", member.hostname.as_ref()?, local.port())),
@@ -135,7 +141,7 @@ fn endpoint(view: &ClusterView, client: &Client, wanted: Destination) -> Option<
         **id != view.own
             && member.state == MemberState::Normal
             && view.peer(**id).liveness == Liveness::Up
-            && member.address.port() == local.port()
+            && endpoints.port(**id, member) == local.port()
     });
     let fit: Vec<String> = fit.filter_map(|(_, member)| named(member)).collect();
     let machine = crc32fast::hash(remote.ip().to_string().as_bytes()) as usize;

@@ -1,11 +1,9 @@
-//! Slots of the cluster as clients see them: ranges of slots, and the addresses of their nodes.
+//! Slots of the cluster as clients see them: as ranges and as shards.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::collections::BTreeMap;
 
 use coterie_protocol::NodeId;
 
-use crate::cluster::topology::Member;
-use crate::commands::session::Session;
 use crate::node::cluster_view::{ClusterView, Liveness};
 
 /// A range of slots with the same replicas.
@@ -75,28 +73,36 @@ pub fn reachable<'a>(view: &ClusterView, replicas: &'a [NodeId]) -> &'a [NodeId]
     }
 }
 
-/// How the client that asks can reach the members.
-#[derive(Clone, Copy, Debug)]
-pub struct Endpoints {
-    /// Address of this node that the client is connected to.
-    pub local: IpAddr,
+/// The slots of one master.
+#[derive(Default, PartialEq, Eq, Debug)]
+pub struct Shard {
+    /// The first and last slot of each range.
+    pub slots: Vec<(u16, u16)>,
+    /// The other nodes that hold all of these slots, since a client may read any of them from any replica.
+    pub replicas: Vec<NodeId>,
 }
 
-impl Endpoints {
-    /// Returns the endpoints for this connection's client.
-    pub fn of(session: &Session) -> Endpoints {
-        let local = session.origin.client.local_address.parse::<SocketAddr>();
-        Endpoints {
-            // A client of a Unix socket is on this machine.
-            local: local.map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip()),
+/// Returns exactly one shard for each member: clients keep shards by their master.
+pub fn shards(view: &ClusterView) -> BTreeMap<NodeId, Shard> {
+    let members = view.topology.members.keys();
+    let mut shards: BTreeMap<_, _> = members.map(|id| (*id, Shard::default())).collect();
+    for range in ranges(view) {
+        // A partition may still name a node that has left.
+        let master = range.replicas.iter().find(|id| shards.contains_key(*id));
+        let Some(shard) = master.and_then(|id| shards.get_mut(id)) else {
+            continue;
+        };
+        if shard.slots.is_empty() {
+            shard.replicas.clone_from(&range.replicas);
+        }
+        shard.replicas.retain(|id| range.replicas.contains(id));
+        match shard.slots.last_mut() {
+            Some((_, last)) if *last + 1 == range.first => *last = range.last,
+            _ => shard.slots.push((range.first, range.last)),
         }
     }
-
-    /// Returns the address at which to reach a member. If the member listens on all addresses, this is the one that
-    /// other nodes use, or else the one at which the client has reached this node.
-    pub fn ip(self, member: &Member) -> IpAddr {
-        let known = [member.address.ip(), member.internal.ip()];
-        let known = known.into_iter().find(|ip| !ip.is_unspecified());
-        known.unwrap_or(self.local).to_canonical()
+    for (master, shard) in &mut shards {
+        shard.replicas.retain(|id| id != master);
     }
+    shards
 }

@@ -1,6 +1,7 @@
 //! `CLUSTER` and related commands: the cluster as clients of Redis Cluster see it. Commands that would change a Redis
 //! Cluster are refused, with an error that tells what to use instead.
 
+mod endpoints;
 mod keys;
 mod layout;
 mod nodes;
@@ -17,7 +18,7 @@ use coterie_protocol::{NodeId, Slot};
 use super::{CommandError, CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, is_one_of_masters};
 
-pub use layout::Endpoints;
+pub use endpoints::Endpoints;
 pub use slot_stats::parse_slot;
 pub use summary::Slots;
 pub use table::COMMANDS;
@@ -45,7 +46,7 @@ const HELP: &[&str] = &[
     "REPLICAS <node-id>",
     "    List the members that hold slots which <node-id> is asked for first.",
     "SHARDS",
-    "    List the groups of slots with the same replicas, and their nodes.",
+    "    List each member with the slots that it is asked for first, and the nodes that hold all of these.",
     "SLOT-STATS (SLOTSRANGE <first> <last> | ORDERBY <figure> [LIMIT <count>] [ASC|DESC])",
     "    Tell KEY-COUNT of the slots that this node is the master of, and with cluster-slot-stats-enabled",
     "    also CPU-USEC, NETWORK-BYTES-IN and NETWORK-BYTES-OUT.",
@@ -54,7 +55,8 @@ const HELP: &[&str] = &[
 ];
 
 fn view(call: &Control<'_, '_>) -> (ClusterView, Endpoints) {
-    (ClusterView::of(call.node), Endpoints::of(call.session))
+    let endpoints = Endpoints::of(call.node, &call.session.origin.client);
+    (ClusterView::of(call.node), endpoints)
 }
 
 fn info(call: &mut Control<'_, '_>) -> CommandResult {
@@ -66,7 +68,7 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
 
 fn nodes(call: &mut Control<'_, '_>) -> CommandResult {
     let (view, endpoints) = view(call);
-    let text = nodes::lines(&view, endpoints);
+    let text = nodes::lines(&view, &endpoints);
     call.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
@@ -77,13 +79,13 @@ fn slots(call: &mut Control<'_, '_>) -> CommandResult {
     if is_one_of_masters(call.node) {
         ranges = layout::masters_first(ranges);
     }
-    ranges::write_slots(&view, endpoints, ranges, call.reply);
+    ranges::write_slots(&view, &endpoints, ranges, call.reply);
     Ok(())
 }
 
 fn shards(call: &mut Control<'_, '_>) -> CommandResult {
     let (view, endpoints) = view(call);
-    ranges::write_shards(&view, endpoints, call.reply);
+    ranges::write_shards(&view, &endpoints, call.reply);
     Ok(())
 }
 
@@ -115,7 +117,7 @@ fn member(view: &ClusterView, word: &[u8]) -> Result<NodeId, CommandError> {
 
 fn replicas(call: &mut Control<'_, '_>) -> CommandResult {
     let (view, endpoints) = view(call);
-    let lines = nodes::replicas(&view, endpoints, member(&view, call.request.arg(2))?);
+    let lines = nodes::replicas(&view, &endpoints, member(&view, call.request.arg(2))?);
     call.reply.array(lines.len());
     for line in lines {
         call.reply.bulk(line.as_bytes());

@@ -6,12 +6,13 @@ use std::fmt::Write;
 
 use coterie_protocol::NodeId;
 
-use super::layout::{Endpoints, Range, ranges};
+use super::Endpoints;
+use super::layout::{Range, ranges};
 use crate::node::cluster_view::{ClusterView, Liveness};
 
 /// Returns a line for each member, each with a line break at its end. Every member is the master of those slots whose
 /// first replica it is.
-pub fn lines(view: &ClusterView, endpoints: Endpoints) -> String {
+pub fn lines(view: &ClusterView, endpoints: &Endpoints) -> String {
     let ranges = ranges(view);
     let mut text = String::new();
     for &id in view.topology.members.keys() {
@@ -29,7 +30,7 @@ pub fn lines(view: &ClusterView, endpoints: Endpoints) -> String {
 }
 
 /// Returns a line for each other replica of the slots whose first replica is `master`.
-pub fn replicas(view: &ClusterView, endpoints: Endpoints, master: NodeId) -> Vec<String> {
+pub fn replicas(view: &ClusterView, endpoints: &Endpoints, master: NodeId) -> Vec<String> {
     let ranges = ranges(view).into_iter();
     let of_master = ranges.filter(|range| range.replicas[0] == master);
     let replicas: BTreeSet<NodeId> = of_master.flat_map(|range| range.replicas).collect();
@@ -40,7 +41,7 @@ pub fn replicas(view: &ClusterView, endpoints: Endpoints, master: NodeId) -> Vec
 }
 
 /// Returns the line of a member, up to its slots.
-fn line(view: &ClusterView, endpoints: Endpoints, id: NodeId, master: Option<NodeId>) -> String {
+fn line(view: &ClusterView, endpoints: &Endpoints, id: NodeId, master: Option<NodeId>) -> String {
     let peer = view.peer(id);
     let mut flags = Vec::new();
     if id == view.own {
@@ -69,13 +70,13 @@ fn line(view: &ClusterView, endpoints: Endpoints, id: NodeId, master: Option<Nod
 }
 
 /// Returns the address of a member: `ip:port@bus-port[,hostname]`.
-fn address(view: &ClusterView, endpoints: Endpoints, id: NodeId) -> String {
+fn address(view: &ClusterView, endpoints: &Endpoints, id: NodeId) -> String {
     let Some(member) = view.topology.members.get(&id) else {
         // The node has left the cluster while a partition still named it.
         return format!("{}:0@0", endpoints.local);
     };
     let ip = endpoints.ip(member);
-    let (port, bus_port) = (member.address.port(), member.internal.port());
+    let (port, bus_port) = (endpoints.port(id, member), member.internal.port());
     let hostname = member.hostname.iter().map(|name| format!(",{name}"));
     format!("{ip}:{port}@{bus_port}{}", hostname.collect::<String>())
 }

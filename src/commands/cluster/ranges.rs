@@ -1,18 +1,18 @@
 //! Slots of the cluster: `CLUSTER SLOTS` and `CLUSTER SHARDS` (<https://redis.io/docs/latest/commands/cluster-slots/>,
 //! <https://redis.io/docs/latest/commands/cluster-shards/>).
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use coterie_protocol::{NodeId, ReplyWriter};
 
-use super::layout::{Endpoints, Range, ranges, reachable};
+use super::Endpoints;
+use super::layout::{Range, reachable, shards};
 use crate::cluster::topology::Member;
+use crate::config::EndpointType;
 use crate::node::cluster_view::{ClusterView, Liveness};
 
 /// Writes the reply to `CLUSTER SLOTS`: each range with its nodes. The node to ask first is in the master's place.
 pub fn write_slots(
     view: &ClusterView,
-    endpoints: Endpoints,
+    endpoints: &Endpoints,
     ranges: Vec<Range>,
     reply: &mut ReplyWriter<'_>,
 ) {
@@ -24,40 +24,43 @@ pub fn write_slots(
         reply.integer(range.last.into());
         for (id, member) in nodes {
             reply.array(4);
-            reply.bulk_display(endpoints.ip(member));
-            reply.integer(member.address.port().into());
+            match endpoints.endpoint(member) {
+                Some(host) => reply.bulk(host.as_bytes()),
+                None => reply.null(),
+            }
+            reply.integer(endpoints.port(id, member).into());
             reply.bulk_display(id);
-            let hostname = member.hostname.as_deref();
-            reply.map(hostname.iter().len());
-            write_hostname(hostname, reply);
+            write_other_names(endpoints, member, reply);
         }
     }
 }
 
-/// Writes the reply to `CLUSTER SHARDS`. A shard consists of all ranges with the same replicas. Members without slots
-/// follow.
-pub fn write_shards(view: &ClusterView, endpoints: Endpoints, reply: &mut ReplyWriter<'_>) {
-    let mut shards: BTreeMap<Vec<NodeId>, Vec<(u16, u16)>> = BTreeMap::new();
-    for range in ranges(view) {
-        let slots = shards.entry(range.replicas).or_default();
-        slots.push((range.first, range.last));
+/// Writes the names of a member besides the preferred one.
+fn write_other_names(endpoints: &Endpoints, member: &Member, reply: &mut ReplyWriter<'_>) {
+    let has_ip = endpoints.preferred != EndpointType::Ip;
+    let hostname = member.hostname.as_deref();
+    let hostname = hostname.filter(|_| endpoints.preferred != EndpointType::Hostname);
+    reply.map(usize::from(has_ip) + hostname.iter().len());
+    if has_ip {
+        reply.bulk(b"ip");
+        reply.bulk_display(endpoints.ip(member));
     }
-    let used: BTreeSet<NodeId> = shards.keys().flatten().copied().collect();
-    let all = view.topology.members.keys().copied();
-    shards.extend(
-        all.filter(|id| !used.contains(id))
-            .map(|id| (vec![id], Vec::new())),
-    );
+    write_hostname(hostname, reply);
+}
+
+/// Writes the reply to `CLUSTER SHARDS`.
+pub fn write_shards(view: &ClusterView, endpoints: &Endpoints, reply: &mut ReplyWriter<'_>) {
+    let shards = shards(view);
     reply.array(shards.len());
-    for (replicas, slots) in shards {
+    for (master, shard) in shards {
         reply.map(2);
         reply.bulk(b"slots");
-        reply.array(2 * slots.len());
-        for (first, last) in slots {
+        reply.array(2 * shard.slots.len());
+        for (first, last) in shard.slots {
             reply.integer(first.into());
             reply.integer(last.into());
         }
-        let nodes = members(view, &replicas);
+        let nodes = members(view, &[&[master], &shard.replicas[..]].concat());
         reply.bulk(b"nodes");
         reply.array(nodes.len());
         for (index, (id, member)) in nodes.into_iter().enumerate() {
@@ -69,7 +72,7 @@ pub fn write_shards(view: &ClusterView, endpoints: Endpoints, reply: &mut ReplyW
 
 fn write_node(
     view: &ClusterView,
-    endpoints: Endpoints,
+    endpoints: &Endpoints,
     reply: &mut ReplyWriter<'_>,
     id: NodeId,
     member: &Member,
@@ -77,15 +80,20 @@ fn write_node(
 ) {
     let hostname = member.hostname.as_deref();
     let ip = endpoints.ip(member);
-    reply.map(7 + hostname.iter().len());
+    let ports = endpoints.ports(id, member);
+    let ports = [("port", ports.plain), ("tls-port", ports.tls)].into_iter();
+    let ports = ports.filter_map(|(name, port)| Some((name, port?)));
+    reply.map(6 + ports.clone().count() + hostname.iter().len());
     reply.bulk(b"id");
     reply.bulk_display(id);
-    reply.bulk(b"port");
-    reply.integer(member.address.port().into());
+    for (name, port) in ports {
+        reply.bulk(name.as_bytes());
+        reply.integer(port.into());
+    }
     reply.bulk(b"ip");
     reply.bulk_display(ip);
     reply.bulk(b"endpoint");
-    reply.bulk_display(ip);
+    reply.bulk_display(endpoints.endpoint(member).unwrap_or_default());
     write_hostname(hostname, reply);
     reply.bulk(b"role");
     reply.bulk(if is_first { b"master" } else { b"replica" });

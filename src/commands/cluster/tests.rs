@@ -5,15 +5,23 @@ use std::net::Ipv4Addr;
 
 use coterie_protocol::{Epoch, PartitionId, ReplyWriter, RespVersion};
 
-use super::layout::{Endpoints, masters_first, ranges, reachable};
-use super::{nodes, ranges as replies, refusal, summary, table};
+use super::layout::{masters_first, ranges, reachable, shards};
+use super::{Endpoints, nodes, ranges as replies, refusal, summary, table};
 use crate::cluster::topology::{Move, Step};
+use crate::config::EndpointType;
 use crate::node::cluster_view::made_up::{id, topology, view};
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::ports::PortKind;
 
-const ENDPOINTS: Endpoints = Endpoints {
-    local: std::net::IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9)),
-};
+fn endpoints() -> Endpoints {
+    Endpoints {
+        local: Ipv4Addr::new(192, 0, 2, 9).into(),
+        kind: PortKind::PLAIN,
+        preferred: EndpointType::Ip,
+        own: Default::default(),
+        peers: Default::default(),
+    }
+}
 
 fn set_liveness(view: &mut ClusterView, number: usize, liveness: Liveness) {
     let peer = view.peers.get_mut(&id(number)).unwrap();
@@ -161,7 +169,7 @@ fn every_member_is_a_line_of_nodes() {
     set_liveness(&mut three, 2, Liveness::Suspect);
     let members = &mut topology(&mut three).members;
     members.get_mut(&id(2)).unwrap().hostname = Some("b.example".into());
-    let text = nodes::lines(&three, ENDPOINTS);
+    let text = nodes::lines(&three, &endpoints());
     let expected = [
         format!(
             "{} 10.0.0.1:7000@17000 myself,master - 0 0 5 connected 0-16383\n",
@@ -177,22 +185,22 @@ fn every_member_is_a_line_of_nodes() {
         ),
     ];
     assert_eq!(text, expected.concat());
-    let replicas = nodes::replicas(&three, ENDPOINTS, id(1));
+    let replicas = nodes::replicas(&three, &endpoints(), id(1));
     assert_eq!(replicas.len(), 2);
     assert!(
         replicas[0].contains(&format!(" slave,fail? {} 0 ", id(1))),
         "{replicas:?}"
     );
     assert_eq!(
-        nodes::replicas(&three, ENDPOINTS, id(2)),
+        nodes::replicas(&three, &endpoints(), id(2)),
         Vec::<String>::new()
     );
     // A range of one slot is written without its end.
-    let lines = nodes::lines(&view(2, 16384), ENDPOINTS);
+    let lines = nodes::lines(&view(2, 16384), &endpoints());
     assert!(lines.contains(" connected 0-8191\n"), "{lines}");
     let mut odd = view(2, 16384);
     topology(&mut odd).placements[5].replicas.reverse();
-    let lines = nodes::lines(&odd, ENDPOINTS);
+    let lines = nodes::lines(&odd, &endpoints());
     assert!(lines.contains(" connected 5 8192-16383\n"), "{lines}");
 }
 
@@ -205,7 +213,7 @@ fn an_address_is_never_empty() {
     members.get_mut(&id(1)).unwrap().internal = any;
     members.get_mut(&id(2)).unwrap().address = any;
     let ip = |number| {
-        ENDPOINTS
+        endpoints()
             .ip(&three.topology.members[&id(number)])
             .to_string()
     };
@@ -226,7 +234,7 @@ fn slots_have_the_shape_that_clients_parse() {
     let head = "*1\r\n*3\r\n:0\r\n:16383\r\n";
     let slots = |view: &ClusterView, version| {
         written(version, |reply| {
-            replies::write_slots(view, ENDPOINTS, ranges(view), reply);
+            replies::write_slots(view, &endpoints(), ranges(view), reply);
         })
     };
     assert_eq!(
@@ -246,7 +254,38 @@ fn slots_have_the_shape_that_clients_parse() {
 }
 
 #[test]
-fn a_shard_is_all_slots_with_the_same_replicas() {
+fn a_master_has_one_shard_whose_replicas_hold_all_its_slots() {
+    let mut four = view(4, 8);
+    topology(&mut four).placements[1].replicas = vec![id(1), id(4), id(3)];
+    topology(&mut four).placements[7].replicas = vec![id(1), id(3), id(2)];
+    let shards = shards(&four);
+    assert_eq!(shards[&id(1)].slots, [(0, 4095), (14336, 16383)]);
+    assert_eq!(shards[&id(1)].replicas, [id(3)]);
+    let all = shards.values().flat_map(|it| &it.slots);
+    assert_eq!(all.flat_map(|(first, last)| *first..=*last).count(), 16384);
+}
+
+#[test]
+fn a_redirection_names_the_preferred_endpoint() {
+    let mut member = view(1, 1).topology.members[&id(1)].clone();
+    member.address = "[fd00::1]:7000".parse().unwrap();
+    for (preferred, hostname, target) in [
+        (EndpointType::Ip, Some("a.example"), "fd00::1:7000"),
+        (EndpointType::Hostname, Some("a.example"), "a.example:7000"),
+        (EndpointType::Hostname, None, "fd00::1:7000"),
+        (EndpointType::Unknown, None, ":7000"),
+    ] {
+        member.hostname = hostname.map(str::to_owned);
+        let endpoints = Endpoints {
+            preferred,
+            ..endpoints()
+        };
+        assert_eq!(endpoints.redirection(id(1), &member), target);
+    }
+}
+
+#[test]
+fn members_without_slots_have_empty_shards() {
     let mut three = view(3, 4);
     let replicas = three.topology.placements[0].replicas.clone();
     let newcomer = three.topology.members[&id(1)].clone();
@@ -255,16 +294,16 @@ fn a_shard_is_all_slots_with_the_same_replicas() {
     changed.members.insert(id(4), newcomer);
     set_liveness(&mut three, 3, Liveness::Down);
     let text = written(RespVersion::Resp3, |reply| {
-        replies::write_shards(&three, ENDPOINTS, reply);
+        replies::write_shards(&three, &endpoints(), reply);
     });
     assert!(
-        text.starts_with("*3\r\n%2\r\n$5\r\nslots\r\n*4\r\n:0\r\n:8191\r\n:12288\r\n:16383\r\n")
+        text.starts_with("*4\r\n%2\r\n$5\r\nslots\r\n*4\r\n:0\r\n:8191\r\n:12288\r\n:16383\r\n")
     );
-    assert_eq!(text.matches("master").count(), 3, "one a shard");
+    assert_eq!(text.matches("master").count(), 4, "one a shard");
     assert_eq!(
         text.matches("$4\r\nfail\r\n").count(),
-        2,
-        "it is in both shards"
+        3,
+        "in two shards and its own"
     );
     assert!(text.contains("$5\r\nslots\r\n*0\r\n"), "of the newcomer");
 }

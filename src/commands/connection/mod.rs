@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, RespVersion};
 
 use super::acl::authenticate;
 use super::client::{set_name, valid_name};
+use super::sentinel::replica::ReplicaRole;
 use super::{CommandError, CommandResult, Control};
 use crate::acl::DEFAULT_USER;
 
@@ -130,7 +131,8 @@ fn parse_version(text: &[u8]) -> Result<RespVersion, CommandError> {
 
 fn greet(call: &mut Control<'_, '_>) {
     let reply = &mut *call.reply;
-    reply.map(7);
+    let kind = call.session.origin.client.port_kind;
+    reply.map(if kind.is_sentinel { 6 } else { 7 });
     reply.bulk(b"server");
     reply.bulk(b"redis");
     reply.bulk(b"version");
@@ -143,10 +145,14 @@ fn greet(call: &mut Control<'_, '_>) {
     reply.bulk(b"id");
     reply.integer(call.session.origin.client.id as i64);
     reply.bulk(b"mode");
-    reply.bulk(crate::commands::report::mode(call.node).as_bytes());
-    reply.bulk(b"role");
-    let follows = call.node.following.is_on();
-    reply.bulk(if follows { b"replica" } else { b"master" });
+    if kind.is_sentinel {
+        reply.bulk(b"sentinel");
+    } else {
+        reply.bulk(crate::commands::report::mode(call.node).as_bytes());
+        reply.bulk(b"role");
+        let follows = call.node.following.is_on() || ReplicaRole::of(call.node, kind).is_some();
+        reply.bulk(if follows { b"replica" } else { b"master" });
+    }
     reply.bulk(b"modules");
     reply.array(0);
 }

@@ -2,7 +2,7 @@
 
 use coterie_protocol::{NodeId, ReplyWriter};
 
-use super::topology::write_members;
+use super::topology::{view_for_client, write_members};
 use crate::commands::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
 
@@ -32,7 +32,7 @@ pub fn help(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
-    write_members(&ClusterView::of(call.node), call.reply);
+    write_members(&view_for_client(call), call.reply);
     Ok(())
 }
 

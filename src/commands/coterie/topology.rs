@@ -6,6 +6,7 @@ use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::policy;
 use crate::cluster::topology::{Member, MemberState, Step, Wait};
+use crate::commands::cluster::Endpoints;
 use crate::commands::{CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, Liveness};
 
@@ -13,8 +14,13 @@ use crate::node::cluster_view::{ClusterView, Liveness};
 const NO_AGREEMENT: &[u8] = b"agreement on the topology, for which too few nodes answer";
 
 pub fn topology(call: &mut Control<'_, '_>) -> CommandResult {
-    write(&ClusterView::of(call.node), call.reply);
+    write(&view_for_client(call), call.reply);
     Ok(())
+}
+
+/// Returns the view with the ports that the caller can use, so that tools with TLS reach all nodes.
+pub(super) fn view_for_client(call: &Control<'_, '_>) -> ClusterView {
+    Endpoints::of(call.node, &call.session.origin.client).with_ports(ClusterView::of(call.node))
 }
 
 /// Writes the whole topology. Partitions refer to their nodes by the index in the list of members; a node that has left

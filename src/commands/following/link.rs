@@ -2,7 +2,6 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -15,6 +14,7 @@ use super::runner::Round;
 use super::stream::{Position, Resync, Stream};
 use super::trouble::{Trouble, Wish, unless_halted};
 use crate::node::following::{LinkProgress, LinkState};
+use crate::node::ports::ClientPorts;
 
 /// Interval at which the master is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -83,7 +83,9 @@ impl Link {
         self.lookout.locate().await?;
         let (node, address) = (&self.round.node, self.lookout.address().clone());
         let mut connection = Connection::open(node.config.load_full(), &address).await?;
-        let port = node.port.load(Relaxed).to_string();
+        let config = node.config.load_full();
+        let port = ClientPorts::of(&config).for_data(config.tls_replication);
+        let port = port.unwrap_or(0).to_string();
         // Servers refuse the options that they don't know. Valkey chooses the format of the copy by the version.
         for option in [
             ["listening-port", &port],

@@ -20,6 +20,7 @@ pub use server::mode;
 pub use value::{Field, Section, Value, human_bytes, render};
 
 use crate::node::Node;
+use crate::node::ports::PortKind;
 use crate::store::View;
 
 /// Topic of a report: one section of `INFO`.
@@ -98,6 +99,11 @@ impl Topic {
 
 /// Gathers the present values of a topic. `data` gives access to the partitions.
 pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
+    gather_for(PortKind::PLAIN, node, data, topic)
+}
+
+/// As [`gather`], with the addresses for clients at a kind of port.
+pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: Topic) -> Section {
     let mut fields = match topic {
         Topic::Server => [
             server::server(node),
@@ -109,7 +115,7 @@ pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
         Topic::Memory => memory::memory(node, data),
         Topic::Persistence => persistence::persistence(node, data),
         Topic::Stats => activity::stats(node, data),
-        Topic::Replication => server::replication(node),
+        Topic::Replication => server::replication(node, kind),
         Topic::Cpu => process::cpu(),
         // Modules are not supported.
         Topic::Modules => Vec::new(),

@@ -3,9 +3,11 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::{Field, Value};
+use crate::commands::sentinel::replica::{ReplicaRole, has_one_master};
 use crate::config::Config;
 use crate::node::Node;
 use crate::node::cluster_view::is_cluster;
+use crate::node::ports::PortKind;
 use crate::service::is_supervised;
 use crate::store::access;
 
@@ -81,9 +83,12 @@ fn operating_system() -> String {
         .join(" ")
 }
 
-/// Every node is a master. Its replicas in Redis' sense are the servers that follow it, not the other nodes.
-pub(super) fn replication(node: &Node) -> Vec<Field> {
-    let mut fields = vec![Field::new("role", Value::text("master"))];
+/// A node's replicas in Redis' sense are the servers that follow it, not the other nodes.
+pub(super) fn replication(node: &Node, kind: PortKind) -> Vec<Field> {
+    let mut fields = match ReplicaRole::of(node, kind) {
+        Some(role) if !node.following.is_on() => role.fields(),
+        _ => vec![Field::new("role", Value::text("master"))],
+    };
     fields.extend(crate::commands::feed::report::replication(node));
     fields
 }
@@ -95,7 +100,9 @@ pub(super) fn cluster(node: &Node) -> Vec<Field> {
 
 /// Returns the mode that clients see, in Redis' words: `cluster` or `standalone`.
 pub fn mode(node: &Node) -> &'static str {
-    if is_cluster(node) {
+    // StackExchange.Redis would treat the master that a sentinel has named as a cluster, with one database.
+    let is_behind_sentinel = has_one_master(node) && !node.config.load().cluster_enabled;
+    if is_cluster(node) && !is_behind_sentinel {
         "cluster"
     } else {
         "standalone"

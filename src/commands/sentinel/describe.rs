@@ -14,7 +14,7 @@ pub fn master(reply: &mut ReplyWriter<'_>, name: &[u8], roles: &Roles, epoch: u6
     let others = roles.replicas.len();
     let instance = Instance {
         is_down: roles.master.is_down || roles.is_cut_off,
-        ..roles.master
+        ..roles.master.clone()
     };
     let own: &[Field<'_>] = &[
         ("info-refresh", &0),
@@ -33,8 +33,8 @@ pub fn master(reply: &mut ReplyWriter<'_>, name: &[u8], roles: &Roles, epoch: u6
 /// Writes a replica of the master. One that leaves is shown as down, so that clients keep away from it.
 pub fn replica(reply: &mut ReplyWriter<'_>, replica: &Instance, master: &Instance) {
     let instance = Instance {
-        is_down: replica.is_down || replica.is_leaving,
-        ..*replica
+        is_down: replica.is_avoided(),
+        ..replica.clone()
     };
     let link = if instance.is_down { "err" } else { "ok" };
     let own: &[Field<'_>] = &[
@@ -43,13 +43,13 @@ pub fn replica(reply: &mut ReplyWriter<'_>, replica: &Instance, master: &Instanc
         ("role-reported-time", &0),
         ("master-link-down-time", &0),
         ("master-link-status", &link),
-        ("master-host", &master.address.ip()),
-        ("master-port", &master.address.port()),
+        ("master-host", &master.host),
+        ("master-port", &master.port),
         ("slave-priority", &100),
         ("slave-repl-offset", &0),
         ("replica-announced", &1),
     ];
-    let name = replica.address.to_string();
+    let name = replica.name();
     write(reply, name.as_bytes(), "slave", &instance, own);
 }
 
@@ -78,8 +78,8 @@ fn write(
         false => role.to_owned(),
     };
     let common: &[Field<'_>] = &[
-        ("ip", &instance.address.ip()),
-        ("port", &instance.address.port()),
+        ("ip", &instance.host),
+        ("port", &instance.port),
         ("runid", &instance.id),
         ("flags", &flags),
         ("link-pending-commands", &0),
@@ -89,10 +89,12 @@ fn write(
         ("last-ping-reply", &0),
         ("down-after-milliseconds", &30_000),
     ];
-    reply.map(1 + common.len() + own.len());
+    // rueidis looks for this field, and not at the flags.
+    let down: Option<Field<'_>> = instance.is_down.then_some(("s-down-time", &0));
+    reply.map(1 + common.len() + down.iter().len() + own.len());
     reply.bulk(b"name");
     reply.bulk(name);
-    for (name, value) in common.iter().chain(own) {
+    for (name, value) in common.iter().chain(&down).chain(own) {
         reply.bulk(name.as_bytes());
         reply.bulk_display(value);
     }

@@ -2,6 +2,8 @@
 //! alive. Any name of a master stands for the cluster.
 
 mod describe;
+pub(super) mod port;
+pub(super) mod replica;
 mod roles;
 mod switch;
 mod table;
@@ -9,7 +11,7 @@ mod table;
 use super::cluster::Endpoints;
 use super::{CommandError, CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, REMOVED};
-use roles::Roles;
+use roles::{Instance, Roles};
 
 pub use switch::announce_masters;
 pub use table::COMMANDS;
@@ -34,20 +36,20 @@ const HELP: &[&str] = &[
 /// Returns this node's view and the roles in it. Fails on a node that was removed from its cluster.
 fn look(call: &Control<'_, '_>) -> Result<(ClusterView, Roles), CommandError> {
     let view = ClusterView::of(call.node);
-    let roles = Roles::of(&view, Endpoints::of(call.session));
+    let endpoints = Endpoints::of(call.node, &call.session.origin.client);
+    let roles = Roles::of(&view, &endpoints);
     let roles = roles.filter(|_| !call.node.is_removed());
     Ok((view, roles.ok_or(CommandError::line(REMOVED))?))
 }
 
 fn master_address(call: &mut Control<'_, '_>) -> CommandResult {
     let (_, roles) = look(call)?;
-    match roles.master_address() {
-        Some(address) => {
-            call.reply.array(2);
-            call.reply.bulk_display(address.ip());
-            call.reply.bulk_display(address.port());
-        }
-        None => call.reply.null_array(),
+    if roles.is_cut_off {
+        call.reply.null_array();
+    } else {
+        call.reply.array(2);
+        call.reply.bulk_display(roles.master.host);
+        call.reply.bulk_display(roles.master.port);
     }
     Ok(())
 }
@@ -74,7 +76,11 @@ fn masters(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 fn replicas(call: &mut Control<'_, '_>) -> CommandResult {
-    let (_, roles) = look(call)?;
+    let (_, mut roles) = look(call)?;
+    if replica::has_one_master(call.node) {
+        // The others report the role of a master, for which clients would refuse them.
+        roles.replicas.retain(|it| it.sentinel_port.is_some());
+    }
     call.reply.array(roles.replicas.len());
     for replica in &roles.replicas {
         describe::replica(call.reply, replica, &roles.master);
@@ -84,10 +90,19 @@ fn replicas(call: &mut Control<'_, '_>) -> CommandResult {
 
 fn sentinels(call: &mut Control<'_, '_>) -> CommandResult {
     let (view, roles) = look(call)?;
-    let others: Vec<_> = roles.all().filter(|it| it.id != view.own).collect();
+    let is_at_sentinel_port = call.session.origin.client.port_kind.is_sentinel;
+    let as_sentinel = |it: &Instance| {
+        let port = match is_at_sentinel_port {
+            true => it.sentinel_port?,
+            false => it.port,
+        };
+        Some(Instance { port, ..it.clone() })
+    };
+    let others = roles.all().filter(|it| it.id != view.own);
+    let others: Vec<_> = others.filter_map(as_sentinel).collect();
     call.reply.array(others.len());
     for other in others {
-        describe::sentinel(call.reply, other);
+        describe::sentinel(call.reply, &other);
     }
     Ok(())
 }

@@ -1,7 +1,5 @@
 //! Which member clients of Sentinel take for the master, and which for its replicas.
 
-use std::net::SocketAddr;
-
 use coterie_protocol::NodeId;
 
 use crate::cluster::topology::MemberState;
@@ -9,16 +7,35 @@ use crate::commands::cluster::Endpoints;
 use crate::node::cluster_view::{ClusterView, Liveness};
 
 /// A member, as clients of Sentinel see it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Instance {
     /// Id of the member.
     pub id: NodeId,
-    /// Where clients reach it.
-    pub address: SocketAddr,
+    /// Its host name or address.
+    pub host: String,
+    /// The port at which it serves data.
+    pub port: u16,
+    /// Its `sentinel-port`.
+    pub sentinel_port: Option<u16>,
     /// Whether it is considered dead.
     pub is_down: bool,
     /// Whether it is drained or replaced, and so about to stop.
     pub is_leaving: bool,
+}
+
+impl Instance {
+    /// Returns whether clients should keep away from it as a replica.
+    pub fn is_avoided(&self) -> bool {
+        self.is_down || self.is_leaving
+    }
+
+    /// Returns the name that Sentinel gives a replica.
+    pub fn name(&self) -> String {
+        match self.host.contains(':') {
+            true => format!("[{}]:{}", self.host, self.port),
+            false => format!("{}:{}", self.host, self.port),
+        }
+    }
 }
 
 /// The members of a cluster in the roles of Sentinel.
@@ -30,40 +47,36 @@ pub struct Roles {
     pub master: Instance,
     /// All other members.
     pub replicas: Vec<Instance>,
-    /// Whether this node reaches too few replicas to read anything. Its idea of who is alive is then of no use, and
+    /// Whether this node reaches too few members to serve clients. Its idea of who is alive is then of no use, and
     /// clients should ask another.
     pub is_cut_off: bool,
 }
 
 impl Roles {
     /// Returns the roles in a node's view; `None` if it knows of no member.
-    pub fn of(view: &ClusterView, endpoints: Endpoints) -> Option<Roles> {
+    pub fn of(view: &ClusterView, endpoints: &Endpoints) -> Option<Roles> {
         let mut members: Vec<_> = view.topology.members.iter().collect();
         // Actors are given out in the order of joining.
         members.sort_by_key(|(_, member)| member.actor.0);
         let instances = members.into_iter().map(|(id, member)| Instance {
             id: *id,
-            address: SocketAddr::new(endpoints.ip(member), member.address.port()),
+            host: endpoints.host(member),
+            port: endpoints.port(*id, member),
+            sentinel_port: endpoints.ports(*id, member).sentinel,
             is_down: view.peer(*id).liveness == Liveness::Down,
             is_leaving: member.state != MemberState::Normal,
         });
         let mut replicas: Vec<Instance> = instances.collect();
-        let master = *replicas
+        let master = replicas
             .iter()
-            .min_by_key(|it| (it.is_down, it.is_leaving))?;
+            .min_by_key(|it| (it.is_down, it.is_leaving))?
+            .clone();
         replicas.retain(|it| it.id != master.id);
-        let partitions = view.partitions();
-        let is_cut_off = !partitions.iter().any(|it| view.serving(it).can_read());
         Some(Roles {
             master,
             replicas,
-            is_cut_off,
+            is_cut_off: view.is_cut_off(),
         })
-    }
-
-    /// Returns where clients are sent to; `None` if this node can't tell.
-    pub fn master_address(&self) -> Option<SocketAddr> {
-        (!self.is_cut_off).then_some(self.master.address)
     }
 
     /// Returns all members: each is a sentinel too.

@@ -11,6 +11,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::call::{Control, Deferred};
 use super::error::{CommandError, CommandResult};
+use super::sentinel::replica::ReplicaRole;
 use crate::engine::CheckpointError;
 use crate::node::checkpoints::{make_checkpoint, start_checkpoint};
 use crate::node::monitor::Monitor;
@@ -83,10 +84,15 @@ fn rewrite_log(call: &mut Control<'_, '_>) -> CommandResult {
 
 /// `ROLE`.
 fn role(call: &mut Control<'_, '_>) -> CommandResult {
-    if super::following::write_role(call.node, call.reply) {
-        return Ok(());
+    let kind = call.session.origin.client.port_kind;
+    if kind.is_sentinel {
+        super::sentinel::port::role(call);
+    } else if !super::following::write_role(call.node, call.reply) {
+        match ReplicaRole::of(call.node, kind) {
+            Some(role) => role.write(call.reply),
+            None => super::feed::report::role(call.node, call.reply),
+        }
     }
-    super::feed::report::role(call.node, call.reply);
     Ok(())
 }
 

@@ -79,6 +79,17 @@ impl ClusterView {
         reach.filter(|reach| *reach != Liveness::Down).count()
     }
 
+    /// Returns whether clients should go to another node: this one can read nothing, or it fails requests while it
+    /// reaches only a minority of the members.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        let members = Vec::from_iter(self.topology.members.keys().copied());
+        let mut all = self.partitions().iter().map(|it| self.serving(it));
+        match 2 * self.answering(&members) < members.len() {
+            true => all.any(|it| it.read.max(it.write) == Liveness::Down),
+            false => !all.any(|it| it.can_read()),
+        }
+    }
+
     /// Returns the number of partitions in which some database has no quorum without this node, even if all others
     /// answer.
     pub fn needing_own(&self) -> usize {
@@ -157,6 +168,24 @@ mod tests {
         let [reads, writes] = served(&five);
         assert_eq!(reads, [true; 4]);
         assert_eq!(writes, [false, true, true, false]);
+    }
+
+    #[test]
+    fn only_the_smaller_side_of_a_network_partition_is_cut_off() {
+        let mut five = view(5, 8);
+        silence(&mut five, 4);
+        silence(&mut five, 5);
+        assert!(!five.is_cut_off(), "no node serves more");
+        silence(&mut five, 3);
+        assert!(five.serving(PartitionId(0)).can_write() && five.is_cut_off());
+
+        let mut three = view(3, 4);
+        silence(&mut three, 2);
+        silence(&mut three, 3);
+        topology(&mut three).default_policy.read_quorum = Quorum::Count(1);
+        assert!(three.is_cut_off(), "it takes no writes");
+        topology(&mut three).default_policy.write_quorum = Quorum::Count(1);
+        assert!(!three.is_cut_off());
     }
 
     #[test]

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::OutputBufferLimit;
 use crate::node::clients::Client;
+use crate::node::ports::PortKind;
 use coterie_protocol::text::glob::{self, Case};
 
 pub use outbox::{Outbox, TooSlow};
@@ -252,20 +253,35 @@ impl PubSub {
     /// client with several matching subscriptions counts several times. Clients whose outbox exceeds `limit` are
     /// disconnected.
     pub fn publish(&self, channel: &[u8], message: &[u8], limit: &OutputBufferLimit) -> usize {
+        // Clients of a sentinel would take the messages of applications for its events.
+        self.publish_to(|kind| !kind.is_sentinel, channel, message, limit)
+    }
+
+    /// As [`publish`](Self::publish), to the subscribers at some kinds of port.
+    pub(crate) fn publish_to(
+        &self,
+        audience: impl Fn(PortKind) -> bool,
+        channel: &[u8],
+        message: &[u8],
+        limit: &OutputBufferLimit,
+    ) -> usize {
         if !self.is_listened_to() {
             return 0;
         }
         let mut receivers = 0;
         let shard = self.channels.shard(channel).lock();
         if let Some(listeners) = shard.get(channel) {
-            receivers += listeners.len();
-            deliver(listeners, &[b"message", channel, message], limit);
+            receivers += deliver(listeners, &audience, &[b"message", channel, message], limit);
         }
         if self.count(Topic::Pattern) > 0 {
             for (pattern, listeners) in &*self.patterns.read() {
                 if glob::matches(pattern, channel, Case::Sensitive) {
-                    receivers += listeners.len();
-                    deliver(listeners, &[b"pmessage", pattern, channel, message], limit);
+                    receivers += deliver(
+                        listeners,
+                        &audience,
+                        &[b"pmessage", pattern, channel, message],
+                        limit,
+                    );
                 }
             }
         }
@@ -286,19 +302,27 @@ impl PubSub {
         let Some(listeners) = shard.get(channel) else {
             return 0;
         };
-        deliver(listeners, &[b"smessage", channel, message], limit);
-        listeners.len()
+        deliver(listeners, |_| true, &[b"smessage", channel, message], limit)
     }
 }
 
-fn deliver(listeners: &Listeners, words: &[&[u8]], limit: &OutputBufferLimit) {
+/// Returns the number of receivers.
+fn deliver(
+    listeners: &Listeners,
+    audience: impl Fn(PortKind) -> bool,
+    words: &[&[u8]],
+    limit: &OutputBufferLimit,
+) -> usize {
     let mut message = Push::new(|reply| {
         reply.push(words.len());
         words.iter().for_each(|word| reply.bulk(word));
     });
-    for client in listeners.values() {
+    let mut receivers = 0;
+    for client in listeners.values().filter(|it| audience(it.port_kind)) {
         client.deliver(message.encoded(client.outbox.version()), limit);
+        receivers += 1;
     }
+    receivers
 }
 
 /// A push message, encoded on first use and once per protocol version.

@@ -9,7 +9,7 @@ use coterie_protocol::NodeId;
 use coterie_protocol::internal::{BULK_VERSION, COMMON_VERSION};
 
 use super::start::topology_directory;
-use super::{ClusterNode, agreement, restore, search};
+use super::{ClusterNode, agreement, ports, restore, search};
 use crate::cluster::replication::ordered::wire::LEASE;
 use crate::cluster::topology::answer_to_outdated;
 use crate::cluster::topology::{BoxFuture, Channel, RaftTransport, TransportError};
@@ -63,6 +63,10 @@ impl Handler for Dispatch {
                 tokio::spawn(
                     async move { from.reply(call, &restore::answer(own, directory).await) },
                 );
+            }
+            (Service::Membership, Some(call), _) if body.starts_with(ports::PREFIX) => {
+                ports::record(&self.node, from.node(), &body);
+                from.reply(call, &[]);
             }
             (Service::Membership, Some(call), _) => {
                 from.reply(call, &search::answer(cluster.map(|it| &*it.transport)));

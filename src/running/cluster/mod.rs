@@ -7,6 +7,7 @@ mod agreement;
 mod handler;
 mod introduction;
 pub(crate) mod plane;
+mod ports;
 mod removal;
 mod restore;
 mod search;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ClusterNode, agreement, introduction, removal, search, secrets};
+use super::{ClusterNode, agreement, introduction, ports, removal, search, secrets};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::{self, Replication, ordered};
 use crate::cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
@@ -44,6 +44,7 @@ impl Upkeep {
         });
         self.keep("actor", renew_actor);
         self.keep("introduction", introduction::keep_introduced);
+        self.keep("client-ports", ports::announce);
         self.keep("search", search::search);
         self.keep("secrets", secrets::renew);
         self.keep("life", keep_life);

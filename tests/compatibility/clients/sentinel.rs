@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use coterie_harness::{Cluster, Link, Options, Program, Protocol, Reply, Server, Setup};
+use coterie_harness::{
+    Cluster, Connection, Link, Options, Program, Protocol, Reply, Server, Setup, free_port,
+    wait_until,
+};
 
 use super::packages::{node_script, python_script, run_script};
 
@@ -81,6 +84,13 @@ fn nodes_agree_on_the_master_and_announce_the_next() {
     let quorum = client.run("SENTINEL CKQUORUM orders").text();
     assert!(quorum.starts_with("OK 2 usable"), "{quorum}");
 
+    assert!(
+        client
+            .run("INFO replication")
+            .text()
+            .contains("role:master")
+    );
+
     // A node without the others sends nobody to itself.
     cluster.kill(1);
     cluster.wait_until_seen_down(1);
@@ -88,6 +98,73 @@ fn nodes_agree_on_the_master_and_announce_the_next() {
     let masters = flags(client.run("SENTINEL MASTERS"));
     assert_eq!(masters, ["s_down,master,disconnected"]);
     assert!(client.run("SENTINEL CKQUORUM orders").is_error("NOQUORUM"));
+    // Load balancers drop it, and supervisors leave it running.
+    let info = client.run("INFO replication").text();
+    assert!(!info.contains("role:master") && info.contains("master_link_status:down"));
+    assert_eq!(texts(&client.run("ROLE"))[0], "slave");
+    assert_eq!(client.run("PING").text(), "PONG");
+    cluster.restart(1);
+    wait_until("it serves", || texts(&client.run("ROLE"))[0] == "master");
+}
+
+fn assert_role(cluster: &Cluster, node: usize, role: &str) {
+    let mut client = cluster.client(node);
+    wait_until(role, || texts(&client.run("ROLE"))[0] == role);
+    let info = client.run("INFO").text();
+    assert!(info.contains(&format!("role:{role}")));
+    assert_eq!(
+        fields(&client.run("HELLO"))["role"],
+        role.replace("slave", "replica")
+    );
+}
+
+#[test]
+fn with_a_sentinel_port_nodes_have_the_roles_that_it_names() {
+    let ports = [(); 3].map(|()| free_port());
+    let setup = (0..3).fold(Setup::new(3, Link::Loopback), |setup, node| {
+        setup.node_flag(node, "sentinel-port", &ports[node].to_string())
+    });
+    let mut cluster = Cluster::start(setup.node_flag(2, "cluster-enabled", "no"));
+    let modes = [1, 2].map(|node| fields(&cluster.client(node).run("HELLO"))["mode"].clone());
+    assert_eq!(modes, ["cluster", "standalone"]);
+    let connect = || Connection::open(ports[2], Protocol::Resp2).expect("a connection");
+    let (mut sentinel, mut listener) = (connect(), connect());
+    let mut listed = |what| {
+        Vec::from_iter(
+            sentinel
+                .call(&["SENTINEL", what, "any"])
+                .items()
+                .iter()
+                .map(fields),
+        )
+    };
+    wait_until("the ports are known", || listed("SENTINELS").len() == 2);
+    assert_eq!(listed("SENTINELS")[1]["port"], ports[1].to_string());
+    assert_eq!(
+        listed("REPLICAS")[0]["name"],
+        cluster.address(1).to_string()
+    );
+    for (node, role) in ["master", "slave", "slave"].into_iter().enumerate() {
+        assert_role(&cluster, node, role);
+        cluster.client(node).expect_ok("SET key value");
+    }
+    for line in ["GET key", "SHUTDOWN", "PUBLISH a b", "MULTI"] {
+        assert!(listener.run(line).is_error("ERR unknown command"), "{line}");
+    }
+
+    listener.run("PSUBSCRIBE ?s[wd]*");
+    let forged = cluster.client(2).run("PUBLISH +switch-master forged");
+    assert_eq!(forged.integer(), Some(0));
+    cluster.kill(0);
+    let (old, new) = (place(&cluster, 0), place(&cluster, 1));
+    assert_eq!(texts(&listener.read())[3], format!("mymaster {old} {new}"));
+    let down = format!("slave {} {old} @ mymaster {new}", cluster.address(0));
+    assert_eq!(texts(&listener.read())[2..], ["+sdown", &down]);
+    assert_role(&cluster, 1, "master");
+    let marked = listed("REPLICAS")
+        .into_iter()
+        .map(|it| it.contains_key("s-down-time"));
+    assert!(marked.eq([true, false]));
 }
 
 #[test]

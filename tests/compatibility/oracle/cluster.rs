@@ -28,6 +28,12 @@ const SAME: &[&str] = &[
     "CLUSTER SLOTS",
     "CLUSTER SLOTS x",
     "CLUSTER SHARDS",
+    "CONFIG SET cluster-preferred-endpoint-type hostname",
+    "CLUSTER SLOTS",
+    "CLUSTER SHARDS",
+    "CONFIG SET cluster-preferred-endpoint-type unknown-endpoint",
+    "CLUSTER SLOTS",
+    "CLUSTER SHARDS",
     "CLUSTER LINKS",
     "CLUSTER REPLICAS nosuch",
     "CLUSTER SLAVES nosuch",
@@ -70,7 +76,8 @@ pub fn start(program: Program) -> Server {
     let server = Server::start(
         Options::new(program)
             .flag("cluster-enabled", "yes")
-            .flag("cluster-announce-ip", "127.0.0.1"),
+            .flag("cluster-announce-ip", "127.0.0.1")
+            .flag("cluster-announce-hostname", "localhost"),
     );
     if program != Program::Subject {
         let mut connection = server.connect();
@@ -114,7 +121,7 @@ impl Side {
 
 fn compare(protocol: Protocol) {
     let mut ours = Side::new(Program::Subject, protocol);
-    let mut theirs = Side::new(Program::Oracle, protocol);
+    let mut theirs = Side::new(Program::Redis8, protocol);
     let mut differences = Vec::new();
     for line in SAME {
         let (our, their) = (ours.answer(line), theirs.answer(line));
@@ -168,7 +175,7 @@ fn node_line(side: &mut Side) -> Vec<String> {
 fn nodes_and_info_have_the_words_that_tools_look_for() {
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let mut ours = Side::new(Program::Subject, protocol);
-        let mut theirs = Side::new(Program::Oracle, protocol);
+        let mut theirs = Side::new(Program::Redis8, protocol);
         assert_eq!(node_line(&mut ours), node_line(&mut theirs));
         let names = |side: &mut Side| -> Vec<String> {
             let text = side.connection.run("CLUSTER INFO").text();

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use coterie_harness::{
-    Cluster, Connection, Link, Options, Program, Protocol, Reply, Server, Setup, wait_until,
+    Cluster, Connection, Link, Options, Program, Protocol, Reply, Server, Setup, free_port,
+    wait_until,
 };
 
 /// Starts a real sentinel that watches a master.
@@ -14,7 +15,7 @@ fn sentinel(directory: &Path, name: &str, master: &Server) -> Server {
     fs::write(&file, watch).expect("a file");
     // The file has to be the first argument, before those that every server of the tests gets.
     let script = format!("exec \"$0\" '{}' \"$@\" --sentinel", file.display());
-    Server::start(Options::new(Program::Oracle).launcher(&["sh", "-c", &script]))
+    Server::start(Options::new(Program::Redis8).launcher(&["sh", "-c", &script]))
 }
 
 /// Returns the types in a reply, and the names of its fields. Of a list of instances, the first stands for all.
@@ -69,5 +70,27 @@ fn replies_have_the_shapes_of_a_real_sentinel() {
                 },
             );
         }
+    }
+}
+
+#[test]
+fn the_sentinel_port_describes_itself_as_a_real_sentinel_does() {
+    let (directory, port) = (tempfile::tempdir().expect("a directory"), free_port());
+    let node =
+        Server::start(Options::new(Program::Subject).flag("sentinel-port", &port.to_string()));
+    let real = sentinel(directory.path(), "one.conf", &node);
+    for protocol in Protocol::BOTH {
+        let [ours, theirs] = [port, real.port()].map(|port| {
+            let mut client = Connection::open(port, protocol).expect("a connection");
+            let info = client.run("INFO").text();
+            // A busy machine puts the real one into its TILT mode.
+            let parts = ["#", "redis_mode:", "sentinel_masters:", "master0:"];
+            let lines = info
+                .lines()
+                .filter(|line| parts.iter().any(|it| line.starts_with(it)));
+            let lines = Vec::from_iter(lines.map(str::to_owned));
+            (lines, client.run("ROLE"), shape(&client.run("HELLO")))
+        });
+        assert_eq!(ours, theirs);
     }
 }

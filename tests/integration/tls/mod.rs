@@ -1,5 +1,6 @@
 //! TLS with real processes: clients, certificates that are replaced or unfit, and links between nodes.
 
+mod addresses;
 mod certificates;
 mod client;
 mod connections;

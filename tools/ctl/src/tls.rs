@@ -11,8 +11,7 @@ use coterie::tls::{CertificateError, Failure, Flaw, tool_side};
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig, ClientConnection, StreamOwned};
 
-const WHICH_PORT: &str =
-    "Is it the tls-port? Nodes name that to clients only with tls-cluster yes or port 0";
+const WHICH_PORT: &str = "Is it the tls-port? Every node needs one";
 
 /// Options for TLS, named as those of `redis-cli`.
 #[derive(Args, Clone, Default)]

@@ -97,5 +97,6 @@ fn moved_to(error: &ClientError) -> Option<String> {
         return None;
     };
     let (_slot, address) = text.strip_prefix("MOVED ")?.split_once(' ')?;
-    Some(address.to_owned())
+    // Without a host, the leader that the nodes report is the better guess.
+    (!address.starts_with(':')).then(|| address.to_owned())
 }
