@@ -98,5 +98,6 @@ fn moved_to(error: &ClientError) -> Option<String> {
     };
     let (_slot, address) = text.strip_prefix("MOVED ")?.split_once(' ')?;
     // Without a host, the leader that the nodes report is the better guess.
-    (!address.starts_with(':')).then(|| address.to_owned())
+    let (host, _port) = address.rsplit_once(':')?;
+    (!host.is_empty()).then(|| address.to_owned())
 }
