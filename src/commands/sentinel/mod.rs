@@ -45,6 +45,12 @@ fn look(call: &Control<'_, '_>) -> Result<(ClusterView, Roles), CommandError> {
 fn master_address(call: &mut Control<'_, '_>) -> CommandResult {
     let (_, roles) = look(call)?;
     if roles.is_cut_off {
+        // Predis gives up after a null, and asks the next sentinel only after this error.
+        if replica::is_predis(&call.session.origin.client) {
+            return Err(CommandError::line(
+                "IDONTKNOW This node is cut off from its cluster. Ask another sentinel",
+            ));
+        }
         call.reply.null_array();
     } else {
         call.reply.array(2);

@@ -8,6 +8,7 @@ use crate::commands::cluster::Endpoints;
 use crate::commands::report::{Field, Value};
 use crate::config::Redirect;
 use crate::node::Node;
+use crate::node::clients::Client;
 use crate::node::cluster_view::ClusterView;
 use crate::node::ports::PortKind;
 
@@ -15,6 +16,12 @@ use crate::node::ports::PortKind;
 pub fn has_one_master(node: &Node) -> bool {
     let config = node.config.load();
     config.sentinel_port != 0 && config.redirect == Redirect::Proxy
+}
+
+/// Returns whether a client has named Predis as its library. A framework adds its own name in parentheses.
+pub(super) fn is_predis(client: &Client) -> bool {
+    let details = client.details.lock();
+    details.library_name == b"predis" || details.library_name.starts_with(b"predis(")
 }
 
 /// The role of a node that is not the master of Sentinel's clients, or can't serve.
@@ -26,13 +33,28 @@ pub struct ReplicaRole {
 impl ReplicaRole {
     /// Returns the role as clients at a kind of port see it; `None` for a master.
     pub fn of(node: &Node, kind: PortKind) -> Option<ReplicaRole> {
+        Self::find(node, kind, has_one_master(node))
+    }
+
+    /// Returns the role that `ROLE` tells a client. Predis reads from replicas by default, and sends `ROLE` only to check
+    /// what a sentinel has said. Other clients may be health checks that expect a master at every node.
+    pub fn for_client(node: &Node, client: &Client) -> Option<ReplicaRole> {
+        let checks_sentinel = is_predis(client) && node.config.load().redirect == Redirect::Proxy;
+        Self::find(
+            node,
+            client.port_kind,
+            checks_sentinel || has_one_master(node),
+        )
+    }
+
+    fn find(node: &Node, kind: PortKind, one_master: bool) -> Option<ReplicaRole> {
         if node.others().is_none() && !node.is_removed() {
             return None;
         }
         let view = ClusterView::of(node);
         let roles = Roles::of(&view, &Endpoints::at(node, kind))?;
         let is_serving = !roles.is_cut_off && !node.is_removed();
-        if is_serving && (roles.master.id == view.own || !has_one_master(node)) {
+        if is_serving && (roles.master.id == view.own || !one_master) {
             return None;
         }
         let master = roles.all().find(|it| it.id != view.own)?.clone();

@@ -88,7 +88,7 @@ fn role(call: &mut Control<'_, '_>) -> CommandResult {
     if kind.is_sentinel {
         super::sentinel::port::role(call);
     } else if !super::following::write_role(call.node, call.reply) {
-        match ReplicaRole::of(call.node, kind) {
+        match ReplicaRole::for_client(call.node, &call.session.origin.client) {
             Some(role) => role.write(call.reply),
             None => super::feed::report::role(call.node, call.reply),
         }

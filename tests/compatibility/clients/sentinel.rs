@@ -68,6 +68,21 @@ fn nodes_agree_on_the_master_and_announce_the_next() {
     for node in 0..3 {
         wait_for_master(&cluster, node, &place(&cluster, 0));
     }
+    let using = |node: usize, library: &str| {
+        let mut client = cluster.client(node);
+        client.expect_ok(&format!("CLIENT SETINFO LIB-NAME {library}"));
+        client
+    };
+    for (node, library, role) in [
+        (0, "predis", "master"),
+        (1, "predis", "slave"),
+        (2, "predis(laravel_v12)", "slave"),
+        (1, "phpredis", "master"),
+    ] {
+        let mut client = using(node, library);
+        wait_until(library, || texts(&client.run("ROLE"))[0] == role);
+    }
+    let mut predis = using(2, "predis");
     let mut listener = cluster.client(2);
     listener.run("SUBSCRIBE +switch-master");
     cluster.kill(0);
@@ -98,6 +113,8 @@ fn nodes_agree_on_the_master_and_announce_the_next() {
     let masters = flags(client.run("SENTINEL MASTERS"));
     assert_eq!(masters, ["s_down,master,disconnected"]);
     assert!(client.run("SENTINEL CKQUORUM orders").is_error("NOQUORUM"));
+    let named = predis.run("SENTINEL GET-MASTER-ADDR-BY-NAME orders");
+    assert!(named.is_error("IDONTKNOW"), "{named}");
     // Load balancers drop it, and supervisors leave it running.
     let info = client.run("INFO replication").text();
     assert!(!info.contains("role:master") && info.contains("master_link_status:down"));
