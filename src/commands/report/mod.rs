@@ -2,6 +2,7 @@
 
 mod absent;
 mod activity;
+mod certificates;
 mod clients;
 mod commands;
 mod memory;
@@ -21,6 +22,7 @@ pub use value::{Field, Section, Value, human_bytes, render};
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use crate::node::Node;
+use crate::node::ports::PortKind;
 use crate::store::{Partition, View};
 
 /// Topic of a report: one section of `INFO`.
@@ -99,13 +101,23 @@ impl Topic {
 
 /// Gathers the present values of a topic. `data` gives access to the partitions.
 pub fn gather(node: &Node, data: &dyn View, topic: Topic) -> Section {
+    gather_for(PortKind::PLAIN, node, data, topic)
+}
+
+/// As [`gather`], with the addresses for clients at a kind of port.
+pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: Topic) -> Section {
     let mut fields = match topic {
-        Topic::Server => [server::server(node), server::listeners(node)].concat(),
+        Topic::Server => [
+            server::server(node),
+            server::listeners(node),
+            certificates::fields(node),
+        ]
+        .concat(),
         Topic::Clients => clients::clients(node),
         Topic::Memory => memory::memory(node, data),
         Topic::Persistence => persistence::persistence(node, data),
         Topic::Stats => activity::stats(node, data),
-        Topic::Replication => server::replication(node),
+        Topic::Replication => server::replication(node, kind),
         Topic::Cpu => process::cpu(),
         // Modules are not supported.
         Topic::Modules => Vec::new(),
