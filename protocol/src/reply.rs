@@ -5,6 +5,9 @@ use std::fmt::{self, Display, Write};
 use crate::error::ProtocolError;
 use crate::text::format_double;
 
+/// Room for the digits of a double.
+const DOUBLE_BYTES: usize = 32;
+
 /// Version of the protocol that replies are written in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RespVersion {
@@ -40,17 +43,77 @@ pub struct Mark(usize);
 pub struct ReplyWriter<'a> {
     out: &'a mut Vec<u8>,
     start: usize,
+    /// Length that `out` may reach; `usize::MAX` without a limit.
+    end: usize,
+    /// Length up to which `out` has capacity and is within the limit, so that one comparison checks both.
+    room: usize,
+    has_overflowed: bool,
     version: RespVersion,
 }
 
 impl<'a> ReplyWriter<'a> {
     /// A writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, version: RespVersion) -> Self {
+        Self::with_limit(out, version, usize::MAX)
+    }
+
+    /// A writer that appends up to about `limit` bytes. Beyond that, or if there is no memory for them, it
+    /// [overflows](ReplyWriter::has_overflowed).
+    #[inline]
+    pub fn with_limit(out: &'a mut Vec<u8>, version: RespVersion, limit: usize) -> Self {
+        let end = out.len().saturating_add(limit);
         ReplyWriter {
             start: out.len(),
+            end,
+            room: out.capacity().min(end),
+            has_overflowed: false,
             out,
             version,
         }
+    }
+
+    /// Whether something did not fit. All later writes are discarded, and what was written must not be sent.
+    #[inline]
+    pub fn has_overflowed(&self) -> bool {
+        self.has_overflowed
+    }
+
+    /// Returns a writer to another buffer, for a part that is [appended](ReplyWriter::append) later.
+    pub fn part<'b>(&self, buffer: &'b mut Vec<u8>) -> ReplyWriter<'b> {
+        let limit = match self.end {
+            usize::MAX => usize::MAX,
+            end => end.saturating_sub(self.out.len()),
+        };
+        ReplyWriter::with_limit(buffer, self.version, limit)
+    }
+
+    /// Appends what another writer has written, or overflows if that one has.
+    pub fn append(&mut self, part: &ReplyWriter<'_>) {
+        if part.has_overflowed {
+            self.overflow();
+        }
+        self.raw(part.written());
+    }
+
+    /// Makes room for this many more bytes. Returns false on overflow.
+    #[inline]
+    fn fits(&mut self, bytes: usize) -> bool {
+        self.out.len() + bytes <= self.room || self.grow(bytes)
+    }
+
+    #[inline(never)]
+    fn grow(&mut self, bytes: usize) -> bool {
+        if self.out.len() + bytes <= self.end {
+            self.reserve(bytes);
+        }
+        if self.out.len() + bytes > self.room {
+            self.overflow();
+        }
+        !self.has_overflowed
+    }
+
+    fn overflow(&mut self) {
+        (self.end, self.room, self.has_overflowed) = (0, 0, true);
     }
 
     /// Returns the protocol version of the replies.
@@ -113,7 +176,7 @@ impl<'a> ReplyWriter<'a> {
 
     /// Like [`error`](ReplyWriter::error), for a value that can be displayed.
     pub fn error_display(&mut self, message: impl Display) {
-        self.out.push(b'-');
+        self.raw(b"-");
         let start = self.out.len();
         self.display(message);
         let length = trim_line_ends(&self.out[start..]).len();
@@ -143,16 +206,28 @@ impl<'a> ReplyWriter<'a> {
 
     /// Makes room for about this many more bytes, which spares a long reply the copies of a growing buffer.
     pub fn reserve(&mut self, bytes: usize) {
-        self.out.reserve(bytes);
+        let wanted = self.out.len().saturating_add(bytes).min(self.end);
+        if self.end == usize::MAX {
+            self.out.reserve(bytes);
+        } else if wanted > self.out.capacity() {
+            // The share of earlier replies doubles in any case, or many small limits would each copy the buffer.
+            let doubled = (2 * self.out.capacity()).min(self.end.saturating_add(self.start));
+            // After a failure, the first write that lacks room overflows.
+            let _ = self
+                .out
+                .try_reserve_exact(wanted.max(doubled).max(16) - self.out.len());
+        }
+        self.room = self.out.capacity().min(self.end);
     }
 
     /// A bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.out.reserve(bytes.len() + 24);
-        self.length_header(b'$', bytes.len());
-        self.raw(bytes);
-        self.raw(b"\r\n");
+        if self.fits(bytes.len() + 24) {
+            self.length_header(b'$', bytes.len());
+            self.out.extend_from_slice(bytes);
+            self.out.extend_from_slice(b"\r\n");
+        }
     }
 
     /// A bulk string of an integer's digits.
@@ -169,6 +244,9 @@ impl<'a> ReplyWriter<'a> {
 
     /// A bulk string of a double's digits, in either version.
     pub fn bulk_double(&mut self, value: f64) {
+        if !self.fits(DOUBLE_BYTES) {
+            return;
+        }
         let mark = self.mark();
         format_double(value, self.out);
         self.end_bulk(mark);
@@ -193,6 +271,9 @@ impl<'a> ReplyWriter<'a> {
 
     /// A floating-point number. In RESP2 a bulk string.
     pub fn double(&mut self, value: f64) {
+        if !self.fits(DOUBLE_BYTES) {
+            return;
+        }
         match self.version {
             RespVersion::Resp2 => self.bulk_double(value),
             RespVersion::Resp3 => {
@@ -300,7 +381,9 @@ impl<'a> ReplyWriter<'a> {
     /// Appends bytes that are already encoded.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.out.extend_from_slice(bytes);
+        if self.fits(bytes.len()) {
+            self.out.extend_from_slice(bytes);
+        }
     }
 
     fn map_header(&self, pairs: usize) -> (u8, usize) {
@@ -340,7 +423,7 @@ impl<'a> ReplyWriter<'a> {
 
     #[inline(never)]
     fn long_header(&mut self, marker: u8, number: i64) {
-        self.out.push(marker);
+        self.raw(&[marker]);
         self.raw(itoa::Buffer::new().format(number).as_bytes());
         self.raw(b"\r\n");
     }
@@ -359,6 +442,9 @@ impl<'a> ReplyWriter<'a> {
         );
         let end = self.out.len();
         self.length_header(marker, length);
+        if self.has_overflowed {
+            return;
+        }
         let mut header = [0; 24];
         let width = self.out.len() - end;
         header[..width].copy_from_slice(&self.out[end..]);
@@ -368,7 +454,9 @@ impl<'a> ReplyWriter<'a> {
 
     /// A line of a marker and a text, whose line ends become spaces.
     fn line(&mut self, marker: u8, text: &[u8]) {
-        self.out.reserve(text.len() + 3);
+        if !self.fits(text.len() + 3) {
+            return;
+        }
         self.out.push(marker);
         let start = self.out.len();
         self.raw(text);
@@ -378,14 +466,14 @@ impl<'a> ReplyWriter<'a> {
 
     /// Appends the text of a value. If its `Display` fails, the text written until then stays.
     fn display(&mut self, value: impl Display) {
-        struct Text<'a>(&'a mut Vec<u8>);
-        impl Write for Text<'_> {
+        struct Text<'w, 'a>(&'w mut ReplyWriter<'a>);
+        impl Write for Text<'_, '_> {
             fn write_str(&mut self, text: &str) -> fmt::Result {
-                self.0.extend_from_slice(text.as_bytes());
+                self.0.raw(text.as_bytes());
                 Ok(())
             }
         }
-        let _ = write!(Text(self.out), "{value}");
+        let _ = write!(Text(self), "{value}");
     }
 }
 

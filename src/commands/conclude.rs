@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::leading;
 use super::perform::perform;
+use super::reply_limit::{self, Budget};
 use super::time_limit::{is_overdue, request_bytes, time_limit};
 use super::weighing::note_relayed;
 use crate::cluster::replication::routes::is_available;
@@ -78,6 +79,11 @@ pub async fn conclude(
         }
     }
     edits.reserve(outstanding.forwards.len());
+    let mut replies = Budget::new(match origin.proxied {
+        // The caller gets all replies at once.
+        true => reply_limit::of_server(&node.config.load()).saturating_sub(out.len()),
+        false => reply_limit::of_clients(&node.config.load()),
+    });
     for mut forward in std::mem::take(&mut outstanding.forwards) {
         let at = forward.at;
         let withheld = forward.withheld;
@@ -88,7 +94,7 @@ pub async fn conclude(
         let request = forward.request.request();
         note_relayed((node, &node.config.load()), origin, request, reply.len());
         if !withheld {
-            edits.push((at..at, reply));
+            edits.push((at..at, replies.admit(reply)));
         }
     }
     await_replicas(
@@ -99,6 +105,7 @@ pub async fn conclude(
     )
     .await;
     apply(edits, out);
+    replies.enforce(node, &origin.client);
 }
 
 /// The same for the usual replies of a leader, which wait for nothing but replicas.

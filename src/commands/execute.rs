@@ -17,6 +17,7 @@ use super::dispatch::{Routed, route, subject_of};
 use super::error::CommandError;
 use super::prefetching::Prepared;
 use super::record::{Pending, finish, finish_forwarded, show_script};
+use super::reply_limit;
 use super::routing::{Way, is_write};
 use super::run::run;
 use super::scripts;
@@ -52,6 +53,8 @@ pub struct Batch {
     pub tally: Tally,
     /// Routes of the commands, and the guard that keeps their epoch from ending; `None` on a single node.
     pub routes: Option<(Arc<Routes>, Arc<EpochGuard>)>,
+    /// Limit of each reply, in bytes.
+    pub(super) reply_limit: usize,
     /// State of the keys that the last command has read, to compare it with other replicas.
     pub(super) seen: Vec<ReadKey>,
     /// The term in which this node has to make sure that it led when the last command read.
@@ -73,6 +76,7 @@ impl Batch {
         let replication = node.replication().filter(|it| it.is_clustered());
         Batch {
             moment: node.moment(&config),
+            reply_limit: reply_limit::of_clients(&config),
             config,
             ticks: node.ticks.raw(),
             tally: Tally::default(),
@@ -97,6 +101,7 @@ impl Batch {
     pub(super) fn refresh_settings(&mut self, node: &Node) {
         self.config = node.config.load_full();
         self.moment = node.moment(&self.config);
+        self.reply_limit = reply_limit::of_clients(&self.config);
     }
 }
 

@@ -54,6 +54,7 @@ mod record;
 mod redaction;
 mod remote;
 mod replies;
+mod reply_limit;
 pub mod report;
 mod routing;
 mod run;

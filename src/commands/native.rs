@@ -18,11 +18,13 @@ use tokio::sync::{Semaphore, mpsc};
 use super::conclude::conclude;
 use super::execute::{Batch, Outcome, execute, is_http};
 use super::perform::append_reply;
+use super::reply_limit::{self, Budget};
 use super::spec::Flags;
 use super::table;
 use crate::cluster::topology::{Step, Topology};
 use crate::cluster::transport::{CallId, Inbound};
 use crate::commands::session::{Consistency, Origin, Session};
+use crate::config::Config;
 use crate::node::Node;
 use crate::node::clients::Client;
 
@@ -209,13 +211,20 @@ pub async fn perform_all(
         match outcome {
             None | Some(Outcome::Replied) => {}
             Some(Outcome::Deferred(pending)) => {
+                let start = out.len();
                 append_reply(pending, node, &mut session, &mut out).await;
+                budget(&node.config.load(), start).charge(&mut out, start);
                 next += 1;
             }
             Some(Outcome::Later(delay)) => delay.over(node).await,
         }
     }
     out
+}
+
+/// Returns what is left for the replies of a call, which are returned together, after the first bytes of them.
+fn budget(config: &Config, written_bytes: usize) -> Budget {
+    Budget::new(reply_limit::of_server(config).saturating_sub(written_bytes))
 }
 
 /// Executes requests until one has to wait. Returns how many are done, and what the next one waits for.
@@ -233,6 +242,9 @@ fn execute_some(
         if is_about_connection(request) {
             ReplyWriter::new(out, session.origin.resp).error(ON_CONNECTION);
         } else {
+            batch.reply_limit = batch
+                .reply_limit
+                .min(budget(&batch.config, out.len()).room());
             let outcome = execute(node, session, request, out, &mut batch);
             if !matches!(outcome, Outcome::Replied) {
                 waits = Some(outcome);

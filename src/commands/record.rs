@@ -9,6 +9,7 @@ use coterie_protocol::{OwnedRequest, Request};
 use super::call::Deferred;
 use super::execute::Batch;
 use super::redaction::redacted;
+use super::reply_limit;
 use super::spec::{CommandSpec, Flags};
 use super::table::Command;
 use super::weighing;
@@ -266,6 +267,9 @@ impl Pending {
         if let Some(line) = error_line(&reply) {
             counters.failed.fetch_add(1, Relaxed);
             node.statistics.count_error(&line);
+            if reply == reply_limit::TOO_LARGE {
+                reply_limit::enforce(node, &self.client);
+            }
         }
         let config = node.config.load_full();
         if config.latency_tracking {

@@ -14,6 +14,7 @@ use super::execute::Batch;
 use super::leading::await_commit;
 use super::once::Once;
 use super::record::show_script;
+use super::reply_limit;
 use super::routing::{Levels, may_execute, not_led};
 use super::spec::{CommandSpec, Flags, Handler, Locks, ScriptHandler};
 use super::unit::{Opening, Reach, Unit};
@@ -77,7 +78,8 @@ fn run_other(
         // Statistics that the command reports or resets must include the commands before it.
         batch.tally.flush(&node.statistics);
     }
-    let mut reply = ReplyWriter::new(out, session.origin.resp);
+    let start = out.len();
+    let mut reply = ReplyWriter::with_limit(out, session.origin.resp, batch.reply_limit);
     let mut control = Control {
         request,
         session,
@@ -88,14 +90,19 @@ fn run_other(
         now_ms: batch.moment.now_ms,
     };
     control.check_place(spec)?;
-    match spec.handler {
+    let handled = match spec.handler {
         Handler::Control(handler) => handler(&mut control).map(|()| None),
         Handler::Deferred(handler) => handler(&mut control).map(Some),
         Handler::Agreed(handler) => handler(&mut control),
         Handler::Data(_) | Handler::Unit(_) | Handler::Script(_) | Handler::Container => {
             Err(CommandError::Arity(spec.name.into()))
         }
+    };
+    if control.reply.has_overflowed() {
+        reply_limit::replace(out, start);
+        reply_limit::enforce(node, &session.origin.client);
     }
+    handled
 }
 
 /// Executes a script in a unit of its own. If it needs more than its declared keys, executes it again with everything
@@ -120,6 +127,7 @@ fn run_script(
         let done = Unit::begin(opening.reborrow(), &reach, &mut payload).and_then(|mut unit| {
             if !unit.was_executed(out)? {
                 handler(&mut unit, request, out)?;
+                unit.replies().charge(out, start);
             }
             let later = unit.commit(&out[start..]);
             debug_assert!(later.is_empty());
@@ -264,16 +272,20 @@ fn run_locked(
             synced: node.is_synced(&batch.config, database),
         });
     }
-    let handled = Call {
+    let mut call = Call {
         request,
         transaction: &mut transaction,
-        reply: &mut ReplyWriter::new(out, session.origin.resp),
+        reply: &mut ReplyWriter::with_limit(out, session.origin.resp, batch.reply_limit),
         database,
         patience: data.patience,
         haste: &session.haste,
         node,
+    };
+    let handled = call.handle(spec, data.handler);
+    if call.reply.has_overflowed() && handled.is_ok() {
+        reply_limit::replace(out, start);
+        reply_limit::enforce(node, &session.origin.client);
     }
-    .handle(spec, data.handler);
     if let Err(CommandError::TakesLong) = handled {
         return Err(CommandError::TakesLong);
     }

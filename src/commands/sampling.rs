@@ -231,6 +231,9 @@ pub(super) fn answer<'h>(
         if answer.reply.len() as u64 > limit {
             return Err(too_long());
         }
+        if answer.reply.has_overflowed() {
+            break;
+        }
     }
     Ok(())
 }

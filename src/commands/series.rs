@@ -15,6 +15,7 @@ use super::error::{CommandError, CommandResult};
 use super::execute::{Batch, write_failure};
 use super::prefetching::Prepared;
 use super::record::finish;
+use super::reply_limit;
 use super::routing::may_execute;
 use super::run::{await_record, moment_of};
 use super::session::{ReplyMode, Session};
@@ -212,16 +213,20 @@ impl Series<'_> {
             transaction.count_lookups();
         }
         let origin = &self.session.origin;
-        let handled = Call {
+        let mut call = Call {
             request,
             transaction,
-            reply: &mut ReplyWriter::new(self.out, origin.resp),
+            reply: &mut ReplyWriter::with_limit(self.out, origin.resp, self.batch.reply_limit),
             database: origin.database,
             patience: Patience::Allowed,
             haste: &self.session.haste,
             node,
+        };
+        let handled = call.handle(command.spec, keyed.handler);
+        if call.reply.has_overflowed() && handled.is_ok() {
+            reply_limit::replace(self.out, start);
+            reply_limit::enforce(node, &origin.client);
         }
-        .handle(command.spec, keyed.handler);
         if let Err(error) = handled {
             self.out.truncate(start);
             if let CommandError::TakesLong | CommandError::NoRoom(NoRoom::Preparing, _) = error {

@@ -18,6 +18,7 @@ use super::conclude::WRITE_UNKNOWN;
 use super::error::CommandError;
 use super::flush::{self, Pass};
 use super::perform::perform;
+use super::reply_limit::{self, Budget};
 use super::spec::{CommandSpec, Flags, Parts};
 use super::time_limit::{answer_within, request_bytes, time_limit, tolerance};
 use super::whole_partitions::{WholePartitions, needs_leader};
@@ -25,6 +26,7 @@ use crate::cluster::replication::{Operation, Peer, Replication, wire};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::{CallError, Service};
 use crate::commands::session::{Origin, Session};
+use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::cluster_view::own_share;
 use crate::store::Databases;
@@ -165,10 +167,19 @@ async fn split(
 ) -> Vec<u8> {
     let mut places: BTreeMap<PartitionId, Vec<usize>> = BTreeMap::new();
     let words = request.request();
+    // A key that is named again is read once, or every part could be as large as the limit.
+    let firsts = (parts == Parts::Values).then(|| first_places(words));
     for index in (1..words.len()).step_by(step) {
-        let partition = node.engine.store().partition_of(words.arg(index));
-        places.entry(partition).or_default().push(index);
+        if firsts
+            .as_ref()
+            .is_none_or(|firsts| firsts[index - 1] == index)
+        {
+            let partition = node.engine.store().partition_of(words.arg(index));
+            places.entry(partition).or_default().push(index);
+        }
     }
+    let limit = reply_limit::of_clients(&node.config.load());
+    let replies: Arc<Mutex<Budget>> = Arc::new(Mutex::new(Budget::new(limit)));
     let mut tasks = JoinSet::new();
     for indexes in places.into_values() {
         let mut arguments = vec![words.name()];
@@ -177,24 +188,41 @@ async fn split(
         }
         let part = OwnedRequest::new(&arguments);
         let (node, mut session) = (node.clone(), Session::of(origin.clone()));
-        tasks.spawn(async move { (indexes, perform(&node, &mut session, &part).await) });
-    }
-    let done = tasks.join_all().await;
-    if parts != Parts::Values {
-        let replies: Vec<Vec<u8>> = done.into_iter().map(|(_, reply)| reply).collect();
-        if let Some(doubt) = doubt(&replies, origin.resp).filter(|_| writes) {
-            return doubt;
-        }
-        return combine(&replies, origin.resp, |reply, sum| match parts {
-            Parts::Done => reply.ok(),
-            _ => reply.integer(sum),
+        let replies = replies.clone();
+        tasks.spawn(async move {
+            let reply = perform(&node, &mut session, &part).await;
+            (indexes, replies.lock().admit(reply))
         });
     }
-    put_in_order(&done, origin.resp)
+    let done = tasks.join_all().await;
+    if let Some(firsts) = firsts {
+        return put_in_order(&done, &firsts, origin.resp, limit);
+    }
+    let replies: Vec<Vec<u8>> = done.into_iter().map(|(_, reply)| reply).collect();
+    if let Some(doubt) = doubt(&replies, origin.resp).filter(|_| writes) {
+        return doubt;
+    }
+    combine(&replies, origin.resp, |reply, sum| match parts {
+        Parts::Done => reply.ok(),
+        _ => reply.integer(sum),
+    })
 }
 
-/// Merges the parts' values into one array, in the order of the keys. Returns a part's reply instead if it is an error.
-fn put_in_order(parts: &[(Vec<usize>, Vec<u8>)], resp: RespVersion) -> Vec<u8> {
+/// Returns, for each argument after the name, the index at which it first occurs.
+fn first_places(request: Request<'_>) -> Vec<usize> {
+    let mut seen = hashbrown::HashMap::new();
+    (1..request.len())
+        .map(|index| *seen.entry(request.arg(index)).or_insert(index))
+        .collect()
+}
+
+/// Merges the parts' values into one array, in the order of `places`. Returns a part's reply instead if it is an error.
+fn put_in_order(
+    parts: &[(Vec<usize>, Vec<u8>)],
+    places: &[usize],
+    resp: RespVersion,
+    limit: usize,
+) -> Vec<u8> {
     let mut values: BTreeMap<usize, &[u8]> = BTreeMap::new();
     for (places, reply) in parts {
         match frame::elements(reply) {
@@ -204,11 +232,10 @@ fn put_in_order(parts: &[(Vec<usize>, Vec<u8>)], resp: RespVersion) -> Vec<u8> {
             _ => return reply.clone(),
         }
     }
-    let mut out = Vec::new();
-    let mut reply = ReplyWriter::new(&mut out, resp);
-    reply.array(values.len());
-    values.values().for_each(|value| reply.raw(value));
-    out
+    reply_limit::build(resp, limit, |reply| {
+        reply.array(places.len());
+        places.iter().for_each(|place| reply.raw(values[place]));
+    })
 }
 
 /// Returns the error for a write that only some of the nodes have executed, or may have. `None` if all have, or none.

@@ -15,6 +15,7 @@ use super::error::CommandError;
 use super::execute::{Batch, write_failure};
 use super::once::Once;
 use super::record::{Pending, finish, finish_in_script, show_script};
+use super::reply_limit::{self, Budget};
 use super::routing::{Levels, MOVING, may_execute, not_led};
 use super::run::await_record;
 use super::spec::{CommandSpec, Flags, Handler, ScriptHandler};
@@ -111,6 +112,8 @@ pub struct Unit<'u> {
     is_wide: bool,
     began: u64,
     later: Vec<(usize, Pending)>,
+    /// What is left for the replies of its commands.
+    replies: Budget,
     /// Identity of the request if it must be executed exactly once.
     once: Option<Once>,
     /// Lets a long command restart the unit on another thread, as long as all that it did can be undone.
@@ -161,6 +164,7 @@ impl<'u> Unit<'u> {
         Ok(Unit {
             once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),
             began: batch.ticks,
+            replies: Budget::new(batch.reply_limit),
             haste: match session.haste {
                 Haste::Shared if !session.origin.forwarded => Haste::Shared,
                 _ => Haste::None,
@@ -232,6 +236,11 @@ impl<'u> Unit<'u> {
         &self.batch.config
     }
 
+    /// Returns what is left for the replies of its commands.
+    pub(super) fn replies(&mut self) -> &mut Budget {
+        &mut self.replies
+    }
+
     /// Makes sure that the log has room for what a command adds, as far as its arguments tell.
     ///
     /// # Errors
@@ -267,7 +276,10 @@ impl<'u> Unit<'u> {
         later_bytes: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), CommandError> {
-        self.execute(command, request, later_bytes, None, out)
+        let start = out.len();
+        self.execute(command, request, later_bytes, None, out)?;
+        self.replies.charge(out, start);
+        Ok(())
     }
 
     /// Executes the next command to completion, for a script that needs the reply before it continues. Calls
@@ -301,7 +313,12 @@ impl<'u> Unit<'u> {
         self.transaction
             .begin_command(!self.session.origin.no_touch, later_bytes);
         self.is_wide |= self.session.origin.database != self.database;
-        let result = self.handle(command.spec, request, out);
+        let limit = match to_end {
+            // A script may read more than its client may be sent.
+            Some(_) => reply_limit::of_server(&self.batch.config),
+            None => self.replies.room(),
+        };
+        let result = self.handle(command.spec, request, limit, out);
         let finish = |node: &Node, session: &Session, batch: &mut Batch, bytes| match to_end {
             Some(_) => finish_in_script(node, session, command, request, batch),
             None => finish(node, session, command, request, batch, bytes),
@@ -382,6 +399,7 @@ impl<'u> Unit<'u> {
         &mut self,
         spec: &'static CommandSpec,
         request: Request<'_>,
+        limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<Option<Deferred>, CommandError> {
         if let Some(tracked) = &self.session.tracking
@@ -389,7 +407,8 @@ impl<'u> Unit<'u> {
         {
             tracked.remember(spec.keys.of(request));
         }
-        let mut reply = ReplyWriter::new(out, self.session.origin.resp);
+        let start = out.len();
+        let mut reply = ReplyWriter::with_limit(out, self.session.origin.resp, limit);
         let mut control = match spec.handler {
             Handler::Data(handler) => {
                 let before = self.transaction.changed_bytes();
@@ -405,7 +424,7 @@ impl<'u> Unit<'u> {
                 if spec.flags.contains(Flags::READONLY) {
                     self.transaction.count_lookups();
                 }
-                let handled = Call {
+                let mut call = Call {
                     request,
                     transaction: &mut self.transaction,
                     reply: &mut reply,
@@ -413,9 +432,9 @@ impl<'u> Unit<'u> {
                     patience: Patience::Allowed,
                     haste: &self.haste,
                     node: self.node,
-                }
-                .handle(spec, handler);
-                match handled {
+                };
+                match call.handle(spec, handler) {
+                    Ok(()) if call.reply.has_overflowed() => reply_limit::replace(out, start),
                     Err(CommandError::Blocked(wait)) => {
                         wait.deny(&mut ReplyWriter::new(out, self.session.origin.resp));
                     }
@@ -440,7 +459,7 @@ impl<'u> Unit<'u> {
         self.haste = Haste::None;
         self.batch.tally.flush(&self.node.statistics);
         control.check_place(spec)?;
-        match spec.handler {
+        let handled = match spec.handler {
             Handler::Control(handler) => handler(&mut control).map(|()| None),
             Handler::Deferred(handler) => handler(&mut control).map(Some),
             Handler::Agreed(handler) => handler(&mut control),
@@ -448,7 +467,11 @@ impl<'u> Unit<'u> {
             Handler::Data(_) | Handler::Unit(_) | Handler::Script(_) | Handler::Container => {
                 Err(CommandError::Arity(spec.name.into()))
             }
+        };
+        if control.reply.has_overflowed() {
+            reply_limit::replace(out, start);
         }
+        handled
     }
 
     /// Commits the changes, and unlocks. `reply` is recorded with them if the request must be executed exactly once. Returns
@@ -483,6 +506,7 @@ impl<'u> Unit<'u> {
             session.last_write = Some(offset);
             await_record(node, outstanding, here, synced, (Some(offset), None), batch);
         }
+        self.replies.enforce(node, &session.origin.client);
         // The time of the opening command includes that of all others.
         batch.ticks = self.began;
         self.later

@@ -164,6 +164,9 @@ parameters! {
         proto_max_bulk_len: u64 = "512mb", memory(MEGABYTE, LARGEST), ClusterWide;
         /// Largest amount of unprocessed input of one client, in bytes; a client above it is disconnected.
         client_query_buffer_limit: u64 = "1gb", memory(MEGABYTE, LARGEST), Live;
+        /// Largest reply, in bytes; a larger one is replaced by an error. Values below 1mb count as 1mb. 0 is a quarter of
+        /// the memory, up to 1gb or twice proto-max-bulk-len, whichever is more.
+        max_reply_size: u64 = "0", memory(0, LARGEST), Live;
         /// Unsent output at which a client is disconnected, for each class of clients: at once above the hard limit,
         /// after a number of seconds above the soft limit; 0 is no limit. The soft limit of the class replica has no
         /// effect.

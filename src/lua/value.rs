@@ -57,6 +57,10 @@ fn truncated(number: f64) -> i64 {
 
 impl Results<'_, '_> {
     fn value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
+        if self.reply.has_overflowed() {
+            // A table that contains itself twice would never end.
+            return Ok(());
+        }
         self.budget.step(self.reply.len())?;
         match value {
             Value::String(text) => {

@@ -371,3 +371,44 @@ proptest! {
         prop_assert!(reply.is_resp3(&frame), "{:?}", frame);
     }
 }
+
+#[test]
+fn a_limited_writer_writes_all_or_overflows_within_its_limit() {
+    let kinds: [fn(&mut ReplyWriter<'_>); 9] = [
+        |reply| reply.bulk(b"value"),
+        |reply| reply.bulk_display(12345),
+        |reply| reply.double(-1.5e300),
+        |reply| reply.integer(i64::MIN),
+        |reply| reply.null(),
+        |reply| reply.simple("status"),
+        |reply| reply.error_display("ERR text"),
+        |reply| reply.verbatim("txt", b"text"),
+        |reply| {
+            let mut buffer = Vec::new();
+            let mut part = reply.part(&mut buffer);
+            part.bulk(b"part");
+            reply.append(&part);
+        },
+    ];
+    for version in [RespVersion::Resp2, RespVersion::Resp3] {
+        for kind in kinds {
+            let write = |reply: &mut ReplyWriter<'_>| {
+                let mark = reply.begin_array();
+                (0..20).for_each(|_| kind(reply));
+                reply.end_array(mark, 20);
+            };
+            let whole = written(version, write);
+            for limit in 16..whole.len() + 50 {
+                let mut out = Vec::new();
+                let mut reply = ReplyWriter::with_limit(&mut out, version, limit);
+                write(&mut reply);
+                reply.reserve(usize::MAX);
+                match reply.has_overflowed() {
+                    true => assert!(limit < whole.len() + 32),
+                    false => assert_eq!(out, whole.as_bytes()),
+                }
+                assert!(out.capacity() <= limit);
+            }
+        }
+    }
+}

@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use crate::commands::reply_limit::TOO_LARGE;
+
 /// The outcome of a command, as its reply tells it (I3).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
@@ -17,7 +19,7 @@ pub(super) enum Fate {
 
 impl Fate {
     pub(super) fn of(reply: &[u8]) -> Fate {
-        let Some(line) = reply.strip_prefix(b"-") else {
+        let Some(line) = reply.strip_prefix(b"-").filter(|_| reply != TOO_LARGE) else {
             return Fate::Done;
         };
         match line.split(|byte| *byte == b' ').next().unwrap_or_default() {

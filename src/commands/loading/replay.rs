@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, Request};
 use super::keys::{NotLoaded, wait_for_room};
 use crate::commands::call::bytes_max;
 use crate::commands::execute::{Batch, Outcome, execute};
+use crate::commands::reply_limit::TOO_LARGE;
 use crate::commands::session::Session;
 use crate::commands::spec::{Categories, CommandSpec, Flags};
 use crate::commands::table;
@@ -77,7 +78,11 @@ impl<'n> Replay<'n> {
             }
         }
         self.session.outstanding = Default::default();
-        match self.reply.strip_prefix(b"-") {
+        match self
+            .reply
+            .strip_prefix(b"-")
+            .filter(|_| self.reply != TOO_LARGE)
+        {
             Some(error) => Err(String::from_utf8_lossy(error).trim_end().to_owned()),
             None => Ok(()),
         }

@@ -38,7 +38,7 @@ where
     let options = ScanOptions::parse(request, 3, Some(kind))?;
     haste.allow_elements(options.count)?;
     let mut found = Vec::new();
-    let mut writer = ReplyWriter::new(&mut found, reply.version());
+    let mut writer = reply.part(&mut found);
     let (mut length, mut bytes) = (0, 0);
     let next = walk(options.count, &mut |parts| {
         let name = parts.first().copied().unwrap_or_default();
@@ -62,6 +62,6 @@ where
     reply.array(2);
     reply.bulk_display(next.unwrap_or(0));
     reply.array(length);
-    reply.raw(&found);
+    reply.append(&writer);
     Ok(())
 }

@@ -15,6 +15,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespV
 
 use super::call::at_once;
 use super::conclude::error;
+use super::reply_limit::{self, TOO_LARGE};
 use super::routing::MOVING;
 use super::session::Origin;
 use super::value::kind_name;
@@ -66,9 +67,12 @@ impl Filter {
 }
 
 fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let limit = limit_of(control);
     if let Some(replies) = spread(control)? {
         let resp = control.session.origin.resp;
-        return Ok(Box::pin(async move { concatenate(replies.await, resp) }));
+        return Ok(Box::pin(
+            async move { concatenate(replies.await, resp, limit) },
+        ));
     }
     let filter = Filter::new(control.request.arg(1));
     let walk = Walk::new(
@@ -78,23 +82,37 @@ fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     );
     let resp = control.session.origin.resp;
     Ok(match control.transaction.as_deref() {
-        Some(transaction) => at_once(names(walk.over(transaction), filter, resp)),
+        Some(transaction) => at_once(names(walk.over(transaction), filter, resp, limit)),
         None => leased(
             control,
             asked(control),
-            names(walk.over(control.node.clone()), filter, resp),
+            names(walk.over(control.node.clone()), filter, resp, limit),
         ),
     })
 }
 
+/// Returns the limit of a reply, in bytes. Within a transaction, it may go to a script instead of a client.
+fn limit_of(control: &Control<'_, '_>) -> usize {
+    let config = control.node.config.load();
+    match control.transaction {
+        Some(_) => reply_limit::of_server(&config),
+        None => reply_limit::of_clients(&config),
+    }
+}
+
 /// Returns the names of all keys that a filter accepts.
-async fn names<V: View>(mut walk: Walk<V>, filter: Filter, resp: RespVersion) -> Vec<u8> {
+async fn names<V: View>(
+    mut walk: Walk<V>,
+    filter: Filter,
+    resp: RespVersion,
+    limit: usize,
+) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut reply = ReplyWriter::new(&mut out, resp);
+    let mut reply = ReplyWriter::with_limit(&mut out, resp, limit);
     let start = reply.begin_array();
     let mut found = 0;
     let mut turn = Turn::begin();
-    while !walk.is_over() {
+    while !walk.is_over() && !reply.has_overflowed() {
         walk.step(SLICE, |entry| {
             if filter.accepts(entry) {
                 reply.bulk(entry.key());
@@ -104,7 +122,10 @@ async fn names<V: View>(mut walk: Walk<V>, filter: Filter, resp: RespVersion) ->
         turn.end_if_long().await;
     }
     reply.end_array(start, found);
-    out
+    match reply.has_overflowed() {
+        true => TOO_LARGE.to_vec(),
+        false => out,
+    }
 }
 
 fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
@@ -116,6 +137,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     };
     let slice = Slice {
         count: options.count,
+        limit: limit_of(control),
         filter,
         whole: WholePartitions::new(control.node, &control.session.origin.clone()),
         resp: control.session.origin.resp,
@@ -195,6 +217,8 @@ fn cursor_without_keys(reply: &[u8]) -> Option<(PartitionId, &[u8])> {
 /// Parameters of one `SCAN`.
 struct Slice {
     count: usize,
+    /// Limit of the reply, in bytes.
+    limit: usize,
     filter: Filter,
     /// Which node answers for each partition; `None` if this node answers for all.
     whole: Option<WholePartitions>,
@@ -212,14 +236,14 @@ impl Slice {
 
     async fn of<V: View>(self, mut walk: Walk<V>) -> Vec<u8> {
         let mut elements = Vec::new();
+        let mut names = ReplyWriter::with_limit(&mut elements, self.resp, self.limit);
         let mut found = 0;
         let mut left = self.count;
         let mut turn = Turn::begin();
         for _ in 0..self.count.saturating_mul(STEPS_PER_KEY).max(STEPS_MIN) {
-            let mut reply = ReplyWriter::new(&mut elements, self.resp);
             let visited = walk.step(left.min(SLICE), |entry| {
                 if self.filter.accepts(entry) {
-                    reply.bulk(entry.key());
+                    names.bulk(entry.key());
                     found += 1;
                 }
             });
@@ -229,13 +253,13 @@ impl Slice {
             }
             turn.end_if_long().await;
         }
-        let mut out = Vec::with_capacity(elements.len() + 64);
-        let mut reply = ReplyWriter::new(&mut out, self.resp);
-        reply.array(2);
-        reply.bulk_display(walk.cursor());
-        reply.array(found);
-        reply.raw(&elements);
-        out
+        reply_limit::build(self.resp, self.limit, |reply| {
+            reply.reserve(names.len() + 64);
+            reply.array(2);
+            reply.bulk_display(walk.cursor());
+            reply.array(found);
+            reply.append(&names);
+        })
     }
 }
 
@@ -452,7 +476,7 @@ fn spread(
 }
 
 /// Returns one array with the elements of several, or the first error.
-fn concatenate(replies: Vec<Vec<u8>>, resp: RespVersion) -> Vec<u8> {
+fn concatenate(replies: Vec<Vec<u8>>, resp: RespVersion, limit: usize) -> Vec<u8> {
     let mut elements = Vec::new();
     let mut count = 0;
     for reply in &replies {
@@ -462,13 +486,12 @@ fn concatenate(replies: Vec<Vec<u8>>, resp: RespVersion) -> Vec<u8> {
             return reply.clone();
         };
         count += length.max(0) as usize;
-        elements.extend_from_slice(&reply[end + 1..]);
+        elements.push(&reply[end + 1..]);
     }
-    let mut out = Vec::with_capacity(elements.len() + 16);
-    let mut reply = ReplyWriter::new(&mut out, resp);
-    reply.array(count);
-    reply.raw(&elements);
-    out
+    reply_limit::build(resp, limit, |reply| {
+        reply.array(count);
+        elements.iter().for_each(|part| reply.raw(part));
+    })
 }
 
 /// Returns one of several replies at random. It is null only if all of them are.

@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 use super::declaration::{Declared, admit, declared_by};
 use super::host::{GivenUp, IS_MOVING, RESTARTED, UnitHost};
 use crate::commands::error::CommandError;
+use crate::commands::reply_limit;
 use crate::commands::table;
 use crate::commands::unit::Unit;
 use crate::lua::{Digest, Ended, Interpreter, MayGoOn, Run, digest_of};
@@ -219,8 +220,9 @@ pub fn run_in(
     let mut interpreter = interpreter()?;
     let (database, resp) = (unit.session().origin.database, unit.session().origin.resp);
     let watch = may_go_on.clone();
+    let (start, room) = (out.len(), unit.replies().room());
     let mut host = UnitHost::new(unit, declared, is_read_only, is_out_of_memory, watch);
-    let mut reply = ReplyWriter::new(out, resp);
+    let mut reply = ReplyWriter::with_limit(out, resp, room);
     let ended = run(&mut interpreter, may_go_on, &mut host, &mut reply);
     let (given_up, has_failed) = (host.given_up, host.has_failed);
     put_back(interpreter);
@@ -238,6 +240,10 @@ pub fn run_in(
         (None, Err(ended)) => {
             // As in Redis, the changes made before the error remain.
             ReplyWriter::new(out, resp).error(ended.text);
+            Ok(())
+        }
+        (None, Ok(())) if reply.has_overflowed() => {
+            reply_limit::replace(out, start);
             Ok(())
         }
         (None, Ok(())) => Ok(()),

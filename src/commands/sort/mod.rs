@@ -7,6 +7,7 @@ mod table;
 
 use coterie_protocol::{DatabaseId, Request};
 
+use super::reply_limit;
 use super::spec::Positions;
 use super::{Call, CommandError, CommandResult};
 use crate::engine::Transaction;
@@ -88,14 +89,20 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
                     Some(value) => call.reply.bulk(&value),
                     None => call.reply.null(),
                 }
+                if call.reply.has_overflowed() {
+                    break;
+                }
             }
             Ok(())
         }
         Some(destination) => {
             let values = results(transaction, database, &options, chosen);
-            let values: Vec<Vec<u8>> = values
-                .map(|value| value.unwrap_or_default().to_vec())
-                .collect();
+            // Only patterns can make the result larger than the data.
+            let limit = match options.get.is_empty() {
+                true => usize::MAX,
+                false => reply_limit::of_server(&call.node.config.load()),
+            };
+            let values = copies(values, limit)?;
             store(call, destination, &values)
         }
     }
@@ -169,6 +176,22 @@ fn results<'e>(
             .map(move |pattern| pattern::look_up(pattern, element, database, transaction));
         own.into_iter().chain(gets)
     })
+}
+
+/// Copies the results, unless that takes more than `limit` bytes.
+fn copies<'e>(
+    values: impl Iterator<Item = Option<Text<'e>>>,
+    mut limit: usize,
+) -> Result<Vec<Vec<u8>>, CommandError> {
+    const TOO_LARGE: CommandError =
+        CommandError::line("ERR The result exceeds max-reply-size. Nothing was stored.");
+    let copy = |value: Text<'_>| {
+        limit = limit
+            .checked_sub(size_of::<Vec<u8>>() + value.len())
+            .ok_or(TOO_LARGE)?;
+        Ok(value.to_vec())
+    };
+    values.map(Option::unwrap_or_default).map(copy).collect()
 }
 
 /// Stores the results as a list. An empty result deletes the key.

@@ -63,7 +63,7 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
     };
     // Entries are written to a buffer first: `deliver` needs the whole call, to which the reply belongs.
     let mut written = Vec::new();
-    let mut out = ReplyWriter::new(&mut written, call.reply.version());
+    let mut out = call.reply.part(&mut written);
     let served = super::reply::write_streams(&mut out, 0..wanted.len(), |reply, index| {
         let key = reading.key(request, index);
         delivery.deliver(call, reply, key, wanted[index])
@@ -73,7 +73,7 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
         let due = keys.filter_map(|key| delivery.next_claim(call, key)).min();
         return reading.nothing(call, |wait| wait.anew_after(due));
     }
-    call.reply.raw(&written);
+    call.reply.append(&out);
     Ok(())
 }
 

@@ -80,6 +80,9 @@ pub fn write_streams<E>(
         } else {
             reply.truncate_to(before);
         }
+        if count > 0 && reply.has_overflowed() {
+            break;
+        }
     }
     match (count, is_map) {
         (0, _) => reply.truncate_to(start),

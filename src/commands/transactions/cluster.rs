@@ -19,6 +19,7 @@ use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::execute::write_error;
 use crate::commands::perform::perform;
 use crate::commands::record::{Pending, finish};
+use crate::commands::reply_limit::Budget;
 use crate::commands::routing::Router;
 use crate::commands::run::run;
 use crate::commands::scripts;
@@ -223,6 +224,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
         .collect();
     let mut parts = Vec::new();
     let mut has_change = false;
+    let mut replies = Budget::new(batch.reply_limit);
     session.request.messages = Some(Vec::new());
     let began = batch.ticks;
     let result = checked.and_then(|()| {
@@ -259,6 +261,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
                         unsent_bytes: 0,
                     },
                     queued,
+                    &mut replies,
                 ));
                 has_change |= matches!(parts.last(), Some(Part::Change(_)));
             }
@@ -279,7 +282,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
     words.extend(&target.keys);
     let request = (!target.keys.is_empty()).then(|| OwnedRequest::new(&words));
     Ok(Box::pin(async move {
-        let parts = complete_changes(&node, parts).await;
+        let parts = complete_changes(&node, parts, &mut replies).await;
         let mut reply = Vec::new();
         if let Some(request) = request {
             reply = perform(&node, &mut other, &request).await;
@@ -290,7 +293,9 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
         for message in messages {
             node.publish(message.shard, &message.channel, &message.text);
         }
-        merge(&node, other.origin.resp, &reply, parts).await
+        let reply = merge(&node, other.origin.resp, &reply, parts, &mut replies).await;
+        replies.enforce(&node, &other.origin.client);
+        reply
     }))
 }
 
@@ -317,7 +322,7 @@ impl<'k> Target<'k> {
 }
 
 /// Executes a command that concerns the connection.
-fn execute_here(mut opening: Opening<'_>, queued: &Queued) -> Part {
+fn execute_here(mut opening: Opening<'_>, queued: &Queued, replies: &mut Budget) -> Part {
     let (command, request) = (queued.command, queued.request());
     let mut out = Vec::new();
     let result = run(opening.reborrow(), command.spec, request, &mut out);
@@ -344,17 +349,17 @@ fn execute_here(mut opening: Opening<'_>, queued: &Queued) -> Part {
         }
     }
     finish(node, session, command, request, batch, out.len());
-    Part::Here(out)
+    Part::Here(replies.admit(out))
 }
 
 /// Completes the changes of users, libraries and settings, and the commands behind them, in their order.
-async fn complete_changes(node: &Arc<Node>, parts: Vec<Part>) -> Vec<Part> {
+async fn complete_changes(node: &Arc<Node>, parts: Vec<Part>, replies: &mut Budget) -> Vec<Part> {
     let mut completed = Vec::with_capacity(parts.len());
     for part in parts {
         completed.push(match part {
             Part::Change(pending) => Part::Here(pending.wait(node).await),
             Part::Behind(mut session, request) => {
-                Part::Here(perform(node, &mut session, &request).await)
+                Part::Here(replies.admit(perform(node, &mut session, &request).await))
             }
             other => other,
         });
@@ -363,7 +368,13 @@ async fn complete_changes(node: &Arc<Node>, parts: Vec<Part>) -> Vec<Part> {
 }
 
 /// Combines the replies to all commands.
-async fn merge(node: &Node, resp: RespVersion, reply: &[u8], parts: Vec<Part>) -> Vec<u8> {
+async fn merge(
+    node: &Node,
+    resp: RespVersion,
+    reply: &[u8],
+    parts: Vec<Part>,
+    replies: &mut Budget,
+) -> Vec<u8> {
     let mut out = Vec::new();
     ReplyWriter::new(&mut out, resp).array(parts.len());
     let head = reply.iter().position(|&byte| byte == b'\n');
@@ -371,11 +382,13 @@ async fn merge(node: &Node, resp: RespVersion, reply: &[u8], parts: Vec<Part>) -
     for part in parts {
         match part {
             Part::Here(reply) => out.extend_from_slice(&reply),
-            Part::Later(pending) => out.extend_from_slice(&pending.wait(node).await),
+            Part::Later(pending) => out.extend_from_slice(&replies.admit(pending.wait(node).await)),
             Part::Change(_) | Part::Behind(..) => unreachable!("changes are completed first"),
             Part::There => {
                 let length = frame::length(rest).unwrap_or(rest.len());
+                let start = out.len();
                 out.extend_from_slice(&rest[..length]);
+                replies.charge(&mut out, start);
                 rest = &rest[length..];
             }
         }

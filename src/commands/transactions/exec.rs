@@ -11,6 +11,7 @@ use crate::commands::call::Deferred;
 use crate::commands::error::CommandError;
 use crate::commands::execute::write_error;
 use crate::commands::record::Pending;
+use crate::commands::reply_limit::{self, Budget};
 use crate::commands::session::{ReplyMode, Session};
 use crate::commands::spec::{Categories, Flags};
 use crate::commands::table::Command;
@@ -186,10 +187,12 @@ async fn complete(
 ) -> Vec<u8> {
     let mut reply = Vec::with_capacity(written.len() + 64 * later.len());
     let mut copied = 0;
+    let limit = reply_limit::of_clients(&node.config.load());
+    let mut replies = Budget::new(limit.saturating_sub(written.len()));
     for (at, pending) in later {
         reply.extend_from_slice(&written[copied..at - start]);
         copied = at - start;
-        reply.extend_from_slice(&pending.wait(node).await);
+        reply.extend_from_slice(&replies.admit(pending.wait(node).await));
     }
     reply.extend_from_slice(&written[copied..]);
     reply

@@ -10,5 +10,6 @@ mod keyspace;
 mod listeners;
 mod long_commands;
 mod progress;
+mod replies;
 mod rounds;
 mod scripts;

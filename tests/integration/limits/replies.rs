@@ -1,0 +1,167 @@
+//! No request makes the server build a reply above its limit.
+
+use coterie_client::{Batch, Client, Commands};
+use coterie_harness::{
+    Cluster, Connection, DEADLINE, Link, Options, Program, Reply, Server, Setup, wait_until,
+};
+
+const TOO_LARGE: &str = "ERR The command was executed, but its reply exceeds";
+const VALUE_BYTES: usize = 200_000;
+/// Number of values that make a reply of 400 MB.
+const MANY: usize = 2000;
+
+fn fill(c: &mut Connection) {
+    let value = "x".repeat(VALUE_BYTES);
+    for start in ["SET k", "HSET h f", "SADD s", "ZADD z 1", "XADD x 1-1 f"] {
+        let words = Vec::from_iter(start.split(' ').chain([&*value]));
+        assert!(!c.call(&words).is_error(""));
+    }
+    c.expect_ok("XGROUP CREATE x g 0");
+    c.run("XREADGROUP GROUP g c STREAMS x >");
+}
+
+/// Returns small requests with huge replies.
+fn huge_requests() -> Vec<String> {
+    let many = |word: &str| format!(" {word}").repeat(MANY);
+    vec![
+        format!("MGET{}", many("k")),
+        format!("MGET{}", many("k a b")),
+        format!("HMGET h{}", many("f")),
+        format!("HGETEX h FIELDS {MANY}{}", many("f")),
+        format!("HRANDFIELD h -{MANY} WITHVALUES"),
+        format!("SRANDMEMBER s -{MANY}"),
+        format!("ZRANDMEMBER z -{MANY}"),
+        format!("XREAD STREAMS{}{}", many("x"), many("0")),
+        format!("XREADGROUP GROUP g c STREAMS{}{}", many("x"), many("0")),
+        format!("EVAL \"return #redis.call('SRANDMEMBER', 's', -{MANY})\" 1 s"),
+        "EVAL \"local t = {redis.call('GET', 'k')} t[2] = t t[3] = t return t\" 1 k".to_owned(),
+    ]
+}
+
+#[track_caller]
+fn assert_too_large(c: &mut Connection, line: &str) {
+    let reply = c.run(line);
+    assert!(
+        reply.is_error(TOO_LARGE),
+        "{line:.60}: {:.200}",
+        reply.to_string()
+    );
+}
+
+/// Checks that a transaction is executed whole, and that its small replies arrive.
+fn check_transaction(c: &mut Connection) {
+    let mut commands = vec![vec!["MULTI"]];
+    commands.extend(vec![vec!["GET", "k"]; MANY]);
+    commands.extend([vec!["INCR", "{k}n"], vec!["EXEC"]]);
+    let replies = c.pipeline(&commands).pop().unwrap().items();
+    assert_eq!(replies[4].bytes().map(<[u8]>::len), Some(VALUE_BYTES));
+    assert!(replies[5..MANY].iter().all(|it| it.is_error(TOO_LARGE)));
+    assert_eq!(replies[MANY], Reply::Integer(1));
+    assert_eq!(c.run("DEL {k}n"), Reply::Integer(1));
+}
+
+fn peak_bytes(c: &mut Connection) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", c.info("process_id"))).unwrap();
+    let mut words = status
+        .split_whitespace()
+        .skip_while(|word| *word != "VmHWM:");
+    words.nth(1).unwrap().parse::<usize>().unwrap() * 1024
+}
+
+/// Checks that the server never holds as much as half of a huge reply.
+fn in_little_memory(c: &mut Connection, work: impl FnOnce(&mut Connection)) {
+    let before = peak_bytes(c);
+    work(c);
+    let grown = peak_bytes(c).saturating_sub(before);
+    assert!(grown < MANY * VALUE_BYTES / 2, "{grown} bytes more");
+}
+
+#[test]
+fn a_reply_above_the_limit_becomes_an_error() {
+    let server = Server::start(Options::new(Program::Subject).flag("max-reply-size", "1mb"));
+    let mut c = server.connect();
+    fill(&mut c);
+    in_little_memory(&mut c, |c| {
+        huge_requests()
+            .iter()
+            .for_each(|line| assert_too_large(c, line));
+        check_transaction(c);
+        assert_too_large(c, &format!("XCLAIM x g c 0{}", " 1-1".repeat(MANY)));
+        let sort = format!("SORT s ALPHA{}", " GET #".repeat(MANY));
+        assert_too_large(c, &sort);
+        assert!(
+            c.run(&format!("{sort} STORE k"))
+                .is_error("ERR The result exceeds")
+        );
+    });
+    assert_eq!(c.run("MGET k k k k k").items().len(), 5);
+    let name = "n".repeat(1 << 20);
+    assert!(c.call(&["ECHO", &name]).is_error(TOO_LARGE));
+    c.call(&["RPUSH", "list", &name]);
+    c.call(&["SADD", "s", &name]);
+    c.call(&["SET", &name, ""]);
+    for line in ["KEYS *", "SCAN 0 COUNT 1000", "SSCAN s 0", "BLPOP list 0"] {
+        assert_too_large(&mut c, line);
+    }
+    assert_eq!(c.run("EXISTS list"), Reply::Integer(0));
+}
+
+#[test]
+fn a_reply_above_the_hard_output_limit_costs_the_connection() {
+    let server = Server::subject();
+    let mut c = server.connect();
+    fill(&mut c);
+    c.expect_ok("CONFIG SET client-output-buffer-limit \"normal 1mb 0 0\"");
+    in_little_memory(&mut c, |_| {
+        let mut greedy = server.connect();
+        let reply = greedy.try_run(&huge_requests()[0]);
+        assert!(
+            reply
+                .ok()
+                .is_none_or(|it| it.is_error(TOO_LARGE) && greedy.is_closed())
+        );
+    });
+    wait_until("it is counted", || {
+        c.info("client_output_buffer_limit_disconnections") == 1
+    });
+    let script = "return #redis.call('SRANDMEMBER', 's', -10)";
+    assert_eq!(c.call(&["EVAL", script, "1", "s"]), Reply::Integer(10));
+}
+
+#[tokio::test]
+async fn replies_are_limited_on_every_path_through_a_cluster() {
+    let cluster = Cluster::start(Setup::new(2, Link::Loopback).flag("max-reply-size", "1mb"));
+    fill(&mut cluster.client(0));
+    let mut whole_replies = Vec::new();
+    for node in 0..2 {
+        in_little_memory(&mut cluster.client(node), |c| {
+            huge_requests()
+                .iter()
+                .for_each(|line| assert_too_large(c, line));
+            check_transaction(c);
+            c.expect_ok("MSET a 1 b 2");
+            let values = c.run("MGET b a b b a").items();
+            assert_eq!(String::from_iter(values.iter().map(Reply::text)), "21221");
+            let replies = c.pipeline(&vec![vec!["GET", "k"]; 20]);
+            whole_replies.push(replies.iter().filter(|it| !it.is_error(TOO_LARGE)).count());
+        });
+    }
+    // The leader sends one reply after the other; the other node has to collect them.
+    whole_replies.sort_unstable();
+    assert_eq!(whole_replies, [6, 20]);
+
+    let options = coterie_client::Options::new([cluster.cluster_address(0).to_string()]);
+    let options = options
+        .deadline(DEADLINE)
+        .silence(DEADLINE)
+        .broken_after(DEADLINE);
+    let database = Client::connect(options).await.unwrap().database(0);
+    let batch = (0..20).fold(Batch::new(), |batch, _| batch.get("k"));
+    let replies = database.batch(batch.increment("{k}n", 1)).await;
+    assert!(replies[4].is_ok() && replies[20].is_ok());
+    assert!(
+        replies[19]
+            .as_ref()
+            .is_err_and(|it| it.to_string().contains(TOO_LARGE))
+    );
+}
