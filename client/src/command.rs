@@ -3,14 +3,14 @@
 use coterie_protocol::text::{parse_f64, parse_u64};
 use coterie_protocol::{OwnedRequest, Request, Slot};
 
-/// Whether a command may be retried when it is unknown if it was executed.
+/// What happens if a command is executed twice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Repeat {
-    /// Yes: the command changes nothing.
+    /// The command changes nothing.
     Read,
-    /// Yes: the command is a blind, idempotent write.
+    /// The command is a blind write: it has the same effect again, but undoes what others have written in between.
     PlainWrite,
-    /// No: executing the command twice may differ from executing it once.
+    /// Executing the command twice may differ from executing it once.
     Never,
 }
 
@@ -20,6 +20,8 @@ pub(crate) struct Command {
     /// Slot of its first key.
     pub(crate) slot: Option<Slot>,
     pub(crate) repeat: Repeat,
+    /// Whether it is a write that nodes can recognize by a request id.
+    pub(crate) takes_id: bool,
     /// Size of the command in the body of a call, in bytes.
     pub(crate) bytes: usize,
 }
@@ -27,9 +29,13 @@ pub(crate) struct Command {
 impl Command {
     pub(crate) fn new(request: OwnedRequest) -> Command {
         let words = request.request();
+        let (slot, repeat) = (first_key(words).map(Slot::of), repeat(words));
         Command {
-            slot: first_key(words).map(Slot::of),
-            repeat: repeat(words),
+            slot,
+            repeat,
+            takes_id: slot.is_some()
+                && repeat != Repeat::Read
+                && !is_one_of(words.name(), WITHOUT_ID),
             bytes: words.iter().map(|word| 4 + word.len()).sum::<usize>() + 4,
             request,
         }
@@ -272,6 +278,20 @@ const READS: &[&str] = &[
     "ZSCORE",
     "ZUNION",
 ];
+/// Commands with keys that nodes refuse with a request id. A missing name costs only a round trip.
+const WITHOUT_ID: &[&str] = &[
+    "BLMOVE",
+    "BLMPOP",
+    "BLPOP",
+    "BRPOP",
+    "BRPOPLPUSH",
+    "BZMPOP",
+    "BZPOPMAX",
+    "BZPOPMIN",
+    "MIGRATE",
+    "SPUBLISH",
+    "XREADGROUP",
+];
 /// Writes that are blind and idempotent, whatever their arguments.
 const PLAIN_WRITES: &[&str] = &[
     "DEL", "FLUSHALL", "FLUSHDB", "HDEL", "HMSET", "HSET", "MSET", "PSETEX", "SETEX", "UNLINK",
@@ -280,7 +300,7 @@ const PLAIN_WRITES: &[&str] = &[
 /// Options of `SET` that set an expiry time and keep the write blind and idempotent.
 const SET_TIMES: &[&str] = &["EX", "PX", "EXAT", "PXAT"];
 
-/// Returns whether a command may be retried when it is unknown if it was executed.
+/// Returns what happens if a command is executed twice.
 pub fn repeat(request: Request<'_>) -> Repeat {
     let name = request.name();
     let is_plain = is_one_of(name, PLAIN_WRITES)

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::internal::{Kind, Reason, Refusal};
+use coterie_protocol::DatabaseId;
+use coterie_protocol::internal::request_id::RequestId;
+use coterie_protocol::internal::{Kind, REQUEST_ID_VERSION, Reason, Refusal};
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::watch;
@@ -13,12 +15,15 @@ use tokio::time::{MissedTickBehavior, timeout};
 
 use crate::error::ConnectError;
 use crate::handshake::{FrameReader, Opened};
+use crate::ids::Ids;
 use crate::options::Options;
 use crate::queue::{Answer, Lost, Queue};
 
 /// Multiplexed connection to a node: any number of tasks may have calls in progress.
 pub(crate) struct Connection {
     queue: Queue,
+    /// `None` if the node is too old to know request ids.
+    ids: Option<Ids>,
     /// Number of pings since the last bytes from the node. Ticks rather than a clock, so that a client process that was
     /// suspended itself does not consider the node silent.
     ticks: AtomicU32,
@@ -26,9 +31,10 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(options: &Options) -> Arc<Connection> {
+    pub(crate) fn new(options: &Options, version: u16) -> Arc<Connection> {
         Arc::new(Connection {
             queue: Queue::new(options.output_limit),
+            ids: (version >= REQUEST_ID_VERSION).then(Ids::default),
             ticks: AtomicU32::new(0),
             silent: watch::Sender::new(false),
         })
@@ -37,6 +43,19 @@ impl Connection {
     /// Queues a call, after waiting for room.
     pub(crate) async fn call(&self, body: &[u8]) -> Result<Answer, Lost> {
         self.queue.call(body).await
+    }
+
+    /// Whether the node reads calls with request ids.
+    pub(crate) fn accepts_ids(&self) -> bool {
+        self.ids.is_some()
+    }
+
+    /// Returns an unused request id; `None` if the node has none for this database.
+    pub(crate) async fn next_id(&self, database: DatabaseId) -> Result<Option<RequestId>, Lost> {
+        match &self.ids {
+            Some(ids) => ids.next(&self.queue, database).await,
+            None => Ok(None),
+        }
     }
 
     /// Whether the connection is open and the node has sent something recently.
@@ -132,7 +151,7 @@ impl Connection {
         options: &Options,
         body: &[u8],
     ) -> Result<Bytes, ConnectError> {
-        let connection = Connection::new(options);
+        let connection = Connection::new(options, opened.version);
         let answer = async {
             let answer = connection.call(body).await.ok()?;
             answer.await.ok()?.ok()
@@ -177,7 +196,7 @@ mod tests {
         node.write_all(&reply[..reply.len() - 1]).await.unwrap();
         drop(node);
 
-        let connection = Connection::new(&Options::new([""; 0]));
+        let connection = Connection::new(&Options::new([""; 0]), REQUEST_ID_VERSION);
         connection.ticks.store(9, Relaxed);
         connection.silent.send_replace(true);
         connection.read(&mut FrameReader::new(read)).await;

@@ -3,20 +3,22 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use coterie_protocol::api::{Batch, CallError, Commands, Level};
+use coterie_protocol::api::{Batch, Commands, Level};
 use coterie_protocol::internal::client::{add_request, begin_execute, read_executed};
 use coterie_protocol::internal::execute::ExecuteHead;
-use coterie_protocol::{DatabaseId, Frame, Slot, frame};
+use coterie_protocol::internal::request_id::{BLOCK, RequestId, tags};
+use coterie_protocol::{Actor, DatabaseId, Frame, Slot, frame};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::command::{Command, Repeat};
+use crate::command::Command;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::link::Backoff;
 use crate::options::Options;
 use crate::pool::Pool;
 use crate::queue::Lost;
+use crate::retry::{Pending, Sent, Verdict};
 
 /// Client of a cluster. Cheap to clone; the connections close when the last clone and the last [`Database`] are
 /// dropped.
@@ -81,7 +83,6 @@ impl Commands for Database {
             head: self.head.clone(),
             deadline: Instant::now() + self.pool.options.deadline,
             results: commands.iter().map(|_| None).collect(),
-            touched: vec![false; commands.len()],
             commands: commands.into(),
         };
         run.run().await;
@@ -100,24 +101,16 @@ struct Run {
     deadline: Instant,
     commands: Arc<[Command]>,
     results: Vec<Option<Result<Frame, Error>>>,
-    /// By command: whether it may have been executed in an attempt that was not answered.
-    touched: Vec<bool>,
-}
-
-/// Outcome of one attempt to send a command.
-enum Sent {
-    Answered(Frame),
-    Lost(Lost, String),
 }
 
 impl Run {
     async fn run(&mut self) {
-        let mut waiting: Vec<usize> = Vec::new();
+        let (mut waiting, overhead) = (Vec::new(), self.call_overhead());
         for (index, command) in self.commands.iter().enumerate() {
-            if command.bytes + self.call_overhead() > self.pool.options.body_limit {
+            if command.bytes + overhead > self.pool.options.body_limit {
                 self.results[index] = Some(Err(Error::TooLarge));
             } else {
-                waiting.push(index);
+                waiting.push(Pending::new(index, command));
             }
         }
         let mut pause = Backoff::new(&self.pool.options);
@@ -138,37 +131,36 @@ impl Run {
     }
 
     fn call_overhead(&self) -> usize {
-        begin_execute(&self.head).len()
+        tags(&[Some(RequestId::new(Actor(0), 0, 0))]).len() + begin_execute(&self.head).len()
     }
 
     /// Makes one attempt to send commands, to all nodes in parallel.
-    async fn send(&self, waiting: &[usize]) -> Vec<(usize, Sent)> {
+    async fn send(&self, waiting: &[Pending]) -> Vec<(Pending, Sent)> {
         let slots = waiting
             .iter()
-            .map(|&index| (index, self.commands[index].slot));
+            .map(|&pending| (pending, self.commands[pending.index].slot));
         let (groups, stranded) = deal(slots, |slot| self.pool.pick(slot));
         let mut sent = Vec::with_capacity(waiting.len());
         if !stranded.is_empty() {
             let why = self.pool.error();
-            let lost = |index| (index, Sent::Lost(Lost::NotSent, why.clone()));
+            let lost = |pending| (pending, Sent::Lost(Lost::NotSent, why.clone()));
             sent.extend(stranded.into_iter().map(lost));
         }
         if groups.len() <= 1 {
-            for (connection, indexes) in groups {
-                sent.extend(self.group(connection, indexes).send().await);
+            for (connection, pending) in groups {
+                sent.extend(self.group(connection).send(pending).await);
             }
             return sent;
         }
         let mut tasks = JoinSet::new();
-        for (connection, indexes) in groups {
-            let group = self.group(connection, indexes);
-            tasks.spawn(group.send());
+        for (connection, pending) in groups {
+            tasks.spawn(self.group(connection).send(pending));
         }
         sent.extend(tasks.join_all().await.into_iter().flatten());
         sent
     }
 
-    fn group(&self, connection: Arc<Connection>, indexes: Vec<usize>) -> Group {
+    fn group(&self, connection: Arc<Connection>) -> Group {
         Group {
             pool: self.pool.clone(),
             head: ExecuteHead {
@@ -178,31 +170,38 @@ impl Run {
             deadline: self.deadline,
             commands: self.commands.clone(),
             connection,
-            indexes,
         }
     }
 
-    /// Stores the results of finished commands, and returns the indexes of those to retry.
-    fn judge(&mut self, mut sent: Vec<(usize, Sent)>) -> Vec<usize> {
-        sent.sort_by_key(|(index, _)| *index);
+    /// Stores the results of finished commands, and returns those to retry.
+    fn judge(&mut self, mut sent: Vec<(Pending, Sent)>) -> Vec<Pending> {
+        sent.sort_by_key(|(pending, _)| pending.index);
         let is_over = Instant::now() >= self.deadline;
-        let mut settled = HashSet::new();
+        // A node stops at the first id that it refuses, and would refuse the next one, too.
+        let gives_up_ids = sent.iter().any(|(_, sent)| sent.refuses_id());
+        // Slots on which a later command has its result, and those on which a later write may have been executed.
+        let (mut settled, mut written) = (HashSet::new(), HashSet::new());
         let mut again = Vec::new();
-        for (index, sent) in sent.into_iter().rev() {
-            let command = &self.commands[index];
-            let verdict = judge(command.repeat, &mut self.touched[index], sent);
-            let overtaken = command.repeat != Repeat::Read
-                && command.slot.is_some_and(|slot| settled.contains(&slot));
-            let result = match verdict {
+        for (mut pending, sent) in sent.into_iter().rev() {
+            let slot = self.commands[pending.index].slot;
+            let is_overtaken = slot.is_some_and(|slot| {
+                written.contains(&slot) || pending.is_write && settled.contains(&slot)
+            });
+            let result = match pending.judge(sent) {
                 Verdict::Done(result) => result,
-                Verdict::Again(error) if is_over || overtaken => Err(error),
+                Verdict::Again(error) if is_over || is_overtaken => Err(error),
                 Verdict::Again(_) => {
-                    again.push(index);
+                    written.extend(slot.filter(|_| pending.is_in_doubt));
+                    again.push(pending);
                     continue;
                 }
             };
-            settled.extend(command.slot);
-            self.results[index] = Some(result);
+            written.extend(slot.filter(|_| pending.is_write));
+            settled.extend(slot);
+            self.results[pending.index] = Some(result);
+        }
+        if gives_up_ids {
+            again.iter_mut().for_each(Pending::give_up_id);
         }
         if !again.is_empty() {
             self.pool.outdated();
@@ -212,21 +211,21 @@ impl Run {
     }
 }
 
-/// Connections, each with the indexes of the commands to send there.
-type Groups<C> = Vec<(Arc<C>, Vec<usize>)>;
+/// Connections, each with the commands to send there.
+type Groups<C, T> = Vec<(Arc<C>, Vec<T>)>;
 
 /// Assigns commands to connections, in their order. The second list has the commands without a connection.
 ///
 /// Connections may open and break meanwhile. So that no command overtakes an earlier one on its slot, all commands of a
 /// slot use the connection of the first one; and once a command has found no connection, no further slot is sent.
-fn deal<C>(
-    commands: impl Iterator<Item = (usize, Option<Slot>)>,
+fn deal<C, T>(
+    commands: impl Iterator<Item = (T, Option<Slot>)>,
     pick: impl Fn(Option<Slot>) -> Option<Arc<C>>,
-) -> (Groups<C>, Vec<usize>) {
-    let mut groups = Groups::<C>::new();
+) -> (Groups<C, T>, Vec<T>) {
+    let mut groups = Groups::<C, T>::new();
     let mut places = HashMap::new();
     let mut stranded = Vec::new();
-    for (index, slot) in commands {
+    for (command, slot) in commands {
         let known = places.get(&slot).copied();
         let place = known.or_else(|| {
             let connection = pick(slot).filter(|_| stranded.is_empty())?;
@@ -239,57 +238,11 @@ fn deal<C>(
             Some(place)
         });
         match place {
-            Some(place) => groups[place].1.push(index),
-            None => stranded.push(index),
+            Some(place) => groups[place].1.push(command),
+            None => stranded.push(command),
         }
     }
     (groups, stranded)
-}
-
-enum Verdict {
-    Done(Result<Frame, Error>),
-    /// Retry the command, or fail with this error if that is no longer possible.
-    Again(Error),
-}
-
-/// Codes of temporary errors which say that the command was not executed.
-const NOT_DONE: [&str; 6] = [
-    "NOREPLICAS",
-    "TRYAGAIN",
-    "MOVED",
-    "ASK",
-    "LOADING",
-    "CLUSTERDOWN",
-];
-/// Code of the error which says that a command may have been executed.
-const UNKNOWN: &str = "NOQUORUM";
-
-/// Decides whether to retry a command after an attempt. `touched` says whether a write may already have been executed,
-/// and is updated.
-fn judge(repeat: Repeat, touched: &mut bool, sent: Sent) -> Verdict {
-    let (lost, why, error) = match sent {
-        Sent::Lost(lost, why) => (lost, why.clone(), Error::Deadline(why)),
-        Sent::Answered(reply) => match CallError::check(reply) {
-            Err(CallError::Command(text)) => {
-                let word = text.split(' ').next().unwrap_or_default();
-                let lost = if NOT_DONE.contains(&word) {
-                    Lost::NotSent
-                } else if word == UNKNOWN {
-                    Lost::Broken
-                } else {
-                    return Verdict::Done(Err(CallError::Command(text).into()));
-                };
-                (lost, text.clone(), CallError::Command(text).into())
-            }
-            reply => return Verdict::Done(reply.map_err(Error::from)),
-        },
-    };
-    *touched |= lost == Lost::Broken && repeat != Repeat::Read;
-    match (*touched, repeat) {
-        (true, Repeat::Never) => Verdict::Done(Err(Error::Unknown(why))),
-        (true, _) => Verdict::Again(Error::Unknown(why)),
-        (false, _) => Verdict::Again(error),
-    }
 }
 
 /// Commands of a batch that are sent to the same node.
@@ -299,17 +252,17 @@ struct Group {
     deadline: Instant,
     commands: Arc<[Command]>,
     connection: Arc<Connection>,
-    indexes: Vec<usize>,
 }
 
 impl Group {
     /// Sends the commands, in calls of limited size.
-    async fn send(self) -> Vec<(usize, Sent)> {
-        let mut sent = Vec::with_capacity(self.indexes.len());
-        let mut rest = &self.indexes[..];
+    async fn send(self, mut pending: Vec<Pending>) -> Vec<(Pending, Sent)> {
+        let mut sent = Vec::with_capacity(pending.len());
+        let mut rest = &mut pending[..];
         let mut broken = None;
         while !rest.is_empty() {
-            let (part, later) = rest.split_at(self.part(rest));
+            let count = self.part(rest);
+            let (part, later) = rest.split_at_mut(count);
             rest = later;
             // After a lost part nothing more is sent, as later commands must not overtake its retry.
             let lost = match broken.clone() {
@@ -319,12 +272,16 @@ impl Group {
             match lost {
                 Ok(replies) => {
                     let replies = replies.into_iter().map(Sent::Answered);
+                    let start = sent.len();
                     sent.extend(part.iter().copied().zip(replies));
+                    if sent[start..].iter().any(|(_, sent)| sent.refuses_id()) {
+                        broken = Some("an earlier command was refused".to_owned());
+                    }
                 }
                 Err((lost, why)) => {
                     sent.extend(
                         part.iter()
-                            .map(|index| (*index, Sent::Lost(lost, why.clone()))),
+                            .map(|pending| (*pending, Sent::Lost(lost, why.clone()))),
                     );
                     broken = Some(why);
                 }
@@ -334,33 +291,66 @@ impl Group {
     }
 
     /// Returns how many of these commands fit into one call, at least one.
-    fn part(&self, rest: &[usize]) -> usize {
-        let mut bytes = 0;
-        let fits = |index: &&usize| {
-            bytes += self.commands[**index].bytes;
-            bytes <= self.pool.options.call_bytes
+    fn part(&self, rest: &[Pending]) -> usize {
+        let (mut bytes, mut ids) = (0, 0);
+        let fits = |pending: &&Pending| {
+            bytes += self.commands[pending.index].bytes;
+            // Ids expire, so a call takes no more than are soon used.
+            ids += u64::from(pending.wants_id);
+            bytes <= self.pool.options.call_bytes && ids <= BLOCK
         };
         rest.iter().take_while(fits).count().max(1)
     }
 
+    /// Gives the writes their request ids, as far as the node has any. Fails if the commands can't be sent to it.
+    async fn identify(&self, part: &mut [Pending]) -> Result<(), &'static str> {
+        for pending in part {
+            if !self.connection.accepts_ids() {
+                pending.give_up_id();
+                if pending.is_in_doubt {
+                    return Err("the node is too old to recognize a write that is sent again");
+                }
+            } else if pending.wants_id && pending.id.is_none() {
+                let id = self.connection.next_id(self.head.database).await;
+                pending.id = id.map_err(|_| "the connection broke")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether all commands could be retried if their replies were lost. Otherwise it is better to wait for a silent node.
+    fn is_repeatable(&self, part: &[Pending]) -> bool {
+        let mut slots = HashSet::new();
+        part.iter().all(|pending| {
+            let is_first = part.len() == 1 || slots.insert(self.commands[pending.index].slot);
+            pending.is_repeatable() && (is_first || !pending.is_write)
+        })
+    }
+
     /// Makes one call. Returns a reply for each command, or why there are none.
-    async fn call(&self, part: &[usize]) -> Result<Vec<Frame>, (Lost, String)> {
-        let mut body = begin_execute(&self.head);
-        for &index in part {
-            add_request(self.commands[index].request.request(), &mut body);
+    async fn call(&self, part: &mut [Pending]) -> Result<Vec<Frame>, (Lost, String)> {
+        let slot = part.first().and_then(|it| self.commands[it.index].slot);
+        let identified = tokio::select! {
+            biased;
+            done = timeout_at(self.deadline, self.identify(part)) => done.unwrap_or(Err("no answer in time")),
+            () = self.silent(slot) => Err("the node is silent"),
+        };
+        identified.map_err(|why| (Lost::NotSent, why.to_owned()))?;
+        let mut body = tags(&Vec::from_iter(part.iter().map(|pending| pending.id)));
+        body.extend(begin_execute(&self.head));
+        for pending in &*part {
+            add_request(self.commands[pending.index].request.request(), &mut body);
         }
         let queued = match timeout_at(self.deadline, self.connection.call(&body)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(lost)) => return Err((lost, "the connection broke".to_owned())),
             Err(_) => return Err((Lost::NotSent, "the send queue stayed full".to_owned())),
         };
-        let may_repeat = part
-            .iter()
-            .all(|index| self.commands[*index].repeat != Repeat::Never);
+        let may_repeat = self.is_repeatable(part);
         let answer = tokio::select! {
             biased;
             answer = timeout_at(self.deadline, queued) => answer,
-            () = self.silent(part), if may_repeat => {
+            () = self.silent(slot), if may_repeat => {
                 return Err((Lost::Broken, "the node is silent".to_owned()));
             }
         };
@@ -370,11 +360,16 @@ impl Group {
             Ok(Err(_)) => return Err((Lost::Broken, "the connection broke".to_owned())),
             Err(_) => return Err((Lost::Broken, "no answer in time".to_owned())),
         };
+        self.decode(&body, part.len())
+    }
+
+    /// Decodes the replies to a call of `count` commands.
+    fn decode(&self, body: &[u8], count: usize) -> Result<Vec<Frame>, (Lost, String)> {
         let malformed = || (Lost::Broken, "the node sent a malformed reply".to_owned());
-        let (epoch, mut rest) = read_executed(&body).map_err(|_| malformed())?;
+        let (epoch, mut rest) = read_executed(body).map_err(|_| malformed())?;
         self.pool.seen(epoch);
-        let mut replies = Vec::with_capacity(part.len());
-        for _ in part {
+        let mut replies = Vec::with_capacity(count);
+        for _ in 0..count {
             let decoded = frame::decode(rest).ok().flatten();
             let (reply, length) = decoded.ok_or_else(malformed)?;
             rest = &rest[length..];
@@ -384,9 +379,8 @@ impl Group {
     }
 
     /// Waits until the node is silent while another one is responsive.
-    async fn silent(&self, part: &[usize]) {
+    async fn silent(&self, slot: Option<Slot>) {
         self.connection.fallen_silent().await;
-        let slot = part.first().and_then(|index| self.commands[*index].slot);
         let other = self.pool.pick(slot);
         if other.is_none_or(|other| !other.is_responsive()) {
             std::future::pending::<()>().await;
@@ -397,29 +391,6 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn error(text: &str) -> Sent {
-        Sent::Answered(Frame::SimpleError {
-            data: text.to_owned(),
-            attributes: None,
-        })
-    }
-
-    fn lost(lost: Lost) -> Sent {
-        Sent::Lost(lost, "why".to_owned())
-    }
-
-    /// Judges a sequence of attempts. Returns whether the command is retried after the last one, and its error.
-    fn last(repeat: Repeat, history: Vec<Sent>) -> (bool, Option<Error>) {
-        let mut touched = false;
-        let verdicts = history
-            .into_iter()
-            .map(|sent| judge(repeat, &mut touched, sent));
-        match verdicts.last().unwrap() {
-            Verdict::Done(result) => (false, result.err()),
-            Verdict::Again(error) => (true, Some(error)),
-        }
-    }
 
     #[test]
     fn commands_of_a_slot_stay_together_whatever_comes_and_goes() {
@@ -450,33 +421,5 @@ mod tests {
         let (groups, stranded) = run(&[&[Some(&here)][..], &[None; 5]].concat());
         assert_eq!(groups, [(here, vec![0, 2, 5])]);
         assert_eq!(stranded, [1, 3, 4]);
-    }
-
-    #[test]
-    fn what_was_surely_not_done_is_sent_again() {
-        for repeat in [Repeat::Read, Repeat::PlainWrite, Repeat::Never] {
-            let (again, error_) = last(repeat, vec![lost(Lost::NotSent)]);
-            assert!(again && matches!(error_, Some(Error::Deadline(_))));
-            let (again, error_) = last(repeat, vec![error("NOREPLICAS x")]);
-            assert!(again && matches!(error_, Some(Error::Call(_))));
-            let (again, error_) = last(repeat, vec![error("WRONGTYPE x")]);
-            assert!(!again && matches!(error_, Some(Error::Call(_))));
-        }
-    }
-
-    #[test]
-    fn what_may_have_been_done_is_sent_again_only_if_that_is_safe() {
-        for sent in [|| lost(Lost::Broken), || error("NOQUORUM x")] {
-            let (again, error) = last(Repeat::Read, vec![sent()]);
-            assert!(again && !matches!(error, Some(Error::Unknown(_))));
-            let (again, error) = last(Repeat::PlainWrite, vec![sent()]);
-            assert!(again && matches!(error, Some(Error::Unknown(_))));
-            let (again, error) = last(Repeat::Never, vec![sent()]);
-            assert!(!again && matches!(error, Some(Error::Unknown(_))));
-        }
-        // The outcome stays unknown, even if a later attempt was not sent.
-        let history = vec![lost(Lost::Broken), lost(Lost::NotSent)];
-        let (again, error) = last(Repeat::PlainWrite, history);
-        assert!(again && matches!(error, Some(Error::Unknown(_))));
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct Opened {
     pub(crate) writer: OwnedWriteHalf,
     /// The node at the other end.
     pub(crate) who: Introduction,
+    /// Version of the internal protocol.
+    pub(crate) version: u16,
 }
 
 /// The receiving half of a connection.
@@ -169,6 +171,7 @@ async fn shake(
         reader,
         writer,
         who,
+        version,
     })
 }
 

@@ -27,14 +27,19 @@
 //! # Retries
 //! A command that was certainly not executed, because there was no connection or the node refused it, is retried with
 //! randomized exponential backoff until the deadline ([`Options::deadline`]). After a broken connection or a time-out,
-//! it is unknown whether a command was executed. Then only idempotent commands are retried: reads and plain writes
-//! (`SET` without conditions, `DEL`, `HSET`, …). All others fail with [`Error::Unknown`]. The count that a retried
-//! `DEL` or `HSET` returns is that of the last attempt.
+//! it is unknown whether a command was executed. Then reads are retried, and so are writes that have a *request id*: the
+//! cluster executes such a write once, and answers a retry with the first reply. A write without an id fails with
+//! [`Error::Unknown`], and is never sent again. These have none:
+//!
+//! - commands without keys, such as `FLUSHALL`, and commands that may block, such as `BLPOP`;
+//! - writes to a single server, to an eventually consistent database, or through a node too old to issue ids.
+//!
+//! Nodes issue ids in blocks. That costs one more round trip for 512 writes, and for the first write after 250 ms.
 //!
 //! # Batches
 //! A batch is grouped by node, all groups are sent in parallel, and results are returned in the order of the commands.
-//! Commands on one key are executed in their order. A write is not retried once a later command on the same slot has
-//! been executed.
+//! Commands on one key are executed in their order. So a command is not retried once a later write on the same slot may
+//! have been executed, nor a write once a later command on its slot has a result.
 
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
@@ -44,10 +49,12 @@ mod connection;
 mod database;
 mod error;
 mod handshake;
+mod ids;
 mod link;
 mod options;
 mod pool;
 mod queue;
+mod retry;
 
 pub use command::is_read;
 // For tests that compare these tables with the server's.

@@ -169,7 +169,7 @@ async fn keep_fresh(shared: Arc<Shared>, options: Arc<Options>) {
         match newest(&known, connections, &options).await {
             Some(topology) => {
                 pause = Backoff::new(&options);
-                let is_new = topology.epoch > known.epoch && topology.cluster == known.cluster;
+                let is_new = topology.epoch > known.epoch && is_same_cluster(&topology, &known);
                 if is_new {
                     shared.adopt(Arc::new(topology), &options);
                 }
@@ -208,12 +208,17 @@ async fn newest(
     }
     for address in addresses {
         if let Ok(topology) = fetch(address, options).await
-            && topology.cluster == known.cluster
+            && is_same_cluster(&topology, known)
         {
             return Some(topology);
         }
     }
     None
+}
+
+/// A cluster that was recovered from the loss of its majority has a new id with the same seed.
+fn is_same_cluster(one: &ClientTopology, other: &ClientTopology) -> bool {
+    one.cluster.seed() == other.cluster.seed()
 }
 
 async fn first_topology(

@@ -332,6 +332,12 @@ fn execute_elsewhere(
             };
             session.request.is_relayed =
                 half == Half::Ordered && !session.origin.forwarded && !leads();
+            if let Some(operation) =
+                told.filter(|it| session.request.is_relayed && it.is_of_client())
+            {
+                // The node in between may send it twice, and does not tell the leader.
+                operation.give_up();
+            }
             let epoch = batch.epoch();
             let answer = spanning::forward(&peer, session, epoch, sent_ms, &[], told, sent);
             let at = out.len();

@@ -338,10 +338,9 @@ async fn execute_again(
     loop {
         if !is_merged(node, origin, request) {
             operation = operation.or_else(|| new_operation(node, origin, request));
-        } else if operation
-            .take()
-            .is_some_and(|it| it.is_given_up() || unknown.is_some() || origin.forwarded)
-        {
+        } else if operation.take().is_some_and(|it| {
+            it.is_given_up() || it.is_of_client() || unknown.is_some() || origin.forwarded
+        }) {
             // It may have been executed, and would be once more.
             return error(origin.resp, WRITE_UNKNOWN);
         }

@@ -11,6 +11,9 @@ use coterie_protocol::internal::client::{
     ClientCall, ClientMember, ClientTopology, executed, read_call,
 };
 use coterie_protocol::internal::execute::ExecuteHead;
+use coterie_protocol::internal::request_id::{
+    NO_ID, RequestId, issued, read_issue_call, split_tags,
+};
 use coterie_protocol::{Epoch, OwnedRequest, ReplyWriter, Request, RespVersion};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -19,8 +22,9 @@ use super::conclude::conclude;
 use super::execute::{Batch, Outcome, execute, is_http};
 use super::perform::append_reply;
 use super::reply_limit::{self, Budget};
-use super::spec::Flags;
+use super::spec::{Flags, Handler};
 use super::table;
+use crate::cluster::replication::Operation;
 use crate::cluster::topology::{Step, Topology};
 use crate::cluster::transport::{CallId, Inbound};
 use crate::commands::session::{Consistency, Origin, Session};
@@ -42,6 +46,7 @@ const BATCH_REQUESTS: usize = 256;
 const HEAD_BYTES: usize = 8;
 
 const ON_CONNECTION: &[u8] = b"ERR This command needs a connection, and the caller has none";
+const NOT_REACHED: &[u8] = b"TRYAGAIN An earlier request of this call was refused";
 const TOO_LARGE: &[u8] = b"ERR The replies of this call exceed the size limit of a frame";
 
 /// Executes the calls of native clients.
@@ -137,8 +142,14 @@ async fn answer(node: &Arc<Node>, client: Arc<Client>, received: Received) {
     let Received {
         from, call, body, ..
     } = &received;
-    match read_call(body) {
-        Ok(ClientCall::Topology) => {
+    if let Some(database) = read_issue_call(body) {
+        let first = node
+            .replication()
+            .and_then(|it| it.issue_request_ids(database));
+        return from.reply(*call, &issued(first));
+    }
+    match split_tags(body).and_then(|(ids, rest)| Ok((read_call(rest)?, ids))) {
+        Ok((ClientCall::Topology, _)) => {
             let replication = node.replication();
             match replication.and_then(|r| describe(&r.routes().topology)) {
                 Some(topology) => from.reply(*call, &topology.encode()),
@@ -146,10 +157,10 @@ async fn answer(node: &Arc<Node>, client: Arc<Client>, received: Received) {
                 None => from.close(),
             }
         }
-        Ok(ClientCall::Execute(head, requests)) => {
+        Ok((ClientCall::Execute(head, requests), ids)) => {
             let requests: Vec<_> = requests.iter().map(|r| OwnedRequest::new(r)).collect();
             let session = session(client, &head);
-            let mut replies = perform_all(node, session, &requests).await;
+            let mut replies = perform_with_ids(node, session, &requests, &ids).await;
             if replies.len() + HEAD_BYTES > from.body_limit() {
                 replies.clear();
                 for _ in &requests {
@@ -187,10 +198,16 @@ fn session(client: Arc<Client>, head: &ExecuteHead) -> Session {
 
 /// Executes requests one after the other for a caller without a connection. Returns one encoded reply for each, once
 /// all may be sent.
-pub async fn perform_all(
+pub async fn perform_all(node: &Arc<Node>, session: Session, requests: &[OwnedRequest]) -> Vec<u8> {
+    perform_with_ids(node, session, requests, &[]).await
+}
+
+/// The same for requests that may have ids.
+async fn perform_with_ids(
     node: &Arc<Node>,
     mut session: Session,
     requests: &[OwnedRequest],
+    ids: &[Option<RequestId>],
 ) -> Vec<u8> {
     let mut out = Vec::new();
     if u32::from(session.origin.database.0) >= node.engine.store().databases() {
@@ -202,7 +219,8 @@ pub async fn perform_all(
     }
     let mut next = 0;
     while next < requests.len() {
-        let (done, outcome) = execute_some(node, &mut session, &requests[next..], &mut out);
+        let ids = ids.get(next..).unwrap_or_default();
+        let (done, outcome) = execute_some(node, &mut session, &requests[next..], ids, &mut out);
         next += done;
         let outstanding = std::mem::take(&mut session.outstanding);
         if !outstanding.is_empty() {
@@ -232,6 +250,7 @@ fn execute_some(
     node: &Arc<Node>,
     session: &mut Session,
     requests: &[OwnedRequest],
+    ids: &[Option<RequestId>],
     out: &mut Vec<u8>,
 ) -> (usize, Option<Outcome>) {
     let mut batch = Batch::begin(node);
@@ -239,9 +258,13 @@ fn execute_some(
     let mut waits = None;
     for request in requests.iter().take(BATCH_REQUESTS) {
         let request = request.request();
+        let (id, start) = (ids.get(done).copied().flatten(), out.len());
         if is_about_connection(request) {
             ReplyWriter::new(out, session.origin.resp).error(ON_CONNECTION);
+        } else if id.is_some() && (batch.routes.is_none() || !records_id(request)) {
+            ReplyWriter::new(out, session.origin.resp).error(NO_ID);
         } else {
+            session.request.operation = id.map(Operation::of_client);
             batch.reply_limit = batch
                 .reply_limit
                 .min(budget(&batch.config, out.len()).room());
@@ -252,9 +275,33 @@ fn execute_some(
             }
         }
         done += 1;
+        if id.is_some() && out[start..].starts_with(b"-NOID ") {
+            // The client sends it again, and the later ones must not overtake it.
+            let mut reply = ReplyWriter::new(out, session.origin.resp);
+            (done..requests.len()).for_each(|_| reply.error(NOT_REACHED));
+            done = requests.len();
+            break;
+        }
     }
     batch.tally.flush(&node.statistics);
     (done, waits)
+}
+
+/// Returns whether the leader that executes a request records the id that a client gives it.
+fn records_id(request: Request<'_>) -> bool {
+    let Ok(command) = table::find(request) else {
+        return false;
+    };
+    let spec = command.spec;
+    let writes = match spec.handler {
+        Handler::Data(_) => spec.flags.contains(Flags::WRITE),
+        Handler::Script(_) => true,
+        _ => false,
+    };
+    writes
+        && !spec.flags.intersects(Flags::BLOCKING | Flags::READONLY)
+        && !spec.locks.is_all()
+        && spec.keys.of(request).len() > 0
 }
 
 /// Returns whether a request changes the state of a connection, or ends it. Callers without a connection send their

@@ -1,6 +1,7 @@
 //! Executes a request on an ordered partition exactly once, also if it is sent again because its reply was lost.
 
 use coterie_protocol::DatabaseId;
+use coterie_protocol::internal::request_id::NO_ID;
 use smallvec::SmallVec;
 
 use super::error::CommandError;
@@ -17,6 +18,26 @@ const REPLY_BYTES_MAX: usize = 256 * 1024;
 const UNKNOWN: CommandError = CommandError::line(
     "NOQUORUM The node that executed the write has failed, and its reply is lost. The write may have taken effect.",
 );
+
+/// Returns the refusal of a request whose id can't be recorded, or has expired.
+fn refusal(operation: &Operation) -> CommandError {
+    match operation.is_of_client() && operation.all_given_up().is_empty() {
+        true => CommandError::line(NO_ID),
+        false => UNKNOWN,
+    }
+}
+
+/// Checks that a request may be executed without a record of its id.
+///
+/// # Errors
+/// It comes from a native client, which would send it again if the reply were lost.
+#[inline]
+pub(super) fn allow_unrecorded(session: &Session) -> Result<(), CommandError> {
+    match &session.request.operation {
+        Some(operation) if operation.is_of_client() => Err(refusal(operation)),
+        _ => Ok(()),
+    }
+}
 
 /// Identity of a request, and one of its keys.
 pub(super) struct Once {
@@ -52,7 +73,8 @@ impl Once {
         }
         match transaction.operation(&self.key, self.operation.id) {
             Known::Done(Some(recorded)) => Ok(Some(recorded)),
-            Known::Done(None) | Known::Forgotten => Err(UNKNOWN),
+            Known::Done(None) => Err(UNKNOWN),
+            Known::Forgotten => Err(refusal(&self.operation)),
             Known::Unknown => Ok(None),
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coterie_protocol::{PartitionId, Request, Slot};
 
 use super::error::{CommandError, CommandResult};
+use super::once::allow_unrecorded;
 use super::spec::{CommandSpec, Flags, Handler, Parts};
 use crate::cluster::replication::peers::OWN;
 use crate::cluster::replication::routes::{self, Routes, WriteQuorums};
@@ -120,6 +121,8 @@ impl Router<'_> {
             && !spec.flags.contains(Flags::BEFORE_WRITE);
         let way = if self.half(partition) == Half::Ordered {
             self.route_led(partition, reads)
+        } else if let Err(refusal) = allow_unrecorded(self.session) {
+            Err(refusal)
         } else if self.is_meant_for_leader() {
             Err(MOVING)
         } else if reads {

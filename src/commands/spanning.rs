@@ -153,13 +153,18 @@ pub fn parts(
     }
     let (parts, writes) = (spec.parts, spec.flags.contains(Flags::WRITE));
     let request = OwnedRequest::from(request);
-    Ok(Box::pin(split(node, origin, parts, step, writes, request)))
+    // Each partition records ids by itself, so the parts can share one.
+    let operation = session.request.operation.clone();
+    Ok(Box::pin(split(
+        node, origin, operation, parts, step, writes, request,
+    )))
 }
 
 /// Executes a command with keys in several partitions: one command for each partition.
 async fn split(
     node: Arc<Node>,
     origin: Origin,
+    operation: Option<Operation>,
     parts: Parts,
     step: usize,
     writes: bool,
@@ -188,6 +193,7 @@ async fn split(
         }
         let part = OwnedRequest::new(&arguments);
         let (node, mut session) = (node.clone(), Session::of(origin.clone()));
+        session.request.operation.clone_from(&operation);
         let replies = replies.clone();
         tasks.spawn(async move {
             let reply = perform(&node, &mut session, &part).await;

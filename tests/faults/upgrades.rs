@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use coterie_harness::{Options, Program, Server, wait_until};
+use coterie_client::{Client, Commands, Error};
+use coterie_harness::{
+    DEADLINE, Fault, NativeProxy, Options, Program, Server, free_port, wait_until,
+};
 
 use crate::torture::{figures, survive};
 
@@ -17,6 +20,24 @@ fn a_cluster_of_the_last_release_is_upgraded() {
     let older = server_in("COTERIE_TEST_OLDER");
     let text = survive("upgrade", &format!("--rounds 3 --older {older}"));
     assert_eq!(figures(&text, "upgrade ")[0], 3);
+}
+
+#[tokio::test]
+async fn the_native_client_sends_no_write_twice_to_an_older_server() {
+    let port = free_port();
+    let mut older = Options::new(Program::Subject).flag("cluster-port", &port.to_string());
+    older.executable = Some(server_in("COTERIE_TEST_OLDER"));
+    let _server = Server::start(older);
+    let proxy = NativeProxy::start([([127, 0, 0, 1], port).into()]);
+    let options = coterie_client::Options::new(proxy.seeds())
+        .deadline(DEADLINE)
+        .broken_after(DEADLINE);
+    let database = Client::connect(options).await.unwrap().database(0);
+    database.set("k", "v").await.unwrap();
+    proxy.inject(Fault::LostReply);
+    let deleted = database.delete("k").await;
+    assert!(matches!(deleted, Err(Error::Unknown(_))), "{deleted:?}");
+    assert_eq!(database.get("k").await.unwrap(), None);
 }
 
 /// Repeats a command until its reply contains a text.

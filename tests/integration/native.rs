@@ -8,11 +8,15 @@ use coterie_client::{
     Batch, CallError, Client, Commands, Database, Error, Frame, Level, Options, Repeat, first_key,
     repeat,
 };
-use coterie_harness::{Cluster, DEADLINE, Detection, Dialler, Link, Reply, Setup};
+use coterie_harness::{
+    Cluster, DEADLINE, Detection, Dialler, Fault, Link, NativeProxy, Reply, Setup,
+};
 use coterie_protocol::internal::client::{self, ClientTopology};
+use coterie_protocol::internal::execute::ExecuteHead;
 use coterie_protocol::internal::handshake::Introduction;
+use coterie_protocol::internal::request_id::{self, RequestId};
 use coterie_protocol::internal::{Kind, NEWEST_VERSION, Reason, Refusal, Secret, Service};
-use coterie_protocol::{OwnedRequest, Request};
+use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 
 fn one_node() -> Cluster {
     Cluster::start(Setup::new(1, Link::Loopback))
@@ -22,6 +26,10 @@ fn options(cluster: &Cluster, nodes: &[usize]) -> Options {
     let seeds = nodes
         .iter()
         .map(|node| cluster.cluster_address(*node).to_string());
+    patient(seeds.collect())
+}
+
+fn patient(seeds: Vec<String>) -> Options {
     // Longer than any pause of a busy machine, which must not count as the failure of a node.
     Options::new(seeds)
         .deadline(DEADLINE)
@@ -176,15 +184,15 @@ async fn a_node_that_does_not_answer() {
     cluster.stop(0);
     let read = database.get("n").await.unwrap_err();
     assert!(matches!(read, Error::Deadline(_)), "{read}");
+    // The client waits for a request id, so it has not sent the write.
     let write = database.increment("n", 1).await.unwrap_err();
-    assert!(matches!(write, Error::Unknown(_)), "{write}");
-    let plain = database.set("m", "1").await.unwrap_err();
-    assert!(matches!(plain, Error::Unknown(_)), "{plain}");
+    assert!(matches!(write, Error::Deadline(_)), "{write}");
+    let keyless = database.command(&["PUBLISH", "c", "m"]).await.unwrap_err();
+    assert!(matches!(keyless, Error::Unknown(_)), "{keyless}");
     cluster.cont(0);
-    // The increment that timed out may have been executed, but not twice.
     let patient = connect(&cluster).await.database(0);
     let after = patient.increment("n", 1).await.unwrap();
-    assert!((2..=3).contains(&after), "{after}");
+    assert_eq!(after, 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -300,6 +308,101 @@ fn call_as_client(address: SocketAddr, service: Service, body: &[u8]) -> Option<
     let (mut dialler, _) = shaken.expect("welcome");
     dialler.say(Kind::Call, service as u8, 1, body);
     dialler.hear()
+}
+
+/// Executes a command whose first reply is lost.
+async fn with_lost_reply(
+    proxy: &NativeProxy,
+    database: &Database,
+    words: &[&str],
+) -> Result<Frame, Error> {
+    proxy.inject(Fault::LostReply);
+    database.command(words).await
+}
+
+#[tokio::test]
+async fn a_write_whose_reply_is_lost_is_executed_once() {
+    let cluster = Cluster::start(Setup::new(2, Link::Loopback));
+    let proxy = NativeProxy::start((0..2).map(|node| cluster.cluster_address(node)));
+    let client = Client::connect(patient(proxy.seeds())).await.unwrap();
+    let database = client.database(0);
+    cluster.client(0).expect_ok("MSET a 1 b 1 c 1 d 1");
+    for (words, reply) in [
+        (&["INCR", "n"][..], 1),
+        (&["EVAL", "return redis.call('INCR', 'n')", "1", "n"], 2),
+        (&["DEL", "n"], 1),
+        (&["DEL", "a", "b", "c", "d"], 4),
+    ] {
+        assert_eq!(
+            number(&with_lost_reply(&proxy, &database, words).await),
+            reply,
+            "{words:?}"
+        );
+    }
+    // A second attempt of the read would see the write behind it.
+    proxy.inject(Fault::LostReply);
+    let replies = database
+        .batch(Batch::new().get("n").increment("n", 1))
+        .await;
+    assert!(
+        replies[0].is_err() && number(&replies[1]) == 1,
+        "{replies:?}"
+    );
+    // The node refuses the id of an unknown command.
+    let batch = Batch::new().command(&["NEW", "n"]).increment("n", 1);
+    let replies = database.batch(batch).await;
+    assert!(format!("{:?}", replies[0]).contains("unknown command"));
+    assert_eq!(number(&replies[1]), 2);
+
+    let flushed = with_lost_reply(&proxy, &database, &["FLUSHALL"]).await;
+    assert!(matches!(flushed, Err(Error::Unknown(_))), "{flushed:?}");
+    cluster.set_policy("1", "consistency available");
+    cluster.wait_until_merging(true);
+    let merged = with_lost_reply(&proxy, &client.database(1), &["SET", "k", "v"]).await;
+    assert!(matches!(merged, Err(Error::Unknown(_))), "{merged:?}");
+}
+
+#[test]
+fn nodes_execute_no_request_id_twice() {
+    let mut cluster = Cluster::start(Setup::new(2, Link::Loopback));
+    let nodes = [0, 1].map(|node| cluster.cluster_address(node));
+    let call = |node: usize, body: &[u8]| {
+        call_as_client(nodes[node], Service::Client, body)
+            .unwrap()
+            .1
+    };
+    let new_id =
+        || request_id::read_issued(&call(0, &request_id::issue_call(DatabaseId(0)))).unwrap();
+    let expect = |mut id: RequestId, is_resent, name, reply: &str| {
+        id.is_resent = is_resent;
+        let mut body = request_id::tags(&[Some(id)]);
+        body.extend(client::begin_execute(&ExecuteHead::default()));
+        client::add_request(OwnedRequest::new(&[name, "k"]).request(), &mut body);
+        for answer in [call(0, &body), call(1, &body)] {
+            let text = String::from_utf8_lossy(client::read_executed(&answer).unwrap().1);
+            assert!(text.starts_with(reply), "{name}: {text}");
+        }
+    };
+    // The first attempt arrives after the second, which has found nothing to delete.
+    let (deletion, increment) = (new_id(), new_id());
+    expect(deletion, true, "DEL", ":0");
+    expect(increment, false, "INCR", ":1");
+    expect(deletion, false, "DEL", ":0");
+
+    (0..2).for_each(|node| cluster.kill(node));
+    (0..2).for_each(|node| cluster.restart(node));
+    cluster.wait_until_formed();
+    expect(increment, true, "INCR", ":1");
+    // Ids from before the restart expire with the first new one.
+    expect(new_id(), false, "INCR", ":2");
+    expect(increment, false, "INCR", "-NOID");
+
+    let unused = new_id();
+    cluster.set_policy("0", "consistency available");
+    cluster.wait_until_merging(true);
+    expect(unused, false, "INCR", "-NOID");
+    expect(unused, true, "INCR", "-NOQUORUM");
+    assert_eq!(cluster.client(0).run("GET k").text(), "2");
 }
 
 #[test]

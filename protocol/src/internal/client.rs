@@ -7,6 +7,8 @@
 //! | call to execute | 2 `u8`, head, requests (one or more, up to the end of the body); both as in [`execute`] |
 //! | … its reply | the node's epoch `u64`, the replies to the requests, in their order, in RESP3 |
 //!
+//! Calls that begin with 3 or 4 concern [request ids](super::request_id).
+//!
 //! The node executes the requests of a call one after the other, like a pipeline of a Redis client, and those of
 //! several calls on one connection begin in the order of the calls. Any node can be asked: one that is not a replica
 //! forwards the requests. If the epoch in the reply is later than the client's, the client's topology is out of date.

@@ -41,6 +41,7 @@ pub mod frame;
 pub mod handshake;
 pub mod pubsub;
 pub mod refusal;
+pub mod request_id;
 mod secret;
 pub mod unit;
 
@@ -54,7 +55,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 5;
+pub const NEWEST_VERSION: u16 = 6;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
@@ -65,6 +66,8 @@ pub const COMMON_VERSION: u16 = 4;
 pub const PARTS_VERSION: u16 = 5;
 /// The version from which nodes go on waiting for a forwarded request while they are told that it is late.
 pub const LATE_VERSION: u16 = 5;
+/// The version from which nodes give native clients a [`request_id`] for each write.
+pub const REQUEST_ID_VERSION: u16 = 6;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

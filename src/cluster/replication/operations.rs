@@ -1,12 +1,13 @@
 //! Identities of requests that change an ordered partition. Its leader notes identity and reply in the record of the
 //! change, so a request that is sent again because its reply was lost is executed once (R10).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::lock::Mutex;
 use coterie_protocol::internal::execute::{self, GIVEN_UP_MAX};
+use coterie_protocol::internal::request_id::{BLOCK, CLIENT_ORIGIN, RequestId};
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
 
 use super::Replication;
@@ -17,10 +18,15 @@ use crate::store::effect::OperationId;
 /// meanwhile.
 const CROWD: usize = GIVEN_UP_MAX / 2;
 
+/// Seconds for which replicas remember the requests of native clients: twice their default deadline. Later ones are refused.
+const IDS_LAST_SECONDS: u64 = 10;
+
 /// Requests of this node's clients.
 pub struct Operations {
     next: AtomicU64,
     all: Arc<Mutex<All>>,
+    /// For recent seconds, the first number that was issued to a native client in each.
+    issued: Mutex<VecDeque<(u64, u64)>>,
 }
 
 #[derive(Default)]
@@ -56,22 +62,48 @@ impl All {
 
 struct UnderWay {
     number: u64,
-    partition: PartitionId,
     is_given_up: AtomicBool,
-    all: Arc<Mutex<All>>,
+    /// The table that lists it, and its partition; `None` for the id of a native client, which expires instead.
+    listed: Option<(Arc<Mutex<All>>, PartitionId)>,
 }
 
 impl Drop for UnderWay {
     fn drop(&mut self) {
-        let mut all = self.all.lock();
+        let Some((all, partition)) = &self.listed else {
+            return;
+        };
+        let mut all = all.lock();
         all.under_way.remove(&self.number);
         if *self.is_given_up.get_mut() {
-            all.given_up.insert(self.number, self.partition);
+            all.given_up.insert(self.number, *partition);
         }
     }
 }
 
 impl Operation {
+    /// Returns the operation of a native client's request, for the node that has received it.
+    pub(crate) fn of_client(id: RequestId) -> Self {
+        Operation {
+            id: OperationId {
+                origin: id.origin,
+                number: id.number,
+            },
+            settled: id.settled,
+            given_up: Vec::new(),
+            under_way: Some(Arc::new(UnderWay {
+                number: id.number,
+                is_given_up: AtomicBool::new(id.is_resent),
+                listed: None,
+            })),
+            returned: None,
+        }
+    }
+
+    /// Returns whether a native client may send it again, and so relies on its being recorded.
+    pub(crate) fn is_of_client(&self) -> bool {
+        self.id.origin.0 & CLIENT_ORIGIN != 0
+    }
+
     /// What another node is told of it.
     pub fn head(&self) -> execute::Operation {
         execute::Operation {
@@ -117,6 +149,7 @@ impl Operations {
         Operations {
             next: AtomicU64::new(now_ms << 20),
             all: Arc::default(),
+            issued: Mutex::default(),
         }
     }
 
@@ -137,12 +170,23 @@ impl Operations {
             given_up: given_up.map(|(number, _)| *number).collect(),
             under_way: Some(Arc::new(UnderWay {
                 number,
-                partition,
                 is_given_up: AtomicBool::new(false),
-                all: self.all.clone(),
+                listed: Some((self.all.clone(), partition)),
             })),
             returned: None,
         }
+    }
+
+    /// Returns the first of a block of ids for a native client.
+    fn issue(&self, issuer: Actor, second: u64) -> RequestId {
+        let mut issued = self.issued.lock();
+        let number = self.next.fetch_add(BLOCK, Ordering::Relaxed);
+        if issued.back().is_none_or(|(last, _)| *last < second) {
+            issued.push_back((second, number));
+        }
+        issued.retain(|(then, _)| then + IDS_LAST_SECONDS >= second);
+        let settled = issued.front().map_or(number, |(_, first)| *first);
+        RequestId::new(issuer, number, settled)
     }
 
     /// Returns whether a partition can't have another operation yet, since that could not tell of all that were given up. Those
@@ -173,6 +217,16 @@ impl Replication {
         Some(self.operations.begin(origin, partition))
     }
 
+    /// Returns the first of a block of ids for a native client; `None` if no leader records the requests on this database.
+    pub(crate) fn issue_request_ids(&self, database: DatabaseId) -> Option<RequestId> {
+        let has_leaders = self.is_clustered() && !self.routes().policy(database).merges();
+        let issuer = self.actor().filter(|_| has_leaders)?;
+        Some(
+            self.operations
+                .issue(issuer, crate::clock::now_ns() / 1_000_000_000),
+        )
+    }
+
     /// Returns the identity of a request that another node asks for.
     pub fn received_operation(&self, head: &execute::Operation) -> Operation {
         let is_own = self.actor() == Some(head.origin);
@@ -201,6 +255,18 @@ mod tests {
     const ORIGIN: Actor = Actor(1);
     const HERE: PartitionId = PartitionId(0);
     const ELSEWHERE: PartitionId = PartitionId(1);
+
+    #[test]
+    fn ids_of_clients_do_not_overlap_and_expire() {
+        let operations = Operations::new(1);
+        let [first, second, third] =
+            [0, IDS_LAST_SECONDS, IDS_LAST_SECONDS + 1].map(|at| operations.issue(ORIGIN, at));
+        assert_eq!(second.number, first.number + BLOCK);
+        assert_eq!(
+            [second.settled, third.settled],
+            [first.number, second.number]
+        );
+    }
 
     #[test]
     fn what_is_settled_ends_at_the_first_under_way() {

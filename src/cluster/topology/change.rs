@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use coterie_protocol::internal::request_id::CLIENT_ORIGIN;
 use coterie_protocol::{
     Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Partitions, Quorum,
 };
@@ -492,6 +493,7 @@ impl Topology {
             .last_actor
             .0
             .checked_add(1)
+            .filter(|next| *next < CLIENT_ORIGIN)
             .ok_or(Refusal::OutOfActors)?;
         self.last_actor = Actor(next);
         Ok(self.last_actor)

@@ -3,6 +3,7 @@
 //! `COTERIE_TEST_FAULT_SECONDS` sets how long each fault lasts. With `--nocapture`, the tests print how long clients waited.
 
 mod clients;
+mod native;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
