@@ -14,6 +14,7 @@ use crate::commands::session::{Origin, Session};
 use crate::commands::spec::Positions;
 use crate::commands::{CommandError, Control, Deferred, perform};
 use crate::node::Node;
+use crate::store::rdb::dump::without_field_expiry;
 
 /// Index of the first option.
 const OPTIONS: usize = 6;
@@ -153,6 +154,8 @@ impl Migration {
                 // If it was sent, the target keeps it: another `MIGRATE` may have deleted it here, and that is the only copy.
                 return Ok(tries > 0);
             };
+            let plain = without_field_expiry(value);
+            let value = plain.as_deref().unwrap_or(value);
             let ttl = if left_ms < 0 { 0 } else { left_ms.max(1) }.to_string();
             let restore: [&[u8]; 5] = [b"RESTORE", key, ttl.as_bytes(), value, b"REPLACE"];
             let replaces = self.options.replaces || tries > 0;
@@ -174,7 +177,7 @@ impl Migration {
         ))
     }
 
-    /// Returns the fields of a hash that expire. `DUMP` has no room for their times.
+    /// Returns the fields of a hash that expire. Redis and Valkey have no common payload for their times.
     async fn expiring_fields(&mut self, key: &[u8]) -> Result<Expiring, CommandError> {
         let mut expiring = Expiring::new();
         if self.here(&[b"TYPE", key]).await? != b"+hash\r\n" {

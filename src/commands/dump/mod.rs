@@ -19,10 +19,15 @@ pub use table::COMMANDS;
 
 fn dump(call: &mut Call<'_, '_>) -> CommandResult {
     let config = call.node.config.load();
+    let now_ms = call.transaction.now_ms();
     match call.transaction.get(call.database, call.request.arg(1)) {
         None => call.reply.null(),
         Some(entry) => {
-            let payload = rdb::encode(entry, is_held_compactly(entry, &config));
+            let is_compact = is_held_compactly(entry, &config);
+            let payload = match config.redis_version.is_before_7_2() {
+                true => rdb::encode(entry, is_compact),
+                false => rdb::dump::encode(entry, is_compact, now_ms),
+            };
             call.reply.bulk(&payload);
         }
     }

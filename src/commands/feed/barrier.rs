@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leaders;
 use crate::commands::CommandError;
 use crate::node::Node;
-use crate::node::feed::{Feed, Replica, Wish};
+use crate::node::feed::{Feed, Replica};
 use crate::node::pause::PauseMode;
 
 /// Pause before leaders are asked again that could not vouch for their partitions.
@@ -88,7 +87,7 @@ async fn count(node: &Arc<Node>, wanted: Wanted, have: &mut usize) -> Result<(),
         }
         let replicas = acknowledging(feed.as_deref());
         if let Some((_, end)) = goal {
-            *have = (replicas.iter().filter(|it| it.offset() >= Some(end))).count();
+            *have = (replicas.iter().filter(|it| it.has_reached(end))).count();
         }
         let enough = match wanted {
             Wanted::AtLeast(number) => number,
@@ -125,8 +124,5 @@ async fn end_of(
             return Ok(None);
         }
     }
-    let (answer, answered) = oneshot::channel();
-    // A feed that ends drops its wishes.
-    let _ = feed.wishes.send(Wish::Acknowledgements(answer)).await;
-    Ok(answered.await.ok())
+    Ok(feed.catch_up().await)
 }

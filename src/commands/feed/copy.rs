@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::time::Instant;
 
@@ -13,6 +14,7 @@ use super::link::{ALIVE_EVERY, Link};
 use crate::node::feed::Begun;
 use crate::node::feed::source::{Ask, CopyPlan};
 use crate::store::rdb::export::Envelope;
+use crate::store::tap::AmbiguousStreams;
 
 /// Size of the pieces in which a file is read, in bytes.
 const PIECE_BYTES: u64 = 512 << 10;
@@ -34,17 +36,7 @@ impl Pieces<'_> {
             return Ok(Some(header));
         }
         let Some(leader) = self.leaders.pop_front() else {
-            return Ok(self.envelope.take().map(|envelope| {
-                let (end, tally) = envelope.end();
-                tracing::info!(
-                    replica = link.replica.client.address,
-                    keys = tally.keys,
-                    fields_without_their_expiry = tally.dropped_expiries,
-                    partitions_with_a_replica_away = tally.unheard,
-                    "made a copy in the format of Redis"
-                );
-                end
-            }));
+            return self.end().await;
         };
         let ask = Ask::Piece(self.copy.number);
         let answer = leaders::ask(&link.node, &leader, link.feed.number, ask).await?;
@@ -53,8 +45,32 @@ impl Pieces<'_> {
             true => self.leaders.push_front(leader),
             false => self.leaders.extend(answer.has_more.then_some(leader)),
         }
-        (self.envelope.iter_mut()).for_each(|it| it.add(&answer.bytes, answer.tally));
+        if let Some(envelope) = &mut self.envelope {
+            envelope.add(&answer.bytes, answer.tally);
+            envelope.has_ambiguous_streams |= answer.has_ambiguous_streams;
+        }
         Ok(Some(answer.bytes))
+    }
+
+    /// Returns the last piece, once.
+    async fn end(&mut self) -> Result<Option<Vec<u8>>, FeedError> {
+        let (link, Some(envelope)) = (self.link, self.envelope.take()) else {
+            return Ok(None);
+        };
+        // A wait for replicas that began during the copy must not end before they have these keys.
+        if envelope.has_ambiguous_streams && self.copy.streams == AmbiguousStreams::Commands {
+            let offset = link.feed.catch_up().await.ok_or_else(|| link.ended())?;
+            link.replica.complete_at.store(offset, Relaxed);
+        }
+        let (end, tally) = envelope.end();
+        tracing::info!(
+            replica = link.replica.client.address,
+            keys = tally.keys,
+            fields_without_their_expiry = tally.dropped_expiries,
+            partitions_with_a_replica_away = tally.unheard,
+            "made a copy in the format of Redis"
+        );
+        Ok(Some(end))
     }
 }
 

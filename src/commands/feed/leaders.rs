@@ -70,6 +70,7 @@ pub async fn ask(
 fn encode_ask(feed: u64, ask: Ask) -> postcard::Result<Vec<u8>> {
     match ask {
         Ask::Piece(copy) => postcard::to_stdvec(&(feed, Ask::Keys(copy), true)),
+        Ask::Cut(Some(copy)) => postcard::to_stdvec(&(feed, ask, copy.streams)),
         _ => postcard::to_stdvec(&(feed, ask)),
     }
 }
@@ -77,6 +78,10 @@ fn encode_ask(feed: u64, ask: Ask) -> postcard::Result<Vec<u8>> {
 fn decode_ask(bytes: &[u8]) -> postcard::Result<(u64, Ask)> {
     Ok(match postcard::take_from_bytes(bytes)? {
         ((feed, Ask::Keys(copy)), [1, ..]) => (feed, Ask::Piece(copy)),
+        ((feed, Ask::Cut(Some(mut copy))), rest @ [_, ..]) => {
+            copy.streams = postcard::from_bytes(rest)?;
+            (feed, Ask::Cut(Some(copy)))
+        }
         (asked, _) => asked,
     })
 }
@@ -84,7 +89,8 @@ fn decode_ask(bytes: &[u8]) -> postcard::Result<(u64, Ask)> {
 fn encode(answer: Result<Answer, String>) -> Vec<u8> {
     let is_copy_refused = answer.as_ref().is_ok_and(|it| it.is_copy_refused);
     let is_split = answer.as_ref().is_ok_and(|it| it.is_split);
-    postcard::to_stdvec(&(answer, is_copy_refused, is_split)).unwrap_or_default()
+    let is_ambiguous = answer.as_ref().is_ok_and(|it| it.has_ambiguous_streams);
+    postcard::to_stdvec(&(answer, is_copy_refused, is_split, is_ambiguous)).unwrap_or_default()
 }
 
 fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
@@ -93,6 +99,7 @@ fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
     Ok(Answer {
         is_copy_refused: rest.first() == Some(&1),
         is_split: rest.get(1) == Some(&1),
+        has_ambiguous_streams: rest.get(2) == Some(&1),
         ..answer.map_err(FeedError::Source)?
     })
 }
@@ -158,7 +165,7 @@ mod tests {
                 ..Answer::default()
             }));
             assert_eq!(decode(&encoded).unwrap().is_copy_refused, is_copy_refused);
-            let earlier = [&encoded[..encoded.len() - 2], b"\r\n"].concat();
+            let earlier = [&encoded[..encoded.len() - 3], b"\r\n"].concat();
             assert!(!decode(&earlier).unwrap().is_copy_refused);
         }
     }
@@ -177,7 +184,7 @@ mod tests {
             ..Answer::default()
         }));
         assert!(decode(&encoded).unwrap().is_split);
-        for flags in [1, 2] {
+        for flags in [2, 3] {
             let earlier = [&encoded[..encoded.len() - flags], b"\r\n"].concat();
             assert!(!decode(&earlier).unwrap().is_split);
         }

@@ -11,6 +11,8 @@ use super::{FeedError, leaders, pump};
 use crate::node::Node;
 use crate::node::feed::source::{Ask, CopyPlan};
 use crate::node::feed::{Begun, Feed, Replica, Wish};
+use crate::store::rdb::export::Format;
+use crate::store::tap::AmbiguousStreams;
 
 /// Interval of the empty lines that tell a replica that its copy is being prepared.
 pub(super) const ALIVE_EVERY: Duration = Duration::from_secs(1);
@@ -25,6 +27,8 @@ pub(super) struct Wanted {
     pub is_copy_only: bool,
     pub lacks_keys: bool,
     pub lacks_libraries: bool,
+    /// Whether a file is for Redis 8.8 or Valkey 9.1. Only `coterie-ctl export` says so.
+    pub takes_minimal_backlen: bool,
 }
 
 pub(super) struct Link {
@@ -91,7 +95,7 @@ impl Link {
         sent.map_err(|_| FeedError::Left)
     }
 
-    fn ended(&self) -> FeedError {
+    pub fn ended(&self) -> FeedError {
         FeedError::Source(self.feed.ended().unwrap_or_default())
     }
 
@@ -110,6 +114,7 @@ impl Link {
             number: rand::random(),
             format: self.replica.format,
             is_followed: self.replica.follows,
+            streams: self.ambiguous_streams(),
         };
         let Some(begun) = self.begin_copy(copy).await else {
             let reason = (self.feed.ended()).map_or(FeedError::Unvouched, FeedError::Source);
@@ -146,6 +151,17 @@ impl Link {
             }
         }
         self.stream().await
+    }
+
+    fn ambiguous_streams(&self) -> AmbiguousStreams {
+        if self.wanted.takes_minimal_backlen {
+            AmbiguousStreams::Minimal
+        } else if self.replica.follows && self.replica.format != Format::Redis7 {
+            // The handshake of Redis 8.8 is that of 8.0, and patch releases may take over the change.
+            AmbiguousStreams::Commands
+        } else {
+            AmbiguousStreams::Padded
+        }
     }
 
     /// Has the feed begin a copy; `None` if it has ended, or refuses the copy.

@@ -88,6 +88,7 @@ impl Handshake {
                 self.host = Some(String::from_utf8_lossy(value).into_owned());
             }
             b"capa" if is(b"eof") => self.wanted.takes_mark = true,
+            b"capa" if is(b"minimal-backlen") => self.wanted.takes_minimal_backlen = true,
             b"capa" if is(b"psync2") => self.wanted.takes_id = true,
             // Redis tells no version. It has the first of these from 8.0 on.
             b"capa" if is(b"rdb-channel-repl") || is(b"field-expiry") => {

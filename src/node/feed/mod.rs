@@ -39,6 +39,8 @@ pub struct Replica {
     pub is_online: AtomicBool,
     /// Whether it has to be heard from: it has been sent its copy, and is of a kind that acknowledges.
     pub is_owing: AtomicBool,
+    /// Offset before which the stream has the keys that its copy has left out.
+    pub complete_at: AtomicU64,
     /// Offset up to which it has been handed the stream.
     position: AtomicU64,
     /// The offset that it has applied, and when it said so in Unix milliseconds; `None` before it first does.
@@ -61,9 +63,15 @@ impl Replica {
             acknowledges: follows,
             is_online: AtomicBool::new(false),
             is_owing: AtomicBool::new(false),
+            complete_at: AtomicU64::new(0),
             position: AtomicU64::new(NOWHERE),
             acknowledged: Mutex::new(None),
         }
+    }
+
+    /// Returns whether it has confirmed all keys, and all changes before an offset.
+    pub fn has_reached(&self, offset: u64) -> bool {
+        self.offset() >= Some(offset.max(self.complete_at.load(Relaxed)))
     }
 
     /// Returns the offset that it has applied, as far as is known.
@@ -131,6 +139,17 @@ impl Feed {
             replica.position.store(end, Relaxed);
         }
         end
+    }
+
+    /// Has the stream take in all changes so far, and asks the replicas how far they are. Returns its end; `None` if the
+    /// feed has ended.
+    pub async fn catch_up(&self) -> Option<u64> {
+        let (answer, answered) = oneshot::channel();
+        self.wishes
+            .send(Wish::Acknowledgements(answer))
+            .await
+            .ok()?;
+        answered.await.ok()
     }
 
     /// Takes the next bytes for a replica; `None` if it has all.

@@ -20,7 +20,7 @@ use crate::node::cluster_view::ClusterView;
 use crate::order::Term;
 use crate::store::PartitionGuard;
 use crate::store::rdb::export::{Format, Style, Tally};
-use crate::store::tap::{Broken, Cut, Outlet, Snapshot};
+use crate::store::tap::{AmbiguousStreams, Broken, Cut, Outlet, Snapshot};
 
 /// Size of the pieces in which changes and keys are fetched.
 const PIECE_BYTES: usize = 512 << 10;
@@ -37,6 +37,9 @@ pub struct CopyPlan {
     pub format: Format,
     /// Whether the stream follows, which tells what expires.
     pub is_followed: bool,
+    /// It is sent behind the request, where earlier versions ignore it.
+    #[serde(skip)]
+    pub streams: AmbiguousStreams,
 }
 
 /// A request of a feed.
@@ -75,6 +78,9 @@ pub struct Answer {
     /// rest, too.
     #[serde(skip)]
     pub is_split: bool,
+    /// Whether the copy has [`AmbiguousStreams`] so far. It is sent last.
+    #[serde(skip)]
+    pub has_ambiguous_streams: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -296,7 +302,7 @@ impl Source {
         };
         // The walk itself leaves up to a piece unread.
         let limit = (limit_bytes(node) as usize).saturating_add(2 * PIECE_BYTES);
-        let snapshot = Arc::new(Snapshot::new(style, limit));
+        let snapshot = Arc::new(Snapshot::new(style, copy.streams, limit));
         let mut guards = self.lock_all(node);
         let mut cut = self.outlet.cut()?;
         for guard in &mut guards {
@@ -351,6 +357,7 @@ impl Source {
             tally,
             has_more: is_split || walk.done.load(Relaxed) < self.led.len(),
             is_split,
+            has_ambiguous_streams: walk.snapshot.has_ambiguous_streams(),
             ..Answer::default()
         })
     }

@@ -8,7 +8,7 @@ use coterie_protocol::text::parse_f64;
 use super::listpack::{Item, Listpack};
 use super::older::{intset, ziplist, zipmap};
 use super::reader::{DecodeError, Read, Reader};
-use super::{Dialect, Pairs, Value, kinds, stream};
+use super::{Dialect, FIELD_EXPIRY_MAX, Pairs, Value, kinds, stream};
 use crate::store::Score;
 use crate::store::effect::Kind;
 
@@ -76,7 +76,7 @@ fn valkey(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
         let (field, value) = (reader.string()?, reader.string()?);
         let until = match i64::from_le_bytes(reader.array()?) {
             FOR_EVER => None,
-            at => Some(at.max(0) as u64),
+            at => Some(FIELD_EXPIRY_MAX.min(at.max(0) as u64)),
         };
         elements.add_until(reader, &field, &value, until)?;
     }

@@ -5,7 +5,7 @@ use crc::{Digest, Table};
 use serde::{Deserialize, Serialize};
 
 use super::write::{put_number, put_string, put_value};
-use super::{CHECKSUM, kinds};
+use super::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, kinds};
 use crate::store::{AccessClock, Entry};
 
 const LIBRARY: u8 = 245;
@@ -18,6 +18,8 @@ const END: u8 = 255;
 
 /// Name of the note that has the [`Tally`]. Servers skip notes that they don't know.
 const TALLY: &str = "coterie-tally";
+/// Name of the note for [`has_ambiguous_streams`].
+const AMBIGUOUS: &str = "coterie-ambiguous-streams";
 
 /// The servers that a file is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -64,6 +66,12 @@ impl Tally {
     }
 }
 
+/// Reads from the last bytes of a file whether it has a stream that Redis 8.8 and Valkey 9.1 need in another encoding
+/// than earlier versions.
+pub fn has_ambiguous_streams(end: &[u8]) -> bool {
+    memchr::memmem::find(end, AMBIGUOUS.as_bytes()).is_some()
+}
+
 /// How keys are written.
 #[derive(Clone, Copy)]
 pub struct Style {
@@ -80,6 +88,16 @@ type Field = (Vec<u8>, Vec<u8>, Option<u64>);
 impl Style {
     /// Appends a key with its expiry, its hint for eviction and its value.
     pub fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) {
+        self.put_key_with(entry, Backlen::Padded, tally, out);
+    }
+
+    pub(crate) fn put_key_with(
+        &self,
+        entry: &Entry,
+        backlen: Backlen,
+        tally: &mut Tally,
+        out: &mut Vec<u8>,
+    ) {
         if entry.is_expired(self.now_ms) || entry.is_lapsed(self.now_ms) {
             return;
         }
@@ -96,8 +114,8 @@ impl Style {
         }
         let start = out.len();
         match entry.next_lapse() {
-            Some(_) => self.put_expiring(entry, tally, out),
-            None => put_value(entry, false, out),
+            Some(_) => tally.dropped_expiries += put_expiring(entry, self.format, self.now_ms, out),
+            None => put_value(entry, false, backlen, out),
         }
         // The name goes between the type and the value.
         let value_end = out.len();
@@ -105,39 +123,42 @@ impl Style {
         let name_bytes = out.len() - value_end;
         out[start + 1..].rotate_right(name_bytes);
     }
+}
 
-    /// Appends the type and the value of a hash with fields that expire.
-    fn put_expiring(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) {
-        let mut fields: Vec<Field> = Vec::new();
-        entry.for_each_element(|field, value, until| {
-            if until.is_none_or(|at| at >= self.now_ms) {
-                fields.push((field.to_vec(), value.to_vec(), until));
-            }
-        });
-        let earliest = fields.iter().filter_map(|field| field.2).min();
-        let (format, earliest) = earliest.map_or((Format::Redis7, 0), |at| (self.format, at));
-        match format {
-            Format::Redis7 => out.push(kinds::HASH),
-            Format::Redis8 => {
-                out.push(kinds::HASH_UNTIL);
-                out.extend_from_slice(&earliest.to_le_bytes());
-            }
-            Format::Valkey9 => out.push(kinds::VALKEY_HASH_UNTIL),
+/// Appends the type and the value of a hash with fields that expire. Returns how many expiries the format has no room for.
+pub(super) fn put_expiring(entry: &Entry, format: Format, now_ms: u64, out: &mut Vec<u8>) -> u64 {
+    let mut fields: Vec<Field> = Vec::new();
+    entry.for_each_element(|field, value, until| {
+        if until.is_none_or(|at| at >= now_ms) {
+            let until = until.map(|at| at.min(FIELD_EXPIRY_MAX));
+            fields.push((field.to_vec(), value.to_vec(), until));
         }
-        put_number(fields.len() as u64, out);
-        for (field, value, until) in fields {
-            if format == Format::Redis8 {
-                put_number(until.map_or(0, |at| at - earliest + 1), out);
-            }
-            put_string(&field, out);
-            put_string(&value, out);
-            match format {
-                Format::Redis7 => tally.dropped_expiries += u64::from(until.is_some()),
-                Format::Redis8 => {}
-                Format::Valkey9 => out.extend_from_slice(&until.unwrap_or(u64::MAX).to_le_bytes()),
-            }
+    });
+    let earliest = fields.iter().filter_map(|field| field.2).min();
+    let (format, earliest) = earliest.map_or((Format::Redis7, 0), |at| (format, at));
+    match format {
+        Format::Redis7 => out.push(kinds::HASH),
+        Format::Redis8 => {
+            out.push(kinds::HASH_UNTIL);
+            out.extend_from_slice(&earliest.to_le_bytes());
+        }
+        Format::Valkey9 => out.push(kinds::VALKEY_HASH_UNTIL),
+    }
+    put_number(fields.len() as u64, out);
+    let mut dropped = 0;
+    for (field, value, until) in fields {
+        if format == Format::Redis8 {
+            put_number(until.map_or(0, |at| at - earliest + 1), out);
+        }
+        put_string(&field, out);
+        put_string(&value, out);
+        match format {
+            Format::Redis7 => dropped += u64::from(until.is_some()),
+            Format::Redis8 => {}
+            Format::Valkey9 => out.extend_from_slice(&until.unwrap_or(u64::MAX).to_le_bytes()),
         }
     }
+    dropped
 }
 
 /// Appends that the next keys are of this database. A file may come back to a database any number of times.
@@ -158,6 +179,8 @@ fn put_note(name: &str, text: &str, out: &mut Vec<u8>) {
 pub struct Envelope {
     checksum: Digest<'static, u64, Table<16>>,
     tally: Tally,
+    /// See [`has_ambiguous_streams`].
+    pub(crate) has_ambiguous_streams: bool,
 }
 
 impl Envelope {
@@ -180,6 +203,7 @@ impl Envelope {
         let mut envelope = Envelope {
             checksum: CHECKSUM.digest(),
             tally: Tally::default(),
+            has_ambiguous_streams: false,
         };
         envelope.add(&out, Tally::default());
         (envelope, out)
@@ -198,6 +222,9 @@ impl Envelope {
             "{} {} {}",
             tally.keys, tally.dropped_expiries, tally.unheard
         );
+        if self.has_ambiguous_streams {
+            put_note(AMBIGUOUS, "yes", &mut out);
+        }
         put_note(TALLY, &text, &mut out);
         out.push(END);
         self.checksum.update(&out);

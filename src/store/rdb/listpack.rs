@@ -17,6 +17,20 @@ const UNCOUNTED: u16 = u16::MAX;
 /// Longest text of an integer, in bytes.
 const INTEGER_BYTES_MAX: usize = 20;
 
+/// Lengths of the texts whose trailing length field depends on the [`Backlen`]. With their header, they have 2^14 - 1,
+/// 2^21 - 1 and 2^28 - 1 bytes.
+pub const AMBIGUOUS_LENGTHS: [usize; 3] = [16_378, 2_097_146, 268_435_450];
+
+/// The trailing length field of a text with one of the [`AMBIGUOUS_LENGTHS`]. A server aborts on the form that it does
+/// not write itself, and no RDB version tells the two apart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Backlen {
+    /// One byte longer than needed, as up to Redis 8.6 and Valkey 9.0.
+    Padded,
+    /// As in Redis 8.8 and Valkey 9.1.
+    Minimal,
+}
+
 /// An element.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Item<'a> {
@@ -69,11 +83,12 @@ impl<'a> Listpack<'a> {
             };
         }
         let (item, length) = element(self.rest).ok_or(DecodeError::Malformed)?;
-        let mut rest = self.rest.get(length..).unwrap_or_default();
-        for byte in back_length(length) {
-            rest = rest.strip_prefix(&[byte]).ok_or(DecodeError::Malformed)?;
-        }
-        self.rest = rest;
+        let rest = self.rest.get(length..).unwrap_or_default();
+        let after = |backlen| {
+            back_length(length, backlen).try_fold(rest, |rest, byte| rest.strip_prefix(&[byte]))
+        };
+        let rest = after(Backlen::Minimal).or_else(|| after(Backlen::Padded));
+        self.rest = rest.ok_or(DecodeError::Malformed)?;
         self.count += 1;
         Ok(Some(item))
     }
@@ -137,11 +152,18 @@ pub fn little_endian(bytes: &[u8]) -> i64 {
 pub struct Builder {
     bytes: Vec<u8>,
     count: usize,
+    backlen: Backlen,
 }
 
 impl Builder {
+    /// Begins a listpack without texts of the [`AMBIGUOUS_LENGTHS`].
     pub fn new() -> Self {
+        Builder::with(Backlen::Padded)
+    }
+
+    pub fn with(backlen: Backlen) -> Self {
         Builder {
+            backlen,
             bytes: vec![0; HEADER_BYTES],
             count: 0,
         }
@@ -204,7 +226,8 @@ impl Builder {
     }
 
     fn end_element(&mut self, start: usize) {
-        put_back_length(self.bytes.len() - start, &mut self.bytes);
+        let length = self.bytes.len() - start;
+        self.bytes.extend(back_length(length, self.backlen));
         self.count += 1;
     }
 
@@ -249,28 +272,24 @@ pub fn listpack_bytes_of_number(number: i64) -> u64 {
 }
 
 fn with_back_length(length: usize) -> u64 {
-    (length + back_length_bytes(length)) as u64
+    (length + back_length_bytes(length, Backlen::Padded)) as u64
 }
 
 /// Returns the size of the trailing length field for an element of this length, in bytes.
-fn back_length_bytes(length: usize) -> usize {
-    match length {
-        0..=127 => 1,
-        128..16_383 => 2,
-        16_383..2_097_151 => 3,
-        2_097_151..268_435_455 => 4,
+fn back_length_bytes(length: usize, backlen: Backlen) -> usize {
+    match length + usize::from(backlen == Backlen::Padded) {
+        _ if length < 0x80 => 1,
+        ..0x4000 => 2,
+        0x4000..0x20_0000 => 3,
+        0x20_0000..0x1000_0000 => 4,
         _ => 5,
     }
 }
 
-/// Appends the trailing length field of an element, which is read backwards: seven bits a byte, the highest first; all
+/// Returns the trailing length field of an element, which is read backwards: seven bits a byte, the highest first; all
 /// but the first have the eighth bit set.
-fn put_back_length(length: usize, out: &mut Vec<u8>) {
-    out.extend(back_length(length));
-}
-
-fn back_length(length: usize) -> impl Iterator<Item = u8> {
-    let bytes = back_length_bytes(length);
+fn back_length(length: usize, backlen: Backlen) -> impl Iterator<Item = u8> {
+    let bytes = back_length_bytes(length, backlen);
     (0..bytes).rev().map(move |index| {
         let bits = (length >> (7 * index)) as u8 & 0x7f;
         let is_first = index == bytes - 1;
@@ -281,6 +300,22 @@ fn back_length(length: usize) -> impl Iterator<Item = u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_two_forms_differ_at_the_ambiguous_lengths_only() {
+        let forms = |text: usize| {
+            [Backlen::Padded, Backlen::Minimal]
+                .map(|form| Vec::from_iter(back_length(5 + text, form)))
+        };
+        assert_eq!(forms(16_378), [&b"\x00\xff\xff"[..], b"\x7f\xff"]);
+        for length in [7, 14, 21, 28]
+            .into_iter()
+            .flat_map(|bits| (1 << bits) - 9..1 << bits)
+        {
+            let [padded, minimal] = forms(length);
+            assert_eq!(padded != minimal, AMBIGUOUS_LENGTHS.contains(&length));
+        }
+    }
 
     #[test]
     fn elements_take_what_is_said() {

@@ -1,12 +1,14 @@
 //! Values as Redis serialises them for `DUMP` and `RESTORE`: an RDB type, the value, the RDB version and a CRC-64.
 //! Function libraries are serialised with the same parts.
 //!
-//! Writing produces what Redis 7.0 would write (RDB version 10). Reading accepts every encoding back to the first ones,
-//! and later ones of Redis and Valkey. The version only tells whose type numbers are used; unsupported values are
-//! recognised by their type. This module works on bytes alone, without I/O. Input is untrusted: a length is not relied
-//! on until that many bytes are there, and a value may not become larger than a record of the log can hold.
+//! Writing produces what Redis 7.0 would write (RDB version 10), unless a value needs a later version. Reading accepts
+//! every encoding back to the first ones, and later ones of Redis and Valkey. The version only tells whose type numbers
+//! are used; unsupported values are recognised by their type. This module works on bytes alone, without I/O. Input is
+//! untrusted: a length is not relied on until that many bytes are there, and a value may not become larger than a record
+//! of the log can hold.
 
 mod collections;
+pub(crate) mod dump;
 pub mod export;
 pub mod file;
 mod listpack;
@@ -22,14 +24,18 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 use crate::store::effect::Kind;
 
+pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
 pub use reader::{BYTES_MAX, DecodeError, Reader};
+pub(crate) use stream::{encode_groups, is_ambiguous};
 pub use write::{encode, encode_exact, put_number};
 
 /// RDB version that is written.
 const VERSION: u16 = 10;
 /// First RDB version of Valkey's own. Both servers write versions up to 11; those between are only Redis'.
 const VALKEY_VERSION: u16 = 80;
+/// Latest expiry of a hash field in Unix milliseconds, in the year 4199: Redis stores it in 46 bits. Valkey has no limit.
+pub(crate) const FIELD_EXPIRY_MAX: u64 = (1 << 46) - 1;
 /// Length of the version and checksum after the value.
 const FOOTER_BYTES: usize = 10;
 
@@ -135,8 +141,12 @@ pub fn decode((value, dialect): (&[u8], Dialect)) -> Result<Value, DecodeError> 
 }
 
 /// Appends the footer to a value.
-pub fn sign(mut value: Vec<u8>) -> Vec<u8> {
-    value.extend_from_slice(&VERSION.to_le_bytes());
+pub fn sign(value: Vec<u8>) -> Vec<u8> {
+    sign_as(value, VERSION)
+}
+
+fn sign_as(mut value: Vec<u8>, version: u16) -> Vec<u8> {
+    value.extend_from_slice(&version.to_le_bytes());
     let checksum = CHECKSUM.checksum(&value);
     value.extend_from_slice(&checksum.to_le_bytes());
     value

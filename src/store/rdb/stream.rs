@@ -6,14 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::listpack::{Builder, Item, Listpack};
+use super::listpack::{AMBIGUOUS_LENGTHS, Backlen, Builder, Item, Listpack};
 use super::reader::{DecodeError, Read, Reader};
 use super::write::{put_number, put_string};
-use super::{Elements, Pairs, Value};
+use super::{Elements, Pairs, Value, kinds, sign};
 use crate::store::effect::Kind;
 use crate::store::{
-    Attribute, ConsumerState, Fields, Group, GroupState, PendingState, StreamId, StreamMark,
-    StreamView, encode_fields,
+    Attribute, ConsumerState, Entry, Fields, Group, GroupState, Idempotence, PendingState,
+    Producers, StreamId, StreamMark, StreamView, encode_fields,
 };
 
 /// Flags of an entry.
@@ -36,10 +36,9 @@ fn expect(is_right: bool) -> Read<()> {
     }
 }
 
-/// Checks that a count or time fits a signed integer, so that commands can calculate with it.
-fn signed(number: u64) -> Read<u64> {
-    expect(i64::try_from(number).is_ok())?;
-    Ok(number)
+/// Limits a counter to a signed integer, so that commands can calculate with it. Those of Redis can grow beyond that.
+fn signed(number: u64) -> u64 {
+    number.min(i64::MAX as u64)
 }
 
 fn id(reader: &mut Reader<'_>) -> Read<StreamId> {
@@ -51,8 +50,7 @@ fn time(reader: &mut Reader<'_>) -> Read<u64> {
     Ok(i64::from_le_bytes(reader.array()?).max(0) as u64)
 }
 
-/// Decodes a stream in version 1 to 5 of its format. From version 4 on, it ends with what producers sent, to detect
-/// repeated adds. Nothing here uses that, so it is not read.
+/// Decodes a stream in version 1 to 5 of its format.
 pub fn decode(reader: &mut Reader<'_>, version: u8) -> Read<Value> {
     let mut elements = Elements::new();
     let mut last = StreamId::MIN;
@@ -61,15 +59,13 @@ pub fn decode(reader: &mut Reader<'_>, version: u8) -> Read<Value> {
         expect(first.len() == 16)?;
         let first = StreamId::from_bytes(&first);
         let node = reader.string()?;
-        let before = elements.len();
+        // `XTRIM` can leave a listpack whose entries are all deleted.
         let mut pack = Entries::new(&node, first)?;
         while let Some((id, fields)) = pack.next(reader)? {
             expect(id > last)?;
             last = id;
             elements.push((id.to_bytes().to_vec(), fields, None));
         }
-        // Redis deletes a listpack with its last entry, so none is empty.
-        expect(elements.len() > before)?;
     }
     let length = reader.number()?;
     expect(length == 0 || !elements.is_empty())?;
@@ -80,7 +76,7 @@ pub fn decode(reader: &mut Reader<'_>, version: u8) -> Read<Value> {
     if version >= 2 {
         id(reader)?; // Of the first entry.
         mark.max_deleted_id = id(reader)?;
-        mark.entries_added = signed(reader.number()?)?;
+        mark.entries_added = signed(reader.number()?);
     } else {
         mark.entries_added = elements.len() as u64;
     }
@@ -98,18 +94,46 @@ pub fn decode(reader: &mut Reader<'_>, version: u8) -> Read<Value> {
             true => Some(reader.number()?).filter(|read| *read != UNKNOWN),
             false => read(last_delivered),
         };
-        entries_read.map(signed).transpose()?;
         let state = GroupState {
             last_delivered,
-            entries_read,
+            entries_read: entries_read.map(signed),
         };
         group(reader, version, &name, state, &mut attributes)?;
+    }
+    if version >= 4 {
+        producers(reader, &mut attributes)?;
     }
     Ok(Value::Elements {
         kind: Kind::Stream,
         elements,
         attributes,
     })
+}
+
+/// Reads the settings, records and counters of idempotent adds.
+fn producers(reader: &mut Reader<'_>, attributes: &mut Pairs) -> Read<()> {
+    let (seconds, receipts_max) = (signed(reader.number()?), signed(reader.number()?));
+    let mut records = BTreeMap::new();
+    for _ in 0..reader.count()? {
+        let producer = reader.string()?;
+        for _ in 0..reader.count()? {
+            let message = reader.string()?;
+            reader.charge_element(producer.len() + message.len() + 32)?;
+            let name = Producers::name(&producer, &message);
+            records.insert(name, id(reader)?.to_bytes().to_vec());
+        }
+    }
+    let state = Idempotence {
+        seconds,
+        receipts_max,
+        added: signed(reader.number()?),
+        duplicates: signed(reader.number()?),
+    };
+    if state != Idempotence::default() || !records.is_empty() {
+        attributes.push((Idempotence::NAME.to_vec(), state.encode()));
+        attributes.extend(records);
+    }
+    Ok(())
 }
 
 /// Returns how many of all entries ever added a group has read whose last one is `delivered`; `None` if that can't be
@@ -154,7 +178,7 @@ fn group(
     for _ in 0..reader.count()? {
         let id = StreamId::from_bytes(&reader.array::<16>()?);
         let delivered_ms = time(reader)?;
-        let deliveries = signed(reader.number()?)?;
+        let deliveries = signed(reader.number()?);
         expect(pending.insert(id, (delivered_ms, deliveries)).is_none())?;
     }
     let mut names = BTreeSet::new();
@@ -273,9 +297,28 @@ impl<'a> Entries<'a> {
     }
 }
 
+/// Whether a value is a stream whose encoding depends on the [`Backlen`], so that none suits all servers.
+pub fn is_ambiguous(entry: &Entry) -> bool {
+    entry.stream().is_some_and(|stream| {
+        let mut texts = stream.entries(0..stream.len()).flat_map(|(_, texts)| texts);
+        texts.any(|text| AMBIGUOUS_LENGTHS.contains(&text.len()))
+    })
+}
+
+/// Encodes a payload for `RESTORE` with only the consumer groups of a stream, to which `XADD` can add any id.
+pub fn encode_groups(stream: StreamView<'_>) -> Vec<u8> {
+    // No listpacks, and a length of 0.
+    let mut out = vec![kinds::STREAM_LISTPACKS_2, 0, 0];
+    // The last id, the first one, and the highest deleted one.
+    (0..3).for_each(|_| put_id(StreamId::MIN, &mut out));
+    put_number(stream.mark().entries_added, &mut out);
+    put_groups(stream, 2, &mut out);
+    sign(out)
+}
+
 /// Appends a stream in version 2 or 3 of the format.
-pub fn encode(stream: StreamView<'_>, version: u8, out: &mut Vec<u8>) {
-    let nodes = nodes(stream);
+pub fn encode(stream: StreamView<'_>, version: u8, backlen: Backlen, out: &mut Vec<u8>) {
+    let nodes = nodes(stream, backlen);
     put_number(nodes.len() as u64, out);
     for (first, node) in nodes {
         put_string(&first.to_bytes(), out);
@@ -287,6 +330,10 @@ pub fn encode(stream: StreamView<'_>, version: u8, out: &mut Vec<u8>) {
     put_id(stream.entry(0).map_or(StreamId::MIN, |(id, _)| id), out);
     put_id(mark.max_deleted_id, out);
     put_number(mark.entries_added, out);
+    put_groups(stream, version, out);
+}
+
+fn put_groups(stream: StreamView<'_>, version: u8, out: &mut Vec<u8>) {
     put_number(stream.groups().count() as u64, out);
     for (name, group) in stream.groups() {
         put_string(name, out);
@@ -330,7 +377,7 @@ fn encode_group(group: &Group, version: u8, out: &mut Vec<u8>) {
 }
 
 /// Splits the entries into listpacks. Returns each with the id of its first entry.
-fn nodes(stream: StreamView<'_>) -> Vec<(StreamId, Vec<u8>)> {
+fn nodes(stream: StreamView<'_>, backlen: Backlen) -> Vec<(StreamId, Vec<u8>)> {
     let mut nodes = Vec::new();
     let mut entries = stream.entries(0..stream.len()).peekable();
     while let Some(&(first, _)) = entries.peek() {
@@ -346,13 +393,13 @@ fn nodes(stream: StreamView<'_>) -> Vec<(StreamId, Vec<u8>)> {
                 .sum::<usize>();
             node.push((id, fields));
         }
-        nodes.push((first, encode_node(first, &node)));
+        nodes.push((first, encode_node(first, &node, backlen)));
     }
     nodes
 }
 
-fn encode_node(first: StreamId, entries: &[(StreamId, Fields<'_>)]) -> Vec<u8> {
-    let mut pack = Builder::new();
+fn encode_node(first: StreamId, entries: &[(StreamId, Fields<'_>)], backlen: Backlen) -> Vec<u8> {
+    let mut pack = Builder::with(backlen);
     pack.push_number(entries.len() as i64);
     pack.push_number(0);
     let texts = entries

@@ -3,14 +3,14 @@
 use coterie_protocol::{Actor, DatabaseId, Partitions, Version};
 use proptest::prelude::*;
 
-use super::listpack::{Builder, Listpack};
+use super::listpack::{Backlen, Builder, Listpack};
 use super::{
-    DecodeError, Dialect, Elements, Pairs, Value, collections, encode, lzf, sign, verified,
+    DecodeError, Dialect, Elements, Pairs, Value, collections, dump, encode, lzf, sign, verified,
 };
 use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::{
-    AccessClock, Attribute, ConsumerState, Entry, GroupState, PendingState, Score, Store, StreamId,
-    StreamMark, element_effect, encode_fields, insert_changes,
+    AccessClock, Attribute, ConsumerState, Entry, GroupState, PendingState, Producers, Score,
+    Store, StreamId, StreamMark, element_effect, encode_fields, insert_changes,
 };
 
 /// Field names of an entry.
@@ -102,7 +102,7 @@ fn with_entry<R>(value: &Value, look: impl FnOnce(&Entry) -> R) -> R {
 /// Time at which entries are read, Unix milliseconds.
 const NOW_MS: u64 = 1;
 
-/// Returns what a dump of this value preserves: neither the expiry of fields, nor the time when a consumer last got
+/// Returns what a dump of this value preserves: not the expiry of fields, idempotent adds, or when a consumer last got
 /// something. `None` if all of its fields have expired.
 fn as_dumped(mut value: Value) -> Option<Value> {
     if let Value::Elements {
@@ -116,6 +116,7 @@ fn as_dumped(mut value: Value) -> Option<Value> {
         if *kind == Kind::Hash && elements.is_empty() {
             return None;
         }
+        attributes.retain(|(name, _)| Attribute::decode(name).is_some());
         const CONSUMER: u8 = 2;
         let consumers = attributes
             .iter_mut()
@@ -368,7 +369,11 @@ fn later_streams_are_read() {
 
     const PRODUCERS: &[u8] = b"\x40\x64\x40\x64\x01\x01p\x01\x01i\x01\x01\x01\x00";
     let fourth = [b"\x1a", &STREAM_3[1..], PRODUCERS].concat();
-    assert_eq!(decode(&fourth), Ok(third));
+    let Ok(Value::Elements { attributes, .. }) = decode(&fourth) else {
+        panic!("no stream");
+    };
+    assert!(attributes.contains(&(Producers::name(b"p", b"i"), id.to_bytes().to_vec())));
+    assert_eq!(decode(&fourth).ok().and_then(as_dumped), as_dumped(third));
     check(&fourth, Dialect::Redis);
 
     // `me` has given its entry back.
@@ -380,6 +385,48 @@ fn later_streams_are_read() {
     assert_eq!(pending.len(), 16, "it is nobody's: {pending:?}");
     assert!(attribute(&value, Attribute::Consumer(b"g", b"")).is_some());
     check(&fifth, Dialect::Redis);
+}
+
+#[test]
+fn a_dump_keeps_the_expiry_of_fields() {
+    let value = in_order(decode(HASH_UNTIL).expect("a hash"));
+    let payload = with_entry(&value, |entry| dump::encode(entry, true, NOW_MS));
+    let read = |payload: &[u8]| verified(payload).and_then(super::decode).map(in_order).ok();
+    assert_eq!(read(&payload).as_ref(), Some(&value));
+    let plain = dump::without_field_expiry(&payload).expect("fields expire");
+    assert_eq!(read(&plain), as_dumped(value));
+}
+
+/// Returns a stream in version 1 whose one listpack has one entry.
+fn stream_of(text: &[u8], is_deleted: bool, backlen: Backlen) -> Vec<u8> {
+    let (mut pack, deleted) = (Builder::with(backlen), i64::from(is_deleted));
+    for number in [1 - deleted, deleted, 1, 7, 0, 2 + deleted, 0, 0] {
+        pack.push_number(number);
+    }
+    pack.push(text);
+    pack.push_number(4);
+    let mut bytes = [&[15, 1, 16][..], &StreamId::new(1, 1).to_bytes()].concat();
+    super::write::put_string(&pack.finish(), &mut bytes);
+    [bytes, vec![u8::from(!is_deleted), 1, 1, 0]].concat()
+}
+
+#[test]
+fn a_listpack_may_have_only_deleted_entries() {
+    let read = decode(&stream_of(b"v", true, Backlen::Padded));
+    assert!(matches!(read, Ok(Value::Elements { elements, .. }) if elements.is_empty()));
+}
+
+#[test]
+fn backups_keep_the_padded_form_of_a_stream() {
+    let [padded, minimal] =
+        [Backlen::Padded, Backlen::Minimal].map(|form| stream_of(&[b'x'; 16_378], false, form));
+    let value = decode(&minimal).expect("a stream");
+    assert_eq!(decode(&padded).as_ref(), Ok(&value));
+    let has_listpack = |payload: Vec<u8>, of: &[u8]| payload[1..].starts_with(&of[1..of.len() - 4]);
+    with_entry(&value, |entry| {
+        assert!(has_listpack(super::encode_exact(entry), &padded));
+        assert!(has_listpack(dump::encode(entry, false, NOW_MS), &minimal));
+    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use coterie_protocol::text::{format_double, parse_i64};
 
-use super::listpack::Builder;
+use super::listpack::{AMBIGUOUS_LENGTHS, Backlen, Builder};
 use super::older::encode_intset;
 use super::{kinds, lzf, sign, stream};
 use crate::store::effect::Kind;
@@ -18,8 +18,6 @@ const ITEM_BYTES: usize = 10;
 const INTEGER_BYTES_MAX: usize = 11;
 /// Longest text that is not compressed.
 const SHORT_BYTES: usize = 20;
-/// List node that is a single value.
-const PLAIN: u64 = 1;
 /// List node that is a listpack.
 const PACKED: u64 = 2;
 
@@ -27,12 +25,12 @@ const PACKED: u64 = 2;
 /// listpack, or a set as an intset.
 pub fn encode(entry: &Entry, is_compact: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    put_value(entry, is_compact, &mut out);
+    put_value(entry, is_compact, Backlen::Padded, &mut out);
     sign(out)
 }
 
-/// Appends the type and the value of a key.
-pub(super) fn put_value(entry: &Entry, is_compact: bool, out: &mut Vec<u8>) {
+/// Appends the type and the value of a key. Only a stream depends on `backlen`: other types can do without listpacks.
+pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: &mut Vec<u8>) {
     match entry.kind() {
         Kind::String => {
             out.push(kinds::STRING);
@@ -52,7 +50,7 @@ pub(super) fn put_value(entry: &Entry, is_compact: bool, out: &mut Vec<u8>) {
         }
         Kind::Stream => {
             out.push(kinds::STREAM_LISTPACKS_2);
-            (entry.stream().into_iter()).for_each(|stream| stream::encode(stream, 2, out));
+            (entry.stream().into_iter()).for_each(|stream| stream::encode(stream, 2, backlen, out));
         }
     }
 }
@@ -63,7 +61,8 @@ pub fn encode_exact(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::new();
     if let Some(stream) = entry.stream() {
         out.push(kinds::STREAM_LISTPACKS_3);
-        stream::encode(stream, 3, &mut out);
+        // Backups have checksums of these bytes.
+        stream::encode(stream, 3, Backlen::Padded, &mut out);
     } else if entry.kind() == Kind::Hash {
         let (mut count, mut fields) = (0, Vec::new());
         entry.for_each_element(|field, value, until| {
@@ -134,34 +133,41 @@ fn put_integer(number: i32, out: &mut Vec<u8>) {
 }
 
 fn put_list(list: ListView<'_>, out: &mut Vec<u8>) {
-    let mut nodes: Vec<(u64, Vec<u8>)> = Vec::new();
+    let mut nodes: Vec<Vec<u8>> = Vec::new();
     let mut pack = Builder::new();
     for value in list.values() {
+        if value.len() >= PACK_BYTES_MAX || AMBIGUOUS_LENGTHS.contains(&value.len()) {
+            return put_plain_list(list, out);
+        }
         let is_full = pack.len() + value.len() + ITEM_BYTES > NODE_BYTES_MAX;
         if is_full && !pack.is_empty() {
             let full = std::mem::replace(&mut pack, Builder::new());
-            nodes.push((PACKED, full.finish()));
+            nodes.push(full.finish());
         }
-        if value.len() >= PACK_BYTES_MAX {
-            nodes.push((PLAIN, value.to_vec()));
-        } else {
-            pack.push(&value);
-        }
+        pack.push(&value);
     }
     if !pack.is_empty() {
-        nodes.push((PACKED, pack.finish()));
+        nodes.push(pack.finish());
     }
     out.push(kinds::LIST_QUICKLIST_2);
     put_number(nodes.len() as u64, out);
-    for (container, node) in nodes {
-        put_number(container, out);
+    for node in nodes {
+        put_number(PACKED, out);
         put_string(&node, out);
     }
 }
 
-/// Whether this many texts of at most this length fit into a listpack.
+/// Appends a list without listpacks, which the reader then builds in its own way.
+fn put_plain_list(list: ListView<'_>, out: &mut Vec<u8>) {
+    out.push(kinds::LIST);
+    put_number(list.len() as u64, out);
+    list.values().for_each(|value| put_string(&value, out));
+}
+
+/// Whether this many texts of at most this length fit into a listpack that all servers read.
 fn fits(count: usize, longest: usize) -> bool {
-    count.saturating_mul(longest.saturating_add(ITEM_BYTES)) < PACK_BYTES_MAX
+    longest < AMBIGUOUS_LENGTHS[0]
+        && count.saturating_mul(longest.saturating_add(ITEM_BYTES)) < PACK_BYTES_MAX
 }
 
 fn put_set(set: SetView<'_>, is_compact: bool, out: &mut Vec<u8>) {

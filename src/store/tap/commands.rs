@@ -239,6 +239,14 @@ impl About<'_> {
             return self.string(entry.value(), entry.expire_at());
         }
         let at = digits(entry.expire_at().map_or(0, |at| at.max(1)));
+        // All replicas get the same bytes, whatever their versions.
+        if let Some(stream) = entry.stream().filter(|_| rdb::is_ambiguous(entry)) {
+            self.say(
+                "RESTORE",
+                &[&at, &rdb::encode_groups(stream), b"REPLACE", b"ABSTTL"],
+            );
+            return streams::tell_entries(self, stream);
+        }
         let value = rdb::encode(entry, false);
         self.say("RESTORE", &[&at, &value, b"REPLACE", b"ABSTTL"]);
         if entry.next_lapse().is_some() {

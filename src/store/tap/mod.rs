@@ -22,7 +22,7 @@ use snapshot::Copying;
 
 pub use commands::{Told, put_argument};
 pub use outlet::{Broken, Cut, Outlet};
-pub use snapshot::Snapshot;
+pub use snapshot::{AmbiguousStreams, Snapshot};
 
 /// See the module.
 #[derive(Default)]
@@ -129,7 +129,9 @@ impl Tap {
     }
 
     fn preserve(&mut self, partition: &Partition, database: DatabaseId, key: &[u8]) {
-        (self.copies.iter_mut()).for_each(|copy| copy.preserve(partition, database, key));
+        for copy in &mut self.copies {
+            copy.preserve(partition, database, key, &mut self.commands);
+        }
     }
 }
 

@@ -4,20 +4,35 @@
 //! skips it later. So each key is written once, and the changes since the moment apply to it exactly.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use coterie_protocol::DatabaseId;
+use serde::{Deserialize, Serialize};
 
-use super::Broken;
+use super::{About, Broken, Commands};
 use crate::lock::Mutex;
 use crate::store::rdb::export::{Style, Tally, put_database};
-use crate::store::{Partition, PartitionGuard};
+use crate::store::rdb::{Backlen, is_ambiguous};
+use crate::store::{Entry, Partition, PartitionGuard};
 
 /// Number of keys, and their bytes, after which a slice ends.
 const SLICE_KEYS: usize = 64;
 const SLICE_BYTES: usize = 64 * 1024;
 /// Memory for the note that a key is to be skipped, besides its name, in bytes.
 const NOTE_BYTES: usize = 48;
+
+/// How a snapshot passes on the streams that have no encoding for all servers, see [`Backlen`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum AmbiguousStreams {
+    /// In the file, with [`Backlen::Padded`].
+    #[default]
+    Padded,
+    /// In the file, with [`Backlen::Minimal`].
+    Minimal,
+    /// As commands, which come before any change of the key.
+    Commands,
+}
 
 #[derive(Default)]
 struct Unread {
@@ -30,6 +45,8 @@ struct Unread {
 /// See the module.
 pub struct Snapshot {
     style: Style,
+    streams: AmbiguousStreams,
+    has_ambiguous_streams: AtomicBool,
     unread: Mutex<Unread>,
     limit_bytes: usize,
     ended: OnceLock<Broken>,
@@ -37,9 +54,11 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Creates a snapshot that ends if the keys that had to be encoded early take more than this many bytes.
-    pub fn new(style: Style, limit_bytes: usize) -> Self {
+    pub fn new(style: Style, streams: AmbiguousStreams, limit_bytes: usize) -> Self {
         Snapshot {
             style,
+            streams,
+            has_ambiguous_streams: AtomicBool::new(false),
             unread: Mutex::default(),
             limit_bytes,
             ended: OnceLock::new(),
@@ -74,6 +93,30 @@ impl Snapshot {
         self.ended.get().is_some()
     }
 
+    /// Returns whether it has come across [`AmbiguousStreams`] so far.
+    pub fn has_ambiguous_streams(&self) -> bool {
+        self.has_ambiguous_streams.load(Relaxed)
+    }
+
+    fn put_key(
+        &self,
+        entry: &Entry,
+        mut commands: About<'_>,
+        tally: &mut Tally,
+        out: &mut Vec<u8>,
+    ) {
+        let mut backlen = Backlen::Padded;
+        if is_ambiguous(entry) {
+            self.has_ambiguous_streams.store(true, Relaxed);
+            match self.streams {
+                AmbiguousStreams::Padded => {}
+                AmbiguousStreams::Minimal => backlen = Backlen::Minimal,
+                AmbiguousStreams::Commands => return commands.restate(),
+            }
+        }
+        self.style.put_key_with(entry, backlen, tally, out);
+    }
+
     fn add(&self, database: DatabaseId, keys: &[u8], tally: Tally) {
         if !keys.is_empty() {
             let mut unread = self.unread.lock();
@@ -96,7 +139,13 @@ pub(super) struct Copying {
 
 impl Copying {
     /// Encodes a key that is about to change, unless the snapshot has it.
-    pub fn preserve(&mut self, partition: &Partition, database: DatabaseId, key: &[u8]) {
+    pub fn preserve(
+        &mut self,
+        partition: &Partition,
+        database: DatabaseId,
+        key: &[u8],
+        commands: &mut Commands,
+    ) {
         if self.snapshot.is_ended()
             || partition.place_of(database, key) < self.next
             || !self.skipped.insert((database, key.to_vec()))
@@ -112,19 +161,21 @@ impl Copying {
         drop(unread);
         if let Some(entry) = partition.held(database, key) {
             let (mut bytes, mut tally) = (Vec::new(), Tally::default());
-            self.snapshot.style.put_key(entry, &mut tally, &mut bytes);
+            let about = commands.about(database, key);
+            self.snapshot.put_key(entry, about, &mut tally, &mut bytes);
             self.snapshot.add(database, &bytes, tally);
         }
     }
 
     /// Encodes the next keys. Returns whether there may be more.
-    fn advance(&mut self, partition: &Partition) -> bool {
+    fn advance(&mut self, partition: &Partition, commands: &mut Commands) -> bool {
         let (database, from) = self.next;
         let (mut bytes, mut tally, mut visited) = (Vec::new(), Tally::default(), 0);
         let next = partition.scan_entries(database, from, |entry| {
             let name = || (database, entry.key().to_vec());
             if self.skipped.is_empty() || !self.skipped.contains(&name()) {
-                self.snapshot.style.put_key(entry, &mut tally, &mut bytes);
+                let about = commands.about(database, entry.key());
+                self.snapshot.put_key(entry, about, &mut tally, &mut bytes);
             }
             visited += 1;
             visited >= SLICE_KEYS || bytes.len() >= SLICE_BYTES
@@ -162,7 +213,7 @@ impl PartitionGuard<'_> {
             half.with_tap(|tap, partition| {
                 tap.copies.retain_mut(|copy| {
                     let is_wanted = Arc::ptr_eq(&copy.snapshot, snapshot);
-                    let goes_on = is_wanted && copy.advance(partition);
+                    let goes_on = is_wanted && copy.advance(partition, &mut tap.commands);
                     has_more |= goes_on;
                     goes_on || !is_wanted
                 });

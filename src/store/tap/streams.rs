@@ -42,12 +42,24 @@ fn add(
         Some(known) => std::mem::replace(known, id),
         None => stream.map_or(StreamId::MIN, StreamView::last_id),
     };
-    (id > last).then(|| {
-        let id = text(id);
-        let mut words = vec![&id[..]];
-        words.extend(decode_fields(fields));
-        out.say("XADD", &words);
-    })
+    (id > last).then(|| xadd(out, id, decode_fields(fields)))
+}
+
+fn xadd<'f>(out: &mut About<'_>, id: StreamId, fields: impl Iterator<Item = &'f [u8]>) {
+    let (id, fields) = (text(id), Vec::from_iter(fields));
+    out.say("XADD", &[&[&id[..]], &fields[..]].concat());
+}
+
+/// Adds all entries to a stream that has none at the replicas.
+pub(super) fn tell_entries(out: &mut About<'_>, stream: StreamView<'_>) {
+    for (id, fields) in stream.entries(0..stream.len()) {
+        xadd(out, id, fields);
+    }
+    // `XSETID` refuses counters that contradict the entries.
+    let mut mark = stream.mark();
+    mark.max_deleted_id = mark.max_deleted_id.min(mark.last_id);
+    mark.entries_added = mark.entries_added.max(stream.len() as u64);
+    xsetid(out, &mark);
 }
 
 fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -> Option<()> {
@@ -124,6 +136,10 @@ pub(super) fn tell_mark(out: &mut About<'_>, stream: StreamView<'_>) {
     if mark.last_id < mark.max_deleted_id || mark.entries_added < stream.len() as u64 {
         return out.restate();
     }
+    xsetid(out, &mark);
+}
+
+fn xsetid(out: &mut About<'_>, mark: &StreamMark) {
     let (added, deleted) = (digits(mark.entries_added), text(mark.max_deleted_id));
     let last = text(mark.last_id);
     out.say(

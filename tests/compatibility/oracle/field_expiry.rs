@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use coterie_harness::{Connection, DEADLINE, Protocol, Server};
+use coterie_harness::{Connection, DEADLINE, Options, Program, Protocol, Server};
 
 /// Commands with their expected replies; `~` stands for a time.
 const SCRIPT: &[(&str, &str)] = &[
@@ -256,7 +256,8 @@ fn a_field_past_its_time_is_gone_for_every_command() {
 
 #[test]
 fn redis_reads_a_dump_without_the_times() {
-    let (subject, oracle) = (Server::subject(), Server::oracle());
+    let options = Options::new(Program::Subject).flag("redis-version", "7.0.15");
+    let (subject, oracle) = (Server::start(options), Server::oracle());
     let (mut ours, mut theirs) = (subject.connect(), oracle.connect());
     ours.run("HSET h a 1 b 2");
     ours.run("HEXPIRE h 1000 FIELDS 1 a");

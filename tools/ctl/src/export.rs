@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use coterie::report::human_bytes;
 use coterie::store::ExportTally;
+use coterie::store::rdb::export::has_ambiguous_streams;
 
 use crate::client::{Client, ClientError, Target};
 use crate::output::exit_code;
@@ -39,12 +40,35 @@ enum Reader {
     /// Redis from 7.0 on, and Valkey; fields of hashes lose their expiry
     #[value(name = "7")]
     Redis7,
-    /// Redis from 7.4 on
+    /// Redis 7.4 to 8.6; differs from 8 only if the export warns of a stream
+    #[value(name = "7.4")]
+    Redis74,
+    /// Redis 8.8, and from 7.4 on unless the export warns of a stream
     #[value(name = "8")]
     Redis8,
-    /// Valkey from 9.0 on
+    /// Valkey 9.0; differs from valkey9 only if the export warns of a stream
+    #[value(name = "valkey9.0")]
+    Valkey90,
+    /// Valkey 9.1, and 9.0 unless the export warns of a stream
     #[value(name = "valkey9")]
     Valkey9,
+}
+
+impl Reader {
+    /// Warns of a file with a stream that has no encoding for all servers.
+    fn warn_of_streams(self) {
+        let (others, option) = match self {
+            Reader::Redis7 => ("Redis 8.8 and Valkey 9.1", "8 or --for valkey9"),
+            Reader::Redis74 => ("Redis 8.8", "8"),
+            Reader::Redis8 => ("Redis before 8.8", "7.4"),
+            Reader::Valkey90 => ("Valkey 9.1", "valkey9"),
+            Reader::Valkey9 => ("Valkey 9.0", "valkey9.0"),
+        };
+        eprintln!(
+            "A stream has a field or value of a length whose encoding depends on the server's version. \
+             {others} would abort on reading it from this file: export with --for {option} in that case."
+        );
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -135,6 +159,9 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
         .and_then(|()| fs::rename(partial, &arguments.file))
         .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(failed)?;
+    if has_ambiguous_streams(&end) {
+        arguments.reader.warn_of_streams();
+    }
     Ok((length, tally))
 }
 
@@ -144,8 +171,11 @@ fn ask(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientE
     let mut options = vec!["REPLCONF", "capa", "eof", "rdb-only", "1"];
     match arguments.reader {
         Reader::Redis7 => {}
-        Reader::Redis8 => options.extend(["capa", "field-expiry"]),
-        Reader::Valkey9 => options.extend(["version", "9.0.0"]),
+        Reader::Redis74 | Reader::Redis8 => options.extend(["capa", "field-expiry"]),
+        Reader::Valkey90 | Reader::Valkey9 => options.extend(["version", "9.0.0"]),
+    }
+    if matches!(arguments.reader, Reader::Redis8 | Reader::Valkey9) {
+        options.extend(["capa", "minimal-backlen"]);
     }
     client.call(&options)?;
     let address = arguments.target.address.clone();

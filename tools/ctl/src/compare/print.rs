@@ -66,7 +66,7 @@ pub fn take(side: &mut Side, keys: &[Vec<u8>]) -> Result<Vec<Option<Print>>, Com
         let dumps: Vec<Command<'_>> = keys.iter().map(|key| vec![b"DUMP", &key[..]]).collect();
         let dumps = side.ask_about_keys(&dumps)?.into_iter().map(bytes);
         let mut values: Vec<_> = dumps.map(|dump| dump.map(decoded)).collect();
-        // Its dumps are those of Redis 7.0.
+        // Its dumps may be those of Redis 7.0.
         if side.is_coterie {
             add_field_expiry(side, keys, &mut values)?;
         }
@@ -163,6 +163,8 @@ fn print_of(value: Dumped) -> Print {
             print.field_expiry = times
                 .filter_map(|(place, it)| Some((place, it.2?)))
                 .collect();
+            // Only the dumps of Redis have the records of idempotent adds.
+            attributes.retain(|(name, _)| Attribute::decode(name).is_some());
             attributes.sort_unstable();
             let mut lasting = attributes.into_iter().map(lasting_part);
             // The mark comes first.
