@@ -61,6 +61,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         name: "client|capa",
         arity: -3,
         handler: Handler::Control(super::capa),
+        flags: OWN.union(Flags::ALLOW_BUSY),
         docs: Docs {
             summary: "Tells the server what this client can handle.",
             since: "8.0.0",

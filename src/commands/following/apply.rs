@@ -15,6 +15,7 @@ use super::redo::{Fate, Tried, redo};
 use super::runner::note_error;
 use super::stream::Change;
 use super::trouble::{Trouble, Wish, shown};
+use crate::commands::loading::normalize;
 use crate::commands::session::{Origin, Session};
 use crate::commands::spec::{Categories, CommandSpec, Flags, Locks, Parts};
 use crate::commands::time_limit::tolerance;
@@ -126,6 +127,8 @@ impl<'a> Applier<'a> {
         let mut pipelines: BTreeMap<u64, Vec<OwnedRequest>> = BTreeMap::new();
         let mut has_crossing = false;
         for (database, change) in changes {
+            check_slots(change.request(), master)?;
+            let change = normalize(change.request()).unwrap_or(change);
             let request = change.request();
             let spec = vetted(request, master)?;
             self.check_script(spec, master)?;
@@ -289,6 +292,27 @@ impl<'a> Applier<'a> {
     }
 }
 
+/// Asks for a new copy if a master of a Redis Cluster takes in or drops the keys of whole slots.
+fn check_slots(request: Request<'_>, master: &Lookout) -> Result<(), Trouble> {
+    let is = |index, word: &[u8]| {
+        request
+            .get(index)
+            .is_some_and(|it| it.eq_ignore_ascii_case(word))
+    };
+    if !master.is_shard() {
+        Ok(())
+    } else if is(0, b"cluster") && is(1, b"flushslot") {
+        Err(Trouble::Anew(format!(
+            "{} has flushed a slot",
+            master.address()
+        )))
+    } else if is(0, b"cluster") || is(0, b"trimslots") || is(0, b"restore-asking") {
+        Err(resharded())
+    } else {
+        Ok(())
+    }
+}
+
 /// Returns the row of a command that a master may send: one that changes data, in the slots of that master.
 fn vetted(request: Request<'_>, master: &Lookout) -> Result<&'static CommandSpec, Trouble> {
     let changes = |spec: &&CommandSpec| {
@@ -300,8 +324,6 @@ fn vetted(request: Request<'_>, master: &Lookout) -> Result<&'static CommandSpec
     match spec.filter(changes) {
         Some(spec) if spec.keys.of(request).all(|key| master.serves(key)) => Ok(spec),
         Some(_) => Err(resharded()),
-        // `MIGRATE` brings keys in this way.
-        None if request.name().eq_ignore_ascii_case(b"restore-asking") => Err(resharded()),
         None => Err(Trouble::Stop(format!(
             "{} sends the command {}, which is no write that this server knows",
             master.address(),

@@ -13,9 +13,7 @@ use crate::commands::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Kind};
 use crate::store::element_effect;
 use crate::store::events::EventClasses;
-
-/// Latest possible expiry in Unix milliseconds: Redis stores it in 46 bits.
-const LATEST_MS: i64 = (1 << 46) - 1;
+use crate::store::rdb::FIELD_EXPIRY_MAX;
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
@@ -31,6 +29,8 @@ enum Condition {
     SomeTime,
     Greater,
     Less,
+    /// `XX LT`.
+    SomeTimeAndLess,
 }
 
 impl Condition {
@@ -44,6 +44,16 @@ impl Condition {
         }
     }
 
+    /// Parses `XX GT` or `XX LT`, which Valkey accepts and sends to its replicas.
+    fn parse_pair(first: &[u8], second: &[u8]) -> Option<Self> {
+        use Condition::{Greater, Less, SomeTime};
+        match (Self::parse(first)?, Self::parse(second)?) {
+            (SomeTime, Greater) | (Greater, SomeTime) => Some(Greater),
+            (SomeTime, Less) | (Less, SomeTime) => Some(Condition::SomeTimeAndLess),
+            _ => None,
+        }
+    }
+
     fn holds(self, present: Option<u64>, next: u64) -> bool {
         match self {
             Condition::Always => true,
@@ -51,6 +61,7 @@ impl Condition {
             Condition::SomeTime => present.is_some(),
             Condition::Greater => present.is_some_and(|at| next > at),
             Condition::Less => present.is_none_or(|at| next < at),
+            Condition::SomeTimeAndLess => present.is_some_and(|at| next < at),
         }
     }
 }
@@ -117,7 +128,9 @@ pub(super) fn resolve(
     if time < 0 {
         return Err(CommandError::line("ERR invalid expire time, must be >= 0"));
     }
-    let at = form.resolve(time, now_ms).filter(|at| *at <= LATEST_MS);
+    let at = form
+        .resolve(time, now_ms)
+        .filter(|at| *at <= FIELD_EXPIRY_MAX as i64);
     at.map(|at| at as u64).ok_or_else(|| {
         CommandError::err(format_args!("invalid expire time in '{command}' command"))
     })
@@ -126,6 +139,9 @@ pub(super) fn resolve(
 /// Parses what follows the time: the fields, with the condition before them or, as Redis 8 allows, behind them.
 fn conditional_fields(request: Request<'_>) -> Result<(Condition, Vec<&[u8]>), CommandError> {
     const NOT_POSITIVE: &str = "ERR Parameter `numFields` should be greater than 0";
+    if let Some(condition) = Condition::parse_pair(request.arg(3), request.arg(4)) {
+        return Ok((condition, fields(request, 5, NOT_POSITIVE)?));
+    }
     if let Some(condition) = Condition::parse(request.arg(3)) {
         return Ok((condition, fields(request, 4, NOT_POSITIVE)?));
     }

@@ -160,6 +160,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         &[
             KEY,
             Argument::one_of(
+                "key-condition",
+                &[Argument::word("nx", "NX"), Argument::word("xx", "XX")],
+            )
+            .optional(),
+            Argument::one_of(
                 "condition",
                 &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
             )

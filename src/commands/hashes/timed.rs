@@ -54,6 +54,8 @@ struct Options {
     expiry: Option<Expiry>,
     /// `FXX` or `FNX`: whether all fields must exist, or none may.
     must_exist: Option<bool>,
+    /// `XX` or `NX` of Valkey: the same for the key.
+    key_must_exist: Option<bool>,
 }
 
 impl Options {
@@ -84,6 +86,10 @@ impl Options {
                 at += 1;
             } else if is(timeless) {
                 options.expiry = Some(meaning);
+            } else if grammar.has_conditions && (is("XX") || is("NX")) {
+                if options.key_must_exist.replace(is("XX")) == Some(is("NX")) {
+                    return Err(CommandError::Syntax);
+                }
             } else if !grammar.has_conditions || !is("FXX") && !is("FNX") {
                 return Err(CommandError::quoting("ERR unknown argument: ", word, ""));
             } else if options.must_exist.replace(is("FXX")).is_some() {
@@ -155,7 +161,7 @@ pub fn hsetex(call: &mut Call<'_, '_>) -> CommandResult {
             .clone()
             .any(|(field, _)| having(field).is_some() != must_exist)
     };
-    if options.must_exist.is_some_and(fails) {
+    if options.key_must_exist == Some(hash.is_none()) || options.must_exist.is_some_and(fails) {
         call.reply.integer(0);
         return Ok(());
     }

@@ -33,13 +33,23 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights, whatever the scores are.
+    Count,
 }
 
 impl Aggregate {
+    /// Returns what a member of one set contributes.
+    fn weigh(self, score: f64, weight: f64) -> f64 {
+        match self {
+            Aggregate::Count => weight,
+            _ => score * weight,
+        }
+    }
+
     fn apply(self, a: f64, b: f64) -> f64 {
         match self {
             // The sum of opposite infinities is NaN, which counts as 0.
-            Aggregate::Sum => or_zero(a + b),
+            Aggregate::Sum | Aggregate::Count => or_zero(a + b),
             Aggregate::Min => {
                 if b < a {
                     b
@@ -255,6 +265,7 @@ fn aggregate(word: &[u8]) -> Result<Aggregate, CommandError> {
         () if word.eq_ignore_ascii_case(b"sum") => Ok(Aggregate::Sum),
         () if word.eq_ignore_ascii_case(b"min") => Ok(Aggregate::Min),
         () if word.eq_ignore_ascii_case(b"max") => Ok(Aggregate::Max),
+        () if word.eq_ignore_ascii_case(b"count") => Ok(Aggregate::Count),
         () => Err(CommandError::Syntax),
     }
 }
@@ -304,7 +315,7 @@ fn union<'a>(sources: &[Source<'a>], aggregate: Aggregate) -> Vec<(Text<'a>, f64
     let mut scores: HashMap<Text<'_>, f64> = HashMap::new();
     for source in sources {
         for (member, score) in source.iter() {
-            let weighed = or_zero(source.weight * score);
+            let weighed = or_zero(aggregate.weigh(score, source.weight));
             scores
                 .entry(member)
                 .and_modify(|score| *score = aggregate.apply(*score, weighed))
@@ -321,9 +332,9 @@ fn intersection<'a>(
     limit: usize,
 ) -> Vec<(Text<'a>, f64)> {
     let common = first.iter().filter_map(|(member, score)| {
-        let weighed = or_zero(first.weight * score);
+        let weighed = or_zero(aggregate.weigh(score, first.weight));
         let score = others.iter().try_fold(weighed, |sum, other| {
-            Some(aggregate.apply(sum, other.score(&member)? * other.weight))
+            Some(aggregate.apply(sum, aggregate.weigh(other.score(&member)?, other.weight)))
         })?;
         Some((member, score))
     });

@@ -9,6 +9,7 @@ use coterie_protocol::{Limits, OwnedRequest, Request, Scanner};
 
 use super::ImportError;
 use super::snapshot::PIECE_BYTES;
+use crate::commands::loading::normalize;
 use crate::store::rdb::BYTES_MAX;
 
 /// A command, with its place.
@@ -86,6 +87,8 @@ impl Framing {
         offset: u64,
         take: &mut impl FnMut(Logged<'_>) -> Result<(), ImportError>,
     ) -> Result<bool, ImportError> {
+        let normalized = normalize(request);
+        let request = normalized.as_ref().map_or(request, OwnedRequest::request);
         let is = |name: &[u8]| request.name().eq_ignore_ascii_case(name);
         if is(b"select") {
             let number = request.get(1).and_then(parse_i64);
@@ -93,11 +96,6 @@ impl Framing {
                 return Ok(false);
             };
             self.database = number;
-        } else if is(b"restore-asking") {
-            // A node of a Redis Cluster has received a key with its slot.
-            let mut plain = OwnedRequest::new(&[b"RESTORE"]);
-            request.iter().skip(1).for_each(|word| plain.push(word));
-            return self.pass(plain.request(), offset, take);
         } else if is(b"multi") {
             return Ok(self.transaction.replace((offset, Vec::new())).is_none());
         } else if is(b"exec") {

@@ -23,7 +23,7 @@ pub enum Program {
     Oracle,
     /// Redis 8.8, the reference for what came after 7.0, or what `COTERIE_TEST_REDIS_8` names.
     Redis8,
-    /// Valkey 9, or what `COTERIE_TEST_VALKEY` names.
+    /// Valkey 9.1, or what `COTERIE_TEST_VALKEY` names.
     Valkey,
 }
 
@@ -37,7 +37,7 @@ impl Program {
                 std::env::var("COTERIE_TEST_ORACLE").unwrap_or_else(|_| "redis-server".to_owned())
             }
             Self::Redis8 => from_conda("COTERIE_TEST_REDIS_8", "redis-server", "8.8.0"),
-            Self::Valkey => from_conda("COTERIE_TEST_VALKEY", "valkey-server", "9.0.3"),
+            Self::Valkey => from_conda("COTERIE_TEST_VALKEY", "valkey-server", "9.1.0"),
         }
     }
 

@@ -10,6 +10,7 @@ const AGGREGATE: Argument = Argument::one_of(
         Argument::word("sum", "SUM"),
         Argument::word("min", "MIN"),
         Argument::word("max", "MAX"),
+        Argument::word("count", "COUNT").since("8.8.0"),
     ],
 )
 .after("AGGREGATE")

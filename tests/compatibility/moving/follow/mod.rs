@@ -2,8 +2,11 @@
 
 mod alone;
 mod bad_input;
+mod boundaries;
+mod boundary_values;
 mod cluster;
 mod data;
+mod every_write;
 
 use std::time::{Duration, Instant};
 
