@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use coterie_harness::{Cluster, Link, Options, Program, Server, Setup, free_port, wait_until};
 use serde_json::Value;
 
+use super::churn::info;
 use super::specimen::{assert_says, ctl, import, options, run, saved, write_small};
 
 fn compare(source: u16, target: u16, flags: &[&str]) -> (i32, String) {
@@ -123,6 +124,55 @@ fn keys_that_change_meanwhile_are_looked_at_again() {
         said
     });
     assert_says(said, 3, &["\"late\"", "(changing)"]);
+}
+
+#[test]
+fn lag_is_no_difference() {
+    let redis = || Options::new(Program::Oracle).flag("repl-diskless-sync-delay", "0");
+    for pair in [[redis(), options()], [options(), redis()]] {
+        let [master, replica] = pair.map(Server::start);
+        let (mut writer, mut reader) = (master.connect(), replica.connect());
+        run(
+            &mut reader,
+            &[&format!("REPLICAOF 127.0.0.1 {}", master.port())],
+        );
+        wait_until("the link is up", || {
+            info(&mut reader, "master_link_status") == "up"
+        });
+        run(&mut reader, &["CLIENT PAUSE 600000 WRITE"]);
+        write_small(&mut writer);
+        // The offset of Coterie trails its writes until then. Redis refuses the command.
+        writer.run("COTERIE.WAITREPLICAS 0 0");
+        let (master, replica) = (master.port(), replica.port());
+        for (source, target, samples) in [(master, replica, "1000"), (replica, master, "0")] {
+            let flags = ["--lag-timeout", "0", "--samples", samples];
+            assert_says(compare(source, target, &flags), 3, &["has not caught up"]);
+        }
+        std::thread::scope(|scope| {
+            run(&mut reader, &["CONFIG RESETSTAT"]);
+            let compared = scope.spawn(|| compare(master, replica, &["--lag-timeout", "600000"]));
+            wait_until("it has seen differences", || {
+                reader
+                    .run("INFO commandstats")
+                    .text()
+                    .contains("cmdstat_dump")
+            });
+            run(&mut reader, &["CLIENT UNPAUSE"]);
+            assert_says(compared.join().unwrap(), 0, &["All keys are equal"]);
+        });
+    }
+}
+
+#[test]
+fn a_replica_that_has_caught_up_can_differ() {
+    let (master, replica) = (Server::start(options()), Server::oracle());
+    let client = &mut replica.connect();
+    run(client, &[&format!("REPLICAOF 127.0.0.1 {}", master.port())]);
+    wait_until("the link is up", || {
+        info(client, "master_link_status") == "up"
+    });
+    run(client, &["CONFIG SET replica-read-only no", "SET stray 1"]);
+    assert_says(compare(master.port(), replica.port(), &[]), 2, &["stray"]);
 }
 
 /// Starts two masters of a Redis Cluster.

@@ -1,5 +1,6 @@
 //! `coterie-ctl compare`: tells whether two servers or clusters have the same data, while both may be written to.
 
+mod lag;
 mod print;
 mod side;
 mod walk;
@@ -7,6 +8,7 @@ mod walk;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -16,6 +18,7 @@ use crate::client::{ClientError, Target};
 use crate::cluster::table::Table;
 use crate::output::{FAILING, IMPAIRED, Question, escaped, write_json};
 use crate::tls::Tls;
+use lag::Lag;
 use side::Side;
 use walk::Findings;
 
@@ -38,6 +41,9 @@ pub struct Arguments {
     /// Look again at what differs for this many milliseconds
     #[arg(long, value_name = "MS", default_value_t = 2000)]
     settle: u32,
+    /// If one side replicates the other, wait this many milliseconds for it to catch up
+    #[arg(long, value_name = "MS", default_value_t = 10_000)]
+    lag_timeout: u64,
     /// User of the source
     #[arg(long, value_name = "NAME", requires = "source_password")]
     source_user: Option<String>,
@@ -98,14 +104,17 @@ fn advice_on(error: &str) -> &'static str {
 enum Verdict {
     Equal,
     Changing,
+    Behind,
     Different,
 }
 
 impl Verdict {
     fn of(findings: &Findings) -> Verdict {
-        let do_counts_differ = !findings.is_whole && findings.counts[0] != findings.counts[1];
+        let do_counts_differ = findings.do_counts_differ();
         if findings.differing > 0 || do_counts_differ && !findings.do_counts_change {
             Verdict::Different
+        } else if findings.is_behind {
+            Verdict::Behind
         } else if findings.changing > 0 || do_counts_differ {
             Verdict::Changing
         } else {
@@ -117,6 +126,7 @@ impl Verdict {
         match self {
             Verdict::Equal => "equal",
             Verdict::Changing => "changing",
+            Verdict::Behind => "behind",
             Verdict::Different => "different",
         }
     }
@@ -124,15 +134,14 @@ impl Verdict {
 
 pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let mut sides = sides(arguments)?;
+    let mut lag = Lag::new(Duration::from_millis(arguments.lag_timeout));
     let mut all = Vec::new();
     for database in &sides[0].databases | &sides[1].databases {
-        all.push(walk::compare(&mut sides, database, arguments)?);
+        all.push(walk::compare(&mut sides, database, arguments, &mut lag)?);
     }
-    let are_libraries_equal = sides[0].libraries()? == sides[1].libraries()?;
-    let verdict = match are_libraries_equal {
-        true => all.iter().map(Verdict::of).max().unwrap_or(Verdict::Equal),
-        false => Verdict::Different,
-    };
+    let libraries = compare_libraries(&mut sides, &mut lag)?;
+    let are_libraries_equal = libraries == Verdict::Equal;
+    let verdict = all.iter().map(Verdict::of).fold(libraries, Verdict::max);
     if arguments.question.json {
         let databases: Vec<Value> = all.iter().map(as_json).collect();
         let report = json!({"verdict": verdict.word(), "libraries_equal": are_libraries_equal, "databases": databases});
@@ -146,7 +155,7 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
     }
     Ok(match verdict {
         Verdict::Equal => ExitCode::SUCCESS,
-        Verdict::Changing => IMPAIRED.into(),
+        Verdict::Changing | Verdict::Behind => IMPAIRED.into(),
         Verdict::Different => FAILING.into(),
     })
 }
@@ -169,12 +178,30 @@ fn sides(arguments: &Arguments) -> Result<[Side; 2], CompareError> {
     }
 }
 
+fn compare_libraries(sides: &mut [Side; 2], lag: &mut Lag) -> Result<Verdict, CompareError> {
+    let are_equal = |[source, target]: &mut [Side; 2]| {
+        Ok::<_, CompareError>(source.libraries()? == target.libraries()?)
+    };
+    Ok(if are_equal(sides)? {
+        Verdict::Equal
+    } else if lag.wait(sides)? {
+        Verdict::Behind
+    } else if are_equal(sides)? {
+        Verdict::Equal
+    } else {
+        Verdict::Different
+    })
+}
+
 fn conclusion(verdict: Verdict, all: &[Findings]) -> &'static str {
     match verdict {
         Verdict::Equal if all.iter().all(|it| it.is_whole) => "All keys are equal.",
         Verdict::Equal => "Counts and samples are equal. --all compares every key.",
         Verdict::Changing => {
             "All that differs was changing. Compare again when writes have stopped."
+        }
+        Verdict::Behind => {
+            "The replica has not caught up, so what differs may be on its way. See its INFO replication, or raise --lag-timeout."
         }
         Verdict::Different => "The sides differ.",
     }

@@ -161,6 +161,13 @@ impl Side {
         Ok(())
     }
 
+    /// Returns `INFO replication` of each master.
+    pub fn replication(&mut self) -> Result<Vec<Info>, CompareError> {
+        let ask = |master| Ok(Info::read(&text_of(master, &["INFO", "replication"])?));
+        let all: Result<_, ClientError> = self.masters.iter_mut().map(ask).collect();
+        all.map_err(|error| self.error(error))
+    }
+
     /// Returns the number of keys in the selected database.
     pub fn count(&mut self) -> Result<u64, CompareError> {
         if !self.has_database {

@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use super::lag::Lag;
 use super::print::{self, Print, difference};
 use super::side::{Command, Side};
 use super::{Arguments, CompareError};
@@ -22,17 +23,25 @@ pub struct Findings {
     pub database: u32,
     /// Number of keys in the source and in the target.
     pub counts: [u64; 2],
-    /// Whether these changed while they were looked at.
+    /// Whether these changed while they were looked at, or are about to.
     pub do_counts_change: bool,
     /// Whether every key was compared. The counts don't matter then: they include keys that have expired.
     pub is_whole: bool,
+    /// Whether something differed while a replica had not caught up.
+    pub is_behind: bool,
     pub compared: u64,
     /// Number of keys that differ and stayed as they were.
     pub differing: u64,
-    /// Number of keys that differed at each look, and changed in between.
+    /// Number of keys that differed at each look, and changed in between or may be on their way to a replica.
     pub changing: u64,
     /// Some of both, each with its difference and whether it changed.
     pub named: Vec<(Vec<u8>, String, bool)>,
+}
+
+impl Findings {
+    pub fn do_counts_differ(&self) -> bool {
+        !self.is_whole && self.counts[0] != self.counts[1]
+    }
 }
 
 /// A key that differed at each look so far.
@@ -45,6 +54,7 @@ struct Suspect {
 struct Walk<'a> {
     sides: &'a mut [Side; 2],
     arguments: &'a Arguments,
+    lag: &'a mut Lag,
     suspects: Vec<Suspect>,
     findings: Findings,
 }
@@ -53,11 +63,13 @@ pub fn compare(
     sides: &mut [Side; 2],
     database: u32,
     arguments: &Arguments,
+    lag: &mut Lag,
 ) -> Result<Findings, CompareError> {
     sides.iter_mut().try_for_each(|it| it.select(database))?;
     let mut walk = Walk {
         sides,
         arguments,
+        lag,
         suspects: Vec::new(),
         findings: Findings::default(),
     };
@@ -144,6 +156,7 @@ impl Walk<'_> {
 
     /// Looks at the suspects again until they are equal or the time is over, and notes those that are left.
     fn settle(&mut self) -> Result<(), CompareError> {
+        let is_behind = !self.suspects.is_empty() && self.lag.wait(self.sides)?;
         for _ in 0..LOOKS {
             if self.suspects.is_empty() {
                 break;
@@ -160,7 +173,9 @@ impl Walk<'_> {
                 }
             }
         }
-        for suspect in std::mem::take(&mut self.suspects) {
+        for mut suspect in std::mem::take(&mut self.suspects) {
+            suspect.has_changed |= is_behind;
+            self.findings.is_behind |= is_behind;
             let what = self.difference(&suspect.prints[0], &suspect.prints[1]);
             let findings = &mut self.findings;
             let count = match suspect.has_changed {
@@ -180,15 +195,18 @@ impl Walk<'_> {
 
     fn settle_counts(&mut self) -> Result<(), CompareError> {
         self.findings.counts = self.counts()?;
+        let is_behind = self.findings.do_counts_differ() && self.lag.wait(self.sides)?;
         for _ in 0..LOOKS {
-            let before = self.findings.counts;
-            if self.findings.is_whole || before[0] == before[1] {
-                break;
+            if !self.findings.do_counts_differ() {
+                return Ok(());
             }
+            let before = self.findings.counts;
             self.pause();
             self.findings.counts = self.counts()?;
             self.findings.do_counts_change |= self.findings.counts != before;
         }
+        self.findings.do_counts_change |= is_behind;
+        self.findings.is_behind |= is_behind && self.findings.do_counts_differ();
         Ok(())
     }
 }
