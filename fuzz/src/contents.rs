@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::Included;
 
-use coterie::store::{Entry, Kind, Partition, Score, Text};
+use coterie::store::{Attribute, Entry, Kind, Partition, Score, Text};
 use coterie_protocol::DatabaseId;
 
 /// A key's value, whatever its form in memory.
@@ -90,11 +90,12 @@ pub fn value(entry: &Entry, now_ms: u64) -> Value {
 
 impl Value {
     /// Whether two values agree in all that the format of Redis 7.0 keeps. It has one time of a consumer, one zero, and no
-    /// expiry of fields.
+    /// expiry of fields or records of idempotent adds.
     pub fn is_dumped_as(&self, other: &Value) -> bool {
+        let is_dumped = |name: &&Vec<u8>| Attribute::decode(name).is_some();
         let mut values = self.elements.values().zip(other.elements.values());
         (self.kind, &self.string) == (other.kind, &other.string)
-            && self.attributes.keys().eq(other.attributes.keys())
+            && (self.attributes.keys().filter(is_dumped)).eq(other.attributes.keys())
             && self.elements.keys().eq(other.elements.keys())
             && values.all(|(one, other)| match self.kind {
                 Kind::SortedSet => Score::decode(&one.0) == Score::decode(&other.0),
