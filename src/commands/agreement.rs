@@ -176,7 +176,8 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
 /// Compares the agreed entries with the node's own files and flags, before it serves. Keeps their password, and warns
 /// of users and settings that are not as they say.
 pub fn compare_with_own(node: &Node) {
-    let Some(own) = node.agreed.own() else {
+    // Without an agreement, whatever differs is a command's change that a restart has kept.
+    let Some(own) = node.agreed.own().filter(|_| node.agreed.is_begun()) else {
         return;
     };
     acl::agreed::keep_own_password(node, own);

@@ -63,6 +63,17 @@ fn users_settings_and_scripts_outlast_restarts() {
 }
 
 #[test]
+fn a_removed_password_stays_removed() {
+    let (process, mut client) = start("--requirepass first", "", "");
+    client.expect_ok("AUTH first");
+    assert!(client.call(&["CONFIG", "SET", "requirepass", ""]).is_ok());
+    restart(&process, &mut client);
+    client.expect_ok("SET key value");
+    let log = process.log();
+    assert!(!log.contains("agreement overrides"), "{log}");
+}
+
+#[test]
 fn edits_of_the_settings_apply_and_rewrites_undo_nothing() {
     let (process, mut client) = start("--requirepass first", "hz 10\n", "");
     client.expect_ok("AUTH first");
