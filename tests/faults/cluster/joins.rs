@@ -94,6 +94,7 @@ fn what_is_deleted_while_a_joining_node_stands_still_stays_deleted() {
 #[test]
 fn a_lower_anti_entropy_interval_applies_at_once() {
     let setup = Setup::new(3, Link::Loopback)
+        .flag("write-quorum", "1")
         .flag("read-quorum", "1")
         .flag("anti-entropy-interval", "3600");
     let cluster = Cluster::start(setup);
