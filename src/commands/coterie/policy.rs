@@ -84,9 +84,11 @@ pub(super) fn changed(mut policy: Policy, words: &[&[u8]]) -> Result<Policy, Com
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(CommandError::Syntax);
     };
-    // Single levels override `consistency` wherever it stands, so that the reply of GET can be sent back.
     let mut pairs = pairs.to_vec();
-    pairs.sort_by_key(|[name, _]| !name.eq_ignore_ascii_case(b"consistency"));
+    // Later words override earlier ones. But a reply of GET that is sent back must keep its levels.
+    if pairs.len() == FIELDS + 1 {
+        pairs.sort_by_key(|[name, _]| !name.eq_ignore_ascii_case(b"consistency"));
+    }
     for [name, value] in pairs {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         match name.replace('-', "_").as_str() {

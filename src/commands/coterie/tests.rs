@@ -353,7 +353,13 @@ fn only_policies_that_let_a_minority_write_merge() {
         ("read_quorum one", false),
         ("replicas 5 write_quorum 3 read_quorum 2", false),
         ("write_quorum one read_quorum all", false),
-        ("write_quorum all consistency available", false),
+        ("consistency available write_quorum all", false),
+        ("write_quorum one consistency strict", false),
+        (
+            "replicas 3 write_quorum majority read_quorum one hinted_handoff yes sloppy_quorum no \
+             durability always consistency available",
+            false,
+        ),
         ("replicas 4 write_quorum 2 read_quorum 2", true),
         ("consistency available", true),
         ("sloppy_quorum yes", true),
