@@ -130,6 +130,7 @@ fn addresses(node: &Node, config: &Config) -> Result<Vec<Door>, Obstacle> {
     let ports = [
         (&config.bind, config.port),
         (&config.bind, config.tls_port),
+        (&config.bind, config.sentinel_port),
         (&config.http_bind, config.http_port),
     ];
     let mut all = Vec::new();
