@@ -13,6 +13,7 @@ use crate::config::Config;
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::memory::total_system_bytes;
+use crate::node::resources::container_memory;
 
 /// The encoded error that replaces a reply.
 pub(super) const TOO_LARGE: &[u8] =
@@ -27,7 +28,8 @@ const SMALL_BYTES: usize = 256;
 /// Memory that the process can get, in bytes.
 static MEMORY_BYTES: LazyLock<u64> = LazyLock::new(|| {
     let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
-    total_system_bytes().min(address_space)
+    let memory = container_memory().unwrap_or_else(total_system_bytes);
+    memory.min(address_space)
 });
 
 /// Returns the limit of every reply, also of one that no client gets, in bytes.

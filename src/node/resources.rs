@@ -18,16 +18,20 @@ pub struct Resources {
 
 impl Resources {
     pub fn read(log: &Log) -> Self {
-        let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let limit = memory_limit(&groups, Path::new("/sys/fs/cgroup"));
         let space = log.space().ok().filter(|it| it.total < u64::MAX);
         Resources {
             disk_total: space.map_or(0, |it| it.total),
             disk_free: space.map_or(0, |it| it.free),
             disk_headroom: space.and(log.headroom().ok()).unwrap_or(0),
-            memory_limit: limit.filter(|it| *it < total_system_bytes()).unwrap_or(0),
+            memory_limit: container_memory().unwrap_or(0),
         }
     }
+}
+
+/// Returns the memory limit of the process' cgroup, if that is below the memory of the machine.
+pub fn container_memory() -> Option<u64> {
+    let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    memory_limit(&groups, Path::new("/sys/fs/cgroup")).filter(|it| *it < total_system_bytes())
 }
 
 /// Returns the lowest memory limit of a process' cgroups and their ancestors (cgroups(7), versions 1 and 2). A container
