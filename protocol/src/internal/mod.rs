@@ -68,6 +68,8 @@ pub const PARTS_VERSION: u16 = 5;
 pub const LATE_VERSION: u16 = 5;
 /// The version from which nodes give native clients a [`request_id`] for each write.
 pub const REQUEST_ID_VERSION: u16 = 6;
+/// The version from which a database with majority writes is linearizable whatever its read quorum.
+pub const MAJORITY_WRITES_VERSION: u16 = 6;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -128,11 +128,14 @@ impl Policy {
     /// Returns whether both sides of a network partition may accept writes, so that replicas have to merge.
     pub fn merges(&self) -> bool {
         let replicas = usize::from(self.replicas);
-        let (write, read) = (
-            self.write_quorum.of(replicas),
-            self.read_quorum.of(replicas),
-        );
-        self.sloppy_quorum || (2 * write <= replicas && write + read <= replicas)
+        let is_minority = 2 * self.write_quorum.of(replicas) <= replicas;
+        self.sloppy_quorum || is_minority && !self.quorums_intersect()
+    }
+
+    /// Returns whether every read asks a replica that has acknowledged every write.
+    pub(crate) fn quorums_intersect(&self) -> bool {
+        let replicas = usize::from(self.replicas);
+        self.write_quorum.of(replicas) + self.read_quorum.of(replicas) > replicas
     }
 }
 

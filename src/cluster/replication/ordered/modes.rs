@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_protocol::internal::MAJORITY_WRITES_VERSION;
 use coterie_protocol::{DatabaseId, Epoch, PartitionId};
 use tokio::time::Instant;
 
@@ -83,13 +84,23 @@ impl Replication {
         self.waiters.marks_moved();
     }
 
+    /// Returns whether a peer takes every database with stale reads for one that merges, and routes requests accordingly.
+    fn has_older_peer(&self) -> bool {
+        let peers = self.peers.all();
+        let mut links = peers.iter().filter_map(|peer| peer.link());
+        links.any(|link| (1..MAJORITY_WRITES_VERSION).contains(&link.status().version))
+    }
+
     /// Returns where databases have to change over that this node leads: at once; and, by the replicas, after all of those have
     /// closed them.
     fn due(&self) -> (Vec<Due>, BTreeMap<NodeSet, Vec<Due>>) {
         let routes = self.routes();
         let (mut at_once, mut closed_first) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         let all = Databases::first(self.engine.store().databases());
-        let merged = all.iter().filter(|id| routes.policy(*id).merges());
+        let merged = all.iter().filter(|id| {
+            let policy = routes.policy(*id);
+            policy.merges() || !policy.quorums_intersect() && self.has_older_peer()
+        });
         let merged: Databases = merged.collect();
         if merged.is_empty() && !self.engine.store().is_merging() {
             return (at_once, closed_first);
