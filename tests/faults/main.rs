@@ -7,5 +7,6 @@ mod descriptors;
 mod disk;
 mod io_uring;
 mod sockets;
+mod stalls;
 mod torture;
 mod upgrades;

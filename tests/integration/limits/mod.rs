@@ -1,6 +1,5 @@
 //! Limits and resources: connections, buffers, passwords, memory, and that no client stalls the others.
 
-mod beside;
 mod buffers;
 mod clients;
 mod connections;
@@ -8,7 +7,6 @@ mod dormant;
 mod eviction;
 mod keyspace;
 mod listeners;
-mod long_commands;
 mod progress;
 mod replies;
 mod rounds;
