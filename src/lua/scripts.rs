@@ -91,11 +91,15 @@ impl Scripts {
     /// Returns the source of each cached script, and whether it was loaded explicitly. The others are in their order.
     pub(crate) fn sources(&self) -> Vec<(Vec<u8>, bool)> {
         let known = self.known.lock();
-        let mut loaded = known.texts.clone();
-        let executed = known.executed.iter().filter_map(|name| loaded.remove(name));
-        let mut sources: Vec<_> = executed.map(|text| (text.to_vec(), false)).collect();
-        sources.extend(loaded.values().map(|text| (text.to_vec(), true)));
-        sources
+        let executed = known
+            .executed
+            .iter()
+            .filter_map(|name| known.texts.get(name));
+        let loaded = known.texts.values().filter(|(_, is_loaded)| *is_loaded);
+        executed
+            .chain(loaded)
+            .map(|(text, is_loaded)| (text.to_vec(), *is_loaded))
+            .collect()
     }
 
     /// Removes all scripts from the cache.

@@ -53,7 +53,7 @@ impl ReplicaRole {
         }
         let view = ClusterView::of(node);
         let roles = Roles::of(&view, &Endpoints::at(node, kind))?;
-        let is_serving = !roles.is_cut_off && !node.is_removed();
+        let is_serving = !roles.is_cut_off && !node.is_removed() && !node.has_stale_topology();
         if is_serving && (roles.master.id == view.own || !one_master) {
             return None;
         }
