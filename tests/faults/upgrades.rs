@@ -67,6 +67,25 @@ fn upgrade(server: &mut Server) {
 }
 
 #[test]
+fn majority_writes_become_strict_once_the_last_node_is_upgraded() {
+    let mut older = Options::new(Program::Subject)
+        .flag("partitions", "4")
+        .flag("read-quorum", "1");
+    older.executable = Some(server_in("COTERIE_TEST_OLDER"));
+    let mut first = Server::start(older.clone());
+    first.connect().expect_ok("SET key kept");
+    let mut second = Server::start(older.flag("join", &format!("127.0.0.1:{}", first.port())));
+    wait_for(&second, "INFO stats", "merging_partitions:4");
+    upgrade(&mut first);
+    wait_for(&first, "COTERIE.POLICY GET 0", "available");
+    upgrade(&mut second);
+    for server in [&first, &second] {
+        wait_for(server, "COTERIE.POLICY GET 0", "strict");
+        wait_for(server, "GET key", "kept");
+    }
+}
+
+#[test]
 fn users_are_agreed_once_the_last_node_is_upgraded() {
     let mut older = Options::new(Program::Subject).flag("partitions", "4");
     older.executable = Some(server_in("COTERIE_TEST_WITHOUT_AGREED_USERS"));
