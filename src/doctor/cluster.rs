@@ -13,6 +13,8 @@ use crate::cluster::topology::Wait;
 /// Replication lag behind a source, in milliseconds, from which on it is reported.
 const LAG_MS_MAX: usize = 30_000;
 
+const REGAIN_QUORUM: &str = "Start the nodes that are down, or mend the network. If they are lost for good, run: coterie-ctl cluster recover";
+
 /// The members that have answered, each with its answer.
 type Heard<'a> = [(&'a Member, &'a Facts)];
 
@@ -59,7 +61,7 @@ fn unavailable(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
         Failure.of(
             "unavailable",
             format!("Requests for {count} of {all} partitions fail at node {id}: too few of their replicas answer it."),
-            "Start the nodes that are down, or mend the network between them.",
+            REGAIN_QUORUM,
         )
     })
 }
@@ -91,7 +93,7 @@ fn majority(topology: &Topology) -> Option<Finding> {
         Warning.of(
             "no-majority",
             "No majority of the nodes is in touch, so members and policies can't change, nor partitions move.".to_owned(),
-            "Start the nodes that are down, or mend the network. If they are lost for good, run: coterie-ctl cluster recover",
+            REGAIN_QUORUM,
         )
     })
 }
