@@ -46,8 +46,7 @@ impl EvictionPolicy {
         self.0 != MaxmemoryPolicy::Noeviction
     }
 
-    /// Returns whether only keys with an expiry may be.
-    pub(crate) fn volatile_only(self) -> bool {
+    fn volatile_only(self) -> bool {
         use MaxmemoryPolicy::*;
         matches!(
             self.0,

@@ -53,4 +53,9 @@ fn a_full_node_that_leads_nothing_passes_writes_on_if_its_policy_evicts() {
             .is_ok()
     );
     assert!(follower.run("SET key 3").is_ok());
+
+    // Now it would execute the write itself, and only the first replica can evict.
+    cluster.set_policy("0", "read_quorum one write_quorum one");
+    cluster.wait_until_merging(true);
+    assert!(follower.run("SET key 4").is_error("OOM"));
 }

@@ -17,11 +17,10 @@ impl Replication {
     /// can't evict; the leaders make room for each write or refuse it.
     pub(crate) fn leaves_eviction_to_leaders(&self, policy: EvictionPolicy) -> bool {
         let store = self.engine.store();
-        // No leader would refuse a write of a database that merges when no key with an expiry is left.
-        let is_unchecked = policy.volatile_only() && store.is_merging();
         self.is_clustered()
             && policy.evicts()
-            && !is_unchecked
+            // Writes of a database that merges pass no leader, so a node that is cut off would take them without end.
+            && !store.is_merging()
             && !store.ids().any(|id| self.ordered.leaders.is_ready(id))
     }
 
