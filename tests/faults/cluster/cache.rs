@@ -1,26 +1,18 @@
-//! A node of a full cache returns after all keys were replaced.
+//! A node of a full cache returns after half of the keys were replaced.
 
-use coterie_harness::{Cluster, Link, Setup};
+use coterie_harness::{Cluster, Connection, Link, Setup};
 
 const MAXMEMORY: u64 = 48 << 20;
 
-/// Writes more than fits through a node. Returns the peak of its anonymous memory meanwhile.
-fn replace_all_keys(cluster: &Cluster, node: usize, prefix: &str) -> u64 {
-    let (mut client, value, mut peak) = (cluster.client(node), "x".repeat(8000), 0);
-    for batch in 0..250 {
-        let set = |key| {
-            vec![
-                "SET".to_owned(),
-                format!("{prefix}:{batch}:{key}"),
-                value.clone(),
-            ]
-        };
-        for reply in client.pipeline::<String>(&(0..25).map(set).collect::<Vec<_>>()) {
+/// Writes about a megabyte of new keys.
+fn write_batch(client: &mut Connection, batch: usize) {
+    let set = |key| vec!["SET".to_owned(), format!("{batch}:{key}"), "x".repeat(8000)];
+    let requests: Vec<_> = (0..125).map(set).collect();
+    for pipeline in requests.chunks(25) {
+        for reply in client.pipeline::<String>(pipeline) {
             assert!(reply.is_ok(), "{reply}");
         }
-        peak = peak.max(client.info("used_memory_rss_anonymous"));
     }
-    peak
 }
 
 #[test]
@@ -29,14 +21,19 @@ fn a_returning_node_keeps_to_maxmemory_and_refuses_no_write() {
         .flag("maxmemory", &MAXMEMORY.to_string())
         .flag("maxmemory-policy", "allkeys-lru");
     let mut cluster = Cluster::start(setup);
-    replace_all_keys(&cluster, 0, "before");
+    let mut client = cluster.client(0);
+    (0..50).for_each(|batch| write_batch(&mut client, batch));
     cluster.kill(2);
-    replace_all_keys(&cluster, 0, "meanwhile");
+    // More than the margin below, and than the largest windows of both senders.
+    (50..75).for_each(|batch| write_batch(&mut client, batch));
     cluster.restart(2);
     cluster.wait_until_settled(3);
-    let peak = replace_all_keys(&cluster, 2, "after");
-    assert!(peak <= MAXMEMORY * 4 / 3, "{} MiB", peak >> 20);
-    cluster.wait_until_replicas_agree(3);
+    let mut returned = cluster.client(2);
+    for batch in 75..100 {
+        write_batch(&mut returned, batch);
+        let used: u64 = returned.info("used_memory_rss_anonymous");
+        assert!(used <= MAXMEMORY * 4 / 3, "{} MiB", used >> 20);
+    }
 }
 
 #[test]

@@ -3,9 +3,12 @@
 use coterie_harness::{Cluster, Connection, Detection, Link, Setup};
 use rustix::process::Resource;
 
-/// Increments keys of most partitions, which must then have this value.
+/// Enough for some in each partition.
+const KEYS: usize = 12;
+
+/// Increments all keys, which must then have this value.
 fn count_to(client: &mut Connection, value: i64) {
-    for key in 0..40 {
+    for key in 0..KEYS {
         let reply = client.run(&format!("INCR key:{key}"));
         assert_eq!(reply.integer(), Some(value), "{reply}");
     }
@@ -19,8 +22,21 @@ fn await_field(cluster: &Cluster, node: usize, field: &str, wanted: &str) {
 }
 
 fn start() -> Cluster {
-    let setup = Setup::new(3, Link::Loopback).flag("partitions", "16");
-    Cluster::start(setup.detection(Detection::Moderate))
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", "4");
+    let cluster = Cluster::start(setup.detection(Detection::Moderate));
+    cluster.set_policy("1", "read_quorum one write_quorum all sloppy_quorum yes");
+    cluster.wait_until_merging(true);
+    cluster
+}
+
+/// A stale node does not get the values of an eventually consistent database, so it must not execute its increments.
+fn count_in_merging_database(mut client: Connection) {
+    assert!(client.run("SELECT 1").is_ok());
+    for key in 0..KEYS {
+        let reply = client.run(&format!("SET key:{key} 10"));
+        assert!(reply.is_ok(), "{reply}");
+    }
+    count_to(&mut client, 11);
 }
 
 /// Has the topology change while no file of a node can grow. Returns a client of another node.
@@ -38,7 +54,9 @@ fn the_node_hands_over_says_why_and_recovers() {
     let mut healthy = leave_behind(&cluster, 1);
     count_to(&mut healthy, 1);
     await_field(&cluster, 1, "cluster_state", "fail");
-    await_field(&cluster, 2, "coterie_partitions_under_replicated", "16");
+    for node in [0, 2] {
+        await_field(&cluster, node, "coterie_partitions_under_replicated", "4");
+    }
     await_field(&cluster, 2, "cluster_state", "ok");
     cluster.eventually(|| match cluster.statistic(1, "led_partitions") {
         Some(0) => Ok(()),
@@ -46,6 +64,7 @@ fn the_node_hands_over_says_why_and_recovers() {
     });
     count_to(&mut healthy, 2);
     count_to(&mut cluster.client(1), 3);
+    count_in_merging_database(cluster.client(2));
     assert!(healthy.run("ACL SETUSER late").is_ok());
 
     let reason = "the topology's log can't be written: File too large";
@@ -66,24 +85,5 @@ fn the_node_hands_over_says_why_and_recovers() {
     await_field(&cluster, 2, "coterie_partitions_under_replicated", "0");
     cluster.wait_until_all_lead();
     count_to(&mut healthy, 4);
-    cluster.wait_until_replicas_agree(3);
-}
-
-#[test]
-fn an_eventually_consistent_database_goes_on_without_the_node() {
-    let cluster = start();
-    cluster.set_policy("0", "read_quorum one write_quorum all sloppy_quorum yes");
-    cluster.wait_until_merging(true);
-    let mut healthy = leave_behind(&cluster, 1);
-    for node in [0, 2] {
-        await_field(&cluster, node, "coterie_partitions_under_replicated", "16");
-    }
-    // The stale node does not get these values, so it must not execute the increments.
-    for key in 0..40 {
-        let reply = healthy.run(&format!("SET key:{key} 10"));
-        assert!(reply.is_ok(), "{reply}");
-    }
-    count_to(&mut healthy, 11);
-    cluster.limit(1, Resource::Fsize, None);
     cluster.wait_until_replicas_agree(3);
 }
