@@ -93,8 +93,8 @@ impl Prepared {
         // Before the recovery, which may take long.
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
-        if config.maxmemory > 0 && EvictionPolicy::of(config.maxmemory_policy).evicts() {
-            crate::store::arena::share();
+        if EvictionPolicy::of(config.maxmemory_policy).evicts() {
+            crate::store::arena::share_if_small(config.maxmemory);
         }
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) =

@@ -1,16 +1,20 @@
-//! Keeps the data of a cache in one arena of the allocator.
+//! Keeps the data of a small cache in one arena of the allocator.
 //!
-//! jemalloc gives threads different arenas, and memory that is freed in one is of no use to another. A cache replaces all
-//! its keys, and after a restart or a failover other threads allocate the new ones. With separate arenas, the process
-//! would grow towards twice `maxmemory` until the last old key of each page is evicted.
+//! jemalloc gives threads different arenas. A thread that evicts a key for each new one reuses the memory through its
+//! thread cache. But what is freed in bursts, as while a node catches up, returns to its arena and is of no use to others.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// A larger cache has room for such bursts, so its threads need not contend for one arena's locks.
+const SMALL_CACHE_BYTES: u64 = 256 << 20;
+
 static IS_SHARED: AtomicBool = AtomicBool::new(false);
 
-/// Makes [`join`] take effect in this process. Thread caches keep most allocations away from the arena's locks.
-pub(crate) fn share() {
-    IS_SHARED.store(true, Ordering::Relaxed);
+/// Makes [`join`] take effect in this process, if a cache with this `maxmemory` is small.
+pub(crate) fn share_if_small(maxmemory: u64) {
+    if (1..=SMALL_CACHE_BYTES).contains(&maxmemory) {
+        IS_SHARED.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Has the current thread allocate from the shared arena, if there is one. For threads that create keys.
