@@ -4,6 +4,7 @@ use coterie::engine::JOINED;
 use coterie::engine::backup::Rebuilt;
 use coterie_harness::{Cluster, Connection, Link, Server, Setup, wait_until};
 
+use super::clusters::agreed_digest;
 use super::data::{digest, moment, run, write_all_types};
 use super::tool::{Backup, number, options};
 
@@ -130,7 +131,22 @@ fn a_change_that_came_with_the_start_of_a_term_has_its_own_time() {
 fn next_state(cluster: &Cluster) -> (u64, String) {
     let client = &mut cluster.client(cluster.only_leader());
     write(client);
-    (moment(), digest(client))
+    // That node may have handed over meanwhile (R13), and lack the last write.
+    let agreed = agreed_digest(cluster);
+    (moment(), agreed)
+}
+
+/// Freezes the followers at a moment when this node leads. On a busy machine it hands over now and then (R13).
+fn freeze_followers(cluster: &Cluster, leader: usize, followers: [usize; 2]) {
+    wait_until("only the leader runs", || {
+        cluster.wait_until_all_lead();
+        followers.iter().for_each(|it| cluster.stop(*it));
+        let leads = cluster.statistic(leader, "led_partitions") == Some(1);
+        if !leads {
+            followers.iter().for_each(|it| cluster.cont(*it));
+        }
+        leads
+    });
 }
 
 #[test]
@@ -148,9 +164,9 @@ fn a_mistake_is_undone_across_failovers_without_uncommitted_writes() {
     cluster.wait_until_replicas_agree(3);
 
     // Only the leader logs this write, so it is resynchronized when it returns.
-    others.iter().for_each(|it| cluster.stop(*it));
     let mut client = cluster.client(first);
     let before = digest(&mut client);
+    freeze_followers(&cluster, first, others);
     client.send(b"SET uncommitted 1\r\n").expect("a connection");
     wait_until("it is applied", || {
         digest(&mut cluster.client(first)) != before

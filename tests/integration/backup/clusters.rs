@@ -13,11 +13,14 @@ fn port(cluster: &Cluster, node: usize) -> u16 {
     cluster.address(node).port()
 }
 
-/// Waits until all three nodes have the same keys. Returns their digest.
-fn agreed_digest(cluster: &Cluster) -> String {
+/// Waits until all running nodes have the same keys. Returns their digest.
+pub(super) fn agreed_digest(cluster: &Cluster) -> String {
     let mut agreed = String::new();
     cluster.eventually(|| {
-        let all = [0, 1, 2].map(|node| digest(&mut cluster.client(node)));
+        let nodes = cluster.running().into_iter();
+        let all: Vec<_> = nodes
+            .map(|node| digest(&mut cluster.client(node)))
+            .collect();
         agreed.clone_from(&all[0]);
         all.iter()
             .all(|it| *it == agreed)
@@ -105,7 +108,8 @@ fn led_and_merged_databases_are_copied_at_any_moment() {
             "SADD words c",
         ],
     );
-    assert_eq!(number(&backup.run("backup", port), "bases"), 0);
+    // On a busy machine a slow node hands its partitions over (R13), whatever the failure timeout is.
+    assert!(number(&backup.run("backup", port), "bases") < 16);
     let latest = agreed_digest(&cluster);
     assert_eq!(digest(&mut backup.restored("restore").connect()), latest);
     let copy = backup.restored(&format!("restore --until {}", earlier.0));
