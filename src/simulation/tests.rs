@@ -322,5 +322,5 @@ fn planted_no_relay() {
 
 #[test]
 fn planted_takes_earlier_move() {
-    is_found(Flaw::TakesEarlierMove, 373, &["unequal", "lost"]);
+    is_found(Flaw::TakesEarlierMove, 113, &["unequal", "lost"]);
 }

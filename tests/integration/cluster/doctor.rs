@@ -124,9 +124,10 @@ fn limits_and_disks_of_a_single_server_are_checked() {
     let server = Server::subject();
     assert_eq!(examine(&server), (Some(0), "Nothing is wrong.\n".into()));
     let mut client = server.connect();
+    client.expect_ok("SET lasting value");
     assert!(client.run("CONFIG SET maxmemory 1").is_ok());
     wait_for_words(&server, 2, "and refuses writes");
-    client.expect_ok("CONFIG SET maxmemory-policy allkeys-lru");
+    client.expect_ok("CONFIG SET maxmemory-policy volatile-lru");
     wait_for_words(&server, 2, "eviction does not free enough");
     client.expect_ok("CONFIG SET maxmemory 1000000gb");
     wait_for_words(&server, 3, "may be killed for it");

@@ -49,7 +49,7 @@ async fn calls_and_messages_arrive_in_order_and_replies_return() {
     assert_eq!(a.recorder.pushed.lock()[0], "so far");
     eventually("round trip", || !link.status().round_trip.is_zero()).await;
     let status = link.status();
-    assert_eq!((status.version, status.reconnects), (5, 0));
+    assert_eq!((status.version, status.reconnects), (6, 0));
     assert!(status.bytes_sent > 3 << 20 && status.bytes_received > 3 << 20);
     assert!(a.transport.counters().bytes_sent >= status.bytes_sent);
     assert!(b.transport.counters().bytes_received > 3 << 20);

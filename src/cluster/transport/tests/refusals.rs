@@ -112,10 +112,10 @@ async fn a_clock_that_goes_astray_later() {
 
 #[tokio::test]
 async fn no_common_version() {
-    let refusal = refusal(|options| options.versions = 6..=7).await;
+    let refusal = refusal(|options| options.versions = 7..=8).await;
     assert_eq!(refusal.reason, Reason::Version);
     assert!(
-        refusal.detail.contains("6..=7") && refusal.detail.contains("1..=5"),
+        refusal.detail.contains("7..=8") && refusal.detail.contains("1..=6"),
         "{refusal}"
     );
 }
