@@ -250,7 +250,12 @@ impl Route {
                 .filter(|peer| peer.is_live() && is_fit(peer))
         };
         let fastest = live().map(|peer| peer.slowness()).min()?;
-        let limit = fastest.saturating_mul(4).saturating_add(SLOW_MICROS);
+        // The pauses that `failure-timeout-ms` tolerates also lengthen the mean round trip.
+        let link = self.full.iter().find_map(|peer| peer.link());
+        let tolerated = link.map_or(0, |link| (link.tolerance() / 10).as_micros() as u32);
+        let limit = fastest
+            .saturating_mul(4)
+            .saturating_add(SLOW_MICROS + tolerated);
         live().find(|peer| peer.slowness() <= limit)
     }
 

@@ -108,8 +108,7 @@ fn led_and_merged_databases_are_copied_at_any_moment() {
             "SADD words c",
         ],
     );
-    // On a busy machine a slow node hands its partitions over (R13), whatever the failure timeout is.
-    assert!(number(&backup.run("backup", port), "bases") < 16);
+    assert_eq!(number(&backup.run("backup", port), "bases"), 0);
     let latest = agreed_digest(&cluster);
     assert_eq!(digest(&mut backup.restored("restore").connect()), latest);
     let copy = backup.restored(&format!("restore --until {}", earlier.0));
