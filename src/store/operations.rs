@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 
 use crate::store::effect::{Effect, OperationId, OperationKind, encode_database};
 
-/// Maximum memory for the operations of a partition, in bytes. Operations in progress hardly ever need more.
+/// Maximum memory for the operations of a partition, in bytes. Those of native clients, which stay for seconds, may fill it.
 const BYTES_MAX: usize = 4 << 20;
 /// Memory of an operation besides its key and reply, in bytes.
 const ENTRY_BYTES: usize = size_of::<Operation>();
@@ -151,8 +151,11 @@ impl Operations {
         let mut versions: Vec<Version> = self.all().map(|(_, found)| found.version).collect();
         let middle = versions.len() / 2;
         let middle = *versions.select_nth_unstable(middle).1;
+        // All that a copy was filled with have one version. If those stayed, every write would search in vain.
+        let has_newer = versions.iter().any(|version| *version > middle);
+        let is_old = |version: Version| version < middle || has_newer && version == middle;
         for origin in &mut self.origins {
-            if let Some(last) = origin.kept.iter().rfind(|found| found.version < middle) {
+            if let Some(last) = origin.kept.iter().rfind(|found| is_old(found.version)) {
                 self.bytes -= origin.forget_before(last.number.saturating_add(1));
             }
         }
@@ -260,6 +263,18 @@ mod tests {
         assert!(matches!(operations.find(id(1, 7999)), Known::Done(Some(_))));
         let kept: usize = operations.all().map(|(_, found)| found.bytes()).sum();
         assert_eq!(kept, operations.bytes);
+    }
+
+    #[test]
+    fn memory_is_bounded_if_most_operations_have_one_version() {
+        let mut operations = Operations::default();
+        let reply = vec![b'x'; 1000];
+        for number in 0..5000 {
+            note(&mut operations, id(1, number), 0, &reply, number.max(3000));
+            assert!(operations.bytes <= BYTES_MAX);
+        }
+        assert_eq!(operations.find(id(1, 3000)), Known::Forgotten);
+        assert!(matches!(operations.find(id(1, 3001)), Known::Done(Some(_))));
     }
 
     proptest! {
