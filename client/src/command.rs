@@ -40,6 +40,18 @@ impl Command {
             request,
         }
     }
+
+    /// Returns the slot of its first key, and those of the others if a cluster splits the command.
+    pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> {
+        let words = self.request.request();
+        let step = match words.name() {
+            name if is_one_of(name, &["DEL", "EXISTS", "MGET", "TOUCH", "UNLINK"]) => 1,
+            name if is_one_of(name, &["MSET"]) => 2,
+            _ => words.len().max(1),
+        };
+        let others = (1 + step..words.len()).step_by(step);
+        (self.slot.into_iter()).chain(others.map(move |at| Slot::of(words.arg(at))))
+    }
 }
 
 fn is_one_of(name: &[u8], names: &[&str]) -> bool {

@@ -183,21 +183,21 @@ impl Run {
         let (mut settled, mut written) = (HashSet::new(), HashSet::new());
         let mut again = Vec::new();
         for (mut pending, sent) in sent.into_iter().rev() {
-            let slot = self.commands[pending.index].slot;
-            let is_overtaken = slot.is_some_and(|slot| {
-                written.contains(&slot) || pending.is_write && settled.contains(&slot)
-            });
+            let command = &self.commands[pending.index];
+            let is_overtaken = command
+                .slots()
+                .any(|slot| written.contains(&slot) || pending.is_write && settled.contains(&slot));
             let result = match pending.judge(sent) {
                 Verdict::Done(result) => result,
                 Verdict::Again(error) if is_over || is_overtaken => Err(error),
                 Verdict::Again(_) => {
-                    written.extend(slot.filter(|_| pending.is_in_doubt));
+                    written.extend(command.slots().filter(|_| pending.is_in_doubt));
                     again.push(pending);
                     continue;
                 }
             };
-            written.extend(slot.filter(|_| pending.is_write));
-            settled.extend(slot);
+            written.extend(command.slots().filter(|_| pending.is_write));
+            settled.extend(command.slots());
             self.results[pending.index] = Some(result);
         }
         if gives_up_ids {
@@ -322,7 +322,11 @@ impl Group {
     fn is_repeatable(&self, part: &[Pending]) -> bool {
         let mut slots = HashSet::new();
         part.iter().all(|pending| {
-            let is_first = part.len() == 1 || slots.insert(self.commands[pending.index].slot);
+            let command = &self.commands[pending.index];
+            let is_first = command.slots().all(|slot| !slots.contains(&slot));
+            if part.len() > 1 {
+                slots.extend(command.slots());
+            }
             pending.is_repeatable() && (is_first || !pending.is_write)
         })
     }

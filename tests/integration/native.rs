@@ -348,6 +348,16 @@ async fn a_write_whose_reply_is_lost_is_executed_once() {
         replies[0].is_err() && number(&replies[1]) == 1,
         "{replies:?}"
     );
+    // A second attempt of the deletion would undo the write to its second key. Both first keys are in one partition, so
+    // the commands share a call.
+    let slot = |key: &str| coterie_protocol::Slot::of(key.as_bytes());
+    let partition = |key: &str| coterie_protocol::Partitions::default().partition_of(slot(key));
+    let is_near = |key: &String| partition(key) == partition("b") && slot(key) != slot("b");
+    let near = (0..u32::MAX).map(|n| n.to_string()).find(is_near).unwrap();
+    proxy.inject(Fault::LostReply);
+    let batch = Batch::new().command(&["DEL", &near, "b"]).increment("b", 1);
+    assert_eq!(number(&database.batch(batch).await[1]), 1);
+    assert_eq!(cluster.client(0).run("GET b").text(), "1");
     // The node refuses the id of an unknown command.
     let batch = Batch::new().command(&["NEW", "n"]).increment("n", 1);
     let replies = database.batch(batch).await;
