@@ -23,6 +23,8 @@ const PIECE_BYTES: u64 = 512 << 10;
 struct Pieces<'l> {
     link: &'l Link,
     copy: CopyPlan,
+    /// Whether the copy fails at a stream that could make its reader abort.
+    refuses_ambiguous: bool,
     header: Option<Vec<u8>>,
     /// The leaders that have more keys. They take turns, since each keeps keys that have changed until it is asked.
     leaders: VecDeque<Leader>,
@@ -40,6 +42,9 @@ impl Pieces<'_> {
         };
         let ask = Ask::Piece(self.copy.number);
         let answer = leaders::ask(&link.node, &leader, link.feed.number, ask).await?;
+        if answer.has_ambiguous_streams && self.refuses_ambiguous {
+            return Err(FeedError::AmbiguousStream);
+        }
         match answer.is_split {
             // The keys of another leader must not come between the parts of a key.
             true => self.leaders.push_front(leader),
@@ -75,7 +80,12 @@ impl Pieces<'_> {
 }
 
 impl Link {
-    pub async fn send_copy(&self, copy: CopyPlan, begun: &Begun) -> Result<(), FeedError> {
+    pub async fn send_copy(
+        &self,
+        copy: CopyPlan,
+        begun: &Begun,
+        refuses_ambiguous: bool,
+    ) -> Result<(), FeedError> {
         let (envelope, header) = {
             let libraries = (begun.libraries.iter()).filter(|_| !self.wanted.lacks_libraries);
             Envelope::begin(
@@ -88,6 +98,7 @@ impl Link {
         let mut pieces = Pieces {
             link: self,
             copy,
+            refuses_ambiguous,
             header: Some(header),
             leaders: leaders.cloned().collect(),
             envelope: Some(envelope),

@@ -27,8 +27,8 @@ pub(super) struct Wanted {
     pub is_copy_only: bool,
     pub lacks_keys: bool,
     pub lacks_libraries: bool,
-    /// Whether a file is for Redis 8.8 or Valkey 9.1. Only `coterie-ctl export` says so.
-    pub takes_minimal_backlen: bool,
+    /// The encoding that the reader of a file needs. Only `coterie-ctl export` names it.
+    pub streams: Option<AmbiguousStreams>,
 }
 
 pub(super) struct Link {
@@ -110,11 +110,12 @@ impl Link {
 
     /// Sends a copy and the stream. A replica that has sent `SYNC` is not told the offset.
     async fn begin_anew(&self, is_told: bool) -> Result<(), FeedError> {
+        let streams = self.ambiguous_streams();
         let copy = CopyPlan {
             number: rand::random(),
             format: self.replica.format,
             is_followed: self.replica.follows,
-            streams: self.ambiguous_streams(),
+            streams: streams.unwrap_or_default(),
         };
         let Some(begun) = self.begin_copy(copy).await else {
             let reason = (self.feed.ended()).map_or(FeedError::Unvouched, FeedError::Source);
@@ -127,7 +128,7 @@ impl Link {
                 let line = format!("+FULLRESYNC {} {}\r\n", self.feed.id, begun.offset);
                 self.send(line).await?;
             }
-            self.send_copy(copy, &begun).await
+            self.send_copy(copy, &begun, streams.is_none()).await
         };
         let copied = copied.await;
         leaders::tell(
@@ -153,14 +154,16 @@ impl Link {
         self.stream().await
     }
 
-    fn ambiguous_streams(&self) -> AmbiguousStreams {
-        if self.wanted.takes_minimal_backlen {
-            AmbiguousStreams::Minimal
-        } else if self.replica.follows && self.replica.format != Format::Redis7 {
-            // The handshake of Redis 8.8 is that of 8.0, and patch releases may take over the change.
-            AmbiguousStreams::Commands
+    /// Returns how the replica gets such streams; `None` if no way is known to be safe.
+    fn ambiguous_streams(&self) -> Option<AmbiguousStreams> {
+        let is_redis_7 = self.node.config.load().redis_version.is_before_7_2();
+        if self.wanted.streams.is_some() {
+            self.wanted.streams
+        } else if is_redis_7 && self.replica.format == Format::Redis7 {
+            Some(AmbiguousStreams::Padded)
         } else {
-            AmbiguousStreams::Padded
+            // The handshake of Redis 8.8 can be that of 7.0. A client that sends `SYNC` may keep only the file.
+            (self.replica.acknowledges).then_some(AmbiguousStreams::Commands)
         }
     }
 

@@ -19,6 +19,7 @@ use super::session::ReplyMode;
 use super::{CommandError, CommandResult, Control};
 use crate::node::feed::Replica;
 use crate::store::rdb::export::Format;
+use crate::store::tap::AmbiguousStreams;
 use link::Wanted;
 
 pub(super) use barrier::wait;
@@ -43,6 +44,11 @@ enum FeedError {
     Unvouched,
     #[error("can't keep the copy in the data directory: {0}")]
     Spool(#[from] std::io::Error),
+    #[error(
+        "the encoding of a stream depends on the server that will load the file: use coterie-ctl export --for, \
+         or set redis-version 7.0.15 if that server is older than Redis 8.8 and Valkey 9.1"
+    )]
+    AmbiguousStream,
     #[error("the replica has left")]
     Left,
 }
@@ -88,7 +94,12 @@ impl Handshake {
                 self.host = Some(String::from_utf8_lossy(value).into_owned());
             }
             b"capa" if is(b"eof") => self.wanted.takes_mark = true,
-            b"capa" if is(b"minimal-backlen") => self.wanted.takes_minimal_backlen = true,
+            b"capa" if is(b"minimal-backlen") => {
+                self.wanted.streams = Some(AmbiguousStreams::Minimal)
+            }
+            b"capa" if is(b"padded-backlen") => {
+                self.wanted.streams = Some(AmbiguousStreams::Padded)
+            }
             b"capa" if is(b"psync2") => self.wanted.takes_id = true,
             // Redis tells no version. It has the first of these from 8.0 on.
             b"capa" if is(b"rdb-channel-repl") || is(b"field-expiry") => {

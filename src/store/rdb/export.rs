@@ -69,7 +69,9 @@ impl Tally {
 /// Reads from the last bytes of a file whether it has a stream that Redis 8.8 and Valkey 9.1 need in another encoding
 /// than earlier versions.
 pub fn has_ambiguous_streams(end: &[u8]) -> bool {
-    memchr::memmem::find(end, AMBIGUOUS.as_bytes()).is_some()
+    let mut note = Vec::new();
+    put_note(AMBIGUOUS, "yes", &mut note);
+    memchr::memmem::find(end, &note).is_some()
 }
 
 /// How keys are written.

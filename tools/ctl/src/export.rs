@@ -28,9 +28,9 @@ const END_BYTES: usize = 256;
 pub struct Arguments {
     /// The file to write; one that exists is replaced when the new one is whole
     file: PathBuf,
-    /// The servers that are to load it
-    #[arg(long = "for", value_name = "SERVER", default_value = "7")]
-    reader: Reader,
+    /// The servers that are to load it; 7 by default, but required if the encoding of a stream depends on them
+    #[arg(long = "for", value_name = "SERVER")]
+    reader: Option<Reader>,
     #[command(flatten)]
     target: Target,
 }
@@ -81,6 +81,12 @@ pub enum ExportError {
         "the copy broke off after {0} bytes ({1}); nothing was written. The node's log says why; run the export again"
     )]
     BrokenOff(u64, io::Error),
+    #[error(
+        "a stream has a field or value of a length whose encoding depends on the server's version, and a server \
+         aborts on the wrong one; nothing was written. Name the server: --for 8 (Redis 8.8), --for 7.4 (Redis 7.4 \
+         to 8.6), --for valkey9 (Valkey 9.1), --for valkey9.0, or --for 7 (earlier versions)"
+    )]
+    AmbiguousStream,
 }
 
 pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, crate::Error> {
@@ -152,6 +158,10 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
     }
     let unexpected = || ClientError::Unexpected(arguments.target.address.clone());
     let tally = ExportTally::read(&end).ok_or_else(unexpected)?;
+    if has_ambiguous_streams(&end) {
+        let reader = arguments.reader.ok_or(ExportError::AmbiguousStream)?;
+        reader.warn_of_streams();
+    }
     length -= mark.len() as u64;
     let folder = (partial.parent()).filter(|it| !it.as_os_str().is_empty());
     file.set_len(length)
@@ -159,9 +169,6 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
         .and_then(|()| fs::rename(partial, &arguments.file))
         .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(failed)?;
-    if has_ambiguous_streams(&end) {
-        arguments.reader.warn_of_streams();
-    }
     Ok((length, tally))
 }
 
@@ -169,13 +176,16 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
 fn ask(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientError> {
     let mut client = Client::connect_within(&arguments.target, PATIENCE)?;
     let mut options = vec!["REPLCONF", "capa", "eof", "rdb-only", "1"];
-    match arguments.reader {
+    let reader = arguments.reader.unwrap_or(Reader::Redis7);
+    match reader {
         Reader::Redis7 => {}
         Reader::Redis74 | Reader::Redis8 => options.extend(["capa", "field-expiry"]),
         Reader::Valkey90 | Reader::Valkey9 => options.extend(["version", "9.0.0"]),
     }
-    if matches!(arguments.reader, Reader::Redis8 | Reader::Valkey9) {
+    if matches!(reader, Reader::Redis8 | Reader::Valkey9) {
         options.extend(["capa", "minimal-backlen"]);
+    } else {
+        options.extend(["capa", "padded-backlen"]);
     }
     client.call(&options)?;
     let address = arguments.target.address.clone();

@@ -1,5 +1,7 @@
 //! Values at the boundaries of the encodings pass both ways with each server: by file, `DUMP` and replication.
 
+use std::process::Command;
+
 use coterie_harness::{Cluster, Connection, Link, Options, Program, Reply, Server, Setup};
 
 use super::boundary_values::{keys, read, write};
@@ -125,6 +127,35 @@ fn with_redis_8() {
 #[test]
 fn with_valkey() {
     both_ways(Program::Valkey, "valkey9");
+}
+
+#[test]
+fn a_reader_of_unknown_version_gets_no_stream_that_could_abort_it() {
+    let subject = Server::start(options());
+    let (ours, port) = (&mut subject.connect(), subject.port());
+    run_all(ours, &format!("XADD s 1 f {}", "x".repeat(16_378)));
+    let expected = Contents::of(ours);
+
+    let replica = Server::start(strict(Program::Redis8).flag("repl-rdb-channel", "no"));
+    let theirs = &mut replica.connect();
+    follow(theirs, port);
+    settle(ours, theirs);
+    expected.assert_in(theirs);
+    theirs.expect_ok("REPLICAOF NO ONE");
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("dump.rdb").display().to_string();
+    assert_says(ctl(&["export", &file], port), 1, &["--for 8", "--for 7"]);
+    assert_eq!(folder.path().read_dir().expect("a folder").count(), 0);
+    let downloads = || {
+        let mut command = Command::new("redis-cli");
+        command.args(["-p", &port.to_string(), "--rdb", &file]);
+        command.output().expect("redis-cli runs").status.success()
+    };
+    assert!(!downloads());
+    ours.expect_ok("CONFIG SET redis-version 7.0.15");
+    assert!(downloads());
+    expected.assert_in(&mut Server::start(strict(Program::Oracle).dir(folder.path())).connect());
 }
 
 #[test]
