@@ -13,6 +13,7 @@ use super::topology::{Topology, field, list, text};
 use super::{SLOTS, short};
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
+use crate::output::escaped;
 
 /// Time limit for the node that coordinates. It waits for each of the others up to three times.
 const COORDINATE_WITHIN: Duration = Duration::from_secs(60);
@@ -116,8 +117,16 @@ fn check_lost(target: &Target, lost: &[Node]) -> Result<(), RecoverError> {
             address: node.address.clone(),
             ..target.clone()
         };
-        let topology =
-            Topology::ask(&mut Client::connect_within(&target, PROBE_WITHIN).ok()?).ok()?;
+        let client = Client::connect_within(&target, PROBE_WITHIN);
+        let topology = client.and_then(|mut client| Topology::ask(&mut client));
+        if let Err(error @ (ClientError::Refused(_) | ClientError::Tls { .. })) = &topology {
+            // It may be another server that has got the address.
+            let (address, error) = (&node.address, escaped(error.to_string().as_bytes()));
+            eprintln!(
+                "Warning: a server answers at {address} ({error}). Make sure that it is not the lost node."
+            );
+        }
+        let topology = topology.ok()?;
         (topology.own.as_ref() == Some(&node.id) && topology.removed().is_none())
             .then_some(target.address)
     };
