@@ -16,15 +16,15 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
-use coterie_protocol::{DatabaseId, Frame, RespVersion, frame};
+use coterie_protocol::{DatabaseId, Frame};
 
-use crate::commands::perform_all;
-use crate::commands::session::{Consistency, Origin, Session};
 use crate::config::{Config, Durability};
+use crate::executor::session::{Consistency, Origin, Session};
+use crate::executor::{Pipeline, execute};
 use crate::node;
-use crate::node::clients::Client;
 use crate::running::{NodeError, Running};
+
+pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
 
 /// A node in this process. Its commands take the same path as those of network clients.
 pub struct Node {
@@ -114,16 +114,10 @@ pub struct Database {
 
 impl Database {
     fn session(&self) -> Session {
-        let now_ms = self.node.now_ms();
-        let id = self.node.clients.next_id();
-        let address = || "embedded:0".to_owned();
-        let client = Client::new(id, address(), address(), true, -1, now_ms);
         Session::of(Origin {
             database: self.number,
-            resp: RespVersion::Resp3,
             consistency: self.consistency,
-            proxied: true,
-            ..Origin::new(client.into())
+            ..Origin::of_caller(&self.node, "embedded:0")
         })
     }
 }
@@ -144,17 +138,11 @@ impl Commands for Database {
     }
 
     async fn batch(&self, batch: Batch) -> Vec<Result<Frame, CallError>> {
-        let requests = batch.into_requests();
-        let replies = perform_all(&self.node, self.session(), &requests).await;
-        let mut rest = &replies[..];
-        let next = |_| match frame::decode(rest) {
-            Ok(Some((reply, length))) => {
-                rest = &rest[length..];
-                CallError::check(reply)
-            }
-            // Can't happen: the replies of this process are complete.
-            Ok(None) | Err(_) => Ok(Frame::Null),
-        };
-        requests.iter().map(next).collect()
+        let pipeline = Pipeline::new(batch.into_requests());
+        let replies = execute(&self.node, &mut self.session(), pipeline).await;
+        replies
+            .iter()
+            .map(|it| CallError::check(it.value()))
+            .collect()
     }
 }

@@ -7,19 +7,16 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 
-use super::{CommandError, Control, acl, config, following, functions};
+use super::{acl, config, functions};
 use crate::acl::Account;
-use crate::cluster::topology::{Amendment, Common, Entries};
+use crate::cluster::topology::{Common, Entries};
+use crate::executor::admission::permissions;
+use crate::executor::consensus::{Drafted, amend, catch_up};
+use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::agreed::Agreed;
 use crate::node::clients::Client;
-use crate::node::cluster_view::ProposalError;
-
-/// Number of drafts after which a change gives way to those of other nodes.
-const DRAFTS_MAX: usize = 200;
-
-/// The new values of entries, and the result of the command that makes them.
-pub(super) type Drafted<T> = Result<(Entries, T), CommandError>;
+use crate::redis_replication::inbound;
 
 /// A client that changes something for the whole cluster.
 pub(super) struct Proposer {
@@ -46,7 +43,7 @@ impl Proposer {
     /// another change came first.
     pub(super) async fn agree<T>(
         &self,
-        draft: impl FnMut(&Node) -> Drafted<T>,
+        mut draft: impl FnMut(&Node) -> Drafted<T>,
     ) -> Result<T, CommandError> {
         let node = &*self.node;
         let was_on = self.account.as_ref().is_some_and(|it| it.user().is_on);
@@ -55,6 +52,11 @@ impl Proposer {
         // The semaphore is never closed.
         let _turn = node.agreed.turn.acquire().await;
         node.agreed.amending.store(self.client.id, Relaxed);
+        let draft = |node: &Node| {
+            let (mut entries, result) = draft(node)?;
+            acl::agreed::renew_default(node, &node.agreed.in_force(), &mut entries);
+            Ok((entries, result))
+        };
         let result = amend(node, draft, || self.admit_again(was_on)).await;
         node.agreed.amending.store(Agreed::NOBODY, Relaxed);
         if let Some(own) = &self.account
@@ -71,7 +73,7 @@ impl Proposer {
             Some(account) if was_on && !account.user().is_on => Err(CommandError::line(
                 "NOPERM this user was disabled while the command waited",
             )),
-            Some(account) => acl::admit_again(&self.node, account, self.request.request()),
+            Some(account) => permissions::admit_again(&self.node, account, self.request.request()),
             None => Ok(()),
         }
     }
@@ -98,55 +100,6 @@ impl Proposer {
     }
 }
 
-fn refusal(error: ProposalError) -> CommandError {
-    CommandError::Line(error.to_string().into())
-}
-
-/// Has the cluster agree on a change that needs no client's rights.
-pub(super) async fn agree_for_node<T>(
-    node: &Node,
-    draft: impl FnMut(&Node) -> Drafted<T>,
-) -> Result<T, CommandError> {
-    catch_up(node).await?;
-    // The semaphore is never closed.
-    let _turn = node.agreed.turn.acquire().await;
-    amend(node, draft, || Ok(())).await
-}
-
-pub(super) async fn catch_up(node: &Node) -> Result<(), CommandError> {
-    let cluster = node.cluster().ok_or_else(ProposalError::no_member);
-    cluster.map_err(refusal)?.catch_up().await.map_err(refusal)
-}
-
-async fn amend<T>(
-    node: &Node,
-    mut draft: impl FnMut(&Node) -> Drafted<T>,
-    admit: impl Fn() -> Result<(), CommandError>,
-) -> Result<T, CommandError> {
-    let cluster = node.cluster().ok_or_else(ProposalError::no_member);
-    let cluster = cluster.map_err(refusal)?;
-    for _ in 0..DRAFTS_MAX {
-        // Read before the draft: if the draft sees anything later, it is refused.
-        let common = node.agreed.in_force();
-        let (mut entries, result) = draft(node)?;
-        acl::agreed::renew_default(node, &common, &mut entries);
-        entries.retain(|(topic, name), value| common.get(*topic, name) != Some(value));
-        // A command that was sent to each node may have taken its own rights away, and has nothing left to change.
-        if !entries.is_empty() {
-            admit()?;
-        }
-        let (id, base) = (rand::random(), common.revision);
-        let amended = cluster.amend(Amendment { id, base, entries });
-        if amended.await.map_err(refusal)? {
-            return Ok(result);
-        }
-        catch_up(node).await?;
-    }
-    Err(CommandError::line(
-        "TRYAGAIN Changes through other nodes kept coming first. Nothing was done.",
-    ))
-}
-
 /// Puts the agreed entries in force. Blocks on the disk, and must not be called by two threads at once.
 pub fn put_in_force(node: &Node, common: Arc<Common>) {
     let earlier = node.agreed.in_force();
@@ -154,7 +107,7 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         acl::agreed::put_in_force(node, &common, &earlier);
         config::agreed::put_in_force(node, &common, &earlier);
         functions::agreed::put_in_force(node, &common, &earlier);
-        following::plan::put_in_force(node, &common, &earlier);
+        inbound::plan::put_in_force(node, &common, &earlier);
         node.agreed.set_in_force(common);
     }
 }
@@ -169,7 +122,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     }
     let libraries = functions::agreed::unagreed(node, common);
     entries.extend(functions::agreed::entries(libraries));
-    entries.extend(following::plan::unagreed(node, common));
+    entries.extend(inbound::plan::unagreed(node, common));
     entries
 }
 

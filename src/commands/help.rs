@@ -2,7 +2,7 @@
 
 use coterie_protocol::ReplyWriter;
 
-use super::error::CommandError;
+use crate::executor::CommandError;
 
 /// Writes the help text of a container. `lines` holds each subcommand with its arguments, followed by its description
 /// on lines of their own, indented by four spaces.

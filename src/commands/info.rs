@@ -1,9 +1,8 @@
 //! `INFO`: the server's state and statistics as text.
 
-use super::call::Control;
-use super::error::CommandResult;
-use super::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
-use crate::commands::report::{self, Section, Topic, render};
+use super::report::{self, Section, Topic, render};
+use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
+use crate::executor::{CommandResult, Control};
 use crate::node::error_codes::with_original_bytes;
 
 /// Title of a section that is no [`Topic`], because other crates may match on all of those.

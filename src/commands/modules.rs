@@ -1,8 +1,7 @@
 //! `MODULE`: this server has no modules and can't load any.
 
-use super::call::Control;
-use super::error::{CommandError, CommandResult};
-use super::spec::{CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::{CommandError, CommandResult, Control};
 
 const HELP: &[&str] = &[
     "LIST",

@@ -1,11 +1,11 @@
 //! `OBJECT`: encoding, use and references of a key's value.
 
-use super::spec::{
+use super::value::encoding_name;
+use crate::config::MaxmemoryPolicy;
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
-use super::value::encoding_name;
-use super::{Call, CommandError, CommandResult, Control};
-use crate::config::MaxmemoryPolicy;
+use crate::executor::{Call, CommandError, CommandResult, Control};
 use crate::store::Kind;
 use crate::store::effect::StringEncoding;
 

@@ -6,8 +6,8 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use hashbrown::HashSet;
 
-use super::aside::Haste;
-use super::{CommandError, CommandResult};
+use crate::executor::offload::Haste;
+use crate::executor::{CommandError, CommandResult};
 use crate::store::{HashView, Score, SetView, SortedSetView, Weighed};
 
 /// A collection is sampled if it has more than this many times the requested elements. Otherwise it is listed.

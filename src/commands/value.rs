@@ -1,9 +1,9 @@
 //! Access to values by their type.
 
-use super::error::CommandError;
 use crate::config::Config;
+use crate::executor::CommandError;
+use crate::rdb::listpack_bytes;
 use crate::store::effect::StringEncoding;
-use crate::store::rdb::listpack_bytes;
 use crate::store::{Entry, HashView, Kind, ListView, SetView, SortedSetView, StreamView};
 
 /// Length of a key and its string together up to which Redis 8 keeps both in one cache line.

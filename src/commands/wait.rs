@@ -9,12 +9,11 @@ use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 use tokio::time::{Instant, timeout_at};
 
-use super::call::{Control, Deferred};
-use super::error::CommandError;
-use super::spanning::ask_others;
-use super::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
+use crate::executor::forward::ask_others;
+use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::cluster_view::Safety;
 use crate::wal::LogOffset;
@@ -83,7 +82,7 @@ fn wait_for_redis_replicas(call: &mut Control<'_, '_>) -> Result<Deferred, Comma
     let deadline = deadline(call, 2)?;
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
-        let have = super::feed::wait(&node, wanted, deadline).await;
+        let have = crate::redis_replication::outbound::wait(&node, wanted, deadline).await;
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match have {
@@ -221,7 +220,7 @@ async fn replicas(
     tokio::select! {
         biased;
         have @ 1.. = nodes => have,
-        have = super::feed::wait(node, wanted, deadline) => have.unwrap_or(0),
+        have = crate::redis_replication::outbound::wait(node, wanted, deadline) => have.unwrap_or(0),
     }
 }
 

@@ -8,15 +8,16 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use coterie_protocol::{DatabaseId, Frame, OwnedRequest, frame};
+use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
 
 use super::Site;
 use super::listener::Ends;
 use super::refusal::Refusal;
 use crate::acl::DEFAULT_USER;
-use crate::commands::session::Session;
-use crate::commands::{check_rights, log_in, perform, table};
 use crate::config::ClientCertificates;
+use crate::executor::admission::permissions::{self, log_in};
+use crate::executor::session::Session;
+use crate::executor::{execute_one, table};
 use crate::node::Node;
 use crate::node::clients::Client;
 
@@ -101,7 +102,7 @@ impl Visitor {
         let request = OwnedRequest::new(words);
         let request = request.request();
         table::lookup(request)
-            .and_then(|command| check_rights(&self.node, &self.session, command, request))
+            .and_then(|command| permissions::admit(&self.node, &self.session, command, request))
             .map_err(|_| Refusal::Rights(words.join(" ")))
     }
 
@@ -121,12 +122,10 @@ impl Visitor {
     /// Runs a command as any client's. It may lock partitions, so this is for the data thread only.
     pub async fn call(&mut self, words: &[&[u8]]) -> Result<Frame, Refusal> {
         let request = OwnedRequest::new(words);
-        let reply = perform(&self.node, &mut self.session, &request).await;
-        match frame::decode(&reply) {
-            Ok(Some((Frame::SimpleError { data, .. }, _))) => Err(Refusal::Command(data)),
-            Ok(Some((reply, _))) => Ok(reply),
-            // Can't happen: the replies of this process are complete.
-            Ok(None) | Err(_) => Ok(Frame::Null),
+        let reply = execute_one(&self.node, &mut self.session, &request).await;
+        match reply.value() {
+            Frame::SimpleError { data, .. } => Err(Refusal::Command(data)),
+            value => Ok(value),
         }
     }
 }

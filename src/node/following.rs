@@ -187,3 +187,9 @@ impl Following {
         }
     }
 }
+
+/// Returns how much of the stream of a master is known not to be applied.
+pub(crate) fn lag_bytes(link: &LinkProgress) -> u64 {
+    let end = link.source_offset.max(link.read_offset);
+    end.saturating_sub(link.applied_offset)
+}

@@ -7,6 +7,7 @@ pub mod clients;
 pub mod cluster_view;
 pub(crate) mod configured;
 mod dialect;
+pub(crate) mod endpoints;
 pub(crate) mod error_codes;
 pub(crate) mod feed;
 pub mod following;

@@ -7,6 +7,7 @@ use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::time::Instant;
 
+use super::Node;
 use super::clients::Client;
 use crate::acl::Account;
 
@@ -67,6 +68,18 @@ impl Origin {
             is_link: false,
             tries: 0,
             deadline: None,
+        }
+    }
+
+    /// Returns the context of a caller that has no RESP connection, and whose permissions are not checked. `address` names
+    /// it in the slow log and in `MONITOR`.
+    pub(crate) fn of_caller(node: &Node, address: &str) -> Self {
+        let (id, now_ms) = (node.clients.next_id(), node.now_ms());
+        let client = Client::new(id, address.into(), address.into(), true, -1, now_ms);
+        Origin {
+            resp: RespVersion::Resp3,
+            proxied: true,
+            ..Origin::new(client.into())
         }
     }
 

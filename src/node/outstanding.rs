@@ -1,4 +1,4 @@
-//! Conditions that the replies of a connection still wait for. `commands::conclude` waits until they are met.
+//! Conditions that the replies of a connection still wait for. `executor::commit` waits until they are met.
 //!
 //! Commands of a pipeline are executed one after the other. Round trips to other nodes (a replica's acknowledgement,
 //! the comparison of a read, the reply to a forwarded request) are awaited once for all of them, before the replies are

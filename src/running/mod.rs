@@ -13,20 +13,20 @@ use coterie_protocol::Partitions;
 use tokio::task::JoinSet;
 
 use crate::clock::{Clock, Steady};
-use crate::commands;
-use crate::commands::unsaved::Unsaved;
+use crate::commands::config::unsaved::Unsaved;
 pub use crate::config::log_durability;
 use crate::config::{Config, descriptors, redis_files};
 use crate::engine::{Engine, EngineOptions, EvictionPolicy, RecoveryError};
+use crate::executor::blocking;
 use crate::http::{self, Http, HttpError};
 use crate::lasting::lasting;
 use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::node::configured::Configured;
 use crate::node::{Node, Phase, uses_counted};
+use crate::redis_replication::{self, outbound};
 use crate::server::{Server, StartError};
 use crate::tls::{CertificateError, Certificates};
-use crate::wal;
-
+use crate::{commands, wal};
 use cluster::{ClusterError, ClusterNode};
 use import::{FirstStart, NotStarted};
 
@@ -134,7 +134,7 @@ impl Prepared {
         if !node.engine.store().has_keys() {
             redis_files::warn_of_unread(&node.config.load());
         }
-        commands::following::open(&node)?;
+        redis_replication::inbound::open(&node)?;
         // A port that is taken stops the start before the node has joined a cluster.
         let http_listeners = http::bind(&node.config.load())?;
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
@@ -180,9 +180,9 @@ impl Prepared {
         if crate::seams::has_threads() {
             running.keep("sample-resources", background::sample_resources);
         }
-        running.keep("serve-waiting", commands::serve_always);
+        running.keep("serve-waiting", blocking::serve_always);
         running.keep("announce-masters", commands::announce_masters);
-        running.keep("follow", commands::following::follow);
+        running.keep("follow", redis_replication::inbound::follow);
         running.keep("give-notice", commands::give_notice_of_drains);
         Ok(running)
     }
@@ -220,7 +220,7 @@ impl Running {
             .map(|phase| *phase);
         tracing::info!("stopping");
         commands::give_notice_of_stop(&self.node).await;
-        commands::wait_before_stop(&self.node).await;
+        outbound::wait_before_stop(&self.node).await;
         self.background.shutdown().await;
         self.server.stop().await;
         if let Some(http) = self.http.take() {

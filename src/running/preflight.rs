@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::cluster::{self, ClusterError};
 use super::{NodeError, configured};
-use crate::commands::unsaved::Unsaved;
+use crate::commands::config::unsaved::Unsaved;
 use crate::config::doors::{self, Door};
 use crate::config::logging::{self, LoggingError};
 use crate::config::{Config, ConfigError};

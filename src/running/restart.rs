@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io;
 
 use super::{NodeError, Prepared, configured, preflight};
-use crate::commands::unsaved::Unsaved;
+use crate::commands::config::unsaved::Unsaved;
 use crate::config::Config;
 use crate::node::Node;
 use crate::service;

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::connection::{Connection, Dormant, Stream};
 use super::socket::Socket;
-use crate::commands::session::Session;
+use crate::executor::session::Session;
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::ports::PortKind;

@@ -1,11 +1,11 @@
 //! One connection: reads requests, executes them in batches, sends their replies in order.
 
 mod ahead;
-mod aside;
 mod batch;
 mod dormant;
 mod idle;
 mod input;
+mod offload;
 mod replica;
 
 use std::future::poll_fn;
@@ -25,13 +25,16 @@ use super::output::{Output, count_sent};
 use super::socket::Socket;
 use super::turns::{Wakeup, after_others, is_alone};
 use super::window::Window;
-use crate::commands::session::Session;
-use crate::commands::{Haste, Outcome, Pending, conclude, conclude_commits};
 use crate::config::OutputBufferLimit;
+use crate::executor::attempt::Outcome;
+use crate::executor::session::Session;
+use crate::executor::statistics::Pending;
+use crate::executor::{Haste, commit};
 use crate::node::Node;
 use crate::store::Prefetch;
 use crate::wakeups::without_wakeups;
 use batch::Progress;
+
 pub use dormant::Dormant;
 
 /// Replies are flushed when they have grown by this much, in the middle of a pipeline too.
@@ -224,13 +227,10 @@ impl<S: Stream> Connection<S> {
                     self.flush().await?;
                     tokio::task::yield_now().await;
                 }
-                Progress::Suspended(outcome) => {
-                    self.flush().await?;
-                    self.resume(outcome).await?;
-                }
+                Progress::Suspended(outcome) => self.suspend(outcome).await?,
                 Progress::Aside(needs, bytes) => {
                     self.flush().await?;
-                    Box::pin(self.execute_aside(needs, bytes)).await?;
+                    Box::pin(self.offload(needs, bytes)).await?;
                     if self.session.close_after_reply {
                         break;
                     }
@@ -281,6 +281,12 @@ impl<S: Stream> Connection<S> {
         {
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Sends the earlier replies, and then waits for a request.
+    async fn suspend(&mut self, outcome: Outcome) -> Result<(), End> {
+        self.flush().await?;
+        self.resume(outcome).await
     }
 
     /// Waits until a request can be executed or answered.
@@ -385,38 +391,12 @@ impl<S: Stream> Connection<S> {
 
     /// Waits until the replies are complete and may be sent.
     async fn settle(&mut self) {
-        if let Some(local) = self.session.outstanding.only_local() {
-            // Cleared only once it is reached: a connection that is killed while it waits flushes once more.
-            let log = self.node.engine.log();
-            if !local.is_reached(log) {
-                Box::pin(local.reached(log)).await;
-            }
-            self.session.outstanding.clear();
-        } else if !self.session.outstanding.is_empty() {
-            // Incomplete replies are never sent: a connection that is killed in the meantime sends nothing more.
-            self.incomplete = true;
-            let Session {
-                outstanding,
-                origin,
-                ..
-            } = &mut self.session;
-            let out = &mut self.output.bytes;
-            if outstanding.orders_commands() || !outstanding.barrier.local().is_empty() {
-                Box::pin(conclude(
-                    std::mem::take(outstanding),
-                    &self.node,
-                    origin,
-                    out,
-                ))
-                .await;
-            } else {
-                Box::pin(conclude_commits(outstanding, &self.node, origin, out)).await;
-            }
-            self.incomplete = false;
-        } else {
-            // There are only local reads, which wait for nothing. Their epoch may end.
-            self.session.outstanding.release();
-        }
+        let outstanding = &self.session.outstanding;
+        // Incomplete replies are never sent: a connection that is killed in the meantime sends nothing more.
+        self.incomplete =
+            outstanding.orders_commands() || !outstanding.barrier.conditions().is_empty();
+        commit::settle(&self.node, &mut self.session, &mut self.output.bytes).await;
+        self.incomplete = false;
     }
 
     /// Sends settled replies, or as many as the client's limits ask for.

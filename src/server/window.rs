@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
 
-use crate::commands::{Prepared, prepare};
+use crate::executor::prefetch::{Prepared, prepare};
 use crate::store::{PREFETCH_KEYS, Prefetch, Store};
 
 /// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.

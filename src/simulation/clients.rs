@@ -6,15 +6,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use coterie_protocol::{Frame, OwnedRequest, Quorum, RespVersion, frame};
+use coterie_protocol::{Frame, OwnedRequest, Quorum};
 
 use super::judge::{Call, Outcome, Value};
 use super::{Ms, one_in, one_of};
-use crate::commands::session::{Origin, Session};
-use crate::commands::{perform, perform_all};
+use crate::executor::session::{Origin, Session};
+use crate::executor::{Pipeline, execute, execute_one};
 use crate::lock::Mutex;
 use crate::node::Node;
-use crate::node::clients::Client;
 use crate::seams::random_range;
 
 /// Two keys in each of two partitions; their tags also differ among four.
@@ -83,10 +82,9 @@ impl Visitor {
                 (true, true) => request(&["APPEND", key, &mark]),
             });
         }
-        let replies = perform_all(&self.node, self.session(), &requests).await;
-        let mut rest = &replies[..];
-        for number in numbers {
-            self.end(number, next_reply(&mut rest));
+        let replies = execute(&self.node, &mut self.session(), Pipeline::new(requests)).await;
+        for (number, reply) in numbers.into_iter().zip(replies.iter()) {
+            self.end(number, reply.value());
         }
     }
 
@@ -137,17 +135,13 @@ impl Visitor {
     }
 
     async fn ask(&self, session: &mut Session, words: &[&str]) -> Frame {
-        next_reply(&mut &perform(&self.node, session, &request(words)).await[..])
+        execute_one(&self.node, session, &request(words))
+            .await
+            .value()
     }
 
     fn session(&self) -> Session {
-        let (id, now_ms) = (self.node.clients.next_id(), self.node.now_ms());
-        let client = Client::new(id, String::new(), String::new(), true, -1, now_ms);
-        Session::of(Origin {
-            resp: RespVersion::Resp3,
-            proxied: true,
-            ..Origin::new(client.into())
-        })
+        Session::of(Origin::of_caller(&self.node, ""))
     }
 
     fn begin(&self, key: &'static str, writes: bool) -> usize {
@@ -204,12 +198,6 @@ impl Visitor {
 fn request(words: &[&str]) -> OwnedRequest {
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     OwnedRequest::new(&words)
-}
-
-fn next_reply(rest: &mut &[u8]) -> Frame {
-    let (reply, length) = frame::decode(rest).ok().flatten().expect("a reply");
-    *rest = &rest[length..];
-    reply
 }
 
 fn value_of(key: &str, reply: Frame) -> Value {

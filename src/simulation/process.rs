@@ -12,15 +12,16 @@ use super::Ms;
 use super::delegate::Delegate;
 use super::network::{Content, Packet, Plug, address};
 use crate::clock::Clock;
-use crate::cluster::replication::ordered::{self, wire::LEASE};
-use crate::cluster::replication::{Replication, watch_silence};
+use crate::cluster::replication::ordered::wire::LEASE;
+use crate::cluster::replication::{Replication, ordered, watch_silence};
 use crate::cluster::transport::{CallId, Handler, Inbound, Options, Service, Transport};
-use crate::commands::{self, Executors};
+use crate::commands;
 use crate::config::Config;
 use crate::engine::{Engine, ExpiryCycle};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::cluster_view::made_up::{self, MadeUp};
+use crate::server::forwarded::Executors;
 use crate::wal::simulated::Disk;
 
 pub struct Process {

@@ -4,7 +4,7 @@
 use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use super::{Attribute, Entry, Kind, rdb};
+use super::{Attribute, Entry, Kind};
 
 /// Checksum of 160 bits, as in Redis. Those of different keys are combined by exclusive or.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -14,7 +14,7 @@ pub struct Checksum {
 }
 
 impl Checksum {
-    fn of(bytes: &Xxh3) -> Self {
+    pub(crate) fn of(bytes: &Xxh3) -> Self {
         let low = bytes.digest128();
         let high = xxh3_64_with_seed(&low.to_le_bytes(), bytes.digest()) as u32;
         Checksum { low, high }
@@ -34,21 +34,6 @@ impl Checksum {
         Checksum::of(&hash)
     }
 
-    /// Returns a checksum that a key keeps when it is restored elsewhere; `None` if the key has expired by `now_ms`.
-    pub fn of_copy(database: DatabaseId, entry: &Entry, now_ms: u64) -> Option<Self> {
-        if entry.is_expired(now_ms) || entry.is_lapsed(now_ms) {
-            return None;
-        }
-        if entry.kind() != Kind::Stream {
-            return Some(Checksum::of_entry(database, entry, now_ms));
-        }
-        // A stream that replicas merge can have attributes that no client sees, such as those of a deleted group.
-        let mut hash = hash_of_name(database, entry);
-        hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());
-        hash.update(&rdb::encode_exact(entry));
-        Some(Checksum::of(&hash))
-    }
-
     /// Adds the checksum of other keys.
     pub fn add(&mut self, other: Checksum) {
         self.low ^= other.low;
@@ -66,7 +51,7 @@ impl Checksum {
     }
 }
 
-fn hash_of_name(database: DatabaseId, entry: &Entry) -> Xxh3 {
+pub(crate) fn hash_of_name(database: DatabaseId, entry: &Entry) -> Xxh3 {
     let mut hash = Xxh3::new();
     hash.update(&database.0.to_le_bytes());
     add_text(&mut hash, entry.key());

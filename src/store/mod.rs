@@ -7,7 +7,7 @@ mod allocator;
 pub(crate) mod arena;
 mod blocks;
 mod buckets;
-mod checksum;
+pub(crate) mod checksum;
 mod collection;
 pub mod containers;
 #[cfg(test)]
@@ -33,7 +33,6 @@ mod operations;
 mod partition;
 mod past;
 mod prefetch;
-pub mod rdb;
 mod register;
 mod replica;
 mod size_class;
@@ -49,6 +48,8 @@ use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use crate::lock::{Mutex, MutexGuard, place};
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Slot};
 
+#[doc(hidden)]
+pub use crate::compat::rdb::*;
 use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
 pub use blocks::Fields;
@@ -71,8 +72,6 @@ pub use operations::Known;
 pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
 pub use past::PastChange;
 pub use prefetch::{PREFETCH_KEYS, Prefetch};
-pub use rdb::encode_exact;
-pub use rdb::export::Tally as ExportTally;
 pub use table::{Hashed, POSITION_BITS, position};
 pub use text::Text;
 

@@ -22,7 +22,7 @@ fn one_node() -> Cluster {
     Cluster::start(Setup::new(1, Link::Loopback))
 }
 
-fn options(cluster: &Cluster, nodes: &[usize]) -> Options {
+pub fn options(cluster: &Cluster, nodes: &[usize]) -> Options {
     let seeds = nodes
         .iter()
         .map(|node| cluster.cluster_address(*node).to_string());

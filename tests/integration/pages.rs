@@ -135,6 +135,7 @@ fn paths_exist() {
                 "src/cluster",
                 "src/store",
                 "src/commands",
+                "src/executor",
                 "src/lua",
             ];
             let exists = bases

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: [&str; 29] = [
+const LAYERS: &[&str] = &[
     "simulation",
     "main",
     "embed",
@@ -12,6 +12,8 @@ const LAYERS: [&str; 29] = [
     "http",
     "server",
     "commands",
+    "redis_replication",
+    "executor",
     "node",
     "doctor",
     "cluster",
@@ -25,6 +27,7 @@ const LAYERS: [&str; 29] = [
     "config",
     "lua",
     "acl",
+    "rdb",
     "store",
     "order",
     "wal",
@@ -35,6 +38,34 @@ const LAYERS: [&str; 29] = [
     "text",
     "seams",
 ];
+
+/// Paths that only these layers may use, although others lie above them.
+const RESERVED: &[(&str, &[&str])] = &[
+    // All other callers go through `executor::execute`.
+    ("executor::attempt", STREAMING),
+    ("executor::commit", STREAMING),
+    ("executor::delay", STREAMING),
+    ("executor::retry", STREAMING),
+    // Former paths, which would hide where an item is.
+    ("commands::session", &["compat"]),
+    ("commands::perform", &["compat"]),
+    ("commands::execute", &["compat"]),
+    ("store::rdb", &["compat"]),
+];
+const STREAMING: &[&str] = &["executor", "server", "compat"];
+
+/// Returns the paths that follow `crate::`: one, or those of a list in braces.
+fn paths(code: &str) -> Vec<String> {
+    let is_name = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
+    let (stem, rest) = code.split_at(code.find(|c| !is_name(c)).unwrap_or(code.len()));
+    match rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+        Some((list, _)) => list
+            .split(',')
+            .map(|name| format!("{stem}{}", name.trim()))
+            .collect(),
+        None => vec![stem.to_owned()],
+    }
+}
 
 fn layer_of(module: &str) -> Option<usize> {
     let contains = |layer: &str| {
@@ -50,15 +81,24 @@ fn wrong_imports(file: &str, module: &str, text: &str) -> Vec<String> {
     let own =
         layer_of(module).unwrap_or_else(|| panic!("{file} is in no layer of this test's table"));
     let mut wrong = Vec::new();
-    for (number, line) in text.lines().enumerate() {
-        let code = line.split("//").next().unwrap_or_default();
-        for (at, _) in code.match_indices("crate::") {
-            let is_name = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
-            let path = &code[at + "crate::".len()..];
-            let path = &path[..path.find(|c| !is_name(c)).unwrap_or(path.len())];
+    for (at, _) in text.match_indices("crate::") {
+        let (earlier, line) = text[..at].rsplit_once('\n').unwrap_or(("", &text[..at]));
+        if line.contains("//") {
+            continue;
+        }
+        for path in paths(&text[at + "crate::".len()..]) {
+            let is_former_path = line == "pub use " && path.starts_with("compat::");
+            // The executor's unit tests need commands to execute.
+            let registers = ["commands::known_commands", "commands::table::register"]
+                .contains(&&*path)
+                && earlier.contains("#[cfg(test)]");
+            let is_reserved = |(stem, users): &(&str, &[&str])| {
+                path.starts_with(stem) && !users.contains(&LAYERS[own])
+            };
             // Names that are no module belong to the root, which is above all.
-            if layer_of(path).is_none_or(|layer| layer < own) {
-                let number = number + 1;
+            let is_above = layer_of(&path).is_none_or(|layer| layer < own);
+            if is_above && !is_former_path && !registers || RESERVED.iter().any(is_reserved) {
+                let number = text[..at].matches('\n').count() + 1;
                 wrong.push(format!("{file}:{number}: {} needs {path}", LAYERS[own]));
             }
         }
@@ -99,7 +139,7 @@ fn imports_run_downwards() {
     }
     assert!(
         wrong.is_empty(),
-        "imports that point upwards:\n{}",
+        "imports that cross a boundary:\n{}",
         wrong.join("\n")
     );
 }
@@ -112,4 +152,14 @@ fn an_import_that_points_upwards_is_named() {
         "a.rs:4: store needs Node",
     ];
     assert_eq!(wrong_imports("a.rs", "store::table", text), expected);
+}
+
+#[test]
+fn a_front_end_that_bypasses_the_entry_point_is_named() {
+    let text = "use crate::executor::{\n    execute,\n    retry,\n};";
+    assert_eq!(
+        wrong_imports("a.rs", "http", text),
+        ["a.rs:1: http needs executor::retry"]
+    );
+    assert!(wrong_imports("a.rs", "server", text).is_empty());
 }

@@ -1,10 +1,10 @@
 //! Checks key patterns for commands that hand out all keys without naming any: backups, exports and replication.
 
-use super::check::note;
-use super::rights::Checked;
 use crate::acl::log::Context;
 use crate::acl::{Denied, Selector};
-use crate::commands::{CommandError, CommandResult, Control, table};
+use crate::executor::admission::access::Checked;
+use crate::executor::admission::permissions::note;
+use crate::executor::{CommandError, CommandResult, Control, table};
 
 const SOME_KEYS: CommandError = CommandError::line(
     "NOPERM A copy contains every key, so its user needs the permission to read all keys (%R~* or ~*)",

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 
-use super::agreed;
-use super::denial::dialect;
-use super::rights::known_commands;
 use super::users::{all_channels, end_clients, end_listeners};
+use super::{agreed, known_commands};
 use crate::acl::file::{Users, parse};
 use crate::acl::{DEFAULT_USER, User};
 use crate::commands::agreement::Proposer;
-use crate::commands::{CommandError, Control, Deferred, unsaved};
+use crate::commands::config::unsaved;
 use crate::config::{Config, replace_file};
+use crate::executor::admission::denial::dialect;
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::text::plain;
 

@@ -2,10 +2,8 @@
 
 pub(super) mod agreed;
 mod all_keys;
-mod check;
-mod denial;
 mod files;
-mod rights;
+mod known;
 #[cfg(test)]
 mod rule_tests;
 mod table;
@@ -13,21 +11,16 @@ mod users;
 
 use coterie_protocol::{OwnedRequest, ReplyWriter};
 
-use super::categories;
 use super::help::{help as list_of, wrong_subcommand};
-use super::table as commands;
-use super::{CommandError, CommandResult, Control};
 use crate::acl::Dialect;
+use crate::executor::admission::access::Checked;
+use crate::executor::admission::denial::{Denial, dialect};
+use crate::executor::spec::categories;
+use crate::executor::{CommandError, CommandResult, Control, table as commands};
 
 pub(super) use all_keys::{admit_copy, admit_replica, reads_all_keys};
-pub use check::{
-    UNKNOWN_IN_SCRIPT, account_of_rights, admit, admit_again, admit_in_script, admit_queued,
-    admit_unblocked, authenticate, is_allowed, log_in, rights_of_script, wrong,
-};
-use denial::{Denial, dialect};
 pub use files::{configured_users, load_at_start};
-use rights::Checked;
-pub use rights::known_commands;
+pub use known::known_commands;
 pub use table::COMMANDS;
 
 /// Length of a generated password in bits: the default, and the maximum.

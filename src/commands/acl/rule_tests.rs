@@ -6,10 +6,10 @@ use coterie_protocol::OwnedRequest;
 use proptest::prelude::*;
 
 use super::known_commands;
-use super::rights::Checked;
 use crate::acl::file::{self, Users};
 use crate::acl::{Account, Acl, Denied, Dialect, User, merge_selectors};
-use crate::commands::table;
+use crate::executor::admission::access::Checked;
+use crate::executor::table;
 
 fn parse(path: &str, text: &[u8], all_channels: bool) -> Result<Users, String> {
     file::parse(known_commands(), path, text, all_channels)

@@ -3,7 +3,7 @@
 use super::files::{load_command, save_command};
 use super::users::{deluser, getuser, list, setuser, users};
 use super::{cat, dryrun, genpass, help, log, whoami};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
 
 const PLAIN: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
 const ADMIN: Flags = PLAIN.union(Flags::ADMIN);

@@ -7,12 +7,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::ReplyWriter;
 
 use super::agreed;
-use super::denial::dialect;
 use crate::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_selectors};
 use crate::cluster::topology::Entries;
 use crate::commands::agreement::Proposer;
-use crate::commands::{CommandError, CommandResult, Control, Deferred};
 use crate::config::{ChannelDefault, Config};
+use crate::executor::admission::denial::dialect;
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::pubsub::Topic;
 

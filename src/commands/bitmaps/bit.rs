@@ -4,7 +4,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::parse_offset;
 use crate::commands::value::string_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;

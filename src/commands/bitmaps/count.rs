@@ -4,7 +4,7 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use crate::commands::value::string_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 
 /// A range of bits, both ends included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,7 +10,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::check_offset;
 use crate::commands::value::string_of;
-use crate::commands::{Call, CommandError, CommandResult, KeyFlags};
+use crate::executor::{Call, CommandError, CommandResult, KeyFlags};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;

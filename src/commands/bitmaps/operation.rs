@@ -1,7 +1,7 @@
 //! `BITOP`: bitwise operations between strings.
 
 use crate::commands::value::string_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;

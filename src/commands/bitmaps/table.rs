@@ -1,7 +1,7 @@
 //! Command table of the bitmap commands.
 
 use super::{bit, count, field, operation};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::text::parse_i64;
 
 use super::ClientType;
-use super::list::flags;
 use crate::acl::Account;
-use crate::commands::spec::Argument;
-use crate::commands::{CommandError, Control};
+use crate::executor::session::client_info::flags;
+use crate::executor::spec::Argument;
+use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::clients::Client;
 

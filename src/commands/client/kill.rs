@@ -1,7 +1,7 @@
 //! `CLIENT KILL`.
 
 use super::filter::Filter;
-use crate::commands::{CommandError, CommandResult, Control};
+use crate::executor::{CommandError, CommandResult, Control};
 
 pub fn kill(call: &mut Control<'_, '_>) -> CommandResult {
     let request = call.request;

@@ -8,12 +8,12 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::topology::{Member, MemberState};
-use crate::commands::cluster::Endpoints;
-use crate::commands::{CommandError, CommandResult, Control};
 use crate::config::Redirect;
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::Node;
 use crate::node::clients::{Client, Destination};
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::endpoints::Endpoints;
 
 /// Time from one look at the node's state and its clients to the next.
 const INTERVAL: Duration = Duration::from_millis(250);

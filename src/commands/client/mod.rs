@@ -10,8 +10,8 @@ mod tracking;
 use coterie_protocol::text::parse_i64;
 
 use super::help::wrong_subcommand;
-use super::{CommandError, CommandResult, Control};
-use crate::commands::session::ReplyMode;
+use crate::executor::session::ReplyMode;
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::blocked::End;
 use crate::node::clients::Client;
 use crate::node::pause::PauseMode;

@@ -1,7 +1,7 @@
 //! Table of the `CLIENT` subcommands.
 
 use super::filter::LATER_FILTERS;
-use crate::commands::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
 
 /// Flags of most subcommands, which concern the caller's own connection.
 const OWN: Flags = Flags::NOSCRIPT

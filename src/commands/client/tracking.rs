@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_protocol::text::parse_i64;
 
-use crate::commands::{CommandError, CommandResult, Control};
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::tracking::{Mode, Tracked};
 
 const SWITCHED_BROADCAST: &str = "You can't switch BCAST mode on/off before disabling tracking for this client, \

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion, Slot};
 
-use crate::commands::call::at_once;
-use crate::commands::{CommandError, Control, Deferred};
+use crate::executor::call::at_once;
+use crate::executor::{CommandError, Control, Deferred};
 use crate::store::{Entry, View};
 
 /// Number of keys that are visited under one lock.

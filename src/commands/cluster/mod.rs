@@ -1,7 +1,6 @@
 //! `CLUSTER` and related commands: the cluster as clients of Redis Cluster see it. Commands that would change a Redis
 //! Cluster are refused, with an error that tells what to use instead.
 
-mod endpoints;
 mod keys;
 mod layout;
 mod nodes;
@@ -15,10 +14,10 @@ mod tests;
 
 use coterie_protocol::{NodeId, Slot};
 
-use super::{CommandError, CommandResult, Control};
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, is_one_of_masters};
+use crate::node::endpoints::Endpoints;
 
-pub use endpoints::Endpoints;
 pub use slot_stats::parse_slot;
 pub use summary::Slots;
 pub use table::COMMANDS;

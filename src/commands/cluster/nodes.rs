@@ -6,9 +6,9 @@ use std::fmt::Write;
 
 use coterie_protocol::NodeId;
 
-use super::Endpoints;
 use super::layout::{Range, ranges};
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::endpoints::Endpoints;
 
 /// Returns a line for each member, each with a line break at its end. Every member is the master of those slots whose
 /// first replica it is.

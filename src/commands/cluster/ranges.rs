@@ -3,11 +3,11 @@
 
 use coterie_protocol::{NodeId, ReplyWriter};
 
-use super::Endpoints;
 use super::layout::{Range, reachable, shards};
 use crate::cluster::topology::Member;
 use crate::config::EndpointType;
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::endpoints::Endpoints;
 
 /// Writes the reply to `CLUSTER SLOTS`: each range with its nodes. The node to ask first is in the master's place.
 pub fn write_slots(

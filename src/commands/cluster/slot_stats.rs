@@ -7,10 +7,10 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, Partitions, ReplyWriter, Request, RespVersion, Slot};
 
 use super::keys::Walk;
-use crate::commands::call::at_once;
 use crate::commands::help::wrong_subcommand;
-use crate::commands::spec::Argument;
-use crate::commands::{CommandError, Control, Deferred};
+use crate::executor::call::at_once;
+use crate::executor::spec::Argument;
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::cluster_view::ClusterView;
 use crate::store::View;
 

@@ -2,10 +2,10 @@
 
 use super::refusal::refuse;
 use super::slot_stats::ORDER_ARGUMENTS;
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,
 };
-use crate::commands::{CommandResult, Control};
+use crate::executor::{CommandResult, Control};
 
 const DOCS: Docs = Docs {
     group: "cluster",

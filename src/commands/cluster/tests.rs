@@ -6,11 +6,12 @@ use std::net::Ipv4Addr;
 use coterie_protocol::{Epoch, PartitionId, ReplyWriter, RespVersion};
 
 use super::layout::{masters_first, ranges, reachable, shards};
-use super::{Endpoints, nodes, ranges as replies, refusal, summary, table};
+use super::{nodes, ranges as replies, refusal, summary, table};
 use crate::cluster::topology::{Move, Step};
 use crate::config::EndpointType;
 use crate::node::cluster_view::made_up::{id, topology, view};
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::endpoints::Endpoints;
 use crate::node::ports::PortKind;
 
 fn endpoints() -> Endpoints {

@@ -2,7 +2,7 @@
 
 use coterie_protocol::ReplyWriter;
 
-use crate::commands::{Argument, CommandSpec};
+use crate::executor::{Argument, CommandSpec};
 
 /// Writes the documentation of a command, with that of its subcommands.
 pub fn write(reply: &mut ReplyWriter<'_>, spec: &CommandSpec) {

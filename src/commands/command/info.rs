@@ -2,9 +2,8 @@
 
 use coterie_protocol::ReplyWriter;
 
-use crate::commands::categories;
-use crate::commands::spec::{Begin, Find};
-use crate::commands::{CommandSpec, Flags, KeyFlags, KeySpec};
+use crate::executor::spec::{Begin, Find, categories};
+use crate::executor::{CommandSpec, Flags, KeyFlags, KeySpec};
 
 /// Flags in the order of Redis, which does not show `MAY_REPLICATE`.
 const FLAGS: &[(Flags, &str)] = &[

@@ -8,10 +8,9 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::categories;
-use super::spec::CommandSpec;
-use super::table::{self as commands, Command};
-use super::{CommandError, CommandResult, Control};
+use crate::executor::spec::{CommandSpec, categories};
+use crate::executor::table::{self as commands, Command};
+use crate::executor::{CommandError, CommandResult, Control};
 use coterie_protocol::text::glob::{self, Case};
 
 pub use table::COMMANDS;

@@ -1,6 +1,6 @@
 //! Table of `COMMAND` and its subcommands.
 
-use crate::commands::{Argument, Categories, CommandSpec, Docs, Flags, Handler};
+use crate::executor::{Argument, Categories, CommandSpec, Docs, Flags, Handler};
 
 const DOCS: Docs = Docs {
     group: "server",

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use coterie_protocol::{OwnedRequest, Request};
 
 use super::{commands, keys};
-use crate::commands::spec::{CommandSpec, Flags, Handler, KeyFlags, Keys};
+use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, Keys};
 
 fn all() -> impl Iterator<Item = &'static CommandSpec> {
     commands::all().iter().map(|command| command.spec)

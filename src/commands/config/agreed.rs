@@ -3,11 +3,13 @@
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
 use crate::cluster::topology::{Common, Entries, Topic};
+use crate::commands::acl;
 use crate::commands::agreement::Proposer;
-use crate::commands::{CommandError, Control, Deferred, acl, following};
 use crate::config::Config;
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::agreed::Own;
+use crate::redis_replication::inbound;
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
 const PASSWORD: &str = "requirepass";
@@ -64,7 +66,7 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
 /// Applies the settings that have changed since `earlier`.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let news = common.since(earlier, Topic::Setting);
-    for (name, value) in news.filter(|(name, _)| *name != following::plan::NAME.as_bytes()) {
+    for (name, value) in news.filter(|(name, _)| *name != inbound::plan::NAME.as_bytes()) {
         if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
             tracing::error!(%error, "this version can't apply a setting of the cluster");
         }

@@ -2,12 +2,12 @@
 
 pub(super) mod agreed;
 mod table;
+pub(crate) mod unsaved;
 
-use super::call::{Control, Deferred};
-use super::error::{CommandError, CommandResult};
-use super::{help, unsaved};
-use crate::commands::report::totals::Totals;
+use super::help;
+use super::report::totals::Totals;
 use crate::config::{Config, descriptors};
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::statistics::Baseline;
 use coterie_protocol::ReplyWriter;
 

@@ -1,7 +1,7 @@
 //! Table of the configuration commands.
 
 use super::{get, help, reset_statistics, rewrite, set};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, Locks, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Locks, Secrets};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[CommandSpec {

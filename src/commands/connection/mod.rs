@@ -5,11 +5,11 @@ mod table;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, RespVersion};
 
-use super::acl::authenticate;
 use super::client::{set_name, valid_name};
 use super::sentinel::replica::ReplicaRole;
-use super::{CommandError, CommandResult, Control};
 use crate::acl::DEFAULT_USER;
+use crate::executor::admission::permissions::authenticate;
+use crate::executor::{CommandError, CommandResult, Control};
 
 pub use table::COMMANDS;
 

@@ -1,6 +1,6 @@
 //! Table of the connection commands.
 
-use crate::commands::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
 
 /// Flags of commands that a client may call in any state.
 const ANYTIME: Flags = Flags::NOSCRIPT

@@ -7,11 +7,12 @@ use std::time::Duration;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
 
-use super::Reading;
 use crate::cluster::replication::ordered::Leader;
 use crate::cluster::replication::{Replication, Vouched};
-use crate::commands::{CommandError, CommandResult, Control, Deferred, acl};
+use crate::commands::acl;
 use crate::engine::backup::UNFINISHED_RESTORE;
+use crate::executor::session::backup::Reading;
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::store::{Checksum, View};

@@ -1,8 +1,8 @@
 //! `COTERIE.CONSISTENCY`: number of replicas that the requests of one connection wait for.
 
 use crate::cluster::topology::{InvalidQuorum, Quorum};
-use crate::commands::session::Consistency;
-use crate::commands::{CommandError, CommandResult, Control};
+use crate::executor::session::Consistency;
+use crate::executor::{CommandError, CommandResult, Control};
 
 pub fn consistency(call: &mut Control<'_, '_>) -> CommandResult {
     if call.request.len() == 1 {

@@ -6,11 +6,11 @@ use coterie_protocol::ReplyWriter;
 
 use super::backup::{clustered, is_alone};
 use crate::cluster::replication::Local;
-use crate::commands::admission::OUT_OF_MEMORY;
-use crate::commands::loading::{KeyLoader, NotLoaded};
-use crate::commands::{CommandError, CommandResult, Control, Deferred};
+use crate::commands::dump::loader::{KeyLoader, NotLoaded};
+use crate::executor::admission::resources::OUT_OF_MEMORY;
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
-use crate::store::rdb::file::{FileReader, Item};
+use crate::rdb::file::{FileReader, Item};
 
 /// Number of bytes whose items are in memory at once.
 const WINDOW_BYTES: usize = 1 << 20;

@@ -5,7 +5,6 @@ mod consistency;
 mod load;
 mod node;
 mod policy;
-mod reading;
 mod recover;
 mod table;
 #[cfg(test)]
@@ -14,10 +13,9 @@ mod topology;
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 
-use super::{CommandError, CommandResult, Control, Deferred};
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{Proposal, ProposalError};
 
-pub use reading::Reading;
 pub use table::COMMANDS;
 pub(crate) use topology::write as write_topology;
 

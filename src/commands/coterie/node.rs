@@ -3,7 +3,7 @@
 use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::topology::{view_for_client, write_members};
-use crate::commands::{CommandError, CommandResult, Control, Deferred};
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
 
 /// Minimum number of digits of an abbreviated id.

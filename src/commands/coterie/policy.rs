@@ -5,7 +5,7 @@ use coterie_protocol::{DatabaseId, ReplyWriter};
 
 use super::consistency::quorum;
 use crate::cluster::topology::{Policy, Quorum};
-use crate::commands::{CommandError, CommandResult, Control, Deferred};
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
 use crate::store::Databases;
 use crate::wal::Durability;

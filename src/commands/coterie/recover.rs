@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use coterie_protocol::{ClusterId, NodeId, ReplyWriter};
 
 use crate::cluster::topology::{RecoveryPlan, Remains};
-use crate::commands::{CommandError, Control, Deferred};
+use crate::executor::{CommandError, Control, Deferred};
 
 pub fn recover(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let confirmed = match call.request.len() {

@@ -1,6 +1,6 @@
 //! Table of the commands that Redis does not have.
 
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,
 };
 

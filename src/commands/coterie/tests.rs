@@ -7,9 +7,9 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, Frame, OwnedRequest, RespVersio
 
 use super::{consistency, node, policy};
 use crate::cluster::topology::{Move, Policy, Quorum, Step};
-use crate::commands::perform;
-use crate::commands::session::{Consistency, Session};
 use crate::config::Config;
+use crate::executor::execute_one;
+use crate::executor::session::{Consistency, Session};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::cluster_view::made_up::{self, MadeUp, id, topology};
@@ -56,7 +56,9 @@ impl Server {
             .enable_time()
             .build()
             .unwrap();
-        runtime.block_on(perform(&self.node, &mut self.session, &request))
+        runtime
+            .block_on(execute_one(&self.node, &mut self.session, &request))
+            .bytes
     }
 
     fn text(&mut self, line: &str) -> String {

@@ -6,9 +6,9 @@ use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::policy;
 use crate::cluster::topology::{Member, MemberState, Step, Wait};
-use crate::commands::cluster::Endpoints;
-use crate::commands::{CommandResult, Control};
+use crate::executor::{CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::endpoints::Endpoints;
 
 /// What every move waits for while the topology can't change.
 const NO_AGREEMENT: &[u8] = b"agreement on the topology, for which too few nodes answer";

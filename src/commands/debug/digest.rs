@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
 
 use super::{Outcome, answer};
-use crate::commands::call::{Control, at_once};
 use crate::engine::{Scope, Transaction};
+use crate::executor::Control;
+use crate::executor::call::at_once;
 use crate::node::Node;
 use crate::store::{Checksum, Partition, View};
 

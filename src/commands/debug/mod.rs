@@ -13,14 +13,13 @@ use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::call::{Control, Deferred};
-use super::error::CommandError;
 use super::help::{help, wrong_subcommand};
-use super::spec::{CommandSpec, Docs, Flags, Handler, Locks, Secrets};
 use super::value::encoding_name;
 use crate::clock::Clock;
 use crate::config::DebugCommand;
 use crate::engine::{Scope, Transaction};
+use crate::executor::spec::{CommandSpec, Docs, Flags, Handler, Locks, Secrets};
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::store::Kind;

@@ -6,9 +6,8 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
 
 use super::{Outcome, answer};
-use crate::commands::call::Control;
-use crate::commands::error::CommandError;
 use crate::engine::Scope;
+use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::wal::{LogOffset, NoRoom};

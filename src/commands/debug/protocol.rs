@@ -3,8 +3,7 @@
 use coterie_protocol::{ReplyWriter, RespVersion};
 
 use super::{Outcome, answer};
-use crate::commands::call::Control;
-use crate::commands::error::CommandError;
+use crate::executor::{CommandError, Control};
 
 const UNKNOWN: &str = "ERR Wrong protocol type name. Please use one of the following: \
     string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false";

@@ -10,11 +10,11 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::commands::session::{Origin, Session};
-use crate::commands::spec::Positions;
-use crate::commands::{CommandError, Control, Deferred, perform};
+use crate::executor::session::{Origin, Session};
+use crate::executor::spec::Positions;
+use crate::executor::{CommandError, Control, Deferred, execute_one};
 use crate::node::Node;
-use crate::store::rdb::dump::without_field_expiry;
+use crate::rdb::dump::without_field_expiry;
 
 /// Index of the first option.
 const OPTIONS: usize = 6;
@@ -229,10 +229,10 @@ impl Migration {
 
     /// Executes a command on this server. Returns its encoded reply.
     async fn here(&mut self, words: &[&[u8]]) -> Result<Vec<u8>, CommandError> {
-        let reply = perform(&self.node, &mut self.session, &OwnedRequest::new(words)).await;
-        match reply.strip_prefix(b"-") {
+        let reply = execute_one(&self.node, &mut self.session, &OwnedRequest::new(words)).await;
+        match reply.error() {
             Some(error) => Err(CommandError::quoting("", error.trim_ascii(), "")),
-            None => Ok(reply),
+            None => Ok(reply.bytes),
         }
     }
 

@@ -1,5 +1,6 @@
 //! `DUMP` and `RESTORE`: values in the serialization format of Redis.
 
+pub(crate) mod loader;
 mod migrate;
 mod table;
 
@@ -8,11 +9,11 @@ use coterie_protocol::text::parse_i64;
 
 use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
-use super::{Call, CommandError, CommandResult};
 use crate::config::Config;
+use crate::executor::{Call, CommandError, CommandResult};
+use crate::rdb::{self, DecodeError};
 use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::events::EventClasses;
-use crate::store::rdb::{self, DecodeError};
 use crate::store::{AccessClock, Entry, ListChange, insert_changes};
 
 pub use table::COMMANDS;

@@ -1,7 +1,7 @@
 //! Command table of `DUMP`, `RESTORE` and `MIGRATE`.
 
 use super::{dump, migrate, restore};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Secrets,
 };
 

@@ -4,7 +4,7 @@ mod table;
 
 use coterie_protocol::text::parse_i64;
 
-use super::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 

@@ -1,12 +1,10 @@
 //! Command table of the expiry of keys.
 
-use crate::commands::CommandResult;
-use crate::commands::call::Call;
-use crate::commands::spec::{
+use super::{expire, expireat, expiretime, persist, pexpire, pexpireat, pexpiretime, pttl, ttl};
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
-
-use super::{expire, expireat, expiretime, persist, pexpire, pexpireat, pexpiretime, pttl, ttl};
+use crate::executor::{Call, CommandResult};
 
 type DataHandler = fn(&mut Call<'_, '_>) -> CommandResult;
 

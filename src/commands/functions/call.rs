@@ -3,9 +3,9 @@
 use coterie_protocol::Request;
 
 use super::library::{LOADED_WITHIN, load};
-use crate::commands::error::CommandError;
 use crate::commands::scripts::{checked_count, run_in};
-use crate::commands::unit::Unit;
+use crate::executor::CommandError;
+use crate::executor::local::transaction::Unit;
 use crate::lua::{Ended, Host};
 
 /// `FCALL`

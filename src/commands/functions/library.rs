@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use coterie_protocol::{Request, RespVersion};
 
-use crate::commands::error::CommandError;
 use crate::commands::scripts::{log, with_interpreter};
+use crate::executor::CommandError;
 use crate::lua::functions::{FLAGS, Function, FunctionFlags, Library, decode};
 use crate::lua::{BAD_NAME, Host, Interpreter, LogLevel, Registered, is_name};
 use crate::node::Node;

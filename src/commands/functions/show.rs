@@ -2,9 +2,8 @@
 
 use coterie_protocol::ReplyWriter;
 
-use crate::commands::call::Control;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::help;
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::lua::functions::{FLAGS, Function};
 use coterie_protocol::text::glob::{Case, matches};
 

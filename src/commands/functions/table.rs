@@ -2,7 +2,7 @@
 
 use super::{call, manage, show};
 use crate::commands::scripts::{keys_of_script, kill, of_function};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

@@ -2,7 +2,7 @@
 
 use super::place;
 use crate::commands::sorted_sets::{Options, add};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 
 /// `GEOADD`: adds places, or moves existing ones.
 pub fn geoadd(call: &mut Call<'_, '_>) -> CommandResult {

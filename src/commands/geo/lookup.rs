@@ -3,7 +3,7 @@
 use super::grid::Place;
 use super::{unit, write_distance, write_place};
 use crate::commands::value::sorted_set_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 
 /// `GEOPOS`: returns the longitudes and latitudes of places.
 pub fn geopos(call: &mut Call<'_, '_>) -> CommandResult {

@@ -15,7 +15,7 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 
 pub use table::COMMANDS;
 
-use super::CommandError;
+use crate::executor::CommandError;
 use grid::{LATITUDE_MAX, LONGITUDE_MAX, Place};
 
 /// Parses a unit of length. Returns its length in metres.

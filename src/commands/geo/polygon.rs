@@ -5,7 +5,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::grid::{Place, Rectangle, to_degrees, to_radians};
 use super::place;
-use crate::commands::CommandError;
+use crate::executor::CommandError;
 
 /// A polygon of at least three corners. The last one is joined to the first.
 #[derive(Debug)]

@@ -10,11 +10,11 @@ use super::grid::Place;
 use super::selection::{Form, Order, Selection};
 use super::shape::Shape;
 use super::{write_distance, write_place};
-use crate::commands::aside::Haste;
 use crate::commands::sorted_sets::{Scored, replace};
-use crate::commands::spec::Positions;
 use crate::commands::value::sorted_set_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::offload::Haste;
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{SortedSetView, Text};
 
 /// `GEORADIUS`: finds places in a circle, and can store them.

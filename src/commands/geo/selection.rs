@@ -7,7 +7,7 @@ use super::grid::Place;
 use super::polygon::Polygon;
 use super::shape::{Extent, Shape};
 use super::{place, unit};
-use crate::commands::CommandError;
+use crate::executor::CommandError;
 use crate::store::SortedSetView;
 
 /// Command whose arguments are parsed.

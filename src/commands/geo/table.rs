@@ -2,7 +2,7 @@
 
 use super::{add, lookup, search};
 use crate::commands::sorted_sets::has_no_options;
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Plain,
 };
 

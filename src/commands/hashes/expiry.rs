@@ -9,11 +9,11 @@ use hashbrown::HashMap;
 
 use super::{hash, hash_of};
 use crate::commands::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UNIX_SECONDS};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
+use crate::rdb::FIELD_EXPIRY_MAX;
 use crate::store::effect::{Effect, Kind};
 use crate::store::element_effect;
 use crate::store::events::EventClasses;
-use crate::store::rdb::FIELD_EXPIRY_MAX;
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;

@@ -4,10 +4,10 @@ use super::expiry::{
     hexpire, hexpireat, hexpiretime, hpersist, hpexpire, hpexpireat, hpexpiretime, hpttl, httl,
 };
 use super::timed::{hgetdel, hgetex, hsetex};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 
 type DataHandler = fn(&mut Call<'_, '_>) -> CommandResult;
 

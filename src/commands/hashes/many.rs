@@ -3,7 +3,7 @@
 use hashbrown::HashSet;
 
 use super::{hash, hash_of, set_fields};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{HashView, Kind, Text};

@@ -16,7 +16,7 @@ pub use table::COMMANDS;
 use smallvec::SmallVec;
 
 use super::value::hash_of;
-use super::{Call, CommandError};
+use crate::executor::{Call, CommandError};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{HashView, Kind};

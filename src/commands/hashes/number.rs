@@ -3,7 +3,8 @@
 use coterie_protocol::text::parse_i64;
 
 use super::hash;
-use crate::commands::{Call, CommandError, CommandResult, long_double};
+use crate::commands::long_double;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
 use crate::store::{Kind, element_effect};
 

@@ -2,7 +2,7 @@
 
 use super::hash_of;
 use crate::commands::sampling::{Choice, answer};
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 
 /// `HRANDFIELD`: returns random fields, with their values on request.
 pub fn hrandfield(call: &mut Call<'_, '_>) -> CommandResult {

@@ -3,7 +3,7 @@
 use super::hash_of;
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::is_compact;
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::Kind;
 
 /// `HSCAN`: returns fields with their values.

@@ -1,7 +1,7 @@
 //! Commands on single fields.
 
 use super::{hash, hash_of, set_fields};
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::HashView;
 
 /// `HGET`: returns the value of a field.

@@ -1,7 +1,7 @@
 //! Command table of the hash commands.
 
 use super::{many, number, random, scan, single};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Plain,
 };
 

@@ -7,7 +7,7 @@ use hashbrown::{HashMap, HashSet};
 use super::expiry::{Change, NOT_POSITIVE, change_fields, fields, resolve};
 use super::{hash, hash_of};
 use crate::commands::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UNIX_SECONDS};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Kind};
 use crate::store::element_effect;
 use crate::store::events::EventClasses;

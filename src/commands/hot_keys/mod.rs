@@ -6,7 +6,8 @@ mod table;
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::slot::SLOTS;
 
-use super::{CommandError, CommandResult, Control, help};
+use super::help;
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::load::{Collection, Metric, Plan, Scope};
 
 pub use table::COMMANDS;

@@ -6,7 +6,7 @@ use coterie_protocol::slot::SLOTS;
 use coterie_protocol::text::parse_i64;
 
 use crate::commands::cluster::parse_slot;
-use crate::commands::{CommandError, Control};
+use crate::executor::{CommandError, Control};
 use crate::node::cluster_view::is_cluster;
 use crate::node::load::{Metric, Plan};
 

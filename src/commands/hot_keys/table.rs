@@ -1,6 +1,6 @@
 //! Command table of `HOTKEYS`.
 
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
 
 const DOCS: Docs = Docs {
     since: "8.6.0",

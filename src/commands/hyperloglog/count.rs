@@ -1,7 +1,7 @@
 //! `PFCOUNT`: estimates the number of distinct elements.
 
 use super::{corrupted, sketch_of};
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::hyperloglog::{cache, cached, estimate, merge_into, no_registers, registers_of};
 

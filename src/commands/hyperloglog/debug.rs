@@ -1,8 +1,7 @@
 //! Diagnostics of sketches: `PFDEBUG`, `PFSELFTEST`.
 
 use super::{copy_of, corrupted, keep};
-use crate::commands::call::Control;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult, Control};
 use crate::store::hyperloglog::{Encoding, Run, Sketch, estimate, registers_of, runs};
 
 /// `PFDEBUG`: shows the registers or the encoding of a sketch, or makes it dense.

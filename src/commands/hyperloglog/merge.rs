@@ -1,7 +1,7 @@
 //! `PFMERGE`: merges sketches.
 
 use super::{copy_of, corrupted, keep, sketch_of, sparse_max};
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::events::EventClasses;
 use crate::store::hyperloglog::{Encoding, encoding, merge_into, no_registers};
 

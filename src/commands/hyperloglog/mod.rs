@@ -10,7 +10,7 @@ pub use table::COMMANDS;
 use coterie_protocol::Stamp;
 
 use super::value::string_of;
-use super::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;

@@ -1,7 +1,7 @@
 //! Command table of the HyperLogLog commands.
 
 use super::{count, debug, merge, pfadd};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Secrets,
 };
 

@@ -8,7 +8,7 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
 
 use super::value::kind_name;
-use super::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Effects, Kind, StringEncoding};
 use crate::store::element_effect;
 use crate::store::events::EventClasses;

@@ -1,12 +1,11 @@
 //! Command table of the generic commands.
 
-use crate::commands::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks, Parts,
-    Plain,
-};
-
 use super::{
     copy, del, exists, flushall, flushdb, kind, move_key, rename, renamenx, swapdb, touch,
+};
+use crate::executor::spec::{
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks, Parts,
+    Plain,
 };
 
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);

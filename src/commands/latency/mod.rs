@@ -4,10 +4,9 @@ mod advice;
 mod chart;
 mod table;
 
-use super::call::Control;
-use super::error::{CommandError, CommandResult};
 use super::help;
-use super::table::{self as commands, Command};
+use crate::executor::table::{self as commands, Command};
+use crate::executor::{CommandError, CommandResult, Control};
 
 pub use table::COMMANDS;
 

@@ -1,7 +1,7 @@
 //! Command table of `LATENCY`.
 
 use super::{doctor, graph, help, histogram, history, latest, reset};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
 
 /// `LATENCY` and its subcommands.
 pub static COMMANDS: &[CommandSpec] = &[CommandSpec {

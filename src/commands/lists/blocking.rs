@@ -3,8 +3,9 @@
 use super::End;
 use super::ends::{Many, first_list, pop_one};
 use super::transfer::{ends, transfer};
-use crate::commands::blocking::{Wait, timeout};
-use crate::commands::{Call, CommandResult};
+use crate::commands::timeout::timeout;
+use crate::executor::blocking::Wait;
+use crate::executor::{Call, CommandResult};
 use crate::store::Kind;
 
 /// `BLPOP`: like `LPOP` on the first list that exists; waits if there is none.

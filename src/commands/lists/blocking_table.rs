@@ -2,7 +2,7 @@
 
 use super::table::{BOTH, DESTINATION, DOCS, LIST, POPPED, PUSHED, SIDES};
 use super::{blocking, ends};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeySpec, Keys};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeySpec, Keys};
 
 const TIMEOUT: Argument = Argument::new("timeout", "double");
 

@@ -3,7 +3,7 @@
 use super::removal::Removal;
 use super::{index_of, indices, integer, list};
 use crate::commands::value::list_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{Kind, Position, insert_changes};

@@ -6,10 +6,10 @@ use smallvec::SmallVec;
 
 use super::removal::Removal;
 use super::{End, list, removed};
-use crate::commands::aside::Haste;
-use crate::commands::spec::Positions;
 use crate::commands::value::list_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::offload::Haste;
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{ListChange, ListView, Position, insert_changes};

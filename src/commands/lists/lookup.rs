@@ -4,11 +4,10 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::{index_of, indices, integer, list};
-use crate::commands::aside::{BULK_BYTES, Haste};
 use crate::commands::value::list_of;
-use crate::commands::{Call, CommandError, CommandResult};
-use crate::store::ListView;
-use crate::store::Weighed;
+use crate::executor::offload::{BULK_BYTES, Haste};
+use crate::executor::{Call, CommandError, CommandResult};
+use crate::store::{ListView, Weighed};
 
 /// `LLEN`: returns the number of elements.
 pub fn llen(call: &mut Call<'_, '_>) -> CommandResult {

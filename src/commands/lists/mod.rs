@@ -17,7 +17,7 @@ pub use blocking_table::COMMANDS as BLOCKING_COMMANDS;
 pub use table::COMMANDS;
 
 use super::value::list_of;
-use super::{Call, CommandError};
+use crate::executor::{Call, CommandError};
 use crate::store::effect::Effect;
 use crate::store::{Kind, ListView};
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 use super::removed;
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{Kind, ListView, Position};

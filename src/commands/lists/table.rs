@@ -1,7 +1,7 @@
 //! Command table of the list commands.
 
 use super::{change, ends, lookup, transfer};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

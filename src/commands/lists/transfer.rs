@@ -3,7 +3,7 @@
 use super::ends::{push, remove_end};
 use super::{End, removed};
 use crate::commands::value::list_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Kind;
 use crate::store::effect::Effect;
 

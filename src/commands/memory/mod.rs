@@ -7,10 +7,9 @@ mod table;
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 
-use super::call::{Call, Control, Deferred};
-use super::error::{CommandError, CommandResult};
 use super::help;
-use crate::commands::report::MemoryFigures;
+use super::report::MemoryFigures;
+use crate::executor::{Call, CommandError, CommandResult, Control, Deferred};
 use crate::node::memory;
 
 pub use table::COMMANDS;

@@ -1,7 +1,7 @@
 //! Command table of `MEMORY`.
 
 use super::{doctor, help, malloc_stats, purge, stats, usage};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
 };
 

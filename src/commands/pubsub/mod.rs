@@ -2,14 +2,10 @@
 
 mod table;
 
-use coterie_protocol::Request;
-
 use super::help::wrong_subcommand;
-use super::routing::Router;
-use super::spec::{CommandSpec, Flags};
-use super::{CommandResult, Control};
-use crate::commands::session::{Message, ReplyMode};
-use crate::node::Node;
+use crate::executor::routing::router::Router;
+use crate::executor::session::{Message, ReplyMode};
+use crate::executor::{CommandResult, Control};
 use crate::node::pubsub::{Subscriptions, Topic};
 
 pub use table::COMMANDS;
@@ -96,19 +92,6 @@ fn ssubscribe(call: &mut Control<'_, '_>) -> CommandResult {
 
 fn sunsubscribe(call: &mut Control<'_, '_>) -> CommandResult {
     listen_no_more(call, Topic::Shard)
-}
-
-/// Returns whether a request publishes a message for which the links to other nodes have too little room.
-pub(super) fn must_wait(
-    node: &Node,
-    spec: &CommandSpec,
-    request: Request<'_>,
-    gives_way: bool,
-) -> bool {
-    // A shard channel is routed like a key.
-    let is_shard = !spec.key_specs.is_empty();
-    spec.flags.contains(Flags::PUBSUB | Flags::MAY_REPLICATE)
-        && node.is_congested(is_shard, request.arg(1), gives_way)
 }
 
 fn publish(call: &mut Control<'_, '_>) -> CommandResult {

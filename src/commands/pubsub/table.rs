@@ -1,6 +1,6 @@
 //! Command table of publish/subscribe.
 
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Channels, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::totals::Totals;
 use super::value::{Field, Value};
 use crate::acl::log::Reason;
-use crate::commands::table;
+use crate::executor::table;
 use crate::node::Node;
 use crate::node::pubsub::Topic;
 use crate::store::View;
@@ -88,7 +88,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
     fields.extend(eviction(node));
     fields.extend(sockets(node));
     fields.extend(links(node));
-    fields.extend(crate::commands::feed::report::syncs(node));
+    fields.extend(crate::commands::psync::report::syncs(node));
     fields
 }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::{Field, Value};
-use crate::commands::table;
+use crate::executor::table;
 use crate::node::Node;
 
 /// Returns the counters of each command that was used.

@@ -128,7 +128,7 @@ pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: To
         Topic::Keyspace => totals::keyspace(node, data),
     };
     if topic == Topic::Replication {
-        fields = super::following::with_source(node, fields);
+        fields = super::replicaof::report::with_source(node, fields);
     }
     fields.extend(absent::fields(topic));
     Section {

@@ -89,7 +89,7 @@ pub(super) fn replication(node: &Node, kind: PortKind) -> Vec<Field> {
         Some(role) if !node.following.is_on() => role.fields(),
         _ => vec![Field::new("role", Value::text("master"))],
     };
-    fields.extend(crate::commands::feed::report::replication(node));
+    fields.extend(crate::commands::psync::report::replication(node));
     fields
 }
 

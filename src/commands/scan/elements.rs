@@ -3,8 +3,8 @@
 use coterie_protocol::{ReplyWriter, Request};
 
 use super::ScanOptions;
-use crate::commands::aside::Haste;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::offload::Haste;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Kind, POSITION_BITS};
 use coterie_protocol::text::glob::{self, Case};
 

@@ -13,14 +13,15 @@ use std::sync::Arc;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespVersion, frame};
 
-use super::call::at_once;
-use super::conclude::error;
-use super::reply_limit::{self, TOO_LARGE};
-use super::routing::MOVING;
-use super::session::Origin;
 use super::value::kind_name;
-use super::whole_partitions::WholePartitions;
-use super::{CommandError, Control, Deferred, spanning};
+use crate::executor::call::at_once;
+use crate::executor::forward::scatter;
+use crate::executor::forward::whole_partitions::WholePartitions;
+use crate::executor::reply::error;
+use crate::executor::reply_limit::{self, TOO_LARGE};
+use crate::executor::routing::router::MOVING;
+use crate::executor::session::Origin;
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::store::{Entry, Half, View};
 use coterie_protocol::text::glob::{self, Case};
@@ -142,7 +143,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         whole: WholePartitions::new(control.node, &control.session.origin.clone()),
         resp: control.session.origin.resp,
     };
-    let asked = spanning::asked_for(control.node, control.session);
+    let asked = scatter::asked_for(control.node, control.session);
     let walk = Walk::new(control, cursor, asked.clone());
     let replication = control.node.replication();
     let replication = replication.filter(|it| it.is_clustered());
@@ -164,7 +165,7 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         }
         let (node, origin) = (control.node.clone(), control.session.origin.clone());
         let request = OwnedRequest::from(control.request);
-        return Ok(Box::pin(spanning::where_it_is(
+        return Ok(Box::pin(scatter::where_it_is(
             node, origin, partition, asked, request,
         )));
     }
@@ -190,7 +191,7 @@ async fn over_leaders(
     loop {
         let (node, origin) = (node.clone(), origin.clone());
         let sent = request.clone();
-        let reply = spanning::where_it_is(node, origin, partition, asked.clone(), sent).await;
+        let reply = scatter::where_it_is(node, origin, partition, asked.clone(), sent).await;
         left -= 1;
         let Some((next, text)) = cursor_without_keys(&reply).filter(|_| left > 0) else {
             return reply;
@@ -413,7 +414,7 @@ fn dbsize(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = control.session.origin.resp;
     if let Some(replies) = spread(control)? {
         return Ok(Box::pin(async move {
-            spanning::combine(&replies.await, resp, |reply, sum| reply.integer(sum))
+            scatter::combine(&replies.await, resp, |reply, sum| reply.integer(sum))
         }));
     }
     let (database, partitions) = (control.session.origin.database, asked(control));
@@ -468,10 +469,10 @@ fn spread(
     let (node, mut origin) = (control.node.clone(), control.session.origin.clone());
     // What is passed on is sent as if it were this node's own.
     origin.forwarded = false;
-    let asked = spanning::asked_for(&node, control.session);
+    let asked = scatter::asked_for(&node, control.session);
     let request = OwnedRequest::from(control.request);
     Ok(Some(async move {
-        spanning::everywhere(&node, &origin, asked, request, None).await
+        scatter::everywhere(&node, &origin, asked, request, None).await
     }))
 }
 

@@ -3,7 +3,7 @@
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
-use crate::commands::CommandError;
+use crate::executor::CommandError;
 use crate::store::Kind;
 
 /// Number of elements that one call visits without `COUNT`.

@@ -1,8 +1,7 @@
 //! Command table of the commands on the whole keyspace.
 
-use crate::commands::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
-
 use super::{dbsize, keys, randomkey, scan};
+use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks};
 
 /// Scans of the keyspace, and its size.
 pub static COMMANDS: &[CommandSpec] = &[

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId};
 
-use crate::commands::{CommandError, Control};
+use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::store::{Entry, POSITION_BITS, View};
 

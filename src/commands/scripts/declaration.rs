@@ -1,10 +1,8 @@
 //! Declarations of scripts: the flags in the first line of a text, `#!lua flags=no-writes,allow-oom`, or those of a
 //! function.
 
-use coterie_protocol::Request;
-
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::CommandSpec;
+use crate::executor::admission::resources::script_needs_memory;
+use crate::executor::{CommandError, CommandResult};
 use crate::lua::Digest;
 use crate::lua::functions::{FLAGS, FunctionFlags};
 use crate::node::Node;
@@ -52,19 +50,6 @@ pub fn declared_by(text: &[u8]) -> Result<Declared, CommandError> {
     Ok(Some(declared))
 }
 
-/// Returns whether a script with this declaration is refused when memory is over its limit. A script without one may
-/// begin, but its commands are refused.
-fn needs_memory(declared: Declared) -> bool {
-    let may_begin = FunctionFlags::ALLOW_OOM | FunctionFlags::NO_WRITES;
-    declared.is_some_and(|flags| !flags.intersects(may_begin))
-}
-
-/// Returns whether a request calls a script or function that is refused when memory is over its limit.
-pub fn calls_for_memory(node: &Node, spec: &CommandSpec, request: Request<'_>) -> bool {
-    let declares = spec.declares;
-    declares.is_some_and(|declares| needs_memory(declares(node, request.arg(1))))
-}
-
 /// Returns what a script declares, given its text.
 pub fn of_text(_: &Node, text: &[u8]) -> Declared {
     declared_by(text).unwrap_or_default()
@@ -102,7 +87,7 @@ pub fn admit(node: &Node, declared: Declared, is_read_only: bool) -> CommandResu
             "ERR Can not execute a script with write flag using *_ro command.",
         ));
     }
-    if needs_memory(declared) && node.is_out_of_memory(&node.config.load()) {
+    if script_needs_memory(declared) && node.is_out_of_memory(&node.config.load()) {
         return Err(CommandError::line(
             "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'",
         ));

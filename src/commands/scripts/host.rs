@@ -7,12 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
 
 use super::declaration::Declared;
-use crate::commands::acl;
-use crate::commands::error::CommandError;
-use crate::commands::following;
-use crate::commands::spec::{Flags, Handler};
-use crate::commands::table::{self, Command};
-use crate::commands::unit::Unit;
+use crate::executor::CommandError;
+use crate::executor::admission::{Source, permissions};
+use crate::executor::local::transaction::Unit;
+use crate::executor::spec::{Flags, Handler};
+use crate::executor::table::{self, Command};
 use crate::lua::functions::FunctionFlags;
 use crate::lua::{Host, LogLevel, MayGoOn};
 use crate::wal::NoRoom;
@@ -74,7 +73,7 @@ impl<'a, 'u> UnitHost<'a, 'u> {
     /// Returns the command of a request if the script may call it, or else the error.
     fn admit(&mut self, request: Request<'_>) -> Result<&'static Command, Cow<'static, str>> {
         let Ok(command) = table::lookup(request) else {
-            return Err(acl::UNKNOWN_IN_SCRIPT.into());
+            return Err(permissions::UNKNOWN_IN_SCRIPT.into());
         };
         let spec = command.spec;
         if !spec.accepts(request.len()) {
@@ -83,11 +82,8 @@ impl<'a, 'u> UnitHost<'a, 'u> {
         if let Some(text) = self.refusal(spec.flags) {
             return Err(text.into());
         }
-        let node = self.unit.node();
-        if let Some(text) = following::refusal(node, &self.unit.session().origin, spec.flags) {
-            return Err(text.into());
-        }
-        acl::admit_in_script(self.unit.node(), self.unit.session(), command, request)?;
+        let admitted = self.unit.admit(command, request, Source::Script);
+        admitted.map_err(|error| error.to_string())?;
         // The script waits for deferred replies in place, so they must not depend on any other event.
         let is_late = matches!(spec.handler, Handler::Deferred(_))
             && !spec.locks.is_all()
@@ -115,7 +111,7 @@ impl<'a, 'u> UnitHost<'a, 'u> {
         if flags.intersects(Flags::NOSCRIPT | Flags::INTERNAL) {
             return Some("ERR This Redis command is not allowed from script");
         }
-        if self.is_read_only && flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE) {
+        if self.is_read_only && flags.may_write() {
             return Some("ERR Write commands are not allowed from read-only scripts.");
         }
         // A script that has begun to write may finish.
@@ -171,7 +167,11 @@ impl Host for UnitHost<'_, '_> {
 
     fn may_call(&mut self, request: Request<'_>) -> Option<bool> {
         let command = table::lookup(request).ok()?;
-        Some(acl::is_allowed(self.unit.session(), command, request))
+        Some(permissions::is_allowed(
+            self.unit.session(),
+            command,
+            request,
+        ))
     }
 
     fn refuses_arity(&self, request: Request<'_>) -> bool {

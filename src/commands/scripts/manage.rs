@@ -1,10 +1,8 @@
 //! `SCRIPT`: manages the scripts that are stored by their digest.
 
 use super::run::compile;
-use crate::commands::call::{Control, Deferred};
-use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::help;
-use crate::commands::spanning;
+use crate::executor::{CommandError, CommandResult, Control, Deferred, forward};
 use crate::lua::{Digest, digest_of};
 use coterie_protocol::{OwnedRequest, ReplyWriter};
 
@@ -37,7 +35,7 @@ pub fn flush(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 /// Has the other nodes execute the same command, and replies after that.
 fn everywhere(call: &mut Control<'_, '_>, reply: Vec<u8>) -> Result<Deferred, CommandError> {
     let request = OwnedRequest::from(call.request);
-    let done = spanning::on_other_nodes(call.node, call.session, &request);
+    let done = forward::on_other_nodes(call.node, call.session, &request);
     Ok(Box::pin(async move {
         // A disconnected node gets the text when it needs it, because forwarded scripts are sent with their text.
         done.await;

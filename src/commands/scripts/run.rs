@@ -6,15 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
+use coterie_protocol::{ReplyWriter, Request};
 use smallvec::SmallVec;
 
 use super::declaration::{Declared, admit, declared_by};
 use super::host::{GivenUp, IS_MOVING, RESTARTED, UnitHost};
-use crate::commands::error::CommandError;
-use crate::commands::reply_limit;
-use crate::commands::table;
-use crate::commands::unit::Unit;
+use crate::executor::local::transaction::Unit;
+use crate::executor::{CommandError, reply_limit, table};
 use crate::lua::{Digest, Ended, Interpreter, MayGoOn, Run, digest_of};
 use crate::node::Node;
 use crate::wal::NoRoom;
@@ -119,33 +117,6 @@ fn find(node: &Node, request: Request<'_>, is_by_name: bool) -> Result<Script, C
         text,
         is_known,
     })
-}
-
-/// Stores a script that another node is asked to execute, as if it were executed here, because the client may use its
-/// digest next.
-pub fn remember(node: &Node, request: Request<'_>) {
-    let name = request.name();
-    let has_text = name.eq_ignore_ascii_case(b"eval") || name.eq_ignore_ascii_case(b"eval_ro");
-    if let Some(text) = request.get(1).filter(|_| has_text) {
-        node.scripts.add(digest_of(text), text, false);
-    }
-}
-
-/// Returns the request with the script's text in place of its digest, which another node may not know. `None` if the
-/// request names no digest or an unknown one.
-pub fn spelled_out(node: &Node, request: Request<'_>) -> Option<OwnedRequest> {
-    let name = request.name();
-    let with_text: &[u8] = if name.eq_ignore_ascii_case(b"evalsha") {
-        b"EVAL"
-    } else if name.eq_ignore_ascii_case(b"evalsha_ro") {
-        b"EVAL_RO"
-    } else {
-        return None;
-    };
-    let text = node.scripts.get(Digest::parse(request.get(1)?)?)?;
-    let mut words: Vec<&[u8]> = vec![with_text, &text[..]];
-    words.extend(request.iter().skip(2));
-    Some(OwnedRequest::new(&words))
 }
 
 fn execute(

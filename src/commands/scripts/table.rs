@@ -1,7 +1,7 @@
 //! Table of the script commands.
 
 use super::{declaration, keys_of_script, manage, run};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

@@ -8,9 +8,9 @@ mod roles;
 mod switch;
 mod table;
 
-use super::cluster::Endpoints;
-use super::{CommandError, CommandResult, Control};
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::cluster_view::{ClusterView, REMOVED};
+use crate::node::endpoints::Endpoints;
 use roles::{Instance, Roles};
 
 pub use switch::announce_masters;

@@ -1,37 +1,8 @@
-//! `sentinel-port`: the commands that it has, and how a node describes itself there.
+//! `sentinel-port`: how a node describes itself there.
 
 use super::look;
 use crate::commands::report::{self, Field, Section, Topic, Value};
-use crate::commands::{CommandError, CommandResult, CommandSpec, Control};
-
-/// Sentinel's `SHUTDOWN` and `ACL` are left out: who means a sentinel must not stop a node or change its users.
-const COMMANDS: &[&str] = &[
-    "auth",
-    "client",
-    "command",
-    "hello",
-    "info",
-    "ping",
-    "psubscribe",
-    "punsubscribe",
-    "quit",
-    "role",
-    "sentinel",
-    "subscribe",
-    "unsubscribe",
-];
-
-/// Checks that a sentinel has a command.
-#[cold]
-pub fn admit(spec: &CommandSpec) -> CommandResult {
-    let name = spec.name.split('|').next().unwrap_or_default();
-    if COMMANDS.contains(&name) {
-        return Ok(());
-    }
-    Err(CommandError::err(format_args!(
-        "unknown command '{name}' at the sentinel-port. SENTINEL GET-MASTER-ADDR-BY-NAME tells where to send it"
-    )))
-}
+use crate::executor::Control;
 
 /// Writes the reply to `ROLE`.
 pub fn role(call: &mut Control<'_, '_>) {

@@ -4,12 +4,12 @@
 use coterie_protocol::ReplyWriter;
 
 use super::roles::{Instance, Roles};
-use crate::commands::cluster::Endpoints;
 use crate::commands::report::{Field, Value};
 use crate::config::Redirect;
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::cluster_view::ClusterView;
+use crate::node::endpoints::Endpoints;
 use crate::node::ports::PortKind;
 
 /// Returns whether only the node that `SENTINEL` names is a master. For cluster clients, every node must be one.

@@ -3,8 +3,8 @@
 use coterie_protocol::NodeId;
 
 use crate::cluster::topology::MemberState;
-use crate::commands::cluster::Endpoints;
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::endpoints::Endpoints;
 
 /// A member, as clients of Sentinel see it.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::roles::{Instance, Roles};
-use crate::commands::cluster::Endpoints;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
+use crate::node::endpoints::Endpoints;
 use crate::node::ports::PortKind;
 
 /// Time from one look at the members to the next; short beside the time that it takes to find one dead.

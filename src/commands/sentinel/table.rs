@@ -1,7 +1,7 @@
 //! Table of the subcommands of `SENTINEL`.
 
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
-use crate::commands::{CommandResult, Control};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::{CommandResult, Control};
 
 /// A server of Redis 7.0 that holds data lacks these commands, which a later version says to ACL rules.
 const DOCS: Docs = Docs {

@@ -9,10 +9,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 
-use super::call::{Control, Deferred};
-use super::error::{CommandError, CommandResult};
 use super::sentinel::replica::ReplicaRole;
 use crate::engine::CheckpointError;
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::checkpoints::{make_checkpoint, start_checkpoint};
 use crate::node::monitor::Monitor;
 use shutdown::shutdown;
@@ -87,10 +86,10 @@ fn role(call: &mut Control<'_, '_>) -> CommandResult {
     let kind = call.session.origin.client.port_kind;
     if kind.is_sentinel {
         super::sentinel::port::role(call);
-    } else if !super::following::write_role(call.node, call.reply) {
+    } else if !super::replicaof::report::write_role(call.node, call.reply) {
         match ReplicaRole::for_client(call.node, &call.session.origin.client) {
             Some(role) => role.write(call.reply),
-            None => super::feed::report::role(call.node, call.reply),
+            None => super::psync::report::role(call.node, call.reply),
         }
     }
     Ok(())

@@ -2,8 +2,7 @@
 
 use coterie_protocol::{ReplyWriter, Request};
 
-use crate::commands::call::{Control, Deferred};
-use crate::commands::error::CommandError;
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::checkpoints::make_checkpoint_in_turn;
 
 /// Action that the options of `SHUTDOWN` ask for.

@@ -1,7 +1,7 @@
 //! Command table of the server commands.
 
 use super::{background_save, last_save, lolwut, monitor, rewrite_log, role, save, shutdown, time};
-use crate::commands::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Handler, Secrets};
 
 /// The server commands.
 pub static COMMANDS: &[CommandSpec] = &[

@@ -5,10 +5,10 @@ use coterie_protocol::text::parse_i64;
 use hashbrown::HashSet;
 
 use super::added;
-use crate::commands::aside::BULK_BYTES;
-use crate::commands::spec::Positions;
 use crate::commands::value::set_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::offload::BULK_BYTES;
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{SetView, Text};

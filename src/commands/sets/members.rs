@@ -4,14 +4,13 @@ use hashbrown::HashSet;
 use smallvec::SmallVec;
 
 use super::{added, change, removed, set};
-use crate::commands::aside::Haste;
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::{is_compact_set, is_listpack_set, set_of};
-use crate::commands::{Call, CommandResult};
-use crate::store::Kind;
-use crate::store::SetView;
+use crate::executor::offload::Haste;
+use crate::executor::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+use crate::store::{Kind, SetView};
 
 /// `SADD`: adds members, and returns how many are new.
 pub fn sadd(call: &mut Call<'_, '_>) -> CommandResult {

@@ -8,7 +8,7 @@ mod table;
 pub use table::COMMANDS;
 
 use super::value::set_of;
-use super::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::{Kind, SetView};
 

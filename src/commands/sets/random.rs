@@ -5,7 +5,7 @@ use coterie_protocol::text::parse_i64;
 use super::{change, removed, set};
 use crate::commands::sampling::{Choice, Pair, answer, distinct};
 use crate::commands::value::set_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 

@@ -1,7 +1,7 @@
 //! Command table of the set commands.
 
 use super::{algebra, members, random};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

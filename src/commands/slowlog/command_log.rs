@@ -1,8 +1,9 @@
 //! `COMMANDLOG`: the slow log, and two like it for large requests and large replies.
 
 use super::{parse_count, write_newest};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
-use crate::commands::{CommandError, CommandResult, Control, help};
+use crate::commands::help;
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::Node;
 use crate::node::slowlog::SlowLog;
 

@@ -6,9 +6,8 @@ mod table;
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 
-use super::call::Control;
-use super::error::{CommandError, CommandResult};
 use super::help;
+use crate::executor::{CommandError, CommandResult, Control};
 use crate::node::slowlog::SlowLog;
 
 pub use table::COMMANDS;

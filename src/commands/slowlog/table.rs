@@ -1,7 +1,7 @@
 //! Command table of `SLOWLOG`.
 
 use super::{get, help, len, reset};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Secrets};
 
 /// `SLOWLOG` and its subcommands.
 pub static COMMANDS: &[CommandSpec] = &[CommandSpec {

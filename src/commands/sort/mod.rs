@@ -7,10 +7,9 @@ mod table;
 
 use coterie_protocol::{DatabaseId, Request};
 
-use super::reply_limit;
-use super::spec::Positions;
-use super::{Call, CommandError, CommandResult};
 use crate::engine::Transaction;
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult, reply_limit};
 use crate::store::effect::{Effect, Kind};
 use crate::store::events::EventClasses;
 use crate::store::{Entry, Text, insert_changes};

@@ -6,7 +6,7 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::pattern::stays_in_slot;
-use crate::commands::CommandError;
+use crate::executor::CommandError;
 
 /// Parsed options of `SORT`.
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! Command table of `SORT` and `SORT_RO`.
 
 use super::{keys_of_sort, reads_other_keys, sort, sort_ro};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
 };
 

@@ -6,7 +6,7 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 use super::{Packing, change, scored, sorted_set};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Score;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;

@@ -7,8 +7,8 @@ use coterie_protocol::text::{parse_f64, parse_i64};
 use hashbrown::HashMap;
 
 use super::{Form, Scored, borrowed, replace};
-use crate::commands::spec::Positions;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Entry, Kind, SetView, SortedSetView, Text};
 
 /// Set operation on the source keys.

@@ -3,9 +3,10 @@
 use coterie_protocol::Request;
 
 use super::pop::{End, Many, first_sorted_set, pop};
-use crate::commands::blocking::{Wait, timeout};
-use crate::commands::spec::Positions;
-use crate::commands::{Call, CommandResult};
+use crate::commands::timeout::timeout;
+use crate::executor::blocking::Wait;
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandResult};
 use crate::store::Kind;
 
 /// `BZPOPMIN`: like `ZPOPMIN` on the first sorted set that exists; waits if there is none.

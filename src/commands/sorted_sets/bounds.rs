@@ -4,7 +4,7 @@ use std::ops::{Bound, Range};
 
 use coterie_protocol::text::{parse_f64, parse_i64};
 
-use crate::commands::CommandError;
+use crate::executor::CommandError;
 use crate::store::{SortedSetView, Text};
 
 /// What a range is bounded by.

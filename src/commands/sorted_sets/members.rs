@@ -6,11 +6,10 @@ use hashbrown::HashSet;
 use super::{change, removed, sorted_set};
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
-use crate::commands::{Call, CommandError, CommandResult};
-use crate::store::Kind;
-use crate::store::SortedSetView;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+use crate::store::{Kind, SortedSetView};
 
 /// `ZREM`: removes members, and returns how many existed.
 pub fn zrem(call: &mut Call<'_, '_>) -> CommandResult {

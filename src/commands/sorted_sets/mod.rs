@@ -18,8 +18,8 @@ pub use add::{Options, add, has_no_options};
 pub use table::{ALGEBRA_COMMANDS, BLOCKING_COMMANDS, MEMBER_COMMANDS, RANGE_COMMANDS};
 
 use super::value::{is_compact_sorted_set, sorted_set_of};
-use super::{Call, CommandError, CommandResult};
 use crate::config::Config;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{Kind, Score, SortedSetView, Text};

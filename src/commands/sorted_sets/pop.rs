@@ -7,9 +7,9 @@ use coterie_protocol::text::parse_i64;
 use smallvec::SmallVec;
 
 use super::{Form, Scored, borrowed, change, removed};
-use crate::commands::spec::Positions;
 use crate::commands::value::sorted_set_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Text;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;

@@ -4,7 +4,7 @@ use coterie_protocol::text::DoubleFormat::Shortest;
 
 use crate::commands::sampling::{Choice, answer};
 use crate::commands::value::sorted_set_of;
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::Score;
 
 /// `ZRANDMEMBER`: returns random members, with their scores on request.

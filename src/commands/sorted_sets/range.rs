@@ -8,7 +8,7 @@ use coterie_protocol::text::parse_i64;
 use super::bounds::{By, Span};
 use super::{Form, Scored, replace};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::SortedSetView;
 
 /// Options that a command's name implies. `None` means that the option can be given.

@@ -3,7 +3,7 @@
 use super::bounds::{By, Span};
 use super::{change, removed};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{Kind, Score, SortedSetView};

@@ -10,7 +10,7 @@ use super::reply::write_id;
 use super::stream;
 use super::trim::Options;
 use super::whole::Whole;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{Kind, StreamId, StreamView, encode_fields};

@@ -1,6 +1,6 @@
 //! Changes to a stream, which are applied together.
 
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::{
     Attribute, ConsumerState, GroupState, Idempotence, Kind, PendingState, StreamId, StreamMark,

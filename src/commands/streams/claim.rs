@@ -11,7 +11,7 @@ use super::id::{first_of_range, id};
 use super::release::delivered_again;
 use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
-use crate::commands::{Call, CommandError, CommandResult, Haste};
+use crate::executor::{Call, CommandError, CommandResult, Haste};
 use crate::store::{Fields, Group, PendingState, StreamId, StreamView};
 
 /// Number of pending entries that `XAUTOCLAIM` examines for each one that it may return.

@@ -2,7 +2,7 @@
 
 use super::change::Change;
 use super::release::seen_consumer;
-use crate::commands::{Call, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::store::events::EventClasses;
 use crate::store::{Consumer, ConsumerState, Group};
 

@@ -14,9 +14,9 @@ use super::read::Reading;
 use super::release::{delivered_again, is_held};
 use super::reply::{write_claimed, write_entry, write_id};
 use super::{no_group, stream};
-use crate::commands::blocking::Patience;
 use crate::commands::value::stream_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::blocking::Patience;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Group, Kind, Pending, PendingState, StreamId, StreamView};
 
 /// Least time until a client that waits with `CLAIM` looks again, so that short idle times don't keep it busy.

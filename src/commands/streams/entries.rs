@@ -6,7 +6,7 @@ use super::change::Change;
 use super::id::{between, first_of_range, id, last_of_range};
 use super::reply::write_entries;
 use super::{integer, stream};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
 use crate::store::{StreamId, StreamView};
 

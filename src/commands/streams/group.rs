@@ -5,7 +5,7 @@ use super::id::{id, id_or_end};
 use super::release::{is_held, seen_consumer};
 use super::{c_text, integer, no_group_of_key, stream};
 use crate::commands::help::{help, wrong_subcommand};
-use crate::commands::{Call, CommandError, CommandResult, Control};
+use crate::executor::{Call, CommandError, CommandResult, Control};
 use crate::node::Node;
 use crate::store::events::EventClasses;
 use crate::store::{Attribute, ConsumerState, GroupState, StreamMark, StreamView};

@@ -2,7 +2,7 @@
 
 use super::table::{DOCS, STREAM};
 use super::{group, info};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

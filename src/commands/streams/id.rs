@@ -5,7 +5,7 @@ use std::ops::Bound;
 use coterie_protocol::text::parse_u64_lenient;
 
 use super::c_text;
-use crate::commands::CommandError;
+use crate::executor::CommandError;
 use crate::store::StreamId;
 
 /// Maximum length of an id in bytes; longer ones are rejected.

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 use super::change::Change;
 use super::id::id;
 use super::{integer, stream};
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Idempotence, Producers, Receipts, StreamId, StreamView};
 
 const SECONDS_MAX: u64 = 86_400;

@@ -6,8 +6,8 @@ use super::progress::Progress;
 use super::reply::{write_entries, write_entry, write_id};
 use super::{idempotence, integer, no_group_of_key, release, stream};
 use crate::commands::help::{help, wrong_subcommand};
-use crate::commands::{Call, CommandError, CommandResult, Control};
 use crate::engine::Transaction;
+use crate::executor::{Call, CommandError, CommandResult, Control};
 use crate::lua::RedisVersion;
 use crate::store::{Consumer, Group, Idempotence, StreamView};
 

@@ -34,8 +34,8 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
 
 use super::value::stream_of;
-use super::{Call, CommandError};
 use crate::engine::Transaction;
+use crate::executor::{Call, CommandError};
 use crate::store::{Group, StreamView};
 
 /// Returns the stream at a key and counts the access (LRU or LFU).

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use super::whole::Whole;
 use crate::config::Config;
-use crate::store::rdb::{listpack_bytes, listpack_bytes_of_number as bytes_of};
+use crate::rdb::{listpack_bytes, listpack_bytes_of_number as bytes_of};
 use crate::store::{Fields, StreamId};
 
 /// Maximum size of a node in bytes, whatever the settings say.

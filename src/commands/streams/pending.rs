@@ -9,7 +9,7 @@ use super::id::{between, first_of_range, id, last_of_range};
 use super::release::{consumers, is_released};
 use super::reply::write_id;
 use super::{group, integer, stream};
-use crate::commands::{Call, CommandError, CommandResult, Haste};
+use crate::executor::{Call, CommandError, CommandResult, Haste};
 use crate::store::{Group, StreamId};
 
 /// `XACK`: acknowledges entries, which are then no longer pending.

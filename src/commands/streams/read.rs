@@ -9,10 +9,10 @@ use coterie_protocol::{OwnedRequest, Request};
 use super::id::id;
 use super::reply::{write_entries, write_streams};
 use super::stream;
-use crate::commands::blocking::{Patience, Wait};
-use crate::commands::spec::Positions;
 use crate::commands::value::stream_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::blocking::{Patience, Wait};
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Kind, StreamId, StreamView};
 
 /// Maximum number of entries per stream that Redis 7.0 returns after a wait, if `COUNT` is not given.

@@ -10,7 +10,7 @@ use coterie_protocol::text::parse_i64;
 use super::change::Change;
 use super::id::id;
 use super::stream;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
 use crate::store::{StreamId, StreamView};
 

@@ -11,7 +11,7 @@ use coterie_protocol::text::parse_i64;
 use super::change::Change;
 use super::group;
 use super::id::id;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Consumer, ConsumerState, Group, Pending, PendingState, StreamId};
 
 const NOBODY: &[u8] = b"";

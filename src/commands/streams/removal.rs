@@ -4,9 +4,9 @@ use super::change::Change;
 use super::references::{References, is_needed};
 use super::trim::{Keep, Trim};
 use super::whole::Whole;
-use crate::commands::CommandError;
-use crate::commands::aside::Haste;
 use crate::config::Config;
+use crate::executor::CommandError;
+use crate::executor::offload::Haste;
 use crate::store::{StreamId, StreamView};
 
 /// Entries to remove.

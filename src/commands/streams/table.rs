@@ -1,7 +1,7 @@
 //! Command table of the stream commands, except `XGROUP` and `XINFO`.
 
 use super::{add, claim, deliver, entries, pending, read, trim};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Begin, Categories, CommandSpec, Docs, Find, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

@@ -13,8 +13,8 @@ use super::references::References;
 use super::removal::Removal;
 use super::stream;
 use super::whole::Whole;
-use crate::commands::{Call, CommandError, CommandResult};
 use crate::config::Config;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::StreamId;
 use crate::store::events::EventClasses;
 

@@ -2,7 +2,7 @@
 
 use super::table::{DOCS, GROUP, IDS, KEY, REFERENCES, SHRUNK, STREAM, UPDATED};
 use super::{idempotence, references, release};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys};
 
 const COUNTED_IDS: Argument =
     Argument::block("ids", &[Argument::new("numids", "integer"), IDS]).after("IDS");

@@ -3,9 +3,9 @@
 use coterie_protocol::Request;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::commands::aside::Haste;
 use crate::commands::value::string_of;
-use crate::commands::{Call, CommandError, CommandResult, KeyFlags};
+use crate::executor::offload::Haste;
+use crate::executor::{Call, CommandError, CommandResult, KeyFlags};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 

@@ -5,7 +5,7 @@ use super::table::{
     WRITE_FAST,
 };
 use super::{bounded, compare, many};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, CommandSpec, Docs, Find, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
 

@@ -11,8 +11,8 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
 use crate::commands::value::string_of;
-use crate::commands::{CommandError, Control, Deferred};
 use crate::engine::{Scope, Transaction};
+use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::store::Entry;
 

@@ -4,9 +4,9 @@ use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::set::{Condition, Expiry, SetOptions};
-use crate::commands::spec::Positions;
 use crate::commands::value::string_of;
-use crate::commands::{Call, CommandError, CommandResult};
+use crate::executor::spec::Positions;
+use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::Entry;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::events::EventClasses;

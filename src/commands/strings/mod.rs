@@ -13,7 +13,7 @@ mod table;
 pub use conditional_table::COMMANDS as CONDITIONAL_COMMANDS;
 pub use table::COMMANDS;
 
-use super::CommandError;
+use crate::executor::CommandError;
 
 /// Error for an edit that would make a string longer than `proto-max-bulk-len`.
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";

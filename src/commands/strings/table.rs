@@ -2,7 +2,7 @@
 
 use super::conditional_table::{IFDEQ, IFDNE, IFEQ, IFNE};
 use super::{lcs, many, number, range, set};
-use crate::commands::spec::{
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Parts, Plain,
 };
 

@@ -12,22 +12,18 @@ use coterie_protocol::{
 };
 
 use super::exec::execute_all;
-use super::queue::{Queue, Queued, Seen, Watched};
-use crate::commands::acl;
-use crate::commands::call::{Call, Deferred};
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::execute::write_error;
-use crate::commands::perform::perform;
-use crate::commands::record::{Pending, finish};
-use crate::commands::reply_limit::Budget;
-use crate::commands::routing::Router;
-use crate::commands::run::run;
-use crate::commands::scripts;
-use crate::commands::session::Session;
-use crate::commands::spec::{CommandSpec, Flags, Handler};
-use crate::commands::table;
-use crate::commands::unit::Opening;
-use crate::config::Redirect;
+use crate::executor::admission::{Source, admit};
+use crate::executor::forward::scripts;
+use crate::executor::local::run;
+use crate::executor::local::transaction::Opening;
+use crate::executor::reply::write_error;
+use crate::executor::reply_limit::Budget;
+use crate::executor::routing::router::{CROSS_SLOT, is_about_keys};
+use crate::executor::session::multi::{Queue, Queued, Seen, Watched};
+use crate::executor::session::{Session, track_read};
+use crate::executor::spec::{CommandSpec, Handler};
+use crate::executor::statistics::{Pending, finish};
+use crate::executor::{Call, CommandError, CommandResult, Deferred, execute_one, table};
 use crate::node::Node;
 
 /// Command that executes a transaction for another node. Its arguments are a [`unit::Unit`] and then all keys.
@@ -35,76 +31,15 @@ pub const UNIT: &str = "coterie.unit";
 /// Command that returns the fingerprints of keys, on the replica that would execute a transaction with them.
 pub const SEEN: &str = "coterie.seen";
 
-const CROSS_SLOT: CommandError =
-    CommandError::line("CROSSSLOT Keys in request don't hash to the same slot");
-const SPREAD: CommandError = CommandError::line(
-    "ERR This command is not allowed in a transaction in a cluster of several nodes",
-);
 const DATABASES: CommandError = CommandError::line(
     "ERR All keys of a transaction must be in one database in a cluster of several nodes",
 );
 const MALFORMED: CommandError = CommandError::line("ERR malformed transaction");
 
-/// Returns whether a command is executed where its keys are. A script without keys can be executed anywhere.
-fn is_about_keys(spec: &CommandSpec, request: Request<'_>) -> bool {
-    match spec.handler {
-        Handler::Data(_) => true,
-        Handler::Script(_) => spec.keys.of(request).len() > 0,
-        _ => false,
-    }
-}
-
 /// Returns whether a command reads or changes users, libraries or settings.
 fn is_about_agreed(spec: &CommandSpec) -> bool {
     let family = spec.name.split('|').next();
     matches!(family, Some("acl" | "config" | "function"))
-}
-
-/// Checks that a command can be queued. Returns the partition of the transaction's keys.
-///
-/// # Errors
-/// The command concerns another partition than the commands before it, or all partitions.
-pub fn check(
-    node: &Node,
-    session: &Session,
-    queue: &Queue,
-    spec: &CommandSpec,
-    request: Request<'_>,
-) -> Result<Option<PartitionId>, CommandError> {
-    let is_control = matches!(spec.handler, Handler::Control(_) | Handler::Agreed(_));
-    if spec.locks.is_all() && !is_control {
-        return Err(SPREAD);
-    }
-    let mut partition = queue.partition;
-    for key in spec.keys.of(request) {
-        let other = node.engine.store().partition_of(key);
-        if *partition.get_or_insert(other) != other {
-            return Err(CROSS_SLOT);
-        }
-    }
-    if !is_about_keys(spec, request) {
-        return if spec.keys.of(request).len() == 0 {
-            Ok(partition)
-        } else {
-            Err(SPREAD)
-        };
-    }
-    if node.config.load().redirect == Redirect::Moved
-        && let Some(replication) = node.replication()
-    {
-        let router = Router {
-            node,
-            replication,
-            routes: &replication.routes(),
-            session,
-        };
-        match router.route(spec, request) {
-            // There will be a leader when the transaction is executed.
-            Ok(_) | Err(CommandError::NotLed) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(partition)
 }
 
 /// Executes `WATCH`.
@@ -142,7 +77,7 @@ pub fn watch(
     Ok(Box::pin(async move {
         let mut out = Vec::new();
         if !answers.is_empty() {
-            let reply = perform(&node, &mut session, &request).await;
+            let reply = execute_one(&node, &mut session, &request).await.bytes;
             match fingerprints(&reply) {
                 Some(seen) if seen.len() == answers.len() => {
                     for (answer, seen) in answers.iter().zip(seen) {
@@ -230,16 +165,18 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
     let result = checked.and_then(|()| {
         for (queued, spelled_out) in queue.commands.iter().zip(&spelled_out) {
             let (spec, request) = (queued.spec(), queued.request());
-            if let Err(error) = acl::admit_queued(node, session, queued.command, request) {
+            if let Err(error) = admit(
+                node,
+                session,
+                (queued.command, request),
+                batch,
+                Source::Queued,
+            ) {
                 let mut out = Vec::new();
                 write_error(node, session.origin.resp, &error, &mut out);
                 parts.push(Part::Here(out));
             } else if is_about_keys(spec, request) {
-                if let Some(tracked) = &session.tracking
-                    && spec.flags.contains(Flags::READONLY)
-                {
-                    tracked.remember(spec.keys.of(request));
-                }
+                track_read(session.tracking.as_deref(), spec, request);
                 for key in spec.keys.of(request) {
                     target.add(node, session.origin.database, key)?;
                 }
@@ -285,7 +222,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
         let parts = complete_changes(&node, parts, &mut replies).await;
         let mut reply = Vec::new();
         if let Some(request) = request {
-            reply = perform(&node, &mut other, &request).await;
+            reply = execute_one(&node, &mut other, &request).await.bytes;
             if !reply.starts_with(b"*") || reply.starts_with(b"*-1") {
                 return reply;
             }
@@ -359,7 +296,7 @@ async fn complete_changes(node: &Arc<Node>, parts: Vec<Part>, replies: &mut Budg
         completed.push(match part {
             Part::Change(pending) => Part::Here(pending.wait(node).await),
             Part::Behind(mut session, request) => {
-                Part::Here(replies.admit(perform(node, &mut session, &request).await))
+                Part::Here(replies.admit(execute_one(node, &mut session, &request).await.bytes))
             }
             other => other,
         });

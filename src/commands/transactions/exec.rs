@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
-use super::queue::{Queue, Watched};
 use super::{ABORTED, cluster};
-use crate::commands::acl;
-use crate::commands::call::Deferred;
-use crate::commands::error::CommandError;
-use crate::commands::execute::write_error;
-use crate::commands::record::Pending;
-use crate::commands::reply_limit::{self, Budget};
-use crate::commands::session::{ReplyMode, Session};
-use crate::commands::spec::{Categories, Flags};
-use crate::commands::table::Command;
-use crate::commands::unit::{Opening, Reach, Unit, later_bytes};
+use crate::executor::admission::Source;
+use crate::executor::local::transaction::{Opening, Reach, Unit, later_bytes};
+use crate::executor::reply::write_error;
+use crate::executor::reply_limit::{self, Budget};
+use crate::executor::session::multi::{Queue, Watched};
+use crate::executor::session::{ReplyMode, Session};
+use crate::executor::spec::{Categories, Flags};
+use crate::executor::statistics::Pending;
+use crate::executor::table::Command;
+use crate::executor::{CommandError, Deferred};
 use crate::node::Node;
 use crate::wal::NoRoom;
 
@@ -163,7 +162,7 @@ pub fn execute_all<'k>(
             let start = out.len();
             left = left.saturating_sub(later_bytes(command.spec, request));
             let node = unit.node();
-            match acl::admit_queued(node, unit.session(), command, request) {
+            match unit.admit(command, request, Source::Queued) {
                 Ok(()) => unit.run(command, request, left, out)?,
                 Err(error) => write_error(node, unit.session().origin.resp, &error, out),
             }

@@ -1,10 +1,9 @@
 //! Table of the transaction commands.
 
-use crate::commands::spec::{
+use super::{cluster, discard, exec, multi, unwatch, watch};
+use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
 };
-
-use super::{cluster, discard, exec, multi, unwatch, watch};
 
 const FLAGS: Flags = Flags::NOSCRIPT
     .union(Flags::LOADING)

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::exposition::{Exposition, Family, Kind};
-use crate::commands::table;
+use crate::executor::table;
 use crate::node::Node;
 use crate::node::statistics::CommandCounters;
 

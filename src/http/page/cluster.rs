@@ -9,7 +9,7 @@ use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use serde_json::{Value, json};
 
 use crate::cluster::topology::{Member, MemberState, Step, Wait};
-use crate::commands::following::Summary;
+use crate::commands::replicaof::report::Summary;
 use crate::http::Site;
 use crate::http::health::obstacles;
 use crate::http::partitions::{Lead, leads};

@@ -9,7 +9,7 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::now_ns;
-use crate::commands::table;
+use crate::executor::table;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;

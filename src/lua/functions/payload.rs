@@ -1,7 +1,7 @@
 //! Format of `FUNCTION DUMP`: for each library the byte 245 and its code as a string, then the footer of
 //! [`rdb`].
 
-use crate::store::rdb::{self, Reader};
+use crate::rdb::{self, Reader};
 
 /// Type byte of a library.
 const LIBRARY: u8 = 245;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 
-use crate::store::rdb::export::Format;
+use crate::rdb::export::Format;
 use crate::store::tap::{Told, put_argument};
 
 /// A part of the stream.

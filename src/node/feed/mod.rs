@@ -14,7 +14,7 @@ use super::Node;
 use super::clients::Client;
 use super::cluster_view::ClusterView;
 use crate::lock::{Mutex, place};
-use crate::store::rdb::export::Format;
+use crate::rdb::export::Format;
 use backlog::Backlog;
 pub use backlog::{Chunk, Writer};
 use source::{CopyPlan, Sources};

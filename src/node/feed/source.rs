@@ -18,9 +18,10 @@ use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::order::Term;
+use crate::rdb::export::{Format, Style, Tally};
+use crate::rdb::tap::{AmbiguousStreams, FileEncoder, payload};
 use crate::store::PartitionGuard;
-use crate::store::rdb::export::{Format, Style, Tally};
-use crate::store::tap::{AmbiguousStreams, Broken, Cut, Outlet, Snapshot};
+use crate::store::tap::{Broken, Cut, Outlet, Snapshot};
 
 /// Size of the pieces in which changes and keys are fetched.
 const PIECE_BYTES: usize = 512 << 10;
@@ -97,6 +98,7 @@ pub enum SourceError {
 
 struct Walk {
     snapshot: Arc<Snapshot>,
+    encoder: Arc<FileEncoder>,
     /// Number of the partitions that are done.
     done: AtomicUsize,
     /// See [`Tally::unheard`].
@@ -196,7 +198,7 @@ async fn open(node: Arc<Node>, feed: u64) -> Result<Answer, SourceError> {
         return Ok(answer);
     }
     let source = Arc::new(Source {
-        outlet: Arc::new(Outlet::new(limit_bytes(&node) as usize)),
+        outlet: Arc::new(Outlet::new(limit_bytes(&node) as usize, payload)),
         led,
         unread: Mutex::default(),
         walks: Mutex::default(),
@@ -302,7 +304,8 @@ impl Source {
         };
         // The walk itself leaves up to a piece unread.
         let limit = (limit_bytes(node) as usize).saturating_add(2 * PIECE_BYTES);
-        let snapshot = Arc::new(Snapshot::new(style, copy.streams, limit));
+        let encoder = Arc::new(FileEncoder::new(style, copy.streams));
+        let snapshot = Arc::new(Snapshot::new(encoder.clone(), limit));
         let mut guards = self.lock_all(node);
         let mut cut = self.outlet.cut()?;
         for guard in &mut guards {
@@ -312,6 +315,7 @@ impl Source {
         drop(guards);
         let done = AtomicUsize::new(0);
         let walk = Arc::new(Walk {
+            encoder,
             snapshot,
             done,
             unheard,
@@ -357,7 +361,7 @@ impl Source {
             tally,
             has_more: is_split || walk.done.load(Relaxed) < self.led.len(),
             is_split,
-            has_ambiguous_streams: walk.snapshot.has_ambiguous_streams(),
+            has_ambiguous_streams: walk.encoder.has_ambiguous_streams(),
             ..Answer::default()
         })
     }

@@ -11,14 +11,17 @@ use coterie_protocol::{ClusterId, NodeId};
 use super::start::topology_directory;
 use super::{ClusterNode, agreement, ports, recovery, restore, search};
 use crate::cluster::replication::ordered::wire::LEASE;
-use crate::cluster::topology::answer_to_outdated;
-use crate::cluster::topology::{BoxFuture, Channel, RaftTransport, TransportError};
+use crate::cluster::topology::{
+    BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated,
+};
 use crate::cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
-use crate::commands::{self, Executors, NativeClients};
+use crate::commands;
 use crate::http::answer_survey;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::cluster_view::own_id;
+use crate::server::forwarded::Executors;
+use crate::server::native::NativeClients;
 
 /// Message handler of the transport, which starts before the other components. Node and transport end together, so the
 /// references between them need not be weak.

@@ -9,8 +9,8 @@ use coterie_protocol::{Limits, OwnedRequest, Request, Scanner};
 
 use super::ImportError;
 use super::snapshot::PIECE_BYTES;
-use crate::commands::loading::normalize;
-use crate::store::rdb::BYTES_MAX;
+use crate::rdb::BYTES_MAX;
+use crate::redis_replication::normalize;
 
 /// A command, with its place.
 pub struct Logged<'a> {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::store::rdb::file::{FileError, Problem};
+use crate::rdb::file::{FileError, Problem};
 
 /// Why Redis' files can't be loaded.
 #[derive(Debug, thiserror::Error)]

@@ -7,11 +7,12 @@ use std::thread;
 use coterie_protocol::{DatabaseId, OwnedRequest};
 use tokio::runtime::Runtime;
 
+use super::replay::{LONG_AGO_MS, Replay, count_from_now};
 use super::report::shown;
 use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snapshot};
-use crate::commands::loading::{KeyLoader, LONG_AGO_MS, NotLoaded, Replay, count_from_now};
+use crate::commands::dump::loader::{KeyLoader, NotLoaded};
 use crate::node::Node;
-use crate::store::rdb::file::Item;
+use crate::rdb::file::Item;
 use crate::wal::NoRoom;
 
 /// Most threads that store keys. They share the end of the log.

@@ -4,6 +4,7 @@ mod append_only;
 mod error;
 mod first_start;
 mod load;
+mod replay;
 mod report;
 mod snapshot;
 mod source;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use crate::store::rdb::file::Item;
+use crate::rdb::file::Item;
 
 /// Most kinds of things that are named, since a file could have any number.
 const KINDS_MAX: usize = 100;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::ImportError;
 use crate::lock::{Mutex, place};
-use crate::store::rdb::file::{FileError, FileReader, Item};
+use crate::rdb::file::{FileError, FileReader, Item};
 
 /// Number of bytes that are read at once. They stay in the processor's cache until their keys are stored.
 pub(super) const PIECE_BYTES: usize = 256 << 10;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use coterie_protocol::{Limits, Scanner};
 
 use super::ImportError;
-use crate::store::rdb::file::has_signature;
+use crate::rdb::file::has_signature;
 
 /// The data of one server.
 #[derive(Clone, Debug)]

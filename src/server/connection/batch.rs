@@ -7,8 +7,11 @@ use bytes::Buf;
 use coterie_protocol::{Limits, ProtocolError, ReplyWriter};
 
 use super::{Connection, FLUSH_BYTES, Stream};
-use crate::commands::session::ReplyMode;
-use crate::commands::{Batch, Delay, Outcome, execute_prepared, execute_series, may_begin_series};
+use crate::executor::attempt::{Outcome, attempt_prepared};
+use crate::executor::batch::Batch;
+use crate::executor::delay::Delay;
+use crate::executor::local::pipelined::{execute_series, may_begin_series};
+use crate::executor::session::ReplyMode;
 use crate::node::long_commands::Needs;
 use crate::server::buffers;
 use crate::server::window::Window;
@@ -118,7 +121,7 @@ impl<S: Stream> Connection<S> {
             // An empty request counts for `CLIENT REPLY SKIP`, too.
             self.session.end_command();
         } else {
-            let outcome = execute_prepared(
+            let outcome = attempt_prepared(
                 &self.node,
                 &mut self.session,
                 (request, prepared),

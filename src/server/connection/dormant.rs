@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use bytes::BytesMut;
 
 use super::{Connection, Served, Stream};
-use crate::commands::Pending;
-use crate::commands::session::{PackedSession, Session};
+use crate::executor::session::{PackedSession, Session};
+use crate::executor::statistics::Pending;
 use crate::node::Node;
 use crate::server::socket::Socket;
 

@@ -128,7 +128,7 @@ impl Entry {
 
     /// Time at which the first field of a hash expires, Unix milliseconds; `None` if none does.
     #[inline]
-    pub(in crate::store) fn next_lapse(&self) -> Option<u64> {
+    pub(crate) fn next_lapse(&self) -> Option<u64> {
         match self.form()? {
             Form::Small(small) => small.next_lapse(),
             Form::Object(collection) => collection.next_lapse(),

@@ -9,7 +9,7 @@ use coterie_protocol::DatabaseId;
 
 use super::lists::Gaps;
 use super::{digits, streams};
-use crate::store::{Entry, StreamId, rdb};
+use crate::store::{Entry, StreamId};
 
 /// Largest number of arguments to which a command grows by taking in the next ones.
 const JOINED_MAX: u32 = 1024;
@@ -114,7 +114,11 @@ impl Commands {
     }
 
     /// Adds the commands that were left for the end. `held` finds the present entry of a key.
-    pub fn finish<'e>(&mut self, held: impl Fn(DatabaseId, &[u8]) -> Option<&'e Entry>) {
+    pub fn finish<'e>(
+        &mut self,
+        held: impl Fn(DatabaseId, &[u8]) -> Option<&'e Entry>,
+        dump: fn(&Entry) -> Payload,
+    ) {
         for (database, key) in std::mem::take(&mut self.marked).into_keys() {
             let stream = held(database, &key).and_then(Entry::stream);
             if let Some(stream) = stream.filter(|_| !self.is_restated(database, &key)) {
@@ -122,7 +126,7 @@ impl Commands {
             }
         }
         for (database, key) in std::mem::take(&mut self.restated) {
-            self.about(database, &key).whole(held(database, &key));
+            self.about(database, &key).whole(held(database, &key), dump);
         }
     }
 
@@ -231,7 +235,7 @@ impl About<'_> {
         }
     }
 
-    fn whole(&mut self, entry: Option<&Entry>) {
+    fn whole(&mut self, entry: Option<&Entry>, dump: fn(&Entry) -> Payload) {
         let Some(entry) = entry else {
             return self.say("DEL", &[]);
         };
@@ -239,16 +243,11 @@ impl About<'_> {
             return self.string(entry.value(), entry.expire_at());
         }
         let at = digits(entry.expire_at().map_or(0, |at| at.max(1)));
-        // All replicas get the same bytes, whatever their versions.
-        if let Some(stream) = entry.stream().filter(|_| rdb::is_ambiguous(entry)) {
-            self.say(
-                "RESTORE",
-                &[&at, &rdb::encode_groups(stream), b"REPLACE", b"ABSTTL"],
-            );
+        let payload = dump(entry);
+        self.say("RESTORE", &[&at, &payload.bytes, b"REPLACE", b"ABSTTL"]);
+        if let Some(stream) = entry.stream().filter(|_| payload.lacks_entries) {
             return streams::tell_entries(self, stream);
         }
-        let value = rdb::encode(entry, false);
-        self.say("RESTORE", &[&at, &value, b"REPLACE", b"ABSTTL"]);
         if entry.next_lapse().is_some() {
             entry.for_each_element(|field, _, until| {
                 until
@@ -296,4 +295,11 @@ impl<'a> Told<'a> {
             });
         }
     }
+}
+
+/// A value as `RESTORE` takes it.
+pub struct Payload {
+    pub bytes: Vec<u8>,
+    /// Whether the value is a stream whose entries must follow as commands.
+    pub lacks_entries: bool,
 }

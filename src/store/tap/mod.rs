@@ -20,13 +20,13 @@ use super::{Entry, Half, Partition, PartitionGuard};
 use commands::{About, Commands};
 use snapshot::Copying;
 
-pub use commands::{Told, put_argument};
+pub use commands::{Payload, Told, put_argument};
 pub use outlet::{Broken, Cut, Outlet};
-pub use snapshot::{AmbiguousStreams, Snapshot};
+pub use snapshot::{KeyEncoder, Snapshot, Tally};
 
 /// See the module.
-#[derive(Default)]
 pub(super) struct Tap {
+    dump: fn(&Entry) -> Payload,
     outlets: Vec<Arc<Outlet>>,
     /// Snapshots that lack keys of the partition.
     copies: Vec<Copying>,
@@ -116,12 +116,21 @@ impl Partition {
     fn finish_told(&mut self) {
         self.with_tap(|tap, partition| {
             let held = |database, key: &[u8]| partition.held(database, key);
-            tap.commands.finish(held);
+            tap.commands.finish(held, tap.dump);
         });
     }
 }
 
 impl Tap {
+    fn new(dump: fn(&Entry) -> Payload) -> Self {
+        Tap {
+            dump,
+            outlets: Vec::new(),
+            copies: Vec::new(),
+            commands: Commands::default(),
+        }
+    }
+
     /// Tells that an expired key was removed.
     #[cold]
     pub fn expired(&mut self, database: DatabaseId, key: &[u8]) {
@@ -140,7 +149,7 @@ impl PartitionGuard<'_> {
     pub(crate) fn attach(&mut self, outlet: &Arc<Outlet>) {
         let merges = !self.merged().is_empty();
         for half in (self.halves.all_mut()).filter(|half| merges || !half.is_replicated()) {
-            let tap = half.tap.get_or_insert_default();
+            let tap = half.tap.get_or_insert_with(|| Tap::new(outlet.dump).into());
             tap.outlets.push(outlet.clone());
         }
     }

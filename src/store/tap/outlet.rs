@@ -5,9 +5,10 @@ use std::sync::OnceLock;
 
 use coterie_protocol::PartitionId;
 
-use super::commands::end_transaction;
+use super::commands::{Payload, end_transaction};
 use crate::lock::Mutex;
 use crate::order::Position;
+use crate::store::Entry;
 
 /// Why an outlet or a snapshot has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -44,6 +45,8 @@ pub struct Cut {
 
 /// See the module.
 pub struct Outlet {
+    /// Encodes a value that is sent whole.
+    pub(super) dump: fn(&Entry) -> Payload,
     unread: Mutex<Cut>,
     limit_bytes: usize,
     ended: OnceLock<Broken>,
@@ -51,8 +54,9 @@ pub struct Outlet {
 
 impl Outlet {
     /// Creates an outlet that ends if more than this many bytes wait.
-    pub fn new(limit_bytes: usize) -> Self {
+    pub fn new(limit_bytes: usize, dump: fn(&Entry) -> Payload) -> Self {
         Outlet {
+            dump,
             unread: Mutex::default(),
             limit_bytes,
             ended: OnceLock::new(),

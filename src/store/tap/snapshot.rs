@@ -4,7 +4,6 @@
 //! skips it later. So each key is written once, and the changes since the moment apply to it exactly.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use coterie_protocol::DatabaseId;
@@ -12,8 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{About, Broken, Commands};
 use crate::lock::Mutex;
-use crate::store::rdb::export::{Style, Tally, put_database};
-use crate::store::rdb::{Backlen, is_ambiguous};
 use crate::store::{Entry, Partition, PartitionGuard};
 
 /// Number of keys, and their bytes, after which a slice ends.
@@ -22,16 +19,33 @@ const SLICE_BYTES: usize = 64 * 1024;
 /// Memory for the note that a key is to be skipped, besides its name, in bytes.
 const NOTE_BYTES: usize = 48;
 
-/// How a snapshot passes on the streams that have no encoding for all servers, see [`Backlen`].
+/// Counts of what was written to a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum AmbiguousStreams {
-    /// In the file, with [`Backlen::Padded`].
-    #[default]
-    Padded,
-    /// In the file, with [`Backlen::Minimal`].
-    Minimal,
-    /// As commands, which come before any change of the key.
-    Commands,
+pub struct Tally {
+    /// Number of keys.
+    pub keys: u64,
+    /// Number of fields whose expiry the format has no room for.
+    pub dropped_expiries: u64,
+    /// Number of partitions with merged databases of which a replica was away. It may be the only one with a write.
+    pub unheard: u64,
+}
+
+impl Tally {
+    /// Adds the counts of another part of the file.
+    pub fn add(&mut self, other: Tally) {
+        self.keys += other.keys;
+        self.dropped_expiries += other.dropped_expiries;
+        self.unheard += other.unheard;
+    }
+}
+
+/// The format in which a snapshot writes keys.
+pub trait KeyEncoder: Send + Sync {
+    /// Appends the header for the following keys of a database.
+    fn put_database(&self, database: DatabaseId, out: &mut Vec<u8>);
+
+    /// Appends a key. Returns `false` if it must be sent as commands instead.
+    fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool;
 }
 
 #[derive(Default)]
@@ -44,9 +58,7 @@ struct Unread {
 
 /// See the module.
 pub struct Snapshot {
-    style: Style,
-    streams: AmbiguousStreams,
-    has_ambiguous_streams: AtomicBool,
+    encoder: Arc<dyn KeyEncoder>,
     unread: Mutex<Unread>,
     limit_bytes: usize,
     ended: OnceLock<Broken>,
@@ -54,11 +66,9 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Creates a snapshot that ends if the keys that had to be encoded early take more than this many bytes.
-    pub fn new(style: Style, streams: AmbiguousStreams, limit_bytes: usize) -> Self {
+    pub fn new(encoder: Arc<dyn KeyEncoder>, limit_bytes: usize) -> Self {
         Snapshot {
-            style,
-            streams,
-            has_ambiguous_streams: AtomicBool::new(false),
+            encoder,
             unread: Mutex::default(),
             limit_bytes,
             ended: OnceLock::new(),
@@ -93,11 +103,6 @@ impl Snapshot {
         self.ended.get().is_some()
     }
 
-    /// Returns whether it has come across [`AmbiguousStreams`] so far.
-    pub fn has_ambiguous_streams(&self) -> bool {
-        self.has_ambiguous_streams.load(Relaxed)
-    }
-
     fn put_key(
         &self,
         entry: &Entry,
@@ -105,22 +110,15 @@ impl Snapshot {
         tally: &mut Tally,
         out: &mut Vec<u8>,
     ) {
-        let mut backlen = Backlen::Padded;
-        if is_ambiguous(entry) {
-            self.has_ambiguous_streams.store(true, Relaxed);
-            match self.streams {
-                AmbiguousStreams::Padded => {}
-                AmbiguousStreams::Minimal => backlen = Backlen::Minimal,
-                AmbiguousStreams::Commands => return commands.restate(),
-            }
+        if !self.encoder.put_key(entry, tally, out) {
+            commands.restate();
         }
-        self.style.put_key_with(entry, backlen, tally, out);
     }
 
     fn add(&self, database: DatabaseId, keys: &[u8], tally: Tally) {
         if !keys.is_empty() {
             let mut unread = self.unread.lock();
-            put_database(database, &mut unread.bytes);
+            self.encoder.put_database(database, &mut unread.bytes);
             unread.bytes.extend_from_slice(keys);
             unread.tally.add(tally);
         }

@@ -1,8 +1,8 @@
 //! Command table of operations on several sorted sets.
 
-use super::super::algebra;
 use super::{DOCS, SORTED_SET};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys};
+use crate::commands::sorted_sets::algebra;
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys};
 
 const AGGREGATE: Argument = Argument::one_of(
     "aggregate",

@@ -3,7 +3,7 @@
 use super::members::TAKEN_FLAGS;
 use super::{DOCS, SORTED_SET};
 use crate::commands::sorted_sets::blocking;
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeySpec, Keys};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeySpec, Keys};
 
 const TIMEOUT: Argument = Argument::new("timeout", "double");
 

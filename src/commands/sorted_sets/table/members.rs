@@ -1,8 +1,8 @@
 //! Command table of single members.
 
-use super::super::{add, members, pop, random};
 use super::{DOCS, SORTED_SET};
-use crate::commands::spec::{
+use crate::commands::sorted_sets::{add, members, pop, random};
+use crate::executor::spec::{
     Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Plain,
 };
 

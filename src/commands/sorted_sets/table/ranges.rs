@@ -1,8 +1,8 @@
 //! Command table of ranges of members.
 
-use super::super::{range, span};
 use super::{DOCS, SORTED_SET};
-use crate::commands::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys};
+use crate::commands::sorted_sets::{range, span};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys};
 
 const LIMIT: Argument = Argument::block(
     "offset_count",

@@ -1,0 +1,162 @@
+//! `PSYNC`, `SYNC` and `REPLCONF`: a Redis server becomes a replica of this node.
+
+pub(super) mod report;
+mod table;
+
+use std::sync::Arc;
+
+use coterie_protocol::text::parse_i64;
+
+use super::acl;
+use crate::executor::session::ReplyMode;
+use crate::executor::session::replica::Handshake;
+use crate::executor::{CommandError, CommandResult, Control};
+use crate::node::feed::Replica;
+use crate::rdb::export::Format;
+use crate::rdb::tap::AmbiguousStreams;
+use crate::redis_replication::outbound::link;
+
+pub use table::COMMANDS;
+
+/// Longest address that a replica may announce, in bytes.
+const HOST_BYTES_MAX: usize = 255;
+
+/// `REPLCONF option value …`. As in Redis, `ACK` and `GETACK` get no reply.
+fn replconf(call: &mut Control<'_, '_>) -> CommandResult {
+    let request = call.request;
+    if request.len().is_multiple_of(2) {
+        return Err(CommandError::Syntax);
+    }
+    let handshake = call.session.handshake.get_or_insert_default();
+    for index in (1..request.len()).step_by(2) {
+        let (name, value) = (request.arg(index), request.arg(index + 1));
+        let is_acknowledgement = name.eq_ignore_ascii_case(b"ack");
+        if !is_acknowledgement && !name.eq_ignore_ascii_case(b"getack") {
+            set_option(handshake, name, value)?;
+            continue;
+        }
+        let offset = parse_i64(value).and_then(|it| u64::try_from(it).ok());
+        if let Some((replica, offset)) =
+            (handshake.replica.as_ref()).zip(offset.filter(|_| is_acknowledgement))
+        {
+            *replica.acknowledged.lock() = Some((offset, call.now_ms));
+            call.node.feeds.acknowledged.send_replace(());
+        }
+        if call.transaction.is_none() {
+            return Ok(());
+        }
+    }
+    call.reply.ok();
+    Ok(())
+}
+
+/// Takes in an option of `REPLCONF`.
+fn set_option(handshake: &mut Handshake, name: &[u8], value: &[u8]) -> CommandResult {
+    let is = |word: &[u8]| value.eq_ignore_ascii_case(word);
+    let number = || parse_i64(value).ok_or(CommandError::NotInteger);
+    match &name.to_ascii_lowercase()[..] {
+        b"listening-port" => {
+            handshake.port = u16::try_from(number()?).map_err(|_| CommandError::NotInteger)?
+        }
+        b"ip-address" => {
+            let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b",=".contains(byte);
+            if value.len() > HOST_BYTES_MAX || !value.iter().all(is_plain) {
+                return Err(CommandError::err(
+                    "REPLCONF ip-address needs a host name or an address",
+                ));
+            }
+            handshake.host = Some(String::from_utf8_lossy(value).into_owned());
+        }
+        b"capa" if is(b"eof") => handshake.wanted.takes_mark = true,
+        b"capa" if is(b"minimal-backlen") => {
+            handshake.wanted.streams = Some(AmbiguousStreams::Minimal)
+        }
+        b"capa" if is(b"padded-backlen") => {
+            handshake.wanted.streams = Some(AmbiguousStreams::Padded)
+        }
+        b"capa" if is(b"psync2") => handshake.wanted.takes_id = true,
+        // Redis tells no version. It has the first of these from 8.0 on.
+        b"capa" if is(b"rdb-channel-repl") || is(b"field-expiry") => {
+            handshake.format = Format::Redis8
+        }
+        b"capa" => {}
+        // Only Valkey tells its version.
+        b"version" => {
+            let major = value.split(|byte| *byte == b'.').next().and_then(parse_i64);
+            if major >= Some(9) {
+                handshake.format = Format::Valkey9;
+            }
+        }
+        b"rdb-only" => handshake.wanted.is_copy_only = number()? != 0,
+        b"rdb-filter-only" if is(b"functions") || is(b"") => {
+            handshake.wanted.lacks_keys = true;
+            handshake.wanted.lacks_libraries = value.is_empty();
+        }
+        b"rdb-filter-only" => {
+            return Err(CommandError::quoting(
+                "ERR Unsupported rdb-filter-only option: ",
+                value,
+                "",
+            ));
+        }
+        _ => {
+            return Err(CommandError::quoting(
+                "ERR Unrecognized REPLCONF option: ",
+                name,
+                "",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// `PSYNC id offset`.
+fn psync(call: &mut Control<'_, '_>) -> CommandResult {
+    if call.request.len() > 3 && call.request.arg(3).eq_ignore_ascii_case(b"failover") {
+        return Err(CommandError::err(
+            "PSYNC FAILOVER is not supported: use REPLICAOF NO ONE",
+        ));
+    }
+    let next = parse_i64(call.request.arg(2)).ok_or(CommandError::NotInteger)?;
+    begin(call, Some((call.request.arg(1).to_vec(), next)))
+}
+
+/// `SYNC`.
+fn sync(call: &mut Control<'_, '_>) -> CommandResult {
+    begin(call, None)
+}
+
+/// Makes the connection a replica. `history` is the id and the next offset that it has asked for.
+fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> CommandResult {
+    if call.session.monitor {
+        return Err(CommandError::err("A monitor can't become a replica"));
+    }
+    match call.session.handshake.as_ref().map(|it| it.wanted) {
+        // Only functions. `PSYNC` could resume a stream instead, which no filter applies to.
+        Some(wanted) if wanted.is_copy_only && wanted.lacks_keys && history.is_none() => {}
+        Some(wanted) if wanted.is_copy_only => acl::admit_copy(call)?,
+        _ => acl::admit_replica(call)?,
+    }
+    let client = call.session.origin.client.clone();
+    let handshake = call.session.handshake.get_or_insert_default();
+    if handshake.replica.is_some() {
+        return Ok(());
+    }
+    let wanted = handshake.wanted;
+    if wanted.lacks_keys && !wanted.takes_mark && !wanted.is_copy_only {
+        return Err(CommandError::err(
+            "Filtered replica requires EOF capability",
+        ));
+    }
+    let peer = client.address.rsplit_once(':').map_or("", |(host, _)| host);
+    let host = (handshake.host.take()).unwrap_or_else(|| peer.trim_matches(['[', ']']).to_owned());
+    client.details.lock().is_replica = true;
+    let address = (host, handshake.port);
+    let mut replica = Replica::new(client, address, handshake.format, !wanted.is_copy_only);
+    replica.acknowledges = replica.follows && history.is_some();
+    let replica = Arc::new(replica);
+    handshake.stream = Some(link::begin(call.node, replica.clone(), wanted, history));
+    handshake.replica = Some(replica);
+    call.session.reply_mode = ReplyMode::Off;
+    Ok(())
+}

@@ -1,0 +1,4 @@
+//! Released paths and signatures.
+
+pub(crate) mod executor;
+pub(crate) mod rdb;

@@ -1,0 +1,64 @@
+//! Requests in the form that ACL rules apply to.
+
+use std::ops::Range;
+
+use coterie_protocol::Request;
+
+use crate::acl::{Access, AccessRequest};
+use crate::executor::spec::key_access::accesses;
+use crate::executor::table::Command;
+use crate::executor::{CommandSpec, Flags, KeyFlags, Locks};
+
+/// Returns whether this is the request for maintenance notices, which client libraries send on each new connection.
+pub fn asks_for_notices(spec: &CommandSpec) -> bool {
+    spec.name == "client|maint_notifications"
+}
+
+/// A request and its command, for checking permissions.
+pub struct Checked<'r> {
+    /// The command.
+    pub command: &'r Command,
+    /// The request.
+    pub request: Request<'r>,
+}
+
+impl AccessRequest for Checked<'_> {
+    fn command(&self) -> usize {
+        self.command.index
+    }
+
+    fn is_always_allowed(&self) -> bool {
+        self.command.spec.flags.contains(Flags::NO_AUTH)
+    }
+
+    fn first_argument(&self) -> Option<&[u8]> {
+        self.request.get(self.command.spec.first_argument())
+    }
+
+    fn argument(&self, place: usize) -> &[u8] {
+        self.request.arg(place)
+    }
+
+    fn keys(&self) -> Vec<(usize, Access)> {
+        let spec = self.command.spec;
+        if spec.key_specs.is_empty() {
+            return Vec::new();
+        }
+        let access = |flags: KeyFlags| Access {
+            reads: flags.contains(KeyFlags::ACCESS),
+            writes: flags.intersects(KeyFlags::INSERT | KeyFlags::DELETE | KeyFlags::UPDATE),
+        };
+        let accesses = accesses(spec, self.request).into_iter();
+        accesses
+            .map(|(place, flags)| (place, access(flags)))
+            .collect()
+    }
+
+    fn reads_any_key(&self) -> bool {
+        matches!(self.command.spec.locks, Locks::Asked(reads_any_key) if reads_any_key(self.request))
+    }
+
+    fn channels(&self) -> (Range<usize>, bool) {
+        self.command.spec.channels_of(self.request)
+    }
+}

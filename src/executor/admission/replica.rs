@@ -1,0 +1,44 @@
+//! Refuses writes while the node is a replica of a Redis server, and reads until it has that server's data.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::Source;
+use crate::clock::now_ns;
+use crate::executor::session::Origin;
+use crate::executor::spec::Flags;
+use crate::executor::{CommandError, CommandResult};
+use crate::node::Node;
+
+const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
+const LOADING: &str = "LOADING The copy from the source is not whole yet: see INFO replication";
+const NO_LEASE: &str = "TRYAGAIN This node can't confirm with its cluster that it runs the link";
+
+/// Checks a command with these flags.
+#[inline(always)]
+pub(super) fn check(node: &Node, origin: &Origin, flags: Flags, source: Source) -> CommandResult {
+    let refusal = match (origin.is_link, node.following.is_on()) {
+        (false, false) => None,
+        // The client's node has checked the request, but can't see what it does later.
+        (false, true)
+            if source.is_new() && (origin.forwarded || flags.contains(Flags::INTERNAL)) =>
+        {
+            None
+        }
+        (false, true) => refusal(node, flags),
+        (true, _) => {
+            let is_over = now_ns() >= node.following.lease_ns.load(Relaxed);
+            (is_over && source.is_new() && flags.contains(Flags::WRITE)).then_some(NO_LEASE)
+        }
+    };
+    refusal.map_or(Ok(()), |line| Err(CommandError::line(line)))
+}
+
+fn refusal(node: &Node, flags: Flags) -> Option<&'static str> {
+    if flags.contains(Flags::WRITE) {
+        return Some(READ_ONLY);
+    }
+    // Redis marks in this way what hands out all data, such as `SAVE` and `PSYNC`.
+    let reads_all = flags.contains(Flags::NO_ASYNC_LOADING) && !flags.contains(Flags::STALE);
+    let reads = reads_all || flags.contains(Flags::READONLY);
+    (reads && node.following.is_loading()).then_some(LOADING)
+}

@@ -1,0 +1,350 @@
+//! One attempt at a request: admission, routing, execution here or on another node, statistics. It never waits.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::{PartitionId, Request};
+
+use super::admission::{Source, admit, permissions};
+use super::batch::Batch;
+use super::commit::conditions::hold_reply;
+use super::delay::Delay;
+use super::forward::{self, scatter};
+use super::local;
+use super::local::transaction::Opening;
+use super::prefetch::Prepared;
+use super::reply::{write_error, write_failure};
+use super::retry::delay_after;
+use super::routing::router::{Levels, Way};
+use super::routing::{Routed, route};
+use super::session::{Session, multi, track_read};
+use super::spec::{Flags, Handler};
+use super::statistics::{self, Pending};
+use super::table::{self, Command};
+use super::{CommandError, Deferred, blocking, offload};
+use crate::node::Node;
+
+/// Result of an attempt.
+pub enum Outcome {
+    /// The reply is written.
+    Replied,
+    /// The future returns the reply, which must be sent in the order of requests.
+    Deferred(Pending),
+    /// Nothing was done. The request must be executed again after this delay.
+    Later(Delay),
+}
+
+impl Outcome {
+    /// Returns the reply if it is deferred, or the delay before the next attempt.
+    pub(crate) fn into_result(self) -> Result<Option<Pending>, Delay> {
+        match self {
+            Outcome::Replied => Ok(None),
+            Outcome::Deferred(pending) => Ok(Some(pending)),
+            Outcome::Later(delay) => Err(delay),
+        }
+    }
+}
+
+/// Tries to execute a request, appending its reply to `out`.
+pub fn attempt(
+    node: &Arc<Node>,
+    session: &mut Session,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    attempt_prepared(node, session, (request, Prepared::default()), out, batch)
+}
+
+/// The same with what is known of the request already.
+pub fn attempt_prepared(
+    node: &Arc<Node>,
+    session: &mut Session,
+    (request, prepared): (Request<'_>, Prepared),
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    batch.partition = prepared.partition;
+    let command = match prepared.command.map_or_else(|| table::find(request), Ok) {
+        Ok(command) => command,
+        Err(error) => {
+            let error = permissions::wrong(session, request, error);
+            return refuse(node, session, request, &error, out);
+        }
+    };
+    let (spec, call) = (command.spec, (command, request));
+    session.last_command = spec.name;
+    match admit(node, session, call, batch, Source::Request) {
+        Ok(None) => {}
+        Ok(Some(delay)) => return Outcome::Later(delay),
+        Err(error) => return reject(node, session, Some(command), &error, out),
+    }
+    if multi::is_queued(session, spec) {
+        return enqueue(node, session, command, request, out, batch);
+    }
+    session.writes_elsewhere |= batch.routes.is_some() && multi::flags(session, spec).may_write();
+    match route(node, session, spec, request, batch) {
+        Ok(Routed::Here(here)) => execute_here(node, session, call, here.as_ref(), out, batch),
+        Ok(Routed::Elsewhere(way)) => execute_elsewhere(node, session, call, way, out, batch),
+        Ok(Routed::Later(delay)) => Outcome::Later(delay),
+        Err(error) => reject(node, session, Some(command), &error, out),
+    }
+}
+
+/// Executes a request on this node.
+#[inline(always)]
+fn execute_here(
+    node: &Arc<Node>,
+    session: &mut Session,
+    (command, request): (&'static Command, Request<'_>),
+    here: Option<&(PartitionId, Levels)>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    let (spec, start) = (command.spec, out.len());
+    if let Some(delay) = offload::delay(node, session, spec, request, batch) {
+        return Outcome::Later(delay);
+    }
+    let opening = Opening {
+        node,
+        session,
+        batch,
+        here,
+        unsent_bytes: start,
+    };
+    let result = local::run(opening, spec, request, out);
+    if let Some(held) = batch.held.take().filter(|held| held.is_in_the_way()) {
+        debug_assert!(matches!(result, Err(CommandError::TakesLong)));
+        out.truncate(start);
+        return Outcome::Later(held.wait(session));
+    }
+    match result {
+        Ok(None) => {}
+        Ok(Some(reply)) => {
+            out.truncate(start);
+            let pending = defer(node, session, command, request, batch, reply);
+            return Outcome::Deferred(pending.executed_here(node, request, batch));
+        }
+        Err(error) => {
+            out.truncate(start);
+            if let Some(delay) = delay_after(&error, node, session, (spec, request)) {
+                return Outcome::Later(delay);
+            }
+            write_failure(node, command, session.origin.resp, &error, out);
+        }
+    }
+    hold_reply(session, batch, here, (spec, request), start..out.len());
+    if spec.flags.contains(Flags::ADMIN) {
+        batch.refresh_settings(node);
+    }
+    statistics::finish(node, session, command, request, batch, out.len() - start);
+    if session.end_command() {
+        out.truncate(start);
+        session.outstanding.withhold_from(start);
+    }
+    if node.engine.waited_keys().has_work() {
+        blocking::serve(node);
+    }
+    Outcome::Replied
+}
+
+/// Queues a command for `EXEC`.
+#[inline(never)]
+fn enqueue(
+    node: &Node,
+    session: &mut Session,
+    command: &'static Command,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    let start = out.len();
+    if let Err(error) = multi::enqueue(node, session, command, request, out, batch) {
+        return reject(node, session, Some(command), &error, out);
+    }
+    batch.ticks = node.ticks.raw();
+    if session.end_command() {
+        out.truncate(start);
+    }
+    Outcome::Replied
+}
+
+/// Executes a request on another node, or in parts.
+#[inline(never)]
+fn execute_elsewhere(
+    node: &Arc<Node>,
+    session: &mut Session,
+    (command, request): (&'static Command, Request<'_>),
+    way: Way,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    let (spec, at) = (command.spec, out.len());
+    track_read(session.tracking.as_deref(), spec, request);
+    let Way::Forward(partition, peer) = way else {
+        return match scatter::parts(node, session, spec, request) {
+            Ok(reply) => Outcome::Deferred(defer(node, session, command, request, batch, reply)),
+            Err(error) => reject(node, session, Some(command), &error, out),
+        };
+    };
+    if forward::is_backlogged(node, session, spec, (partition, &peer)) {
+        // Sent later, it would come after the next request.
+        return Outcome::Later(Delay::Leader);
+    }
+    if spec.flags.contains(Flags::BLOCKING) {
+        let reply = blocking::park_elsewhere(node, session, request, peer, batch.epoch());
+        return Outcome::Deferred(defer(node, session, command, request, batch, reply));
+    }
+    let target = (partition, peer, batch.epoch());
+    let forward = forward::begin(node, session, (spec, request), target, at);
+    session.outstanding.forwards.push(forward);
+    if let Handler::Script(_) = spec.handler {
+        statistics::show_script(node, session, spec, request);
+    }
+    statistics::finish_forwarded(node, session, command, request, batch);
+    if session.end_command() {
+        session.outstanding.withhold_from(at);
+    }
+    Outcome::Replied
+}
+
+#[inline(never)]
+fn defer(
+    node: &Node,
+    session: &mut Session,
+    command: &'static Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+    reply: Deferred,
+) -> Pending {
+    let withheld = session.end_command();
+    let began = batch.ticks;
+    batch.ticks = node.ticks.raw();
+    Pending::new(node, reply, command, request, session, began, withheld)
+}
+
+/// Replies to a request with an unknown command or a wrong number of arguments.
+#[cold]
+fn refuse(
+    node: &Node,
+    session: &mut Session,
+    request: Request<'_>,
+    error: &CommandError,
+    out: &mut Vec<u8>,
+) -> Outcome {
+    session.last_command = match error {
+        CommandError::Arity(Cow::Borrowed(name)) => name,
+        _ => "NULL",
+    };
+    if is_http(request) {
+        tracing::debug!(
+            address = session.origin.client.address,
+            "closed: speaks HTTP, not RESP"
+        );
+        session.close_after_reply = true;
+        return Outcome::Replied;
+    }
+    let named = table::by_name(session.last_command.as_bytes());
+    reject(node, session, named, error, out)
+}
+
+/// Returns whether a web browser has sent the request, possibly on behalf of a hostile page: `POST / HTTP/1.1`, `Host:
+/// …`.
+pub(crate) fn is_http(request: Request<'_>) -> bool {
+    let name = request.name();
+    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
+}
+
+/// Replies with an error to a request that is not executed.
+#[cold]
+fn reject(
+    node: &Node,
+    session: &mut Session,
+    command: Option<&Command>,
+    error: &CommandError,
+    out: &mut Vec<u8>,
+) -> Outcome {
+    if let Some(command) = command {
+        node.statistics
+            .command(command.index)
+            .rejected
+            .fetch_add(1, Relaxed);
+    }
+    let start = out.len();
+    let aborted = multi::refused(session, command.map(|command| command.spec), error);
+    write_error(
+        node,
+        session.origin.resp,
+        aborted.as_ref().unwrap_or(error),
+        out,
+    );
+    if session.end_command() {
+        out.truncate(start);
+    }
+    Outcome::Replied
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use coterie_protocol::{OwnedRequest, Partitions};
+
+    use super::*;
+    use crate::clock::Clock;
+    use crate::config::Durability;
+    use crate::engine::{Engine, EngineOptions};
+    use crate::node::clients::Client;
+    use crate::wal;
+
+    fn run(node: &Arc<Node>, session: &mut Session, arguments: &[&str]) -> Vec<u8> {
+        let request = OwnedRequest::new(arguments);
+        let mut out = Vec::new();
+        let mut batch = Batch::begin(node);
+        attempt(node, session, request.request(), &mut out, &mut batch);
+        out
+    }
+
+    pub fn durable_node(directory: &std::path::Path) -> Arc<Node> {
+        let mut config = Config::default();
+        config.durability = Durability::Always;
+        let mut log = wal::Options::new(directory);
+        log.segment_bytes = wal::MIN_SEGMENT_BYTES;
+        log.durability = wal::Durability::Always;
+        let options = EngineOptions {
+            directory: directory.to_owned(),
+            databases: 1,
+            partitions: Partitions::default(),
+            seed: None,
+            threads: 1,
+            log,
+        };
+        let (engine, _) = Engine::open(options).unwrap();
+        Node::new(
+            engine,
+            config,
+            Clock::System,
+            crate::commands::known_commands(),
+        )
+    }
+
+    pub fn session(id: u64) -> Session {
+        let client = Client::new(id, "a:1".into(), "b:2".into(), true, -1, 0);
+        Session::new(client.into(), true)
+    }
+
+    /// A reader of data that is not durable yet waits for it like the writer.
+    #[test]
+    fn with_always_a_read_waits_for_the_writes_it_saw() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        let (mut writer, mut reader) = (session(1), session(2));
+        assert_eq!(run(&node, &mut writer, &["SET", "k", "v"]), b"+OK\r\n");
+        assert_eq!(run(&node, &mut reader, &["GET", "k"]), b"$1\r\nv\r\n");
+        let waits_for = |session: &Session| session.outstanding.barrier.local().synced;
+        assert!(waits_for(&writer).is_some() && waits_for(&reader) >= waits_for(&writer));
+        let mut loser = session(3);
+        assert_eq!(run(&node, &mut loser, &["SETNX", "k", "w"]), b":0\r\n");
+        assert!(waits_for(&loser) >= waits_for(&writer));
+        node.engine.close().unwrap();
+    }
+}

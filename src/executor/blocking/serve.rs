@@ -1,0 +1,126 @@
+//! Serves clients that wait for changed keys, in the order of their arrival.
+
+use std::sync::Arc;
+
+use coterie_protocol::DatabaseId;
+
+use super::Patience;
+use super::attempt::{Attempt, Resumed};
+use crate::engine::PlaceId;
+use crate::executor::session::Session;
+use crate::executor::table::Registry;
+use crate::node::Node;
+use crate::node::blocked::Waiter;
+use crate::store::{Entry, Kind};
+
+/// Maximum number of clients that are served before the thread continues its own work. Those for which there is nothing don't
+/// count: the next turn begins with them again, and would never get past them.
+const SERVED_AT_ONCE: usize = 64;
+
+/// Serves clients that wait for changed keys, up to a limit. The keys that this thread has changed may also be served
+/// by another thread.
+pub fn serve(node: &Arc<Node>) {
+    let keys = node.engine.waited_keys();
+    if !keys.has_work() {
+        return;
+    }
+    let serving = keys.begin_to_serve();
+    let mut left = SERVED_AT_ONCE;
+    while let Some((database, key)) = serving.next_key() {
+        serve_key(node, database, &key, &mut left);
+        if left == 0 {
+            serving.put_back(database, &key);
+            return;
+        }
+    }
+}
+
+/// Serves waiting clients whenever no other thread does.
+pub async fn serve_always(node: Arc<Node>) {
+    loop {
+        node.engine.waited_keys().work().await;
+        serve(&node);
+        tokio::task::yield_now().await;
+    }
+}
+
+fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usize) {
+    let mut after = PlaceId::default();
+    let mut is_for_streams = false;
+    while *left > 0 {
+        let kind = match look_at(node, database, key, |entry| entry.map(Entry::kind)) {
+            Some(kind) if !is_for_streams => kind,
+            _ => Kind::Stream,
+        };
+        let Some(waiter) = node.blocked.next((database, key), kind, after) else {
+            if kind == Kind::Stream {
+                return;
+            }
+            // A reader in a group of a stream that was deleted, or replaced by another type, gets an error.
+            (is_for_streams, after) = (true, PlaceId::default());
+            continue;
+        };
+        after = waiter.id;
+        if !serve_one(node, &waiter, key, left) {
+            return;
+        }
+    }
+}
+
+fn look_at<R>(
+    node: &Node,
+    database: DatabaseId,
+    key: &[u8],
+    look: impl FnOnce(Option<&Entry>) -> R,
+) -> R {
+    let store = node.engine.store();
+    let whole = || store.lock_for(store.partition_of(key), database);
+    let partition = store.lock_rest_with(key).unwrap_or_else(whole);
+    look(partition.find(database, key, node.now_ms()))
+}
+
+/// Executes a waiting client's request, and counts `left` down if that serves it. Returns whether later clients may be served.
+fn serve_one(node: &Arc<Node>, waiter: &Waiter, key: &[u8], left: &mut usize) -> bool {
+    let Some(claim) = waiter.claim() else {
+        return !waiter.has_turn();
+    };
+    let interest = &waiter.interest;
+    if interest.origin.forwarded {
+        // A turn that finds nothing has the queue served anew, so this client would get the next one, too.
+        let has_reply = |entry: Option<&Entry>| {
+            (Registry::installed().stream_has_reply)(
+                interest.request.request(),
+                key,
+                entry,
+                node.now_ms(),
+            )
+        };
+        if interest.kind == Kind::Stream && !look_at(node, interest.origin.database, key, has_reply)
+        {
+            return true;
+        }
+        // The client's own node sends the request again once it is told.
+        claim.hand_over(key);
+        return false;
+    }
+    let mut session = Session::of(interest.origin.clone());
+    let mut out = Vec::new();
+    let mut resumed = Resumed {
+        session: &mut session,
+        request: interest.request.request(),
+        patience: Patience::Used(interest.kind, key),
+        out: &mut out,
+    };
+    match resumed.attempt_now(node) {
+        Ok(Attempt::Done) => {
+            claim.served(out, std::mem::take(&mut session.outstanding));
+            *left -= 1;
+            true
+        }
+        Ok(Attempt::Nothing | Attempt::Parked(..)) => true,
+        Ok(Attempt::Elsewhere(..)) | Err(_) => {
+            claim.hand_over(key);
+            false
+        }
+    }
+}

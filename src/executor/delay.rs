@@ -1,0 +1,67 @@
+//! Conditions that a request waits for before it can be executed. Nothing of it has been done until then.
+
+use std::time::Duration;
+
+use coterie_protocol::PartitionId;
+
+use crate::node::Node;
+use crate::node::long_commands::{End, Needs};
+
+/// Pause before a request is tried again whose partition is moving.
+const MOVING_PAUSE: Duration = Duration::from_millis(10);
+
+/// Pause before a request is tried again whose partition has no leader.
+const LEADER_PAUSE: Duration = Duration::from_millis(5);
+/// Maximum number of times that a request waits for a leader.
+pub(crate) const LEADER_WAITS_MAX: u8 = 200;
+/// Pause before a write is tried again that would block behind a large one.
+const APPEND_PAUSE: Duration = Duration::from_millis(2);
+
+/// Condition that has to be met before a request is tried again.
+pub enum Delay {
+    /// The log must prepare room for this many bytes.
+    Room(usize),
+    /// `CLIENT PAUSE` ends, at this time in Unix milliseconds.
+    Pause(u64),
+    /// Earlier replies of the connection must be completed.
+    EarlierReplies,
+    /// The partition is moving to a replica that is not connected yet.
+    Moving,
+    /// The partition's leader can't take the request at the moment.
+    Leader,
+    /// This partition has no leader.
+    Election(PartitionId),
+    /// A long command must end.
+    Behind(End),
+    /// A large record is being appended.
+    Append,
+    /// The request must move to another thread; with its partitions if it holds them for long.
+    Aside(Option<Needs>),
+}
+
+impl Delay {
+    /// Waits until the request can be tried again.
+    pub async fn over(self, node: &Node) {
+        match self {
+            Delay::Room(bytes) => {
+                node.announce(bytes);
+                node.engine.log().wait_for_room(bytes).await;
+            }
+            Delay::Pause(until_ms) => node.pause.wait(until_ms, node.now_ms()).await,
+            // The caller sees to these.
+            Delay::EarlierReplies | Delay::Aside(_) => {}
+            Delay::Append => tokio::time::sleep(APPEND_PAUSE).await,
+            Delay::Behind(end) => end.reached().await,
+            Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
+            Delay::Election(partition) => {
+                if let Some(it) = node.replication() {
+                    // All waits together must outlast a failover. News of a leader ends each at once.
+                    let pause =
+                        LEADER_PAUSE + it.transport.tolerance() / u32::from(LEADER_WAITS_MAX);
+                    it.ordered.leaders.news_of(partition, pause).await;
+                }
+            }
+            Delay::Leader => tokio::time::sleep(LEADER_PAUSE).await,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Calls the handler of a command, within the limit of its reply.
+
+use coterie_protocol::{ReplyWriter, Request};
+
+use super::Data;
+use super::transaction::Opening;
+use crate::engine::Transaction;
+use crate::executor::offload::Haste;
+use crate::executor::session::Origin;
+use crate::executor::spec::{CommandSpec, Flags, Handler};
+use crate::executor::{Call, CommandError, Control, Deferred, reply_limit};
+use crate::node::Node;
+use crate::node::statistics::Tally;
+
+/// The buffer for a reply, and the most bytes that the reply may have.
+pub(super) type Output<'o> = (&'o mut Vec<u8>, usize);
+
+/// What has become of a handler's reply.
+#[derive(PartialEq, Eq)]
+pub(super) enum Written {
+    Whole,
+    /// An error has replaced it.
+    TooLarge,
+}
+
+impl Written {
+    /// Applies `client-output-buffer-limit`. A transaction does that once, at its end.
+    #[inline(always)]
+    pub fn enforce(self, node: &Node, origin: &Origin) {
+        if self == Written::TooLarge {
+            reply_limit::enforce(node, &origin.client);
+        }
+    }
+}
+
+/// Calls the handler of a data command, unless the values that it goes through are too large for this thread.
+#[inline(always)]
+pub(super) fn call_data(
+    node: &Node,
+    (origin, haste): (&Origin, &Haste),
+    data: &Data<'_>,
+    transaction: &mut Transaction<'_>,
+    (out, limit): Output<'_>,
+    tally: &mut Tally,
+) -> Result<Written, CommandError> {
+    let (spec, database, start) = (data.spec, origin.database, out.len());
+    if spec.flags.contains(Flags::READONLY) {
+        transaction.count_lookups();
+    }
+    if spec.flags.contains(Flags::WHOLE_VALUES) {
+        let keys = spec.keys.of(data.request);
+        let entries = keys.filter_map(|key| transaction.find(database, key));
+        haste.allow_bytes(entries.map(|entry| entry.allocated_bytes()).sum())?;
+    }
+    let mut call = Call {
+        request: data.request,
+        transaction,
+        reply: &mut ReplyWriter::with_limit(out, origin.resp, limit),
+        database,
+        patience: data.patience,
+        haste,
+        node,
+    };
+    (data.handler)(&mut call)?;
+    let has_overflowed = call.reply.has_overflowed();
+    count_lookups(transaction, tally);
+    Ok(bound(has_overflowed, out, start))
+}
+
+/// Counts the hits and misses of the command that a transaction has just executed.
+#[inline(always)]
+pub(super) fn count_lookups(transaction: &Transaction<'_>, tally: &mut Tally) {
+    if transaction.counts_lookups() {
+        tally.looked_up(transaction.lookups());
+    }
+}
+
+/// Calls the handler of a command that takes no locks of its own. Returns its reply if that is deferred.
+#[inline]
+pub(super) fn call_control(
+    opening: Opening<'_>,
+    (spec, request): (&'static CommandSpec, Request<'_>),
+    transaction: Option<&mut Transaction<'_>>,
+    (out, limit): Output<'_>,
+) -> Result<(Option<Deferred>, Written), CommandError> {
+    let (node, batch, start) = (opening.node, opening.batch, out.len());
+    if !matches!(spec.handler, Handler::Control(_)) || !spec.flags.contains(Flags::FAST) {
+        // Statistics that the command reports or resets must include the commands before it.
+        batch.tally.flush(&node.statistics);
+    }
+    let mut control = Control {
+        request,
+        reply: &mut ReplyWriter::with_limit(out, opening.session.origin.resp, limit),
+        session: opening.session,
+        node,
+        transaction,
+        unsent_bytes: opening.unsent_bytes,
+        now_ms: batch.moment.now_ms,
+    };
+    control.check_place(spec)?;
+    let deferred = match spec.handler {
+        Handler::Control(handler) => handler(&mut control).map(|()| None),
+        Handler::Deferred(handler) => handler(&mut control).map(Some),
+        Handler::Agreed(handler) => handler(&mut control),
+        Handler::Data(_) | Handler::Unit(_) | Handler::Script(_) | Handler::Container => {
+            Err(CommandError::Arity(spec.name.into()))
+        }
+    }?;
+    let has_overflowed = control.reply.has_overflowed();
+    Ok((deferred, bound(has_overflowed, out, start)))
+}
+
+#[inline(always)]
+fn bound(has_overflowed: bool, out: &mut Vec<u8>, start: usize) -> Written {
+    if !has_overflowed {
+        return Written::Whole;
+    }
+    reply_limit::replace(out, start);
+    Written::TooLarge
+}

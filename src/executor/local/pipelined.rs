@@ -1,0 +1,311 @@
+//! Executes a *series*: consecutive requests of a pipeline on a single node, each on one key, that nothing refuses or delays.
+//!
+//! Neighbours in one partition share its lock and one log record, such as many pushes to a queue. A series ends before the
+//! first request that needs anything else, and leaves that one to [`attempt`](crate::executor::attempt).
+
+use std::sync::Arc;
+
+use coterie_protocol::{PartitionId, Request};
+
+use super::handler::call_data;
+use super::{Data, moment_of};
+use crate::engine::{Scope, Transaction};
+use crate::executor::admission::{Source, admit};
+use crate::executor::batch::Batch;
+use crate::executor::blocking::{self, Patience};
+use crate::executor::commit::conditions::await_record;
+use crate::executor::offload::Haste;
+use crate::executor::prefetch::Prepared;
+use crate::executor::reply::write_failure;
+use crate::executor::routing::router::may_execute;
+use crate::executor::session::{ReplyMode, Session};
+use crate::executor::spec::{Flags, Handler, Locks};
+use crate::executor::statistics::finish;
+use crate::executor::table::Command;
+use crate::executor::{Call, CommandError, CommandResult};
+use crate::node::Node;
+use crate::wal::NoRoom;
+
+/// Size of the longest request in a series. It is far from that of a long command.
+const REQUEST_BYTES_MAX: usize = 16 * 1024;
+/// Size from which a record takes no further request.
+const SHARED_BYTES_MAX: usize = 4096;
+
+/// A data command on one key that never blocks.
+#[derive(Clone, Copy)]
+struct Keyed<'r> {
+    request: Request<'r>,
+    command: &'static Command,
+    handler: fn(&mut Call<'_, '_>) -> CommandResult,
+    partition: PartitionId,
+}
+
+impl<'r> Keyed<'r> {
+    #[inline(always)]
+    fn of((request, prepared): (Request<'r>, Prepared)) -> Option<Self> {
+        let (command, partition) = (prepared.command?, prepared.partition?);
+        let (Handler::Data(handler), Locks::Keys) = (command.spec.handler, command.spec.locks)
+        else {
+            return None;
+        };
+        let is_special = (command.spec.flags).intersects(Flags::BLOCKING | Flags::ADMIN);
+        (!is_special && request.bytes_max() <= REQUEST_BYTES_MAX).then_some(Keyed {
+            request,
+            command,
+            handler,
+            partition,
+        })
+    }
+}
+
+/// Returns whether a series can begin with a request.
+#[inline]
+pub(crate) fn may_begin_series(session: &Session, batch: &Batch, first: Prepared) -> bool {
+    batch.routes.is_none()
+        && (first.command).is_some_and(|it| matches!(it.spec.handler, Handler::Data(_)))
+        && session.queue.is_none()
+        && session.tracking.is_none()
+        && session.reply_mode == ReplyMode::On
+        // A refusal by its rules would be logged twice.
+        && (session.origin.user.as_ref()).is_none_or(|user| user.is_unrestricted())
+}
+
+/// Executes requests after [`may_begin_series`], until `out` is longer than `out_bytes_max` or the client has a message to
+/// take. Returns their number, which may be 0.
+#[inline(never)]
+pub(crate) fn execute_series<'r>(
+    node: &Arc<Node>,
+    session: &mut Session,
+    requests: impl Iterator<Item = (Request<'r>, Prepared)>,
+    (out, out_bytes_max): (&mut Vec<u8>, usize),
+    batch: &mut Batch,
+) -> usize {
+    debug_assert!(matches!(session.haste, Haste::Shared) && !session.origin.forwarded);
+    let mut payload = std::mem::take(&mut session.payload);
+    let mut series = Series {
+        node,
+        session,
+        batch,
+        out,
+        out_bytes_max,
+        executed: 0,
+    };
+    let mut requests = requests.map_while(Keyed::of);
+    let mut next = requests.next();
+    while let Some(first) = next
+        && series.may_lock()
+        && series.admits(&first, 0)
+    {
+        next = series.execute_neighbours(first, &mut requests, &mut payload);
+        if node.engine.waited_keys().has_work() {
+            blocking::serve(node);
+        }
+    }
+    let executed = series.executed;
+    session.payload = payload;
+    if executed > 0 {
+        session.end_command();
+    }
+    executed
+}
+
+struct Series<'s> {
+    node: &'s Node,
+    session: &'s mut Session,
+    batch: &'s mut Batch,
+    out: &'s mut Vec<u8>,
+    out_bytes_max: usize,
+    executed: usize,
+}
+
+impl Series<'_> {
+    /// Returns whether there is nothing to wait for, to evict or to send before the next transaction.
+    #[inline(always)]
+    fn may_lock(&self) -> bool {
+        let (node, batch, client) = (self.node, &self.batch, &self.session.origin.client);
+        !(client.is_killed()
+            || client.outbox.is_busy()
+            || node.long_commands.is_any()
+            || batch.config.maxmemory > 0 && node.is_out_of_memory(&batch.config))
+    }
+
+    /// Returns whether a request may be executed, and may add to a record of `changed_bytes`.
+    #[inline(always)]
+    fn admits(&self, next: &Keyed<'_>, changed_bytes: usize) -> bool {
+        let (call, source) = (
+            (next.command, next.request),
+            Source::Pipelined(changed_bytes),
+        );
+        self.out.len() <= self.out_bytes_max
+            && matches!(
+                admit(self.node, self.session, call, self.batch, source),
+                Ok(None)
+            )
+    }
+
+    /// Executes a request, and those behind it that can share its transaction. Returns the next one, unless the series ends.
+    #[inline(always)]
+    fn execute_neighbours<'r>(
+        &mut self,
+        mut current: Keyed<'r>,
+        rest: &mut impl Iterator<Item = Keyed<'r>>,
+        payload: &mut Vec<u8>,
+    ) -> Option<Keyed<'r>> {
+        let (node, partition) = (self.node, current.partition);
+        let (scope, moment) = (
+            Scope::Partition(partition),
+            moment_of(self.session, self.batch),
+        );
+        let (last, record) = {
+            let mut transaction = node.engine.begin_inline(scope, moment, payload);
+            // The node may have joined a cluster since the batch began.
+            if !may_execute(&transaction, None, true) {
+                return None;
+            }
+            let last = loop {
+                let Some(reply_bytes) = self.execute(&current, &mut transaction) else {
+                    break None;
+                };
+                match rest.next() {
+                    Some(next) if self.shares([&current, &next], &transaction) => {
+                        self.finish(&current, reply_bytes);
+                        transaction.begin_neighbour();
+                        current = next;
+                    }
+                    next => break Some((reply_bytes, next)),
+                }
+            };
+            debug_assert!(transaction.changes_only(moment.database));
+            (last, transaction.commit_in_place())
+        };
+        self.session.last_write = record.or(self.session.last_write);
+        let synced = node.is_synced(&self.batch.config, moment.database);
+        let outstanding = &mut self.session.outstanding;
+        await_record(node, outstanding, None, synced, (record, None), self.batch);
+        // The time of the last one includes the append.
+        let (reply_bytes, next) = last?;
+        self.finish(&current, reply_bytes);
+        next
+    }
+
+    /// Returns whether the next request can go on in the transaction of one that was just executed.
+    #[inline(always)]
+    fn shares(&self, [done, next]: [&Keyed<'_>; 2], transaction: &Transaction<'_>) -> bool {
+        next.partition == done.partition
+            && next.command.spec.flags.contains(Flags::FAST)
+            && transaction.changed_bytes() < SHARED_BYTES_MAX
+            // Memory is counted at the unlock.
+            && self.batch.config.maxmemory == 0
+            && transaction.is_unobserved()
+            && (self.node.engine.waited_keys().is_empty() || !transaction.has_changes() || !self.is_waited_for(*done))
+            && self.admits(next, transaction.changed_bytes())
+    }
+
+    /// Returns whether a blocked client may have to be served after a request. None begins to wait while its key is locked.
+    #[inline(never)]
+    fn is_waited_for(&self, done: Keyed<'_>) -> bool {
+        let mut keys = done.command.spec.keys.of(done.request);
+        keys.any(|key| self.node.engine.waited_keys().is_waited_for(key))
+    }
+
+    /// Executes a request. Returns the size of its reply; `None` if it has done nothing, and has to be executed afresh.
+    #[inline(always)]
+    fn execute(&mut self, keyed: &Keyed<'_>, transaction: &mut Transaction<'_>) -> Option<usize> {
+        let (node, command, request) = (self.node, keyed.command, keyed.request);
+        let (start, changed_before) = (self.out.len(), transaction.changed_bytes());
+        self.session.last_command = command.spec.name;
+        let data = Data {
+            spec: command.spec,
+            request,
+            handler: keyed.handler,
+            here: None,
+            patience: Patience::Allowed,
+        };
+        let (origin, output) = (
+            &self.session.origin,
+            (&mut *self.out, self.batch.reply_limit),
+        );
+        let (caller, tally) = ((origin, &self.session.haste), &mut self.batch.tally);
+        match call_data(node, caller, &data, transaction, output, tally) {
+            Ok(written) => written.enforce(node, origin),
+            Err(error) => {
+                self.out.truncate(start);
+                if let CommandError::TakesLong | CommandError::NoRoom(NoRoom::Preparing, _) = error
+                {
+                    debug_assert_eq!(transaction.changed_bytes(), changed_before);
+                    return None;
+                }
+                write_failure(node, command, origin.resp, &error, self.out);
+            }
+        }
+        self.batch.tally.changes += u64::from(transaction.changed_bytes() > changed_before);
+        Some(self.out.len() - start)
+    }
+
+    #[inline(always)]
+    fn finish(&mut self, done: &Keyed<'_>, reply_bytes: usize) {
+        let (node, batch) = (self.node, &mut *self.batch);
+        finish(
+            node,
+            self.session,
+            done.command,
+            done.request,
+            batch,
+            reply_bytes,
+        );
+        self.executed += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::OwnedRequest;
+
+    use super::*;
+    use crate::executor::attempt::tests::{durable_node, session};
+    use crate::executor::prefetch::prepare;
+    use crate::store::Prefetch;
+
+    /// Returns the number of executed requests, and their session.
+    fn run(node: &Arc<Node>, lines: &[&str]) -> (usize, Session) {
+        let owned = |line: &&str| OwnedRequest::new(&Vec::from_iter(line.split(' ')));
+        let owned = Vec::from_iter(lines.iter().map(owned));
+        let (mut session, mut keys) = (session(1), Prefetch::new(node.engine.store()));
+        session.haste = Haste::Shared;
+        let database = session.origin.database;
+        let requests =
+            (owned.iter()).map(|it| (it.request(), prepare(&mut keys, database, it.request())));
+        let (out, batch) = ((&mut Vec::new(), usize::MAX), &mut Batch::begin(node));
+        (
+            execute_series(node, &mut session, requests, out, batch),
+            session,
+        )
+    }
+
+    #[test]
+    fn with_always_replies_wait_for_all_that_they_have_changed_or_seen() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        for lines in [
+            ["INCR a", "INCR a", "GET a"],
+            ["GET a", "INCR b", "LPOP b"],
+            ["GET a"; 3],
+        ] {
+            let (executed, session) = run(&node, &lines);
+            let awaited = session.outstanding.barrier.local().synced;
+            assert_eq!((executed, awaited), (3, Some(node.engine.log().appended())));
+        }
+        node.engine.close().unwrap();
+    }
+
+    #[test]
+    fn it_ends_behind_the_neighbour_that_exceeds_the_memory_limit() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        let mut config = (**node.config.load()).clone();
+        config.maxmemory = node.engine.store().allocated_bytes() as u64 + 1;
+        node.config.store(config.into());
+        assert_eq!(run(&node, &["INCR a"; 3]).0, 1);
+        node.engine.close().unwrap();
+    }
+}

@@ -1,0 +1,281 @@
+//! The entry point: executes requests in their order, and returns their outcomes once they are committed.
+
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use coterie_protocol::internal::request_id::{NO_ID, RequestId};
+use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
+
+use super::attempt::{Outcome, attempt, is_http};
+use super::batch::Batch;
+use super::delay::Delay;
+use super::local::idempotency::records_id;
+use super::offload::{Haste, attempt_offloaded};
+use super::reply::{Refusal, Replies, Reply, Status};
+use super::reply_limit::{self, Budget};
+use super::retry::{Retry, Thread, retry};
+use super::session::Session;
+use super::spec::Flags;
+use super::statistics::Pending;
+use super::{CommandError, CommandResult, commit, table};
+use crate::cluster::replication::Operation;
+use crate::config::Config;
+use crate::node::Node;
+use crate::node::long_commands::Needs;
+
+/// Maximum number of requests that share a batch and one wait for their commit.
+const BATCH_REQUESTS: usize = 256;
+
+const ON_CONNECTION: CommandError =
+    CommandError::line("ERR This command needs a connection, and the caller has none");
+const NOT_REACHED: CommandError =
+    CommandError::line("TRYAGAIN An earlier request of this call was refused");
+
+/// Requests that are executed one after the other, but not atomically.
+pub(crate) struct Pipeline<'r> {
+    requests: Cow<'r, [OwnedRequest]>,
+    caller: Caller<'r>,
+}
+
+/// What kind of caller the requests come from.
+enum Caller<'r> {
+    /// One that keeps its session, or the executor itself for a part of a request.
+    Session,
+    /// One without a connection, which brings its settings each time. Its requests may have ids.
+    Stateless(&'r [Option<RequestId>]),
+    /// A file that is replayed with these settings, at this time in Unix milliseconds.
+    Replay(&'r Arc<Config>, u64),
+}
+
+impl<'r> Pipeline<'r> {
+    /// Takes the requests of a caller without a connection. A borrowed one is copied if it has to be offloaded.
+    pub fn new(requests: impl Into<Cow<'r, [OwnedRequest]>>) -> Self {
+        Pipeline {
+            requests: requests.into(),
+            caller: Caller::Stateless(&[]),
+        }
+    }
+
+    /// Gives the requests ids, by which each takes effect once however often it is sent.
+    pub fn with_ids(self, ids: &'r [Option<RequestId>]) -> Self {
+        Pipeline {
+            caller: Caller::Stateless(ids),
+            ..self
+        }
+    }
+
+    /// Has the requests replayed on a node without clients. None blocks or is offloaded, and the caller makes them durable.
+    pub fn replayed(self, config: &'r Arc<Config>, now_ms: u64) -> Self {
+        Pipeline {
+            caller: Caller::Replay(config, now_ms),
+            ..self
+        }
+    }
+}
+
+/// Executes a pipeline. If the future is dropped, requests may have taken effect, and the session must not be used again.
+pub(crate) async fn execute(
+    node: &Arc<Node>,
+    session: &mut Session,
+    pipeline: Pipeline<'_>,
+) -> Replies {
+    let Pipeline { requests, caller } = pipeline;
+    // Forwarded requests are offloaded by their front end, which keeps their order.
+    let haste = match session.origin.forwarded || matches!(caller, Caller::Replay(..)) {
+        true => Haste::None,
+        false => Haste::offloading(),
+    };
+    let earlier = std::mem::replace(&mut session.haste, haste);
+    let mut execution = Execution {
+        session,
+        requests,
+        caller,
+        replies: Replies::default(),
+        committed: 0,
+    };
+    while !execution.is_done() {
+        let deferred = retry(node, &mut execution, Thread::Current).await;
+        execution.commit(node).await;
+        if let Some(pending) = deferred {
+            execution.complete(node, pending).await;
+        }
+    }
+    execution.session.haste = earlier;
+    execution.replies
+}
+
+/// Executes one request, which may change the session (`SELECT`, `MULTI`).
+pub(crate) async fn execute_one(
+    node: &Arc<Node>,
+    session: &mut Session,
+    request: &OwnedRequest,
+) -> Reply {
+    let pipeline = Pipeline {
+        requests: std::slice::from_ref(request).into(),
+        caller: Caller::Session,
+    };
+    Reply::new(execute(node, session, pipeline).await.into_bytes())
+}
+
+/// The progress of a pipeline.
+struct Execution<'s, 'r> {
+    session: &'s mut Session,
+    requests: Cow<'r, [OwnedRequest]>,
+    caller: Caller<'r>,
+    replies: Replies,
+    /// Number of replies that are final.
+    committed: usize,
+}
+
+impl Retry for Execution<'_, '_> {
+    type Done = Option<Pending>;
+
+    async fn attempt(&mut self, node: &Arc<Node>, thread: &Thread) -> Result<Self::Done, Delay> {
+        let outcome = match (thread, &self.caller) {
+            (Thread::Offloaded(needs), _) => Box::pin(self.offload_next(node, needs.clone())).await,
+            (Thread::Current, &Caller::Replay(config, now_ms)) => {
+                // Its counters are dropped, since no client has sent it.
+                let mut batch = Batch::begin(node);
+                (batch.config, batch.moment.now_ms) = (config.clone(), now_ms);
+                self.attempt_batch(node, &mut batch)
+            }
+            (Thread::Current, _) => Batch::with(node, |batch| self.attempt_batch(node, batch)),
+        };
+        outcome.into_result()
+    }
+
+    async fn wait(&mut self, node: &Arc<Node>, delay: Delay) -> ControlFlow<Self::Done> {
+        self.commit(node).await;
+        delay.over(node).await;
+        ControlFlow::Continue(())
+    }
+}
+
+impl Execution<'_, '_> {
+    /// Returns the index of the next request.
+    fn next(&self) -> usize {
+        self.replies.ends.len()
+    }
+
+    fn is_done(&self) -> bool {
+        self.next() == self.requests.len()
+    }
+
+    fn next_id(&self) -> Option<RequestId> {
+        match self.caller {
+            Caller::Stateless(ids) => *ids.get(self.next())?,
+            _ => None,
+        }
+    }
+
+    /// Returns what is left for further replies, since all are in memory together.
+    fn budget(&self, config: &Config) -> Budget {
+        Budget::new(reply_limit::of_server(config).saturating_sub(self.replies.bytes.len()))
+    }
+
+    /// Executes requests until one has to wait.
+    fn attempt_batch(&mut self, node: &Arc<Node>, batch: &mut Batch) -> Outcome {
+        let end = self.requests.len().min(self.next() + BATCH_REQUESTS);
+        while self.next() < end {
+            batch.reply_limit = batch.reply_limit.min(self.budget(&batch.config).room());
+            match self.prepare_next(node, batch) {
+                Err(error) => self.refuse(&error),
+                Ok(()) => {
+                    let request = self.requests[self.next()].request();
+                    match attempt(node, self.session, request, &mut self.replies.bytes, batch) {
+                        Outcome::Replied => {}
+                        unanswered => return unanswered,
+                    }
+                }
+            }
+            self.end_reply();
+        }
+        Outcome::Replied
+    }
+
+    /// Checks the next request of a caller without a connection, and gives the session its id.
+    fn prepare_next(&mut self, node: &Node, batch: &Batch) -> CommandResult {
+        let Caller::Stateless(_) = self.caller else {
+            return Ok(());
+        };
+        let (request, id) = (self.requests[self.next()].request(), self.next_id());
+        if u32::from(self.session.origin.database.0) >= node.engine.store().databases() {
+            return Err(CommandError::DatabaseOutOfRange);
+        }
+        if is_about_connection(request) {
+            return Err(ON_CONNECTION);
+        }
+        if id.is_some() && (batch.routes.is_none() || !records_id(request)) {
+            return Err(CommandError::line(NO_ID));
+        }
+        self.session.request.operation = id.map(Operation::of_client);
+        Ok(())
+    }
+
+    async fn offload_next(&mut self, node: &Arc<Node>, needs: Option<Needs>) -> Outcome {
+        let (index, limit) = (self.next(), self.budget(&node.config.load()).room());
+        let request = match &mut self.requests {
+            Cow::Owned(requests) => &mut requests[index],
+            Cow::Borrowed(requests) => &mut requests[index].clone(),
+        };
+        let lent = (&mut *self.session, &mut self.replies.bytes);
+        let outcome = match attempt_offloaded(node, lent, (request, limit), needs).await {
+            Ok(outcome) => outcome,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime shuts down, and drops this task next.
+            Err(_) => std::future::pending().await,
+        };
+        if let Outcome::Replied = outcome {
+            self.end_reply();
+        }
+        outcome
+    }
+
+    fn refuse(&mut self, error: &CommandError) {
+        ReplyWriter::new(&mut self.replies.bytes, self.session.origin.resp).error(error.to_line());
+    }
+
+    /// Ends the reply to the next request.
+    fn end_reply(&mut self) {
+        let reply = &self.replies.bytes[self.replies.start(self.next())..];
+        let is_resent =
+            self.next_id().is_some() && Status::of(reply) == Status::Refused(Refusal::BadId);
+        self.replies.ends.push(self.replies.bytes.len());
+        // The client sends it again, and the later ones must not overtake it.
+        while is_resent && !self.is_done() {
+            self.refuse(&NOT_REACHED);
+            self.replies.ends.push(self.replies.bytes.len());
+        }
+    }
+
+    /// Waits until the replies so far are final.
+    async fn commit(&mut self, node: &Arc<Node>) {
+        let outstanding = std::mem::take(&mut self.session.outstanding);
+        if !outstanding.is_empty() && !matches!(self.caller, Caller::Replay(..)) {
+            let (origin, written) = (&self.session.origin, self.replies.bytes.len());
+            let edits = commit::corrections(outstanding, node, origin, written).await;
+            self.replies.correct(self.committed, edits);
+        }
+        self.committed = self.next();
+    }
+
+    /// Waits for the deferred reply to the next request.
+    async fn complete(&mut self, node: &Node, pending: Pending) {
+        // Nobody could end the wait of a replayed command.
+        if !(pending.waits_for_data() && matches!(self.caller, Caller::Replay(..))) {
+            let reply = pending.wait(node).await;
+            let reply = self.budget(&node.config.load()).admit(reply);
+            self.replies.bytes.extend_from_slice(&reply);
+        }
+        self.end_reply();
+        self.committed = self.next();
+    }
+}
+
+/// Returns whether a request changes the state of a connection, or ends it. Callers without a connection send their
+/// settings with each call instead.
+fn is_about_connection(request: Request<'_>) -> bool {
+    let command = table::by_name(request.name());
+    is_http(request) || command.is_some_and(|it| it.spec.flags.contains(Flags::ABOUT_CONNECTION))
+}

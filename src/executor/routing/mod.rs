@@ -1,0 +1,246 @@
+//! Decides how a request is executed in a cluster: on this node, on others, or after a delay.
+
+pub(crate) mod leader;
+pub(crate) mod router;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::{PartitionId, Request};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::CommandError;
+use super::batch::Batch;
+use super::delay::{Delay, LEADER_WAITS_MAX};
+use super::session::Session;
+use super::spec::{Categories, CommandSpec, Flags, Handler};
+use crate::cluster::replication::{EpochGuard, Replication, Routes};
+use crate::cluster::topology;
+use crate::node::Node;
+use crate::node::outstanding::{Step, Subject};
+use crate::order::Term;
+use router::{Levels, Router, Way, not_led};
+
+/// Maximum number of times that a request waits for the replica that its partition moves to.
+const WAITS_MAX: u8 = 100;
+/// Number of times that a publisher gives way to the other traffic of a link.
+const PUBLISHER_WAITS: u8 = 20;
+/// How long requests wait for a leader while too few replicas can be reached to have one.
+const HOPELESS_AFTER: Duration = Duration::from_millis(50);
+
+/// How a request is executed.
+pub(crate) enum Routed {
+    /// On this node. In a cluster, with its partition and the quorums that it must reach.
+    Here(Option<(PartitionId, Levels)>),
+    /// On another node, or in parts.
+    Elsewhere(Way),
+    /// Not yet: it has to be routed again after this delay.
+    Later(Delay),
+}
+
+/// Routes a request of a connection. It may have to wait for earlier requests of the connection that are outstanding.
+///
+/// # Errors
+/// The request can't be executed at the moment. Nothing was done.
+#[inline(always)]
+pub(crate) fn route(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    batch: &Batch,
+) -> Result<Routed, CommandError> {
+    let (Some((routes, guard)), Some(replication)) = (&batch.routes, node.replication()) else {
+        session.request.routed();
+        return Ok(Routed::Here(None));
+    };
+    if let Some((partition, term)) = as_leader(
+        replication,
+        routes,
+        session,
+        spec,
+        (request, batch.partition),
+    ) {
+        session.outstanding.hold(guard);
+        session.request.routed();
+        let levels = Levels {
+            term: Some(term),
+            ..Levels::default()
+        };
+        return Ok(Routed::Here(Some((partition, levels))));
+    }
+    let routed = route_in_cluster(node, session, spec, request, (replication, routes, guard));
+    if !matches!(routed, Ok(Routed::Later(_))) {
+        session.request.routed();
+    }
+    routed
+}
+
+#[inline(never)]
+fn route_in_cluster(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    (replication, routes, guard): (&Replication, &Routes, &Arc<EpochGuard>),
+) -> Result<Routed, CommandError> {
+    match spec.handler {
+        Handler::Data(_) | Handler::Script(_) => {}
+        // A deferred write changes keys only by commands of its own, which are routed.
+        Handler::Deferred(_) if spec.flags.contains(Flags::WRITE) => return Ok(Routed::Here(None)),
+        Handler::Deferred(_) if spec.keys.of(request).len() > 0 => {}
+        // Transaction commands route the commands of the transaction themselves.
+        Handler::Unit(_) if !spec.categories.contains(Categories::TRANSACTION) => {}
+        // A publisher that outran a link would lose messages, and starve the replication that shares the link.
+        _ if is_congested(node, spec, request, session.request.waits < PUBLISHER_WAITS) => {
+            session.request.waits = PUBLISHER_WAITS.min(session.request.waits + 1);
+            return Ok(Routed::Later(Delay::Leader));
+        }
+        _ => return Ok(Routed::Here(None)),
+    }
+    // Fast path for caches: a read that this node answers alone needs none of the following checks.
+    if spec.flags.contains(Flags::READONLY)
+        && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && !session.outstanding.orders_commands()
+    {
+        let local =
+            session.origin.consistency.local_reads && session.origin.consistency.read.is_none();
+        let level = local.then_some(topology::Quorum::Count(1));
+        let level = level.or(session.origin.consistency.read);
+        if routes.answers_all_reads(session.origin.database, level) {
+            return Ok(Routed::Here(None));
+        }
+    }
+    let router = Router {
+        node,
+        replication,
+        routes,
+        session,
+    };
+    let way = match router.route(spec, request) {
+        Err(CommandError::NotLed) if may_wait(replication, routes, session, spec, request) => {
+            if session.origin.forwarded {
+                return Err(not_led(&session.origin));
+            }
+            session.request.waits += 1;
+            let key = spec.keys.of(request).next().unwrap_or_default();
+            let partition = node.engine.store().partition_of(key);
+            return Ok(Routed::Later(Delay::Election(partition)));
+        }
+        Err(_) if session.request.waits < WAITS_MAX && is_moving(node, routes, spec, request) => {
+            session.request.waits += 1;
+            return Ok(Routed::Later(Delay::Moving));
+        }
+        routed => routed?,
+    };
+    let (partition, writes, executor) = match &way {
+        Way::Here(partition, levels) => (*partition, !levels.write.is_empty(), 0),
+        Way::Forward(partition, peer) => (*partition, spec.flags.is_write(), peer.index),
+        Way::Parts => return Ok(Routed::Elsewhere(way)),
+    };
+    let step = Step {
+        writes,
+        node: executor,
+    };
+    let may_conflict = executor != 0 || session.outstanding.orders_commands();
+    if may_conflict
+        && session
+            .outstanding
+            .conflicts(&subject_of(spec, request, partition), step)
+    {
+        return Ok(Routed::Later(Delay::EarlierReplies));
+    }
+    session.outstanding.hold(guard);
+    Ok(match way {
+        Way::Here(partition, levels) => Routed::Here(Some((partition, levels))),
+        way => Routed::Elsewhere(way),
+    })
+}
+
+/// Fast path for the most common requests: those on one key at the default level, in a partition that this node leads.
+#[inline]
+fn as_leader(
+    replication: &Replication,
+    routes: &Routes,
+    session: &Session,
+    spec: &CommandSpec,
+    (request, partition): (Request<'_>, Option<PartitionId>),
+) -> Option<(PartitionId, Term)> {
+    let (store, origin) = (replication.engine.store(), &session.origin);
+    let (consistency, policy) = (&origin.consistency, || routes.policy(origin.database));
+    let writes = spec.flags.contains(Flags::WRITE);
+    let level = if writes {
+        consistency.write.unwrap_or_else(|| policy().write_quorum)
+    } else if spec.flags.contains(Flags::READONLY) && !consistency.local_reads {
+        consistency.read.unwrap_or_else(|| policy().read_quorum)
+    } else {
+        return None;
+    };
+    let is_usual = level == topology::Quorum::Majority
+        && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && matches!(spec.handler, Handler::Data(_))
+        && !spec.locks.is_all()
+        && !session.outstanding.orders_commands()
+        && !store.is_merging();
+    let index = spec.keys.single().filter(|_| is_usual)?;
+    let partition = partition.or_else(|| Some(store.partition_of(request.get(index)?)))?;
+    let term = replication.ordered.leaders.term(partition);
+    let leads = replication.ordered.leaders.is_ready(partition)
+        && Some(term.leader()) == replication.actor();
+    // Otherwise the write may have to be refused.
+    let has_replicas = || (replication.peers).were_live(routes.route(partition).all_holders());
+    (leads && (!writes || has_replicas())).then_some((partition, term))
+}
+
+/// Returns whether a request can wait for a leader.
+fn may_wait(
+    replication: &Replication,
+    routes: &Routes,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> bool {
+    let is_over = |deadline| tokio::time::Instant::now() >= deadline;
+    let key = spec.keys.of(request).next().unwrap_or_default();
+    let partition = replication.engine.store().partition_of(key);
+    let sets = routes.route(partition).sets();
+    let has_majority = sets.have_majority(replication.peers.in_reach(sets.all()));
+    let lacking_for = replication
+        .ordered
+        .leaders
+        .lacks_majority(partition, !has_majority);
+    lacking_for < HOPELESS_AFTER
+        && session.request.waits < LEADER_WAITS_MAX
+        && !session.origin.deadline.is_some_and(is_over)
+}
+
+/// Returns whether the partition of a request's first key is moving to other replicas.
+fn is_moving(node: &Node, routes: &Routes, spec: &CommandSpec, request: Request<'_>) -> bool {
+    let key = spec.keys.of(request).next();
+    key.is_some_and(|key| {
+        let partition = node.engine.store().partition_of(key);
+        !routes.route(partition).is_settled()
+    })
+}
+
+/// Returns the subject of a command. Commands with the same subject keep their order.
+pub(crate) fn subject_of(
+    spec: &CommandSpec,
+    request: Request<'_>,
+    partition: PartitionId,
+) -> Subject {
+    let mut keys = spec.keys.of(request);
+    let key = if keys.len() == 1 { keys.next() } else { None };
+    Subject {
+        partition,
+        key: key.map(xxh3_64),
+    }
+}
+
+/// Returns whether a request publishes a message for which the links to other nodes have too little room.
+fn is_congested(node: &Node, spec: &CommandSpec, request: Request<'_>, gives_way: bool) -> bool {
+    // A shard channel is routed like a key.
+    let is_shard = !spec.key_specs.is_empty();
+    spec.flags.contains(Flags::PUBSUB | Flags::MAY_REPLICATE)
+        && node.is_congested(is_shard, request.arg(1), gives_way)
+}

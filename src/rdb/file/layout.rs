@@ -1,0 +1,114 @@
+//! The layout of each kind of record in an RDB file, as far as it is needed to find the record's end.
+
+use crate::rdb::{Dialect, kinds};
+
+/// Records that are not keys.
+pub mod opcodes {
+    /// Redis: data that modules attach to the next key. Valkey: slots that the server was taking over.
+    pub const METADATA_OR_IMPORT: u8 = 243;
+    pub const SLOT_INFO: u8 = 244;
+    pub const LIBRARY: u8 = 245;
+    pub const MODULE_AUX: u8 = 247;
+    pub const IDLE: u8 = 248;
+    pub const FREQUENCY: u8 = 249;
+    pub const AUX: u8 = 250;
+    pub const SIZES: u8 = 251;
+    pub const EXPIRY_MS: u8 = 252;
+    pub const EXPIRY_SECONDS: u8 = 253;
+    pub const SELECT: u8 = 254;
+    pub const END: u8 = 255;
+}
+
+/// The type of the sparse arrays of Redis 8.8.
+pub const ARRAY: u8 = 28;
+
+/// A part of a record.
+#[derive(Clone, Copy, Debug)]
+pub enum Part {
+    Number,
+    Text,
+    Bytes(u8),
+    /// A score as text, behind its length in one byte.
+    Score,
+    /// A number, and that many times these parts.
+    Many(&'static [Part]),
+    /// Numbers and strings of a module, each behind its tag, up to the tag 0.
+    Tagged,
+    /// The number of an array's elements, the index of its next insert if it has one, and the elements.
+    Array,
+    /// An element of an array, behind its tag.
+    Element,
+}
+
+use Part::{Array, Bytes, Element, Many, Number, Score, Tagged, Text};
+
+/// The parts of each element of an array: its index and its value.
+pub const ELEMENT: &[Part] = &[Number, Element];
+
+const NODES: Part = Many(&[Text, Text]);
+const IDS: Part = Many(&[Bytes(16)]);
+const PENDING: Part = Many(&[Bytes(16 + 8), Number]);
+const CONSUMERS_1: Part = Many(&[Text, Bytes(8), IDS]);
+const CONSUMERS_3: Part = Many(&[Text, Bytes(8 + 8), IDS]);
+const GROUPS_1: Part = Many(&[Text, Number, Number, PENDING, CONSUMERS_1]);
+const GROUPS_2: Part = Many(&[Text, Number, Number, Number, PENDING, CONSUMERS_1]);
+const GROUPS_3: Part = Many(&[Text, Number, Number, Number, PENDING, CONSUMERS_3]);
+const GROUPS_5: Part = Many(&[Text, Number, Number, Number, PENDING, CONSUMERS_3, IDS]);
+const PRODUCERS: Part = Many(&[Text, Many(&[Text, Number, Number])]);
+
+/// The key, entries, length, last id, first id, highest deleted id and entries added, and then the given parts.
+macro_rules! stream {
+    ($($rest:expr),*) => {
+        &[Text, NODES, Number, Number, Number, Number, Number, Number, Number, Number, $($rest),*]
+    };
+}
+
+/// Returns the parts behind the first byte of a record; `None` if that byte is unknown.
+pub fn of_record(first: u8, dialect: Dialect, has_checksum: bool) -> Option<&'static [Part]> {
+    Some(match (first, dialect) {
+        (opcodes::METADATA_OR_IMPORT, Dialect::Redis) => &[Many(&[Bytes(4), Tagged])],
+        (opcodes::METADATA_OR_IMPORT, Dialect::Valkey) => &[Text, Many(&[Number, Number])],
+        (opcodes::SLOT_INFO, _) => &[Number, Number, Number],
+        (opcodes::LIBRARY, _) => &[Text],
+        (opcodes::MODULE_AUX, _) => &[Number, Tagged],
+        (opcodes::IDLE | opcodes::SELECT, _) => &[Number],
+        (opcodes::FREQUENCY, _) => &[Bytes(1)],
+        (opcodes::AUX, _) => &[Text, Text],
+        (opcodes::SIZES, _) => &[Number, Number],
+        (opcodes::EXPIRY_MS, _) => &[Bytes(8)],
+        (opcodes::EXPIRY_SECONDS, _) => &[Bytes(4)],
+        (opcodes::END, _) if has_checksum => &[Bytes(8)],
+        (opcodes::END, _) => &[],
+        (kinds::VALKEY_HASH_UNTIL, Dialect::Valkey) => &[Text, Many(&[Text, Text, Bytes(8)])],
+        (kinds::HASH_LISTPACK_UNTIL_EARLY.., Dialect::Valkey) => return None,
+        _ => return of_key(first),
+    })
+}
+
+/// Returns the parts of a key of one of Redis' types: its name, and its value.
+fn of_key(kind: u8) -> Option<&'static [Part]> {
+    Some(match kind {
+        kinds::STRING
+        | kinds::HASH_ZIPMAP..=kinds::HASH_ZIPLIST
+        | kinds::HASH_LISTPACK
+        | kinds::SORTED_SET_LISTPACK
+        | kinds::SET_LISTPACK
+        | kinds::HASH_LISTPACK_UNTIL_EARLY => &[Text, Text],
+        kinds::LIST | kinds::SET | kinds::LIST_QUICKLIST => &[Text, Many(&[Text])],
+        kinds::SORTED_SET => &[Text, Many(&[Text, Score])],
+        kinds::SORTED_SET_2 => &[Text, Many(&[Text, Bytes(8)])],
+        kinds::HASH => &[Text, Many(&[Text, Text])],
+        kinds::LIST_QUICKLIST_2 => &[Text, Many(&[Number, Text])],
+        kinds::HASH_UNTIL_EARLY => &[Text, Many(&[Number, Text, Text])],
+        kinds::HASH_UNTIL => &[Text, Bytes(8), Many(&[Number, Text, Text])],
+        kinds::HASH_LISTPACK_UNTIL => &[Text, Bytes(8), Text],
+        kinds::STREAM_LISTPACKS => &[Text, NODES, Number, Number, Number, GROUPS_1],
+        kinds::STREAM_LISTPACKS_2 => stream![GROUPS_2],
+        kinds::STREAM_LISTPACKS_3 => stream![GROUPS_3],
+        kinds::STREAM_LISTPACKS_4 => stream![GROUPS_3, Number, Number, PRODUCERS, Number, Number],
+        kinds::STREAM_LISTPACKS_5 => stream![GROUPS_5, Number, Number, PRODUCERS, Number, Number],
+        kinds::MODULE => &[Text, Number, Tagged],
+        ARRAY => &[Text, Array],
+        _ => return None,
+    })
+}

@@ -1,0 +1,176 @@
+//! Finds the end of a record without decoding it, and goes on where it was when more bytes arrive.
+
+use super::layout::{ELEMENT, Part};
+use crate::rdb::BYTES_MAX;
+
+/// Reason why a walk has not reached the record's end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stop {
+    /// More bytes are needed.
+    Short,
+    Malformed,
+    TooLarge,
+}
+
+/// Parts that are being passed, `rounds` more times after this one.
+struct Level {
+    parts: &'static [Part],
+    next: usize,
+    rounds: u64,
+}
+
+/// A walk through one record.
+#[derive(Default)]
+pub struct Walk {
+    levels: Vec<Level>,
+    /// Length of the parts that have been passed.
+    passed: usize,
+}
+
+impl Walk {
+    pub fn is_under_way(&self) -> bool {
+        !self.levels.is_empty()
+    }
+
+    /// Begins a record with these parts behind its first byte.
+    pub fn begin(&mut self, parts: &'static [Part]) {
+        self.passed = 1;
+        self.enter(parts, 1);
+    }
+
+    fn enter(&mut self, parts: &'static [Part], times: u64) {
+        if let Some(rounds) = times.checked_sub(1) {
+            let next = 0;
+            self.levels.push(Level {
+                parts,
+                next,
+                rounds,
+            });
+        }
+    }
+
+    /// Returns the length of the record that `bytes` begin with.
+    pub fn finish(&mut self, bytes: &[u8]) -> Result<usize, Stop> {
+        while let Some(level) = self.levels.last_mut() {
+            let Some(&part) = level.parts.get(level.next) else {
+                match level.rounds.checked_sub(1) {
+                    Some(rounds) => (level.rounds, level.next) = (rounds, 0),
+                    None => drop(self.levels.pop()),
+                }
+                continue;
+            };
+            let at = self.passed;
+            let mut cursor = Cursor { bytes, at };
+            let then = cursor.pass(part)?;
+            self.passed = cursor.at;
+            level.next += usize::from(!matches!(then, Then::Again));
+            if let Then::Enter(parts, times) = then {
+                self.enter(parts, times);
+            }
+        }
+        Ok(self.passed)
+    }
+}
+
+/// The step after a part.
+enum Then {
+    Next,
+    Again,
+    Enter(&'static [Part], u64),
+}
+
+struct Cursor<'a> {
+    bytes: &'a [u8],
+    at: usize,
+}
+
+impl<'a> Cursor<'a> {
+    fn pass(&mut self, part: Part) -> Result<Then, Stop> {
+        match part {
+            Part::Number => drop(self.number()?),
+            Part::Text => self.text()?,
+            Part::Bytes(count) => self.skip(count.into())?,
+            Part::Score => match self.byte()? {
+                253.. => {}
+                length => self.skip(length.into())?,
+            },
+            Part::Many(parts) => return Ok(Then::Enter(parts, self.number()?)),
+            Part::Tagged => return self.tagged(),
+            Part::Array => {
+                let count = self.number()?;
+                if self.number()? != 0 {
+                    self.number()?;
+                }
+                return Ok(Then::Enter(ELEMENT, count));
+            }
+            Part::Element => match self.number()? {
+                0 | 3 => self.text()?,
+                1 | 2 => self.skip(8)?,
+                _ => return Err(Stop::Malformed),
+            },
+        }
+        Ok(Then::Next)
+    }
+
+    /// Passes one of a module's integers, floats, doubles or strings.
+    fn tagged(&mut self) -> Result<Then, Stop> {
+        match self.number()? {
+            0 => return Ok(Then::Next),
+            1 | 2 => drop(self.number()?),
+            3 => self.skip(4)?,
+            4 => self.skip(8)?,
+            5 => self.text()?,
+            _ => return Err(Stop::Malformed),
+        }
+        Ok(Then::Again)
+    }
+
+    fn take(&mut self, count: u64) -> Result<&'a [u8], Stop> {
+        let end = count.saturating_add(self.at as u64);
+        // Or a damaged length would have the caller keep all that follows.
+        if end > BYTES_MAX as u64 {
+            return Err(Stop::TooLarge);
+        }
+        let taken = self.bytes.get(self.at..end as usize).ok_or(Stop::Short)?;
+        self.at = end as usize;
+        Ok(taken)
+    }
+
+    fn skip(&mut self, count: u64) -> Result<(), Stop> {
+        self.take(count).map(drop)
+    }
+
+    fn byte(&mut self) -> Result<u8, Stop> {
+        self.take(1).map(|bytes| bytes[0])
+    }
+
+    fn number(&mut self) -> Result<u64, Stop> {
+        let first = self.byte()?;
+        self.number_from(first)
+    }
+
+    fn number_from(&mut self, first: u8) -> Result<u64, Stop> {
+        let (high, more) = match first {
+            ..0x40 => return Ok(first.into()),
+            0x40..0x80 => (first & 0x3f, 1),
+            0x80 => (0, 4),
+            0x81 => (0, 8),
+            _ => return Err(Stop::Malformed),
+        };
+        let bytes = self.take(more)?.iter();
+        Ok(bytes.fold(high.into(), |number, byte| number << 8 | u64::from(*byte)))
+    }
+
+    fn text(&mut self) -> Result<(), Stop> {
+        let length = match self.byte()? {
+            integer @ 0xc0..=0xc2 => 1 << (integer & 3),
+            0xc3 => {
+                let compressed = self.number()?;
+                self.number()?;
+                compressed
+            }
+            first => self.number_from(first)?,
+        };
+        self.skip(length)
+    }
+}

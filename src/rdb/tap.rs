@@ -1,0 +1,75 @@
+//! Encodes the keys and values that the store's [tap](crate::store::tap) passes on to Redis replicas.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::DatabaseId;
+use serde::{Deserialize, Serialize};
+
+use super::export::{Style, Tally, put_database};
+use super::{Backlen, encode, encode_groups, is_ambiguous};
+use crate::store::Entry;
+use crate::store::tap::{KeyEncoder, Payload};
+
+/// How a snapshot passes on the streams that have no encoding for all servers, see [`Backlen`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum AmbiguousStreams {
+    /// In the file, with [`Backlen::Padded`].
+    #[default]
+    Padded,
+    /// In the file, with [`Backlen::Minimal`].
+    Minimal,
+    /// As commands, which come before any change of the key.
+    Commands,
+}
+
+/// Writes the keys of a snapshot as records of an RDB file.
+pub struct FileEncoder {
+    style: Style,
+    streams: AmbiguousStreams,
+    has_ambiguous_streams: AtomicBool,
+}
+
+impl FileEncoder {
+    pub fn new(style: Style, streams: AmbiguousStreams) -> Self {
+        FileEncoder {
+            style,
+            streams,
+            has_ambiguous_streams: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns whether it has come across [`AmbiguousStreams`] so far.
+    pub fn has_ambiguous_streams(&self) -> bool {
+        self.has_ambiguous_streams.load(Relaxed)
+    }
+}
+
+impl KeyEncoder for FileEncoder {
+    fn put_database(&self, database: DatabaseId, out: &mut Vec<u8>) {
+        put_database(database, out);
+    }
+
+    fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool {
+        let mut backlen = Backlen::Padded;
+        if is_ambiguous(entry) {
+            self.has_ambiguous_streams.store(true, Relaxed);
+            match self.streams {
+                AmbiguousStreams::Padded => {}
+                AmbiguousStreams::Minimal => backlen = Backlen::Minimal,
+                AmbiguousStreams::Commands => return false,
+            }
+        }
+        self.style.put_key_with(entry, backlen, tally, out);
+        true
+    }
+}
+
+/// Encodes a value so that every replica can restore it, whatever its version.
+pub fn payload(entry: &Entry) -> Payload {
+    let ambiguous = entry.stream().filter(|_| is_ambiguous(entry));
+    Payload {
+        bytes: ambiguous.map_or_else(|| encode(entry, false), encode_groups),
+        lacks_entries: ambiguous.is_some(),
+    }
+}

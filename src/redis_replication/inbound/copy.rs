@@ -1,0 +1,169 @@
+//! Reads the full copy of a master, and turns it into commands. No I/O.
+//!
+//! The copy is an RDB file behind a line with its size, or between two marks if the master writes it to no disk.
+
+use bytes::{Buf, BytesMut};
+use coterie_protocol::OwnedRequest;
+use coterie_protocol::text::parse_u64;
+
+use super::connection::skip_newlines;
+use super::stream::Change;
+use super::trouble::{Trouble, shown};
+use crate::rdb::file::{FileReader, Item, Key};
+
+const MARK_BYTES: usize = 40;
+/// Length of the longest line before the file, which may be an error.
+const HEAD_BYTES_MAX: usize = 1024;
+
+/// How the end of the file is told.
+enum Framing {
+    Size(u64),
+    Mark(Vec<u8>),
+}
+
+/// The reader of one copy.
+#[derive(Default)]
+pub(super) struct FullCopy {
+    framing: Option<Framing>,
+    file: FileReader,
+    has_file_ended: bool,
+    /// Whether the copy has ended. The input begins with the stream then.
+    pub(super) is_whole: bool,
+    /// The database that is selected where the stream begins.
+    pub(super) database: u64,
+    /// Number of keys so far.
+    pub(super) keys: u64,
+}
+
+impl FullCopy {
+    /// Returns the size of the file, if it was announced.
+    pub(super) fn size(&self) -> Option<u64> {
+        match self.framing {
+            Some(Framing::Size(size)) => Some(size),
+            _ => None,
+        }
+    }
+
+    /// Returns the number of bytes of the file that were used.
+    pub(super) fn offset(&self) -> u64 {
+        self.file.offset()
+    }
+
+    /// Takes all whole records out of the input. Returns the commands that store them, each of which can be repeated.
+    pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Vec<Change>, Trouble> {
+        let mut changes = Vec::new();
+        if self.framing.is_none() {
+            self.framing = framing(input)?;
+        }
+        while self.framing.is_some() && !self.has_file_ended {
+            let left = self.size().map(|size| size.saturating_sub(self.offset()));
+            let is_all = left.is_some_and(|left| left <= input.len() as u64);
+            let bytes = &input[..left
+                .filter(|_| is_all)
+                .map_or(input.len(), |it| it as usize)];
+            let (used, item) = self.file.read(bytes).map_err(unreadable)?;
+            let has_item = item.is_some();
+            match item {
+                Some(item) => changes.extend(self.change(item)?),
+                None if is_all => return Err(unreadable(self.file.truncated(&bytes[used..]))),
+                None => {}
+            }
+            input.advance(used);
+            if !has_item {
+                break;
+            }
+        }
+        if self.has_file_ended {
+            self.take_end(input)?;
+        }
+        Ok(changes)
+    }
+
+    fn take_end(&mut self, input: &mut BytesMut) -> Result<(), Trouble> {
+        match &self.framing {
+            Some(Framing::Mark(_)) if input.len() < MARK_BYTES => return Ok(()),
+            Some(Framing::Mark(mark)) if input.starts_with(mark) => input.advance(MARK_BYTES),
+            Some(Framing::Size(size)) if *size == self.file.offset() => {}
+            _ => return Err(unreadable("it does not end where the source says")),
+        }
+        self.is_whole = true;
+        Ok(())
+    }
+
+    fn change(&mut self, item: Item<'_>) -> Result<Option<Change>, Trouble> {
+        match item {
+            Item::Key(key) => {
+                self.keys += 1;
+                return Ok(Some((key.database, restore(&key))));
+            }
+            Item::Library(code) => {
+                let words: [&[u8]; 4] = [b"FUNCTION", b"LOAD", b"REPLACE", &code];
+                return Ok(Some((0, OwnedRequest::new(&words))));
+            }
+            Item::Aux { name, value } if *name == *b"repl-stream-db" => {
+                self.database = parse_u64(&value).unwrap_or(0);
+            }
+            Item::Foreign {
+                database,
+                name,
+                kind,
+            } => {
+                return Err(Trouble::Stop(format!(
+                    "the key \"{}\" of database {database} has the type {kind}, which does not exist here. Delete \
+                     such keys at the source, or import a file without them",
+                    shown(&name)
+                )));
+            }
+            // Redis 8 comes with modules that write such data even if nobody uses them.
+            Item::ModuleData(name) => {
+                tracing::warn!("the copy's data of the module {name} is left out")
+            }
+            Item::Aux { .. } => {}
+            Item::End => self.has_file_ended = true,
+        }
+        Ok(None)
+    }
+}
+
+/// Takes the line before the file out of the input; `None` if it has not arrived.
+fn framing(input: &mut BytesMut) -> Result<Option<Framing>, Trouble> {
+    skip_newlines(input);
+    let length = match input.iter().position(|byte| *byte == b'\n') {
+        Some(end) => end + 1,
+        None if input.len() < HEAD_BYTES_MAX => return Ok(None),
+        None => input.len(),
+    };
+    let line = input.split_to(length);
+    let text = line.trim_ascii_end().strip_prefix(b"$").unwrap_or_default();
+    match (text.strip_prefix(b"EOF:"), parse_u64(text)) {
+        (Some(mark), _) if mark.len() == MARK_BYTES => Ok(Some(Framing::Mark(mark.to_vec()))),
+        (_, Some(size)) => Ok(Some(Framing::Size(size))),
+        _ => Err(Trouble::Broken(format!(
+            "the source sends no copy, but: {}",
+            shown(&line)
+        ))),
+    }
+}
+
+fn restore(key: &Key<'_>) -> OwnedRequest {
+    let (expiry, payload) = (key.expires_at_ms.unwrap_or(0).to_string(), key.payload());
+    let words: [&[u8]; 6] = [
+        b"RESTORE",
+        &key.name,
+        expiry.as_bytes(),
+        &payload,
+        b"REPLACE",
+        b"ABSTTL",
+    ];
+    let mut request = OwnedRequest::new(&words);
+    let hint = key.frequency.map(|count| ("FREQ", u64::from(count)));
+    if let Some((word, number)) = hint.or(key.idle_seconds.map(|seconds| ("IDLETIME", seconds))) {
+        request.push(word.as_bytes());
+        request.push(number.to_string().as_bytes());
+    }
+    request
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Trouble {
+    Trouble::Stop(format!("the copy can't be read: {error}"))
+}

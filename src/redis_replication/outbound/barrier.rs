@@ -1,0 +1,128 @@
+//! Waits until the Redis replicas of this node have all writes that were acknowledged so far, by any node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::leaders;
+use crate::executor::CommandError;
+use crate::node::Node;
+use crate::node::feed::{Feed, Replica};
+use crate::node::pause::PauseMode;
+
+/// Pause before leaders are asked again that could not vouch for their partitions.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The replicas that are waited for.
+#[derive(Clone, Copy)]
+enum Wanted {
+    /// This many, with proof that they have all writes.
+    AtLeast(usize),
+    /// Those that are still there, with all writes that a stopping node can get for them.
+    Attached,
+}
+
+/// Waits before a stop until the replicas have all writes, for at most `shutdown-timeout`.
+pub async fn wait_before_stop(node: &Arc<Node>) {
+    let before = acknowledging(node.feeds.current().as_deref()).len();
+    if before == 0 || node.failure().is_some() {
+        return;
+    }
+    // A member of a cluster must not hold up the writes of other nodes' clients.
+    if node.others().is_none() {
+        node.pause.start(u64::MAX, PauseMode::Writes, node.now_ms());
+    }
+    let limit = Duration::from_secs(node.config.load().shutdown_timeout.into());
+    let have = wait_for(node, Wanted::Attached, Some(Instant::now() + limit)).await;
+    if !have.is_ok_and(|have| have >= before) {
+        tracing::warn!(
+            "a replica has left, or has not confirmed the last writes within shutdown-timeout"
+        );
+    }
+}
+
+/// Waits until enough replicas have all writes so far, or until a deadline. Returns how many have them.
+pub async fn wait(
+    node: &Arc<Node>,
+    wanted: usize,
+    deadline: Option<Instant>,
+) -> Result<usize, CommandError> {
+    wait_for(node, Wanted::AtLeast(wanted), deadline).await
+}
+
+async fn wait_for(
+    node: &Arc<Node>,
+    wanted: Wanted,
+    deadline: Option<Instant>,
+) -> Result<usize, CommandError> {
+    let mut have = 0;
+    let waiting = count(node, wanted, &mut have);
+    match deadline {
+        Some(deadline) => timeout_at(deadline, waiting).await.unwrap_or(Ok(()))?,
+        None => waiting.await?,
+    }
+    Ok(have)
+}
+
+/// Returns the replicas of a feed that tell how far they are.
+fn acknowledging(feed: Option<&Feed>) -> Vec<Arc<Replica>> {
+    let mut replicas = feed.map(Feed::replicas).unwrap_or_default();
+    replicas.retain(|replica| replica.acknowledges);
+    replicas
+}
+
+/// Keeps in `have` how many replicas have the writes, until they are enough.
+async fn count(node: &Arc<Node>, wanted: Wanted, have: &mut usize) -> Result<(), CommandError> {
+    let mut changed = node.feeds.acknowledged.subscribe();
+    // The number of a feed, and the offset in it that replicas have to reach.
+    let mut goal: Option<(u64, u64)> = None;
+    loop {
+        *have = 0;
+        let feed = node.feeds.current();
+        if let Some(feed) = &feed
+            && goal.is_none_or(|(number, _)| number != feed.number)
+        {
+            goal = (end_of(node, feed, wanted).await?).map(|end| (feed.number, end));
+        }
+        let replicas = acknowledging(feed.as_deref());
+        if let Some((_, end)) = goal {
+            *have = (replicas.iter().filter(|it| it.has_reached(end))).count();
+        }
+        let enough = match wanted {
+            Wanted::AtLeast(number) => number,
+            Wanted::Attached => replicas.len(),
+        };
+        if *have >= enough {
+            return Ok(());
+        }
+        if feed.is_some() && goal.is_none() {
+            sleep(RETRY_PAUSE).await;
+        } else if changed.changed().await.is_err() {
+            return Ok(());
+        }
+    }
+}
+
+/// Returns an offset before which the stream has all writes so far; `None` if that can't be told now.
+async fn end_of(
+    node: &Arc<Node>,
+    feed: &Feed,
+    wanted: Wanted,
+) -> Result<Option<u64>, CommandError> {
+    match leaders::vouch(node, feed.number).await {
+        Ok(0) => {}
+        // The writes of the nodes that are there are still worth handing over.
+        Ok(_) if matches!(wanted, Wanted::Attached) => {}
+        Ok(unheard) => {
+            return Err(CommandError::err(format!(
+                "A node with {unheard} partitions is away, and may be the only one with writes to databases that stay available. Start it, or remove it from the cluster"
+            )));
+        }
+        Err(error) => {
+            tracing::debug!(%error, "the leaders don't vouch for the stream");
+            return Ok(None);
+        }
+    }
+    Ok(feed.catch_up().await)
+}

@@ -1,0 +1,155 @@
+//! Sends a replica its copy: one RDB file with the keys of all leaders.
+
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, Write};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use tokio::time::Instant;
+
+use super::FeedError;
+use super::leaders::{self, Leader};
+use super::link::{ALIVE_EVERY, Link};
+use crate::node::feed::Begun;
+use crate::node::feed::source::{Ask, CopyPlan};
+use crate::rdb::export::Envelope;
+use crate::rdb::tap::AmbiguousStreams;
+
+/// Size of the pieces in which a file is read, in bytes.
+const PIECE_BYTES: u64 = 512 << 10;
+
+/// The pieces of a file that are yet to come.
+struct Pieces<'l> {
+    link: &'l Link,
+    copy: CopyPlan,
+    /// Whether the copy fails at a stream that could make its reader abort.
+    refuses_ambiguous: bool,
+    header: Option<Vec<u8>>,
+    /// The leaders that have more keys. They take turns, since each keeps keys that have changed until it is asked.
+    leaders: VecDeque<Leader>,
+    envelope: Option<Envelope>,
+}
+
+impl Pieces<'_> {
+    async fn next(&mut self) -> Result<Option<Vec<u8>>, FeedError> {
+        let link = self.link;
+        if let Some(header) = self.header.take() {
+            return Ok(Some(header));
+        }
+        let Some(leader) = self.leaders.pop_front() else {
+            return self.end().await;
+        };
+        let ask = Ask::Piece(self.copy.number);
+        let answer = leaders::ask(&link.node, &leader, link.feed.number, ask).await?;
+        if answer.has_ambiguous_streams && self.refuses_ambiguous {
+            return Err(FeedError::AmbiguousStream);
+        }
+        match answer.is_split {
+            // The keys of another leader must not come between the parts of a key.
+            true => self.leaders.push_front(leader),
+            false => self.leaders.extend(answer.has_more.then_some(leader)),
+        }
+        if let Some(envelope) = &mut self.envelope {
+            envelope.add(&answer.bytes, answer.tally);
+            envelope.has_ambiguous_streams |= answer.has_ambiguous_streams;
+        }
+        Ok(Some(answer.bytes))
+    }
+
+    /// Returns the last piece, once.
+    async fn end(&mut self) -> Result<Option<Vec<u8>>, FeedError> {
+        let (link, Some(envelope)) = (self.link, self.envelope.take()) else {
+            return Ok(None);
+        };
+        // A wait for replicas that began during the copy must not end before they have these keys.
+        if envelope.has_ambiguous_streams && self.copy.streams == AmbiguousStreams::Commands {
+            let offset = link.feed.catch_up().await.ok_or_else(|| link.ended())?;
+            link.replica.complete_at.store(offset, Relaxed);
+        }
+        let (end, tally) = envelope.end();
+        tracing::info!(
+            replica = link.replica.client.address,
+            keys = tally.keys,
+            fields_without_their_expiry = tally.dropped_expiries,
+            partitions_with_a_replica_away = tally.unheard,
+            "made a copy in the format of Redis"
+        );
+        Ok(Some(end))
+    }
+}
+
+impl Link {
+    pub async fn send_copy(
+        &self,
+        copy: CopyPlan,
+        begun: &Begun,
+        refuses_ambiguous: bool,
+    ) -> Result<(), FeedError> {
+        let (envelope, header) = {
+            let libraries = (begun.libraries.iter()).filter(|_| !self.wanted.lacks_libraries);
+            Envelope::begin(
+                copy.format,
+                self.node.now_ms(),
+                libraries.map(|it| &it.code[..]),
+            )
+        };
+        let leaders = begun.leaders.iter().filter(|_| !self.wanted.lacks_keys);
+        let mut pieces = Pieces {
+            link: self,
+            copy,
+            refuses_ambiguous,
+            header: Some(header),
+            leaders: leaders.cloned().collect(),
+            envelope: Some(envelope),
+        };
+        if !self.wanted.takes_mark {
+            return self.send_with_length(pieces).await;
+        }
+        let mark = format!(
+            "{:032x}{:08x}",
+            rand::random::<u128>(),
+            rand::random::<u32>()
+        );
+        self.send(format!("$EOF:{mark}\r\n")).await?;
+        while let Some(piece) = pieces.next().await? {
+            self.send(piece).await?;
+        }
+        self.send(mark).await
+    }
+
+    /// The length is known only at the end, so the copy goes through a file without a name.
+    async fn send_with_length(&self, mut pieces: Pieces<'_>) -> Result<(), FeedError> {
+        let name = format!("copy-{:016x}.rdb", pieces.copy.number);
+        let path = self.node.config.load().dir.join(name);
+        let create = move || {
+            let file = File::create_new(&path)?;
+            fs::remove_file(path).map(|()| Arc::new(file))
+        };
+        let (file, mut length, mut told) = (aside(create).await?, 0, Instant::now());
+        while let Some(piece) = pieces.next().await? {
+            length += piece.len();
+            let mut file = file.clone();
+            aside(move || file.write_all(&piece)).await?;
+            if told.elapsed() >= ALIVE_EVERY {
+                self.send("\n").await?;
+                told = Instant::now();
+            }
+        }
+        file.clone().rewind()?;
+        self.send(format!("${length}\r\n")).await?;
+        loop {
+            let (mut next, mut piece) = (file.clone().take(PIECE_BYTES), Vec::new());
+            match aside(move || next.read_to_end(&mut piece).map(|_| piece)).await? {
+                piece if piece.is_empty() => return Ok(()),
+                piece => self.send(piece).await?,
+            }
+        }
+    }
+}
+
+async fn aside<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

@@ -1,0 +1,237 @@
+//! One suite for every front end of the executor: RESP, forwarded, native, embedded, replayed and HTTP.
+
+use std::path::Path;
+use std::thread;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use coterie::config::{Config, Loaded};
+use coterie_client::{Batch, Client, Commands};
+use coterie_harness::{
+    Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, free_port, site,
+};
+use coterie_protocol::{Frame, frame};
+use tokio::runtime::Runtime;
+
+/// A pipeline with its replies, of an error only the code. It has writes, reads that depend on them, errors, a script, a
+/// deferred reply, and long commands between short ones.
+const PIPELINE: &[(&str, &str)] = &[
+    ("SET n 1", "OK"),
+    ("RPUSH l a b c", "3"),
+    ("GET missing", "nil"),
+    ("INCR n", "2"),
+    ("INCR l", "WRONGTYPE"),
+    ("NOSUCH n", "ERR"),
+    ("GET n n", "ERR"),
+    ("SETRANGE big 2000000 x", "2000001"),
+    ("BITCOUNT big", "4"),
+    ("APPEND big y", "2000002"),
+    ("EVAL return(redis.call('INCR',KEYS[1])) 1 n", "3"),
+    ("EVAL_RO return(redis.call('INCR',KEYS[1])) 1 n", "ERR"),
+    ("BLPOP l 0", "[l a]"),
+    ("BLPOP missing 0.01", "nil"),
+    ("MGET n missing", "[3 nil]"),
+    ("LRANGE l 0 -1", "[b c]"),
+];
+
+/// Sends a pipeline, and returns its replies as [`text`].
+type FrontEnd<'f> = &'f (dyn Fn(&[&str]) -> Vec<String> + Sync);
+
+fn code(error: &str) -> String {
+    error.split(' ').next().unwrap_or_default().to_owned()
+}
+
+fn text(reply: &Frame) -> String {
+    match reply {
+        Frame::Null => "nil".into(),
+        Frame::Number { data, .. } => data.to_string(),
+        Frame::SimpleString { data, .. } | Frame::BlobString { data, .. } => {
+            data.escape_ascii().to_string()
+        }
+        Frame::SimpleError { data, .. } => code(data),
+        Frame::Array { data, .. } => {
+            format!("[{}]", Vec::from_iter(data.iter().map(text)).join(" "))
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+fn encode(line: &str) -> String {
+    let words = line
+        .split(' ')
+        .map(|it| format!("${}\r\n{it}\r\n", it.len()));
+    format!("*{}\r\n{}", words.clone().count(), String::from_iter(words))
+}
+
+fn connect(port: u16) -> Connection {
+    Connection::open(port, Protocol::Resp3).unwrap()
+}
+
+fn over_resp(port: u16, lines: &[&str]) -> Vec<String> {
+    let mut client = connect(port);
+    let requests = String::from_iter(lines.iter().copied().map(encode));
+    client.send(requests.as_bytes()).unwrap();
+    let next = |_| {
+        text(
+            &frame::decode(&client.read_raw().unwrap().1)
+                .unwrap()
+                .unwrap()
+                .0,
+        )
+    };
+    lines.iter().map(next).collect()
+}
+
+async fn over_api(database: &impl Commands<Error: ToString>, lines: &[&str]) -> Vec<String> {
+    let add = |batch: Batch, line: &&str| batch.command(&Vec::from_iter(line.split(' ')));
+    let replies = database.batch(lines.iter().fold(Batch::new(), add)).await;
+    let replies = replies.into_iter();
+    replies
+        .map(|it| it.map_or_else(|error| code(&error.to_string()), |it| text(&it)))
+        .collect()
+}
+
+/// Runs the suite. `port` is the RESP port of the node that executes the requests.
+fn conforms(send: FrontEnd<'_>, port: u16) {
+    let (requests, replies): (Vec<_>, Vec<_>) = PIPELINE.iter().copied().unzip();
+    assert_eq!(send(&requests), replies);
+    assert_data(port);
+
+    let counted = Vec::from_iter((1..=300).map(|count| count.to_string()));
+    assert_eq!(send(&["INCR many"; 300]), counted);
+
+    let mut admin = connect(port);
+    admin.expect_ok("CONFIG SET maxmemory 1");
+    assert_eq!(send(&["INCR n", "GET n"]), ["OOM", "3"]);
+    admin.expect_ok("CONFIG SET maxmemory 0");
+
+    admin.expect_ok("CLIENT PAUSE 600000 WRITE");
+    let unpaused = waits(
+        || send(&["INCR n"]),
+        || assert_eq!(over_resp(port, &["GET n"]), ["3"]),
+        || admin.expect_ok("CLIENT UNPAUSE"),
+    );
+    assert_eq!(unpaused, ["4"]);
+
+    let short = || assert_eq!(send(&["GET n"]), ["4"]);
+    assert_eq!(offloaded(port, || send(&["BITCOUNT big"]), short), ["9"]);
+}
+
+fn assert_data(port: u16) {
+    let data = over_resp(port, &["GET n", "LRANGE l 0 -1", "GETRANGE big 2000000 -1"]);
+    assert_eq!(data, ["3", "[b c]", "xy"]);
+}
+
+/// Checks that a request is not answered before `release`, while short ones are. Returns its reply.
+fn waits<T: Send>(
+    request: impl FnOnce() -> T + Send,
+    short: impl Fn(),
+    release: impl FnOnce(),
+) -> T {
+    thread::scope(|scope| {
+        let request = scope.spawn(request);
+        for _ in 0..20 {
+            short();
+            thread::sleep(std::time::Duration::from_millis(10));
+        }
+        let has_waited = !request.is_finished();
+        release();
+        assert!(has_waited);
+        request.join().unwrap()
+    })
+}
+
+/// Checks that a request is offloaded, since only then does it stop at a breakpoint.
+fn offloaded<T: Send>(port: u16, long: impl FnOnce() -> T + Send, short: impl Fn()) -> T {
+    let mut debugger = connect(port);
+    debugger.expect_ok("DEBUG BREAKPOINT");
+    waits(long, short, move || drop(debugger))
+}
+
+fn cluster(nodes: usize) -> Cluster {
+    Cluster::start(Setup::new(nodes, Link::Loopback).flag("partitions", "1"))
+}
+
+#[test]
+fn resp() {
+    let server = Server::subject();
+    conforms(&|lines| over_resp(server.port(), lines), server.port());
+}
+
+#[test]
+fn forwarded() {
+    let cluster = cluster(2);
+    let leader = cluster.only_leader();
+    let [follower, leader] = [1 - leader, leader].map(|it| cluster.address(it).port());
+    conforms(&|lines| over_resp(follower, lines), leader);
+}
+
+#[test]
+fn native() {
+    let (cluster, runtime) = (cluster(2), Runtime::new().unwrap());
+    let options = crate::native::options(&cluster, &[0, 1]);
+    let database = runtime
+        .block_on(Client::connect(options))
+        .unwrap()
+        .database(0);
+    let leader = cluster.address(cluster.only_leader()).port();
+    conforms(
+        &|lines| runtime.block_on(over_api(&database, lines)),
+        leader,
+    );
+}
+
+fn embed(directory: &Path, port: u16) -> coterie::Node {
+    let flags =
+        format!("--port {port} --enable-debug-command yes --log-segment-size 4mb --threads 1");
+    let Ok(Loaded::Run(config)) = Config::load(flags.split(' ').map(Into::into), []) else {
+        panic!("{flags}");
+    };
+    let builder = coterie::Node::builder().config(*config);
+    builder.directory(directory).start().unwrap()
+}
+
+#[test]
+fn embedded() {
+    let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
+    let runtime = Runtime::new().unwrap();
+    let node = runtime.block_on(async { embed(directory.path(), port) });
+    let database = node.database(0);
+    conforms(&|lines| runtime.block_on(over_api(&database, lines)), port);
+    runtime.block_on(node.stop()).unwrap();
+}
+
+/// A file has no replies and no other clients, and an error stops its replay.
+#[test]
+fn replayed() {
+    let start = |requests: &[&(&str, &str)]| {
+        let directory = tempfile::tempdir().unwrap();
+        let file = String::from_iter(requests.iter().map(|it| encode(it.0)));
+        std::fs::write(directory.path().join("appendonly.aof"), file).unwrap();
+        let options = Options::new(Program::Subject).dir(directory.path());
+        Server::try_start(options).map(|server| assert_data(server.port()))
+    };
+    let mut requests = Vec::from_iter(PIPELINE);
+    assert!(start(&requests).unwrap_err().contains("WRONGTYPE"));
+    requests.retain(|it| !matches!(it.1, "ERR" | "WRONGTYPE"));
+    start(&requests).unwrap();
+}
+
+/// The cluster page only reads.
+#[test]
+fn http() {
+    let (server, site) = site::server(&[]);
+    let rows = |key: &str| {
+        let id = BASE64_URL_SAFE_NO_PAD.encode(key);
+        site.json(&format!("/api/value?id={id}"))["rows"].take()
+    };
+    over_resp(
+        server.port(),
+        &Vec::from_iter(PIPELINE.iter().map(|it| it.0)),
+    );
+    assert_eq!(rows("l"), serde_json::json!([["b"], ["c"]]));
+    server
+        .connect()
+        .call(&["HSET", "h", "f", &"v".repeat(2 << 20)]);
+    let short = || assert_eq!(rows("n")[0][0], "3");
+    assert_eq!(offloaded(server.port(), || rows("h"), short)[0][0], "f");
+}
