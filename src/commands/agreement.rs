@@ -143,7 +143,7 @@ async fn amend<T>(
         catch_up(node).await?;
     }
     Err(CommandError::line(
-        "TRYAGAIN Changes through other nodes kept coming first. Nothing was done.",
+        "TRYAGAIN The change kept conflicting with concurrent changes on other nodes. Nothing was done.",
     ))
 }
 
@@ -199,7 +199,7 @@ pub fn compare_with_own(node: &Node) {
         .collect();
     if !names.is_empty() {
         tracing::warn!(
-            "the cluster's agreement overrides this node's own files and flags (ACL and CONFIG SET change it): {}",
+            "the cluster-wide configuration overrides this node's own files and flags (ACL and CONFIG SET change it): {}",
             names.join(", ")
         );
     }

@@ -66,7 +66,8 @@ pub enum CommandError {
     /// The log has no room yet for this many bytes. The command is retried; clients see this error only if the log
     /// can't make room.
     #[error(
-        "MISCONF Errors writing to the log: {0}. Commands that may modify the data set are disabled. Free some disk space, or look at the server's log for details."
+        "MISCONF Errors writing to the write-ahead log: {0}. Commands that may modify the data set are disabled. \
+         Free some disk space, or look at the server's log for details."
     )]
     NoRoom(#[source] NoRoom, usize),
 }

@@ -430,7 +430,7 @@ fn refuse(
     if is_http(request) {
         tracing::debug!(
             address = session.origin.client.address,
-            "closed: speaks HTTP, not RESP"
+            "disconnected a client that sent HTTP instead of RESP"
         );
         session.close_after_reply = true;
         return Outcome::Replied;

@@ -32,7 +32,8 @@ use crate::seams::has_threads;
 /// had it executed elsewhere.
 const WRITE_AGE_MS_MAX: u64 = 1000;
 /// Reply to a write that is too old. Nothing was done.
-const TOO_LATE: CommandError = CommandError::line("TRYAGAIN The request came too late");
+const TOO_LATE: CommandError =
+    CommandError::line("TRYAGAIN The forwarded request arrived too late to be executed");
 /// Time from which a script or a transaction is late.
 pub(super) const LATE_AFTER: Duration = Duration::from_millis(5);
 

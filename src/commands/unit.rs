@@ -32,8 +32,7 @@ const CHANGED_BYTES_MAX: usize = 1 << 30;
 
 /// Refusal of a command on a database that is kept in another way than the one the unit began with.
 const OTHER_DATABASE: CommandError = CommandError::line(
-    "ERR A script can't use both a database that goes on on both sides of a network cut and one that does not \
-     (COTERIE.POLICY)",
+    "ERR A script can't use both an eventually consistent database and a linearizable one (see COTERIE.POLICY)",
 );
 
 /// Context of a command that opens a unit.

@@ -113,7 +113,7 @@ impl Unsaved {
                 continue;
             };
             let user = User::of_rules(known, rules).unwrap_or_else(|| {
-                tracing::error!(user = %name.escape_ascii(), "this version can't read the rules of a user, who is off");
+                tracing::error!(user = %name.escape_ascii(), "this version can't read a user's ACL rules, so the user is disabled");
                 User::new(known, false)
             });
             node.acl.set(name, user);
@@ -132,7 +132,8 @@ impl Unsaved {
         let names = Vec::from_iter(settings.chain(users)).join(", ");
         if !names.is_empty() {
             tracing::warn!(
-                "the restart has kept changes that are in no file, and that a stop or crash would lose: {names}"
+                "the restart preserved changes that are not saved to any file and would be lost in a shutdown or \
+                 crash: {names}"
             );
         }
     }

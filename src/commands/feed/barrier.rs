@@ -37,7 +37,7 @@ pub async fn wait_before_stop(node: &Arc<Node>) {
     let have = wait_for(node, Wanted::Attached, Some(Instant::now() + limit)).await;
     if !have.is_ok_and(|have| have >= before) {
         tracing::warn!(
-            "a replica has left, or has not confirmed the last writes within shutdown-timeout"
+            "a replica disconnected, or did not acknowledge the last writes within shutdown-timeout"
         );
     }
 }
@@ -116,11 +116,12 @@ async fn end_of(
         Ok(_) if matches!(wanted, Wanted::Attached) => {}
         Ok(unheard) => {
             return Err(CommandError::err(format!(
-                "A node with {unheard} partitions is away, and may be the only one with writes to databases that stay available. Start it, or remove it from the cluster"
+                "A node that holds {unheard} partitions is unreachable, and may have writes to eventually \
+                 consistent databases that no other node has. Start it, or remove it from the cluster"
             )));
         }
         Err(error) => {
-            tracing::debug!(%error, "the leaders don't vouch for the stream");
+            tracing::debug!(%error, "the partition leaders did not confirm that the replication stream is complete");
             return Ok(None);
         }
     }

@@ -73,7 +73,7 @@ impl Pieces<'_> {
             keys = tally.keys,
             fields_without_their_expiry = tally.dropped_expiries,
             partitions_with_a_replica_away = tally.unheard,
-            "made a copy in the format of Redis"
+            "created an RDB snapshot"
         );
         Ok(Some(end))
     }

@@ -83,7 +83,7 @@ pub(super) fn begin(
             false => link.begin_anew(history.is_some()).await,
         };
         if let Err(error) = served {
-            tracing::info!(replica = link.replica.client.address, reason = %error, "the link to a Redis replica has ended");
+            tracing::info!(replica = link.replica.client.address, reason = %error, "a Redis replica disconnected");
         }
     });
     bytes
@@ -120,7 +120,7 @@ impl Link {
         let Some(begun) = self.begin_copy(copy).await else {
             let reason = (self.feed.ended()).map_or(FeedError::Unvouched, FeedError::Source);
             // With this code a replica tries again later.
-            let line = format!("-NOMASTERLINK Can't make a copy now: {reason}\r\n");
+            let line = format!("-NOMASTERLINK Can't start a full sync now: {reason}\r\n");
             return self.send(line).await;
         };
         let copied = async {
@@ -179,7 +179,7 @@ impl Link {
         self.replica.is_online.store(true, Relaxed);
         tracing::info!(
             replica = self.replica.client.address,
-            "a Redis replica follows the stream"
+            "streaming changes to a Redis replica"
         );
         let mut grown = self.feed.grown.subscribe();
         while self.feed.ended().is_none() {

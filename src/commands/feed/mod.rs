@@ -36,20 +36,20 @@ enum FeedError {
     Source(String),
     #[error("another node does not answer")]
     Silent,
-    #[error("another node is too old to feed replicas, or has sent something malformed")]
+    #[error("another node is too old to serve Redis replicas, or sent a malformed message")]
     Malformed,
-    #[error("not all partitions have a leader that this node reaches")]
+    #[error("some partitions have no reachable leader")]
     Leaderless,
-    #[error("other nodes have not confirmed in time that it would have all writes")]
+    #[error("other nodes did not confirm in time that the snapshot would contain all writes")]
     Unvouched,
-    #[error("can't keep the copy in the data directory: {0}")]
+    #[error("can't write the RDB snapshot to the data directory: {0}")]
     Spool(#[from] std::io::Error),
     #[error(
         "the encoding of a stream depends on the server that will load the file: use coterie-ctl export --for, \
          or set redis-version 7.0.15 if that server is older than Redis 8.8 and Valkey 9.1"
     )]
     AmbiguousStream,
-    #[error("the replica has left")]
+    #[error("the replica disconnected")]
     Left,
 }
 

@@ -30,7 +30,7 @@ struct Pump {
 /// Ends the feed also if its task panics: it must not go on after a gap.
 impl Drop for Pump {
     fn drop(&mut self) {
-        self.end("its task has ended".to_owned());
+        self.end("the replication task stopped".to_owned());
     }
 }
 
@@ -46,7 +46,7 @@ pub async fn run(node: Arc<Node>, feed: Arc<Feed>, mut wishes: mpsc::Receiver<Wi
     };
     let mut taken = Vec::new();
     if let Err(error) = pump.rounds(&mut wishes, &mut taken).await {
-        tracing::warn!(%error, "the stream for Redis replicas has ended; they have to take a full copy");
+        tracing::warn!(%error, "outbound replication stopped; Redis replicas need a full sync");
         pump.end(error.to_string());
     }
     // Those who wait for an answer now find the reason.
@@ -146,7 +146,7 @@ impl Pump {
         for slow in (self.feed).append(self.writer.take(), kept_bytes, limit_bytes(&self.node)) {
             tracing::warn!(
                 replica = slow.client.address,
-                "closed: a replica is further behind than client-output-buffer-limit allows"
+                "disconnected a replica whose lag exceeds client-output-buffer-limit"
             );
             self.node.clients.kill(&slow.client);
         }

@@ -44,8 +44,9 @@ pub(super) fn session(node: &Node) -> Session {
 /// Checks that following would delete nothing.
 pub(super) async fn check_empty(node: &Arc<Node>) -> Result<(), Trouble> {
     let refuse = |what: &str, way: &str| {
-        let text =
-            format!("{what}, which the copy would replace. If they can go, send {way} first");
+        let text = format!(
+            "{what}, which a full sync would replace. If you don't need them, run {way} first"
+        );
         Err(Trouble::Stop(text))
     };
     for number in (0..=u16::MAX).take(node.engine.store().databases() as usize) {
@@ -64,13 +65,14 @@ pub(super) async fn check_empty(node: &Arc<Node>) -> Result<(), Trouble> {
     }
     match node.functions.libraries().iter().len() {
         0 => Ok(()),
-        _ => refuse("there are libraries of functions", "FUNCTION FLUSH"),
+        _ => refuse("function libraries are loaded", "FUNCTION FLUSH"),
     }
 }
 
 /// Checks that all changes have one order. Replicas that merge need the true time, and can't repeat a write safely.
 pub(super) fn check_ordered(node: &Node) -> Result<(), Trouble> {
-    let text = "the replicas of a database merge. Keep majority quorums (COTERIE.POLICY) until after the switch";
+    let text = "a database is eventually consistent. Keep strict consistency and majority quorums (COTERIE.POLICY) \
+         until after the cutover";
     match node.engine.store().is_merging() {
         true => Err(Trouble::Stop(text.to_owned())),
         false => Ok(()),
@@ -155,8 +157,8 @@ impl<'a> Applier<'a> {
             && spec.flags.contains(Flags::MAY_REPLICATE);
         if is_script && self.node.others().is_some() {
             return Err(Trouble::Stop(format!(
-                "{} sends scripts in place of their writes, which only a single node can follow. Set \
-                 'lua-replicate-commands yes' there",
+                "{} replicates scripts instead of their effects, which only a standalone node supports. Set \
+                 'lua-replicate-commands yes' on the source",
                 master.address()
             )));
         }
@@ -201,12 +203,12 @@ impl<'a> Applier<'a> {
         );
         if is_wide && master.is_shard() && spec.keys.of(request).len() == 0 {
             return Err(Trouble::Anew(format!(
-                "{name} at {address} concerns only a part of the data"
+                "{name} on {address} applies to only one shard of the source"
             )));
         }
         if is_wide && !is_flush && self.node.others().is_some() {
             return Err(Trouble::Anew(format!(
-                "a cluster can't execute this {name} of {address}"
+                "a cluster can't execute this {name} from {address}"
             )));
         }
         if !is_wide && spec.keys.of(request).len() > 0 {
@@ -258,7 +260,7 @@ impl<'a> Applier<'a> {
                 return Err(Trouble::Anew(error));
             };
             may_have_changed |= again.iter().any(|index| fates[*index] != Fate::Refused);
-            note_error(self.node, format!("{error}; it is tried again"));
+            note_error(self.node, format!("{error}; retrying"));
             places = again.iter().map(|index| places[*index]).collect();
             requests = (again
                 .iter()
@@ -288,7 +290,7 @@ impl<'a> Applier<'a> {
         let mut rest = &all[..];
         let next = |_| Some(rest.split_off(..frame::length(rest)?)?.to_vec());
         let replies: Option<Vec<_>> = requests.iter().map(next).collect();
-        replies.ok_or_else(|| Trouble::Anew("a command of the source has no reply".to_owned()))
+        replies.ok_or_else(|| Trouble::Anew("a replicated command returned no reply".to_owned()))
     }
 }
 
@@ -325,7 +327,7 @@ fn vetted(request: Request<'_>, master: &Lookout) -> Result<&'static CommandSpec
         Some(spec) if spec.keys.of(request).all(|key| master.serves(key)) => Ok(spec),
         Some(_) => Err(resharded()),
         None => Err(Trouble::Stop(format!(
-            "{} sends the command {}, which is no write that this server knows",
+            "{} sent {}, which is not a write command that this server supports",
             master.address(),
             shown(request.name())
         ))),

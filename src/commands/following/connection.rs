@@ -94,7 +94,9 @@ impl Connection {
                 // The rest of an error may quote the password.
                 let code = line.split(' ').next().unwrap_or_default();
                 let way = "check 'masteruser' and 'masterauth'";
-                return Err(connection.broken(format_args!("refuses the login ({code}): {way}")));
+                return Err(
+                    connection.broken(format_args!("rejected authentication ({code}): {way}"))
+                );
             }
         }
         Ok(connection)
@@ -110,7 +112,7 @@ impl Connection {
         let way = match line.split(' ').next() {
             Some("NOAUTH") => " Set 'masterauth'",
             Some("NOPERM") => {
-                ". Give 'masteruser' the rights +psync +replconf +info +time +cluster|nodes"
+                ". Give 'masteruser' the permissions +psync +replconf +info +time +cluster|nodes"
             }
             _ => "",
         };
@@ -130,8 +132,8 @@ impl Connection {
         };
         match self.patience.wait_for(write).await {
             Some(Ok(())) => Ok(()),
-            Some(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
-            None => Err(self.broken("does not read")),
+            Some(Err(error)) => Err(self.broken(format_args!("disconnected: {error}"))),
+            None => Err(self.broken("is not reading from the connection")),
         }
     }
 
@@ -142,7 +144,9 @@ impl Connection {
             skip_newlines(&mut self.input);
             let is_resp = self.input.first().is_none_or(|it| b"+-:$*".contains(it));
             if !is_resp || self.input.len() > REPLY_BYTES_MAX {
-                return Err(self.broken("does not answer as a Redis: check 'tls-replication'"));
+                return Err(
+                    self.broken("does not respond like a Redis server: check 'tls-replication'")
+                );
             }
             match frame::length(&self.input) {
                 Some(length) => return Ok(answer(&self.input.split_to(length))),
@@ -159,14 +163,14 @@ impl Connection {
         match self.patience.wait_for(read).await {
             Some(Ok(0)) => Err(self.broken("has closed the connection")),
             Some(Ok(_)) => Ok(()),
-            Some(Err(error)) => Err(self.broken(format_args!("is lost: {error}"))),
+            Some(Err(error)) => Err(self.broken(format_args!("disconnected: {error}"))),
             None => Err(self.silent()),
         }
     }
 
     /// Returns the failure of a source that has sent nothing for too long.
     pub(super) fn silent(&self) -> Trouble {
-        self.broken(format_args!("was silent for {:?}", self.patience.limit()))
+        self.broken(format_args!("sent nothing for {:?}", self.patience.limit()))
     }
 }
 

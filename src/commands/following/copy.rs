@@ -84,7 +84,7 @@ impl FullCopy {
             Some(Framing::Mark(_)) if input.len() < MARK_BYTES => return Ok(()),
             Some(Framing::Mark(mark)) if input.starts_with(mark) => input.advance(MARK_BYTES),
             Some(Framing::Size(size)) if *size == self.file.offset() => {}
-            _ => return Err(unreadable("it does not end where the source says")),
+            _ => return Err(unreadable("it does not end where the source announced")),
         }
         self.is_whole = true;
         Ok(())
@@ -109,14 +109,14 @@ impl FullCopy {
                 kind,
             } => {
                 return Err(Trouble::Stop(format!(
-                    "the key \"{}\" of database {database} has the type {kind}, which does not exist here. Delete \
-                     such keys at the source, or import a file without them",
+                    "the key \"{}\" of database {database} has the type {kind}, which is not supported. Delete such \
+                     keys at the source, or import a file without them",
                     shown(&name)
                 )));
             }
             // Redis 8 comes with modules that write such data even if nobody uses them.
             Item::ModuleData(name) => {
-                tracing::warn!("the copy's data of the module {name} is left out")
+                tracing::warn!("skipped the data of module {name} in the RDB snapshot")
             }
             Item::Aux { .. } => {}
             Item::End => self.has_file_ended = true,
@@ -139,7 +139,7 @@ fn framing(input: &mut BytesMut) -> Result<Option<Framing>, Trouble> {
         (Some(mark), _) if mark.len() == MARK_BYTES => Ok(Some(Framing::Mark(mark.to_vec()))),
         (_, Some(size)) => Ok(Some(Framing::Size(size))),
         _ => Err(Trouble::Broken(format!(
-            "the source sends no copy, but: {}",
+            "expected an RDB snapshot from the source, but received: {}",
             shown(&line)
         ))),
     }
@@ -165,5 +165,5 @@ fn restore(key: &Key<'_>) -> OwnedRequest {
 }
 
 fn unreadable(error: impl std::fmt::Display) -> Trouble {
-    Trouble::Stop(format!("the copy can't be read: {error}"))
+    Trouble::Stop(format!("the RDB snapshot can't be read: {error}"))
 }

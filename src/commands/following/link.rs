@@ -105,7 +105,8 @@ impl Link {
         });
         let answer = connection.ask(&["PSYNC", id, &offset]).await?;
         let line = answer.map_err(|line| connection.refused("PSYNC", &line))?;
-        let resync = Resync::read(&line).ok_or_else(|| connection.broken("does not know PSYNC"))?;
+        let resync =
+            Resync::read(&line).ok_or_else(|| connection.broken("does not support PSYNC"))?;
         if let Resync::Full(Position { id, .. }) | Resync::Continue(Some(id)) = &resync {
             self.lookout.check_circle(id)?;
         }
@@ -119,10 +120,13 @@ impl Link {
             let reason = "it has restarted, or 'repl-backlog-size' is too small there";
             let offset = position.offset;
             return Err(Trouble::Anew(format!(
-                "{address} can't go on from offset {offset}: {reason}"
+                "partial resynchronization with {address} from offset {offset} failed: {reason}"
             )));
         };
-        tracing::info!("{address} goes on from offset {}", position.offset);
+        tracing::info!(
+            "partial resynchronization with {address} accepted at offset {}",
+            position.offset
+        );
         if let Some(id) = id.filter(|id| *id != position.id) {
             (position.id, self.sample) = (id, None);
         }
@@ -138,9 +142,9 @@ impl Link {
         };
         let (mut connection, resync) = unless_halted(&round.wishes, asked).await?;
         let Resync::Full(position) = resync else {
-            return Err(connection.broken("sends no copy"));
+            return Err(connection.broken("did not start a full sync"));
         };
-        tracing::info!("copying from {}", self.lookout.address());
+        tracing::info!("starting a full sync from {}", self.lookout.address());
         let (applier, mut copy) = (
             Applier::new(&round.node, &round.wishes),
             FullCopy::default(),
@@ -162,9 +166,10 @@ impl Link {
             }
             let filled = unless_halted(&round.wishes, connection.fill()).await;
             filled.map_err(|trouble| match trouble {
-                Trouble::Broken(how) => {
-                    Trouble::Anew(format!("{how} at byte {} of the copy", copy.offset()))
-                }
+                Trouble::Broken(how) => Trouble::Anew(format!(
+                    "{how} at byte {} of the RDB snapshot",
+                    copy.offset()
+                )),
                 other => other,
             })?;
         }

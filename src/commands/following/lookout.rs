@@ -236,7 +236,7 @@ impl Lookout {
 /// Returns the failure for slots that move between masters, whose streams have no common order.
 pub(super) fn resharded() -> Trouble {
     Trouble::Anew(
-        "slots of the Redis Cluster move between its masters, which has to end first".to_owned(),
+        "the source Redis Cluster is migrating slots; wait until that has finished".to_owned(),
     )
 }
 

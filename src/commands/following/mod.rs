@@ -36,8 +36,10 @@ pub use runner::follow;
 pub use table::COMMANDS;
 
 const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
-const LOADING: &str = "LOADING The copy from the source is not whole yet: see INFO replication";
-const NO_LEASE: &str = "TRYAGAIN This node can't confirm with its cluster that it runs the link";
+const LOADING: &str =
+    "LOADING The full sync from the source has not finished: see INFO replication";
+const NO_LEASE: &str =
+    "TRYAGAIN This node can't confirm with its cluster that it owns the replication link";
 
 /// Checks that following lets a request through. One that a node makes for a client was checked before.
 #[inline(always)]

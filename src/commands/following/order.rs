@@ -78,14 +78,16 @@ async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, Comman
     }
     let draft = |plan: Option<Plan>| Ok(Some(plan::new(node, source.clone(), plan.as_ref())));
     plan::change(node, draft).await?;
-    tracing::info!("following {source}: clients can't write until REPLICAOF NO ONE");
+    tracing::info!("replicating from {source}: clients can't write until REPLICAOF NO ONE");
     Ok("OK")
 }
 
 fn refusal(trouble: Trouble) -> CommandError {
     match trouble {
-        Trouble::Stop(reason) => CommandError::err(format_args!("Can't follow: {reason}")),
-        other => CommandError::Line(format!("TRYAGAIN Can't follow: {other}").into()),
+        Trouble::Stop(reason) => {
+            CommandError::err(format_args!("Can't start replication: {reason}"))
+        }
+        other => CommandError::Line(format!("TRYAGAIN Can't start replication: {other}").into()),
     }
 }
 
@@ -100,15 +102,15 @@ async fn check_versions(node: &Node, needs_all: bool) -> CommandResult {
         };
         if reply.starts_with(b"-ERR unknown") {
             return Err(CommandError::line(
-                "ERR Can't follow: a node of this cluster runs an older version. Upgrade all nodes first",
+                "ERR Can't start replication: a node of this cluster runs an older version. Upgrade all nodes first",
             ));
         }
         fit += usize::from(reply.starts_with(b"+OK"));
     }
     if needs_all && fit < ClusterView::of(node).topology.members.len() {
         return Err(CommandError::line(
-            "TRYAGAIN Can't follow: a node of this cluster does not answer, and may run an older version. Start it or \
-             remove it first",
+            "TRYAGAIN Can't start replication: a node of this cluster does not answer, and may run an older \
+             version. Start it or remove it first",
         ));
     }
     Ok(())
@@ -134,8 +136,9 @@ async fn end(node: &Arc<Node>, is_forced: bool, is_forwarded: bool) -> CommandRe
             }
             None => {
                 return Err(CommandError::line(
-                    "ERR The node that runs the link does not answer, so changes may be missing. REPLICAOF host port \
-                     makes a new copy through this node; REPLICAOF NO ONE FORCE keeps the data as it is",
+                    "ERR The node that owns the replication link does not answer, so changes may be missing. \
+                     REPLICAOF host port starts a new full sync through this node; REPLICAOF NO ONE FORCE keeps the \
+                     data as it is",
                 ));
             }
         }

@@ -42,8 +42,8 @@ pub fn open(node: &Node) -> io::Result<()> {
     let wanted = (config.replicaof.clone()).filter(|_| is_first && (kept.is_some() || !has_data));
     if let Some(source) = config.replicaof.as_ref().filter(|_| wanted.is_none()) {
         tracing::warn!(
-            "'replicaof' is ignored, as this node has data or joins a cluster. Unless the cluster follows {source} \
-             already, FLUSHALL and REPLICAOF begin that"
+            "'replicaof' is ignored because this node has data or is joining a cluster. If the cluster is not yet a \
+             replica of {source}, run FLUSHALL and REPLICAOF to make it one"
         );
     }
     let source = wanted.or_else(|| kept.as_ref().map(|it| it.source.clone()));
@@ -69,7 +69,7 @@ pub(super) async fn change(
     }
     if node.others().is_some() {
         return Err(CommandError::line(
-            "TRYAGAIN The nodes don't agree on settings yet: they are starting, or some run an older version",
+            "TRYAGAIN Cluster-wide settings are not available yet: the nodes are starting, or some run an older version",
         ));
     }
     // The semaphore is never closed.
@@ -93,7 +93,7 @@ pub(super) async fn change_turn(
 
 /// Reply when the plan has changed while a command waited.
 pub(super) const OVERTAKEN: CommandError =
-    CommandError::line("TRYAGAIN Another REPLICAOF came in between");
+    CommandError::line("TRYAGAIN A concurrent REPLICAOF superseded this one");
 
 /// Applies the agreed plan if it has changed since `earlier`. Blocks on the disk.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
@@ -103,7 +103,9 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     };
     match serde_json::from_slice(value) {
         Ok(plan) => put(node, plan),
-        Err(error) => tracing::error!(%error, "this version can't tell whom the cluster follows"),
+        Err(error) => {
+            tracing::error!(%error, "this version can't read the cluster's replication source")
+        }
     }
     if let Err(error) = write(&node.config.load().dir, None) {
         tracing::warn!(%error, "could not remove the file '{NAME}', which the cluster overrides");
@@ -149,7 +151,8 @@ fn read(directory: &Path) -> io::Result<Option<Plan>> {
     let path = directory.join(NAME);
     let damaged = |error| {
         io::Error::other(format!(
-            "{} is damaged ({error}). Without it the node follows nobody, and its data may be a part of a copy",
+            "{} is damaged ({error}). If you delete it, the node stops replicating and may hold the data of an \
+             incomplete full sync",
             path.display()
         ))
     };

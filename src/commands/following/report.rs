@@ -28,7 +28,7 @@ impl Summary {
         if is_runner_lost(node, &plan) {
             (progress.links.iter_mut()).for_each(|link| link.state = LinkState::Down);
             progress.last_error = format!(
-                "the node {runner} runs the link and does not answer; REPLICAOF at another node takes over"
+                "node {runner} owns the replication link and does not answer; run REPLICAOF on another node to take it over"
             );
         }
         Some(Summary {
@@ -86,7 +86,7 @@ impl Summary {
                     .map(|all| format!(" of {}", human_bytes(all)));
                 let keys = self.sum(|link| link.copied_keys);
                 format!(
-                    "copying, {keys} keys and {read}{} so far",
+                    "full sync in progress, {keys} keys and {read}{} so far",
                     of.unwrap_or_default()
                 )
             }
@@ -101,7 +101,7 @@ impl Summary {
                 )
             }
         };
-        format!("Follows {source} and takes no writes: {state}.")
+        format!("Read-only replica of {source}: {state}.")
     }
 
     fn fields(&self) -> Vec<Field> {

@@ -25,8 +25,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Time that the links get to end, and the cluster to agree on that, before the client is told that it takes longer.
 const ENDED_WITHIN: Duration = Duration::from_secs(20);
-const UNDER_WAY: &str = "NOQUORUM The source's data is here, but the switch is not through yet and may still happen: \
-                         see role in INFO. REPLICAOF NO ONE FORCE does not wait for the links";
+const UNDER_WAY: &str = "NOQUORUM All data from the source has arrived, but the promotion has not finished and may \
+     still complete: check role in INFO. REPLICAOF NO ONE FORCE does not wait for the replication links";
 
 /// Follows the source whenever the plan names this node.
 pub async fn follow(node: Arc<Node>) {
@@ -166,7 +166,11 @@ impl Round {
         }
         let mut first = Ok(());
         while let Some(ended) = tasks.join_next().await {
-            let panicked = |error| Err(Trouble::Anew(format!("the link failed: {error}")));
+            let panicked = |error| {
+                Err(Trouble::Anew(format!(
+                    "the replication link failed: {error}"
+                )))
+            };
             if let (Err(trouble), Ok(())) = (ended.unwrap_or_else(panicked), &first) {
                 self.wishes.send_replace(Wish::Halt);
                 first = Err(trouble);
@@ -175,7 +179,7 @@ impl Round {
         first?;
         // A new copy would undo the switch for a client that has lost the reply, or that has moved on.
         self.persist(|_| None).await?;
-        tracing::info!("no longer following {}", self.plan.source);
+        tracing::info!("stopped replicating from {}", self.plan.source);
         Ok(())
     }
 
@@ -219,7 +223,7 @@ impl Round {
     pub(super) async fn end_copy(&self) -> Result<(), Trouble> {
         if self.copying.fetch_sub(1, Relaxed) == 1 {
             self.enter(Stage::Whole).await?;
-            tracing::info!("the copy from {} is whole", self.plan.source);
+            tracing::info!("the full sync from {} is complete", self.plan.source);
         }
         Ok(())
     }
@@ -253,14 +257,17 @@ impl Round {
                 let applier = Applier::new(&self.node, &wishes);
                 let cleared = tokio::time::timeout(PAUSE_MAX, applier.clear()).await;
                 if cleared != Ok(Ok(())) {
-                    return Err("TRYAGAIN The part of the copy could not be deleted".to_owned());
+                    return Err(
+                        "TRYAGAIN The data of the incomplete full sync could not be deleted"
+                            .to_owned(),
+                    );
                 }
             }
             Some(Stage::Waiting | Stage::Whole) => {}
         }
         let ended = plan::change_turn(&self.node, self.plan.turn, |_| None).await;
         ended.map_err(|error| error.to_string())?;
-        tracing::warn!("gave up following {}", self.plan.source);
+        tracing::warn!("aborted replication from {}", self.plan.source);
         Ok(())
     }
 
@@ -277,7 +284,7 @@ impl Round {
         }
         let error = self.node.following.progress.lock().last_error.clone();
         Some(match error.is_empty() {
-            true => incomplete("the copy is under way"),
+            true => incomplete("a full sync is in progress"),
             false => incomplete(&format!("the last error was: {error}")),
         })
     }

@@ -91,7 +91,7 @@ impl Stream {
 
     fn damaged(&self, how: impl std::fmt::Display) -> Trouble {
         Trouble::Anew(format!(
-            "the stream is damaged at offset {}: {how}",
+            "the replication stream is damaged at offset {}: {how}",
             self.offset
         ))
     }

@@ -56,8 +56,9 @@ impl Switch {
 /// Returns the line that refuses a switch away from a replica that has lost its master.
 fn cut_off(master: &str) -> String {
     format!(
-        "ERR The source is a replica whose link to its master {master} is down, so writes may be missing here. Try again \
-         once that link is up, or follow the master. If the master is gone, REPLICAOF NO ONE FORCE keeps what the replica has"
+        "ERR The source is a replica whose link to its master {master} is down, so writes may be missing here. Try \
+         again once that link is up, or replicate from the master. If the master is gone, REPLICAOF NO ONE FORCE \
+         keeps what the replica has"
     )
 }
 
@@ -68,9 +69,11 @@ fn hindrance(node: &Node, index: usize) -> String {
     let address = &link.address;
     let state = match (link.state, lag_bytes(&link)) {
         (LinkState::Up, 0) => {
-            format!("{address} has not told its offset, for which 'masteruser' needs +info")
+            format!(
+                "{address} has not reported its offset; 'masteruser' needs the +info permission for that"
+            )
         }
-        (LinkState::Up, bytes) => format!("{bytes} bytes of {address} are not applied yet"),
+        (LinkState::Up, bytes) => format!("{bytes} bytes from {address} are not applied yet"),
         _ => format!("the link to {address} is down"),
     };
     match progress.last_error.as_str() {
@@ -82,7 +85,8 @@ fn hindrance(node: &Node, index: usize) -> String {
 /// Returns the line that refuses a switch.
 pub(super) fn incomplete(reason: &str) -> String {
     format!(
-        "ERR Some of the source's data may be missing here ({reason}). Try again once INFO has master_link_status:up \
-         and little lag, or use REPLICAOF NO ONE FORCE, which deletes a part of a copy and keeps a whole one as it is"
+        "ERR Some of the source's data may be missing here ({reason}). Try again once INFO has \
+         master_link_status:up and little lag, or use REPLICAOF NO ONE FORCE, which keeps the data if the full sync \
+         has finished and deletes it otherwise"
     )
 }

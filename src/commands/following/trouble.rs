@@ -9,13 +9,13 @@ pub(super) enum Trouble {
     #[error("{0}")]
     Broken(String),
     /// Only a new full copy makes the data right.
-    #[error("{0}; a new full copy follows")]
+    #[error("{0}; starting a new full sync")]
     Anew(String),
     /// Trying again would not help.
-    #[error("{0}; following has stopped until the next REPLICAOF")]
+    #[error("{0}; replication has stopped until the next REPLICAOF")]
     Stop(String),
     /// The link was told to end at once.
-    #[error("the link was ended")]
+    #[error("the replication link was closed")]
     Halted,
 }
 
