@@ -7,7 +7,7 @@ metadata:
 spec:
   serviceName: coterie-nodes
   replicas: 3
-  # One node alone is not ready after all have stopped: it needs a majority.
+  # After a full shutdown, no node becomes ready until a majority is running.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -16,7 +16,7 @@ spec:
     metadata:
       labels: {app: coterie}
     spec:
-      # They would set COTERIE_PORT, which is a setting.
+      # Service links would set COTERIE_PORT, which Coterie reads as a setting.
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -61,7 +61,7 @@ spec:
           ports:
             - {name: clients, containerPort: 6379}
             - {name: http, containerPort: 9121}
-          # Recovery takes as long as the data is large.
+          # Recovery time grows with the size of the dataset.
           startupProbe:
             httpGet: {path: /health/live, port: http}
             periodSeconds: 2

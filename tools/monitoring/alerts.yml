@@ -24,23 +24,23 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} nodes are down."
-          description: "Start them, or remove those that are lost for good with coterie-ctl node remove."
+          description: "Start them, or remove those that are permanently lost with coterie-ctl node remove."
 
       - alert: CoterieUnderReplicated
         expr: max by (job) (coterie_partitions_under_replicated) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} partitions lack a replica."
-          description: "One more failure may stop them. coterie-ctl cluster status names the nodes."
+          summary: "{{ $value }} partitions are under-replicated."
+          description: "One more failure may make them unavailable. coterie-ctl cluster status names the nodes."
 
       - alert: CoterieNoLeader
         expr: coterie_partitions_leaderless > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} reaches no leader of {{ $value }} partitions."
-          description: "Check that a majority of their replicas runs, and the network between the nodes."
+          summary: "{{ $labels.instance }} can't reach the leaders of {{ $value }} partitions."
+          description: "Check that a majority of their replicas is running, and check the network between the nodes."
 
       - alert: CoterieFrequentElections
         expr: max by (job) (increase(coterie_terms_total[10m]) / coterie_partitions) > 3
@@ -55,7 +55,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} can't agree on changes of the topology."
+          summary: "{{ $labels.instance }} has no quorum for topology changes."
           description: "Too few nodes answer. Start those that are down."
 
       - alert: CoterieMovesBlocked
@@ -63,8 +63,8 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} moves wait for a node that is down."
-          description: "The cluster page names it. Start it, or drain it if it is gone for good."
+          summary: "{{ $value }} partition migrations are waiting for a node that is down."
+          description: "The cluster page names it. Start it, or drain it if it is permanently lost."
 
       - alert: CoterieReplicaLag
         expr: coterie_replica_lag_bytes > 256e6 and coterie_peer_up == 1
@@ -79,15 +79,15 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The log of {{ $labels.instance }} can't grow."
-          description: "Free space on its disk; writes resume by themselves."
+          summary: "The write-ahead log of {{ $labels.instance }} can't grow."
+          description: "Free space on its disk; writes resume automatically."
 
       - alert: CoterieSlowSync
         expr: avg_over_time(coterie_log_last_sync_duration_seconds[5m]) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Syncs of the log take long on {{ $labels.instance }}."
+          summary: "Write-ahead log syncs are slow on {{ $labels.instance }}."
           description: "Check the health of its disk, and what else uses it."
 
       - alert: CoterieCheckpointsFail
@@ -96,7 +96,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Checkpoints fail on {{ $labels.instance }}."
-          description: "The log grows until one succeeds. The node's log messages say why."
+          description: "The write-ahead log grows until one succeeds. The node's log messages say why."
 
       - alert: CoterieMemoryNearLimit
         expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9

@@ -32,7 +32,7 @@ async function picture(page, name, options) {
 }
 
 async function healthy(page) {
-  await sees(page, "#verdict .good", "All is well");
+  await sees(page, "#verdict .good", "Healthy");
   await sees(page, "#partitions-summary", "256 partitions: 0 under-replicated, 0 unavailable, 0 without a leader.");
   for (const zone of ["a", "b", "c"]) {
     await sees(page, `#nodes li:has-text('zone ${zone}') dl`, /Memory\d.*Disk\d.*Keys301Clients\d+Version\d/);
@@ -41,7 +41,7 @@ async function healthy(page) {
   await sees(page, "#load figcaption", /Execution time: p99 \d/);
   await sees(page, "#cluster-load figcaption", /Commands per second: [1-9]/);
   await sees(page, "#slow-log td", "DEBUG SLEEP");
-  await sees(page, "#moves", "No partition moves.");
+  await sees(page, "#moves", "No partitions are migrating.");
   if (process.env.PAGE_SCREENSHOTS) {
     // A picture is to show charts with some history, and leaders that have spread.
     await page.waitForTimeout(20_000);
@@ -94,7 +94,7 @@ async function phoneInTheDark(page) {
 async function oneDown(page) {
   await have("kill another");
   await sees(page, "#nodes li:has-text('zone c') .bad", "down");
-  await sees(page, "#verdict", "All data is available, but not all is well");
+  await sees(page, "#verdict", "Degraded, but all data is available");
   await sees(page, "#partitions-summary", "256 under-replicated, 0 unavailable, 0 without a leader.");
   await sees(page, "#nodes li:has-text('zone c')", "leads 0, holds 256");
   await sees(page, "#findings p", /warning Node .* is down.*coterie-ctl node remove/);

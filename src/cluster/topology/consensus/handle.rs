@@ -398,7 +398,7 @@ impl TopologyHandle {
                 Err(error) => Some(error.to_string()),
                 Ok(()) => Some(String::new()),
             },
-            Err(_) => Some("the replication task stopped".to_owned()),
+            Err(_) => Some("its task has ended".to_owned()),
         };
         match reason {
             Some(reason) => reason,

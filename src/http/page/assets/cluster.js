@@ -74,9 +74,9 @@ function showVerdict({ nodes, partitions, obstacles, hasQuorum, following }) {
   if (!hasQuorum) warnings.push("The topology can't change: too few nodes answer.");
   if (following && !following.isUp) warnings.push(following.text);
   const notes = following?.isUp ? [following.text] : [];
-  let title = element("strong", "good", "All is well");
+  let title = element("strong", "good", "Healthy");
   const worst = latest.findings.at(0)?.severity ?? "note";
-  if (warnings.length > 0 || worst !== "note") title = element("strong", "warn", "All data is available, but not all is well");
+  if (warnings.length > 0 || worst !== "note") title = element("strong", "warn", "Degraded, but all data is available");
   if (worst === "failure") title = element("strong", "bad", "Some requests fail");
   if (obstacles.length > 0) title = element("strong", "bad", "This node can't serve all requests");
   // The findings below say the same as the warnings, with advice.
@@ -119,7 +119,7 @@ function card({ partitions }, node, index) {
 
 /** @param {Figures | undefined} figures */
 function listOf(figures) {
-  if (!figures) return element("p", "quiet", "It has reported no figures.");
+  if (!figures) return element("p", "quiet", "It has reported no metrics.");
   const { diskFreeBytes, diskTotalBytes } = figures;
   const rows = Object.entries({
     Memory: `${size(figures.memoryBytes)} of ${size(figures.memoryLimitBytes)}`,
@@ -171,7 +171,7 @@ function progress(value, max, text) {
 /** @param {Cluster} cluster */
 function showMoves({ moves, partitions }) {
   if (moves.length === 0) {
-    fill("moves", element("p", "quiet", "No partition moves."));
+    fill("moves", element("p", "quiet", "No partitions are migrating."));
     return;
   }
   const settled = partitions.length - moves.length;
@@ -187,7 +187,7 @@ function showMoves({ moves, partitions }) {
   fill(
     "moves",
     progress(settled, partitions.length, `${settled} of ${partitions.length} partitions are in place.`),
-    table(["Partition", "Nodes", "Step", "Waits because"], rows),
+    table(["Partition", "Nodes", "Step", "Reason for waiting"], rows),
     ...leftOut(moves.length),
   );
 }

@@ -73,6 +73,6 @@ function line(values, peak) {
 /** @param {SlowCommand[]} commands */
 export function showSlowLog(commands) {
   const rows = commands.map((it) => [timeOfDay(it.at * 1000), duration(it.microseconds * 1000), it.command, it.client]);
-  const list = table(["Time", "Took", "Command", "Client"], rows, (column) => column === 2);
+  const list = table(["Time", "Duration", "Command", "Client"], rows, (column) => column === 2);
   fill("slow-log", rows.length > 0 ? list : element("p", "quiet", "No command was slow."));
 }
