@@ -82,7 +82,7 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
                     continue;
                 }
             };
-            tracing::info!(signal = name, "asked to stop");
+            tracing::info!(signal = name, "shutdown requested");
             signalled.stop(false);
         }
     });
@@ -90,9 +90,9 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     // From here until the new start handles them, signals end the process at once.
     has_stopped.store(node.wants_restart(), SeqCst);
     if node.wants_restart() && !was_signalled.load(SeqCst) {
-        tracing::info!("starting again");
+        tracing::info!("restarting");
         let Err(error) = restart::start_again(&node);
-        return Err(format!("can't start again: {error}").into());
+        return Err(format!("can't restart: {error}").into());
     }
     Ok(())
 }

@@ -62,7 +62,7 @@ pub fn detach(config: &Config) -> io::Result<()> {
         "" => {
             let status = process.wait()?;
             Err(io::Error::other(format!(
-                "the server ended at once ({status}); see 'logfile'"
+                "the server exited immediately ({status}); see 'logfile'"
             )))
         }
         error => Err(io::Error::other(error.to_owned())),
@@ -211,7 +211,7 @@ fn tell_supervisor(supervisor: Supervisor) {
     let told = match (supervisor, env::var_os("NOTIFY_SOCKET")) {
         (Supervisor::No | Supervisor::Upstart, _) | (Supervisor::Auto, None) => return,
         (Supervisor::Systemd, None) => Err(io::Error::other(
-            "NOTIFY_SOCKET is not set: is the service one of Type=notify?",
+            "NOTIFY_SOCKET is not set: does the service have Type=notify?",
         )),
         (_, Some(name)) => notify(name.as_bytes()),
     };

@@ -337,7 +337,7 @@ impl Group {
         let identified = tokio::select! {
             biased;
             done = timeout_at(self.deadline, self.identify(part)) => done.unwrap_or(Err("no answer in time")),
-            () = self.silent(slot) => Err("the node is silent"),
+            () = self.silent(slot) => Err("the node stopped responding"),
         };
         identified.map_err(|why| (Lost::NotSent, why.to_owned()))?;
         let mut body = tags(&Vec::from_iter(part.iter().map(|pending| pending.id)));
@@ -355,7 +355,7 @@ impl Group {
             biased;
             answer = timeout_at(self.deadline, queued) => answer,
             () = self.silent(slot), if may_repeat => {
-                return Err((Lost::Broken, "the node is silent".to_owned()));
+                return Err((Lost::Broken, "the node stopped responding".to_owned()));
             }
         };
         let body = match answer {

@@ -120,7 +120,7 @@ impl Batch {
 }
 
 fn request(arguments: &[impl AsRef<[u8]>]) -> OwnedRequest {
-    assert!(!arguments.is_empty(), "a command has a name at least");
+    assert!(!arguments.is_empty(), "the command is empty");
     OwnedRequest::new(arguments)
 }
 

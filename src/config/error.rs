@@ -59,8 +59,8 @@ impl ValueError {
     pub(super) const SAVE_OR_NOT: Self =
         Self::fixed("shutdown options SAVE and NOSAVE can't be used simultaneously");
     pub(super) const RENAMED: Self = Self::fixed(
-        "commands keep their names: turn one off (rename-command FLUSHALL \"\"), or keep users from it by their rules \
-         (user, aclfile: -flushall)",
+        "commands can't be renamed: disable one (rename-command FLUSHALL \"\"), or deny it with ACL rules (user, \
+         aclfile: -flushall)",
     );
     pub(super) const NOT_A_STRING: Self = Self::fixed("argument must be a string, in quotes");
     pub(super) const TOML_MODE: Self =

@@ -360,13 +360,13 @@ pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
     "min-replicas-to-write" = &["0"], Live, "min-slaves-to-write" =>
         "'write-quorum' says how many replicas hold a write before it is acknowledged";
     "stream-idmp-duration" = &["100"], Live =>
-        "XCFGSET key IDMP-DURATION seconds sets this for each stream: leave it out";
+        "XCFGSET key IDMP-DURATION seconds sets this for each stream: remove this setting";
     "stream-idmp-maxsize" = &["100"], Live =>
-        "XCFGSET key IDMP-MAXSIZE count sets this for each stream: leave it out";
+        "XCFGSET key IDMP-MAXSIZE count sets this for each stream: remove this setting";
     "cluster-announce-client-ipv4" = &[""], Live, "cluster-announce-client-ipv6" =>
-        "clients would be sent to another address than this: use 'cluster-announce-ip' or 'cluster-announce-hostname'";
+        "clients would be sent to a different address: use 'cluster-announce-ip' or 'cluster-announce-hostname'";
     "cluster-announce-client-port" = &["0"], Live, "cluster-announce-client-tls-port" =>
-        "clients would be sent to another port than this: use 'cluster-announce-port'";
+        "clients would be sent to a different port: use 'cluster-announce-port'";
     "import-mode" = &["no"], Live =>
         "keys would still expire and be evicted during the import: migrate with REPLICAOF or 'coterie-ctl import'";
     "rdma-port" = &["0"], Live =>
@@ -374,12 +374,12 @@ pub(super) static ELSEWHERE: &[Parameter] = elsewhere! {
     "tls-auth-clients-user" = &["off"], Live =>
         "a certificate does not select a user, so clients would get the default user's permissions: have them send AUTH";
     "unixsocketgroup" = &[""], AtStart =>
-        "'unixsocketperm' would apply to another group than this: put the socket into a setgid directory of that group";
+        "'unixsocketperm' would apply to a different group: put the socket into a setgid directory of the group you want";
     "loadmodule" = &[], AtStart =>
-        "there are no modules: leave this out. Functions (FUNCTION LOAD) and scripts run inside the server";
+        "there are no modules: remove this setting. Functions (FUNCTION LOAD) and scripts run inside the server";
     "sentinel" = &[], AtStart =>
-        "there is no Sentinel to run: the nodes of a cluster notice by themselves who fails, and each answers clients \
-         that ask a sentinel, also at a 'sentinel-port'; 'sentinel-master-name' is the name that they look for";
+        "no separate Sentinel is needed: the nodes detect failures themselves, and each answers Sentinel clients, \
+         also on a 'sentinel-port'; 'sentinel-master-name' sets the master name that clients ask for";
 };
 
 #[cfg(test)]

@@ -279,7 +279,7 @@ impl Config {
         let bytes = std::fs::read(path)?;
         let secret = String::from_utf8(word(&bytes).into_owned());
         let secret = secret.map_err(|_| {
-            let error = format!("{} is no UTF-8 text", path.display());
+            let error = format!("{} is not UTF-8 text", path.display());
             std::io::Error::new(std::io::ErrorKind::InvalidData, error)
         })?;
         let secret = Secret::new(secret);

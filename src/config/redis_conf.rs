@@ -75,8 +75,7 @@ fn lines(path: &Path, text: &str) -> Result<Vec<Line>, ConfigError> {
         let mut words = words.map_err(|_| wrong(ValueError::NOT_TEXT.to_string()))?;
         let name = words.remove(0);
         if name.contains('=') || matches!(words.as_slice(), [equals, _, ..] if equals == "=") {
-            let message =
-                "this file is a redis.conf, as its first line: write 'name value', without '='";
+            let message = "this file is read as a redis.conf because of its first line: write 'name value', without '='";
             return Err(wrong(message.to_owned()));
         }
         lines.push(Line {

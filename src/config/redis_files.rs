@@ -48,7 +48,7 @@ pub fn find(config: &Config) -> Option<Found> {
         let file = |name: &Path| Some(directory.join(name)).filter(|path| path.is_file());
         let mut log = file(&manifest).or_else(|| file(Path::new(&name)));
         if let Some(path) = log.take_if(|_| setting(config, "appendonly") != "yes") {
-            tracing::warn!("{} is passed over, as 'appendonly' is no", path.display());
+            tracing::warn!("{} is ignored because 'appendonly' is no", path.display());
         }
         let snapshot = file(Path::new(&setting(config, "dbfilename")));
         (log.is_some() || snapshot.is_some()).then_some(Found { log, snapshot })
@@ -62,7 +62,7 @@ pub fn warn_of_unread(config: &Config) {
         let path = std::path::absolute(&path).unwrap_or(path);
         let path = path.display();
         tracing::warn!(
-            "{path} has data of redis-server, and this node has no keys. Such files are loaded only at the first start \
+            "{path} contains Redis data, and this node has no keys. Such files are loaded only at the first start \
              with a new data directory; 'coterie-ctl import' loads them into a running node"
         );
     }

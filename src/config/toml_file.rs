@@ -90,7 +90,9 @@ fn advice(text: &str, offset: usize) -> String {
     match line.split_once([' ', '\t']) {
         Some((name, value)) if lookup(name).is_some() && !value.trim_start().starts_with('=') => {
             let name = name.to_ascii_lowercase();
-            format!(" (this file is TOML, as its first line: write {name} = …, texts in quotes)")
+            format!(
+                " (this file is read as TOML because of its first line: write {name} = …, with strings in quotes)"
+            )
         }
         _ => String::new(),
     }

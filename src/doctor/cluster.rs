@@ -13,7 +13,7 @@ use crate::cluster::topology::Wait;
 /// Replication lag behind a source, in milliseconds, from which on it is reported.
 const LAG_MS_MAX: usize = 30_000;
 
-const REGAIN_QUORUM: &str = "Start the nodes that are down, or mend the network. If they are lost for good, run: coterie-ctl cluster recover";
+const REGAIN_QUORUM: &str = "Start the nodes that are down, or repair the network. If they are permanently lost, run: coterie-ctl cluster recover";
 
 /// The members that have answered, each with its answer.
 type Heard<'a> = [(&'a Member, &'a Facts)];
@@ -83,7 +83,7 @@ fn leaderless(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
                 "{} of {all} partitions have no leader; their requests wait for one.",
                 all - led
             ),
-            "Elections take seconds, so ask again. If it stays, start the nodes that are down.",
+            "Elections take a few seconds, so check again. If this persists, start the nodes that are down.",
         )
     })
 }
@@ -92,7 +92,7 @@ fn majority(topology: &Topology) -> Option<Finding> {
     (!topology.has_quorum).then(|| {
         Warning.of(
             "no-majority",
-            "No majority of the nodes is in touch, so members and policies can't change, nor partitions move.".to_owned(),
+            "No majority of the nodes is reachable, so membership changes, policy changes and rebalancing are blocked.".to_owned(),
             REGAIN_QUORUM,
         )
     })
@@ -106,8 +106,8 @@ fn under_replicated(heard: &Heard<'_>) -> Option<Finding> {
     (count > 0).then(|| {
         Warning.of(
             "under-replicated",
-            format!("{count} partitions have fewer live replicas than they should; the next failure may stop them."),
-            "Bring the missing nodes back, or remove those that are lost for good. Stop no other node until then.",
+            format!("{count} partitions are under-replicated; another failure may make them unavailable."),
+            "Bring the missing nodes back, or remove those that are permanently lost. Do not stop another node until then.",
         )
     })
 }
@@ -118,8 +118,8 @@ fn moves(topology: &Topology) -> Vec<Finding> {
     let stuck = waits.filter(|(wait, _)| *wait != in_turn).map(|(wait, count)| {
         Warning.of(
             "stuck-moves",
-            format!("{count} partitions can't move on. They wait for: {wait}."),
-            "They go on by themselves once that is mended; coterie-ctl cluster partitions lists them.",
+            format!("The migration of {count} partitions is blocked. They wait for: {wait}."),
+            "Migration resumes automatically once that is resolved; coterie-ctl cluster partitions lists the partitions.",
         )
     });
     stuck.collect()
@@ -149,13 +149,13 @@ fn source(facts: &Facts) -> Option<Finding> {
         Failure.of(
             "source-down",
             format!("Replication from {source} is broken ({error}). Writes are refused, and {reads}."),
-            "Bring the source back, or name another with REPLICAOF. REPLICAOF NO ONE tells how to go on without one.",
+            "Bring the source back, or choose another with REPLICAOF. REPLICAOF NO ONE explains how to continue without one.",
         )
     } else if lag_ms > LAG_MS_MAX {
         Warning.of(
             "source-lag",
             format!("Replication from {source} is up to {} s behind.", lag_ms / 1000),
-            "Lower the rate of writes at the source, before it drops the link for a full output buffer.",
+            "Reduce the write rate on the source, or it may drop the link when its output buffer fills.",
         )
     } else {
         Note.of(
@@ -202,13 +202,13 @@ fn zones(topology: &Topology) -> Option<Finding> {
     Some(match topology.members.iter().all(|it| it.zone.is_empty()) {
         true => Note.of(
             "no-zones",
-            "No node has a zone, so all replicas of a partition may be in one place.".to_owned(),
+            "No node has a zone, so all replicas of a partition may share one failure domain.".to_owned(),
             advice,
         ),
         false => Warning.of(
             "one-zone",
             format!(
-                "{count} partitions have all their replicas in one zone, and are gone with it."
+                "{count} partitions have all their replicas in one zone, and become unavailable if it fails."
             ),
             advice,
         ),
@@ -220,7 +220,7 @@ fn versions(heard: &Heard<'_>) -> Option<Finding> {
     Some(Warning.of(
         "versions",
         format!("The nodes run different versions: {values}."),
-        "Finish the upgrade, one node after the other.",
+        "Finish the rolling upgrade, one node at a time.",
     ))
 }
 

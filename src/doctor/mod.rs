@@ -44,7 +44,7 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
     if let Some(own) = topology.removed() {
         let own = short(own);
         let problem = format!("Node {own} was removed from the cluster and serves no data.");
-        let advice = format!("Ask a member about the cluster. {USE_AGAIN}.");
+        let advice = format!("Connect to a current member to check the cluster. {USE_AGAIN}.");
         return vec![Severity::Failure.of("removed", problem, advice)];
     }
     let mut findings = Vec::new();

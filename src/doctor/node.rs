@@ -66,16 +66,17 @@ fn presence(
         None => Warning.of(
             "node-down",
             format!("{name} is down."),
-            format!("Start it. If it is lost for good, run: coterie-ctl node remove {id}"),
+            format!("Start it. If it is permanently lost, run: coterie-ctl node remove {id}"),
         ),
         Some(Err(error)) => Warning.of(
             "node-silent",
-            format!("{name} could not be asked: {}.", escaped(error.as_bytes())),
-            "Check that it runs, that this machine reaches it, and that it takes the same password and certificates.",
+            format!("{name} could not be queried: {}.", escaped(error.as_bytes())),
+            "Check that it is running and reachable from this machine, and that it accepts the same password and \
+             certificates.",
         ),
         Some(Ok(_)) if member.liveness != "up" => Warning.of(
             "node-suspect",
-            format!("{name} answers clients, but other nodes miss its answers."),
+            format!("{name} responds to clients, but not to other nodes."),
             "Check its load, and that TCP and UDP pass between the nodes' cluster ports.",
         ),
         Some(Ok(_)) => return None,
@@ -96,8 +97,8 @@ fn log(name: &str, facts: &Facts) -> Option<Finding> {
         let reason = escaped(facts.server.text("log_failure").as_bytes());
         Failure.of(
             "log",
-            format!("{name} can't write to its log: {reason}."),
-            "Free space on the disk of its data directory. Writes resume by themselves.",
+            format!("{name} can't write to its write-ahead log: {reason}."),
+            "Free space on the disk of its data directory. Writes resume automatically.",
         )
     })
 }
@@ -109,8 +110,8 @@ fn stale_topology(name: &str, facts: &Facts) -> Option<Finding> {
         .filter(|it| !it.is_empty())?;
     Some(Failure.of(
         "topology",
-        format!("{name} can't follow the topology: {}.", escaped(reason.as_bytes())),
-        "Free space on the disk of its data directory, and check its links. It catches up by itself.",
+        format!("{name} has a stale topology: {}.", escaped(reason.as_bytes())),
+        "Free space on the disk of its data directory, and check its network connections. It catches up automatically.",
     ))
 }
 
@@ -119,8 +120,8 @@ fn checkpoints(name: &str, facts: &Facts) -> Option<Finding> {
         let log = size(facts.server.number("log_bytes_on_disk") as u64);
         Warning.of(
             "checkpoint",
-            format!("{name} failed to make its last checkpoint, so its log of {log} keeps growing."),
-            "Send it SAVE, which tries again and tells the reason; most often the disk lacks space.",
+            format!("{name} failed to write its last checkpoint, so its write-ahead log ({log}) keeps growing."),
+            "Run SAVE on it to retry and see the error. The usual cause is a full disk.",
         )
     })
 }
@@ -129,7 +130,7 @@ fn restore(name: &str, facts: &Facts) -> Option<Finding> {
     facts.is_restoring.then(|| {
         Warning.of(
             "unfinished-restore",
-            format!("{name} has the mark of a restore that is not finished, so keys may be missing."),
+            format!("{name} has an unfinished restore, so keys may be missing."),
             "If coterie-ctl restore has ended, run it again, or undo it with FLUSHALL and FUNCTION FLUSH.",
         )
     })
@@ -141,10 +142,10 @@ fn pause(name: &str, facts: &Facts) -> Option<Finding> {
         Warning.of(
             "paused",
             format!(
-                "{name} holds requests back for another {} s, because of CLIENT PAUSE.",
+                "{name} is pausing requests for another {} s, because of CLIENT PAUSE.",
                 left_ms.div_ceil(1000)
             ),
-            "Send it CLIENT UNPAUSE.",
+            "Run CLIENT UNPAUSE on it.",
         )
     })
 }
@@ -159,7 +160,7 @@ fn certificate(name: &str, facts: &Facts) -> Option<Finding> {
     let (severity, problem) = match facts.server.get("tls_certificate_problem") {
         _ if left_seconds == 0 => (
             Failure,
-            "has an expired certificate, which new connections refuse".to_owned(),
+            "has an expired certificate, so new TLS connections fail".to_owned(),
         ),
         Some(problem) => (
             Warning,
@@ -177,7 +178,7 @@ fn certificate(name: &str, facts: &Facts) -> Option<Finding> {
     Some(severity.of(
         "certificate",
         format!("{name} {problem}."),
-        "Replace the files. The node reads them again without a restart.",
+        "Replace the files. The node reloads them without a restart.",
     ))
 }
 
@@ -185,7 +186,7 @@ fn password(name: &str, facts: &Facts) -> Option<Finding> {
     (facts.lets_anyone_in? && facts.setting("protected-mode")? == "no").then(|| {
         Warning.of(
             "no-password",
-            format!("{name} lets in everyone who reaches its port: it has no password, and protected-mode is off."),
+            format!("{name} accepts anyone who can reach its port: it has no password, and protected-mode is off."),
             "Set requirepass, or a password for the default user in the aclfile.",
         )
     })

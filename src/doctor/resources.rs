@@ -84,7 +84,8 @@ pub fn disk(name: &str, facts: &Facts) -> Option<Finding> {
         let [total, headroom] = [total, headroom].map(|it| size(it as u64));
         Warning.of(
             "disk",
-            format!("{name} will soon refuse writes: beside the space for a checkpoint, {headroom} of its disk of {total} are left."),
+            format!("{name} will soon refuse writes: only {headroom} of its {total} disk is free beyond the space \
+                 reserved for a checkpoint."),
             "Free space on the disk of its data directory, or enlarge it.",
         )
     })

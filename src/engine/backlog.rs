@@ -247,7 +247,7 @@ impl Engine {
             engine.run_backlog(change, (first, checked), &log);
         });
         if let Err(error) = thread {
-            tracing::warn!(%error, "no thread for a long change: its leader has to wait");
+            tracing::warn!(%error, "can't start a thread to apply a large change; its leader has to wait");
             let guard = self.store.lock(change.partition);
             return Ok(self.follow_checked(guard, change, effects, None));
         }

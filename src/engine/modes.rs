@@ -209,7 +209,7 @@ impl Engine {
         guard.show(Half::Ordered);
         if !is_same {
             // It stays as it is until the leader has filled it.
-            tracing::debug!(%partition, "merged databases differ from the leader's");
+            tracing::debug!(%partition, "eventually consistent databases differ from the leader's");
             guard.change_copy(PartitionCopy::miss);
             self.log_copy(&mut guard);
             return Ok(None);

@@ -52,7 +52,7 @@ pub(super) fn decode_changes(mut bytes: &[u8]) -> Option<Vec<PastChange>> {
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotJoined {
     /// A later term was promised.
-    #[error("a later term was promised: {}", .0.promised)]
+    #[error("already voted in a later term: {}", .0.promised)]
     Outdated(Outdated),
     /// The changes before it can't be read.
     #[error(transparent)]

@@ -38,15 +38,15 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
         found.push("A script has exceeded its time limit.".to_owned());
     }
     if node.following.is_loading() {
-        found.push("The copy from the source is not whole yet.".to_owned());
+        found.push("The full sync from the source has not finished.".to_owned());
     }
     if let Some(failure) = &view.log_failure {
-        found.push(format!("The log takes no writes: {failure}."));
+        found.push(format!("The write-ahead log is not writable: {failure}."));
     }
     if node.has_stale_topology()
         && let Some(failure) = node.topology_failure()
     {
-        found.push(format!("The node can't follow the topology: {failure}."));
+        found.push(format!("The node's topology is stale: {failure}."));
     }
     let (slots, all) = (Slots::count(view), view.topology.placements.len());
     if slots.failed > 0 {

@@ -70,7 +70,7 @@ pub(super) async fn accept(
         let (stream, ends) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "accept for HTTP failed");
+                tracing::warn!(%error, "can't accept an HTTP connection");
                 tokio::time::sleep(ACCEPT_RETRY).await;
                 continue;
             }
@@ -95,7 +95,9 @@ async fn serve_tls(stream: TcpStream, ends: Ends, routes: Router, certificates: 
     let shaken = tokio::time::timeout(HEAD_WITHIN, certificates.acceptor().accept(stream)).await;
     match shaken.unwrap_or_else(|late| Err(late.into())) {
         Ok(stream) => serve(stream, ends, routes).await,
-        Err(error) => tracing::debug!(peer = %ends.peer, %error, "no TLS with a client of HTTP"),
+        Err(error) => {
+            tracing::debug!(peer = %ends.peer, %error, "TLS handshake with an HTTP client failed")
+        }
     }
 }
 

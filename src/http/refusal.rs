@@ -21,17 +21,19 @@ pub enum Refusal {
     )]
     ForeignHost,
     #[error(
-        "Clients of this node need a certificate, which plain HTTP can't show. Set 'tls-http', or log in \
-         as a user with a password."
+        "Clients of this node need a certificate, which plain HTTP can't present. Set 'tls-http', or log in as a \
+         user with a password."
     )]
     Unproven,
-    #[error("This needs the right to run {0}, which this user lacks.")]
+    #[error("This needs permission to run {0}, which this user lacks.")]
     Rights(String),
     #[error("The parameter '{0}' is not valid.")]
     Parameter(&'static str),
     #[error("There is no such key.")]
     NoKey,
-    #[error("The data can't be read now: a script, a long command or a pause holds it up.")]
+    #[error(
+        "The data can't be read now: it is blocked by a script, a long-running command or CLIENT PAUSE."
+    )]
     Late,
     /// The error reply of a command.
     #[error("{0}")]

@@ -318,7 +318,7 @@ impl Client {
         tracing::warn!(
             client = self.id,
             address = self.address,
-            "disconnected: its messages exceed client-output-buffer-limit"
+            "disconnected a client whose pending messages exceed client-output-buffer-limit"
         );
         self.kill();
     }

@@ -540,7 +540,7 @@ impl Node {
     pub fn restart_obstacle(&self) -> Option<String> {
         match self.restart_check.get() {
             Some(check) => check(self),
-            None => Some("it is still starting, or is part of another program".to_owned()),
+            None => Some("it is still starting, or is embedded in another program".to_owned()),
         }
     }
 

@@ -117,7 +117,7 @@ pub async fn renew_certificates(node: Arc<Node>) {
         tokio::time::sleep(RENEWAL_INTERVAL).await;
         let certificates = certificates.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || certificates.refresh()).await {
-            tracing::error!(%error, "the certificates were not read again");
+            tracing::error!(%error, "the certificates could not be reloaded");
         }
     }
 }
@@ -189,7 +189,7 @@ pub async fn watch_idle(node: Arc<Node>) {
                 || details.listens_to != [0; 3];
             drop(details);
             if !is_exempt {
-                tracing::debug!(client = client.id, "closed: idle");
+                tracing::debug!(client = client.id, "disconnected an idle client");
                 node.clients.kill(&client);
             }
         }
@@ -238,7 +238,7 @@ pub async fn evict_clients(node: Arc<Node>) {
             tracing::warn!(
                 client = client.id,
                 address = client.address,
-                "disconnected: clients use more than maxmemory-clients"
+                "evicted a client: clients use more than maxmemory-clients"
             );
             node.clients.kill(&client);
             node.statistics.evicted_clients.fetch_add(1, Relaxed);

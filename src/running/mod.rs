@@ -113,7 +113,7 @@ impl Prepared {
         if let Some(torn) = &summary.torn_tail {
             tracing::warn!(
                 torn,
-                "cut the end of the log: a record there was never completely written"
+                "truncated an incomplete record at the end of the write-ahead log"
             );
         }
         let clock = Steady::default();
@@ -232,7 +232,7 @@ impl Running {
         if matches!(asked, Ok(Phase::Stopping { checkpoint: true }))
             && let Err(error) = make_checkpoint_in_turn(&self.node).await
         {
-            tracing::error!(%error, "no checkpoint at shutdown; the log has all data");
+            tracing::error!(%error, "no checkpoint was written at shutdown; the write-ahead log has all data");
         }
         self.node.engine.close()?;
         tracing::info!("stopped");
@@ -258,7 +258,7 @@ fn configured(config: Config) -> Result<Configured, NodeError> {
 fn settle_repair(engine: &Engine) {
     if engine.log().loss() == Some(wal::Loss::Repair) {
         tracing::warn!(
-            "the data directory was repaired: what it lacks comes from other replicas, if there are any"
+            "the data directory was repaired: missing data will be fetched from other replicas, if there are any"
         );
         engine.log().settle_loss();
     }
@@ -270,7 +270,7 @@ fn tell_ineffective(config: &Config) {
     names.retain(|name| !redis_files::SETTINGS.contains(name));
     if !names.is_empty() {
         let names = names.join(", ");
-        tracing::warn!("these settings of redis-server have no effect here: {names}");
+        tracing::warn!("these Redis settings have no effect here: {names}");
     }
     if config.aclfile.is_some() && !config.requirepass.is_empty() {
         tracing::warn!("requirepass is ignored because aclfile is set, unless it is changed later");

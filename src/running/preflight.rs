@@ -170,7 +170,7 @@ fn check_ports(node: &Node, now: &Config, next: &Config) -> Result<(), Obstacle>
             match wanted[..index].iter().any(|other| overlap(door, other)) {
                 true => Err(io::Error::new(
                     ErrorKind::AddrInUse,
-                    "the settings name it twice",
+                    "the address is configured twice",
                 )),
                 false => Ok(()),
             }

@@ -14,7 +14,7 @@ use crate::service;
 pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
     let unsaved = handed_over(&config).map_err(|error| {
         NodeError::Users(format!(
-            "those from before the restart are unreadable: {error}"
+            "the users saved before the restart can't be read: {error}"
         ))
     })?;
     let configured = configured(config)?;
@@ -43,7 +43,9 @@ pub fn start_again(node: &Node) -> io::Result<Infallible> {
     let unsaved = Unsaved::of(node, preflight::reread(&config).ok().as_ref());
     if !unsaved.overridden.is_empty() {
         let names = unsaved.overridden.join(", ");
-        tracing::warn!("edits of the files override what commands had changed: {names}");
+        tracing::warn!(
+            "edits to the configuration files override changes made at run time: {names}"
+        );
     }
     service::start_again_with(&config, &serde_json::to_vec(&unsaved)?)
 }

@@ -80,9 +80,14 @@ impl Encryption {
         };
         match Failure::of(&error).filter(|failure| self.is_news(failure)) {
             Some(failure) => {
-                tracing::warn!(address = client.address, "no TLS with a client: {failure}");
+                tracing::warn!(
+                    address = client.address,
+                    "TLS handshake with a client failed: {failure}"
+                );
             }
-            None => tracing::debug!(address = client.address, %error, "no TLS with a client"),
+            None => {
+                tracing::debug!(address = client.address, %error, "TLS handshake with a client failed")
+            }
         }
         None
     }

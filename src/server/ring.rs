@@ -83,7 +83,7 @@ fn open() -> Option<IoUring> {
         .setup_defer_taskrun()
         .setup_submit_all()
         .build(TRANSFERS_MAX as u32)
-        .inspect_err(|error| tracing::info!(%error, "a worker goes without io_uring"))
+        .inspect_err(|error| tracing::info!(%error, "io_uring is not available to a worker thread"))
         .ok()
 }
 
@@ -102,7 +102,7 @@ fn through_ring(transfers: &mut [Transfer<'_>]) -> Option<Each<usize>> {
         let mut moved = smallvec![0; transfers.len()];
         if let Err(error) = complete(ring, &mut moved) {
             *own = None;
-            tracing::warn!(%error, "a worker goes on without io_uring");
+            tracing::warn!(%error, "a worker thread continues without io_uring");
         }
         Some(moved)
     })

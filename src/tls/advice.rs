@@ -5,17 +5,17 @@ use rustls::ExtendedKeyPurpose::ClientAuth;
 
 /// Returns the rest of a sentence that begins with "the certificate".
 pub(super) fn explain(reason: &Reason) -> String {
-    advice(reason).map_or_else(|| format!("is unfit: {reason}"), str::to_owned)
+    advice(reason).map_or_else(|| format!("is invalid: {reason}"), str::to_owned)
 }
 
 fn advice(reason: &Reason) -> Option<&'static str> {
     Some(match reason {
         Reason::UnknownIssuer | Reason::BadSignature => {
-            "is not signed by an authority in 'tls-ca-cert-file': add its root CA there, and put intermediate CAs after \
-             the certificate in its own file. RSA keys need at least 2048 bits"
+            "is not signed by a CA in 'tls-ca-cert-file': add its root CA there, and put intermediate CAs after the \
+             certificate in its own file. RSA keys need at least 2048 bits"
         }
         Reason::Expired | Reason::ExpiredContext { .. } => {
-            "has expired, or that of an intermediate CA has: renew it"
+            "has expired, or an intermediate CA's certificate has: renew it"
         }
         Reason::NotValidYet | Reason::NotValidYetContext { .. } => {
             "is not valid yet: check the clocks of this machine and of the CA"
@@ -48,11 +48,11 @@ fn structural_advice(reason: &webpki::Error) -> Option<&'static str> {
              `-extfile <(echo basicConstraints=CA:FALSE)` to `openssl x509 -req`"
         }
         webpki::Error::CaUsedAsEndEntity => {
-            "is that of a CA, which can't identify a client or server: have the CA sign another one, or make a \
+            "is a CA certificate, which can't identify a client or server: have the CA sign another one, or make a \
              self-signed one by adding `-addext basicConstraints=CA:FALSE` to `openssl req -x509`"
         }
         webpki::Error::EndEntityUsedAsCa => {
-            "is signed by an intermediate that is no CA: issue that one with basicConstraints=CA:TRUE"
+            "is signed by an intermediate that is not a CA: issue that one with basicConstraints=CA:TRUE"
         }
         webpki::Error::UnsupportedCriticalExtension => {
             "has a critical extension that is not supported: issue it without marking that one as critical"

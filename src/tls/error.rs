@@ -76,11 +76,11 @@ pub enum Flaw {
     #[error("can't be read: {0}")]
     Unreadable(#[from] io::Error),
     /// It is a directory, a device, or very large.
-    #[error("is no regular file of a few megabytes at most")]
+    #[error("is not a regular file, or is larger than a few megabytes")]
     Shape,
     /// It is in another format, or cut short.
     #[error(
-        "holds no whole certificate in PEM format: `openssl x509 -in FILE -out NEW` converts other formats"
+        "holds no complete certificate in PEM format: `openssl x509 -in FILE -out NEW` converts other formats"
     )]
     NoCertificate,
     /// It is in another format, cut short or encrypted.

@@ -14,7 +14,7 @@ pub enum Failure {
     NotTls,
     /// The peer was asked for a certificate, and has none.
     #[error(
-        "the peer has shown no certificate: it needs one with a key of RSA, ECDSA P-256 or P-384, or Ed25519"
+        "the peer presented no certificate: it needs one with an RSA, ECDSA P-256 or P-384, or Ed25519 key"
     )]
     NoCertificate,
     /// The peer's certificate is from an authority that is not trusted.

@@ -96,14 +96,14 @@ impl Certificates {
             return Err(rejection);
         }
         self.sides.store(Arc::new(new));
-        tracing::info!("the certificates were read again: new connections use them");
+        tracing::info!("the certificates were reloaded: new connections use them");
         Ok(())
     }
 
     /// Records the problem of the files, or else of the certificates in force, and logs it once.
     fn note_problem(&self, of_files: Option<CertificateError>) {
         let problem = of_files
-            .map(|error| format!("{error}; the certificates that were read before stay in force"))
+            .map(|error| format!("{error}; the previous certificates remain in use"))
             .or_else(|| Some(self.sides.load().rejection()?.to_string()))
             .map(Arc::new);
         if self.problem.swap(problem.clone()) != problem

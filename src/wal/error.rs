@@ -20,7 +20,7 @@ pub enum OpenError {
     },
     /// The directory can't be written.
     #[error(
-        "{} can't be written ({source}); the log needs a directory that this user can write",
+        "{} can't be written ({source}); the write-ahead log needs a directory that this user can write",
         path.display()
     )]
     NotWritable {
@@ -31,7 +31,7 @@ pub enum OpenError {
     },
     /// Another process has the log open.
     #[error(
-        "{} is in use by process {}; a log has one owner",
+        "{} is in use by process {}; only one process can open a data directory",
         path.display(),
         pid.map_or_else(|| "(unknown)".to_owned(), |pid| pid.to_string())
     )]
@@ -65,8 +65,8 @@ pub enum OpenError {
     },
     /// A segment that replay needs is missing.
     #[error(
-        "segment {segment} is missing in {}, but replay from {start} needs it; put the file back, or \
-         a checkpoint that doesn't need it, or give up everything from there with `coterie-ctl wal repair DIR`",
+        "segment {segment} is missing in {}, but replay from {start} needs it; put the file back, or a checkpoint \
+         that doesn't need it, or discard everything from there with `coterie-ctl wal repair DIR`",
         directory.display()
     )]
     MissingSegment {
@@ -79,8 +79,8 @@ pub enum OpenError {
     },
     /// The log ends before a place that it had reached.
     #[error(
-        "the log in {} is damaged: it ends at {end}, but had reached {reached}. A segment was cut off, \
-         overwritten or removed; restore it, or give up what is missing with `coterie-ctl wal repair DIR`",
+        "the write-ahead log in {} is damaged: it ends at {end}, but had reached {reached}. A segment was \
+         truncated, overwritten or removed; restore it, or accept the loss with `coterie-ctl wal repair DIR`",
         directory.display()
     )]
     Truncated {
@@ -93,10 +93,9 @@ pub enum OpenError {
     },
     /// An invalid record is followed by valid ones: the log is damaged in the middle.
     #[error(
-        "{} is damaged at byte {} (log offset {offset}): {reason}, but valid records follow at \
-         {later}. Nothing was dropped. `coterie-ctl wal check DIR` shows the extent; restore the file, \
-         or give up everything from {offset} with `coterie-ctl wal repair DIR` (it keeps what it \
-         cuts in a .removed file)",
+        "{} is damaged at byte {} (log offset {offset}): {reason}, but valid records follow at {later}. Nothing was \
+         dropped. `coterie-ctl wal check DIR` shows the extent; restore the file, or discard everything from \
+         {offset} with `coterie-ctl wal repair DIR` (it keeps the discarded data in a .removed file)",
         segment.display(), offset.position()
     )]
     Corrupt {
@@ -132,14 +131,14 @@ impl OpenError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoRoom {
     /// Room is being prepared: wait for `Log::room_watch`, after `Log::make_room` for a large record.
-    #[error("the log is preparing room")]
+    #[error("the write-ahead log is allocating space")]
     Preparing,
     /// Room can't be prepared, for example because the disk is full. The log retries in the background, and
     /// `Log::room_watch` signals when there is room.
-    #[error("the log can't grow: {0}")]
+    #[error("the write-ahead log can't grow: {0}")]
     Failed(String),
     /// The payload is larger than `MAX_PAYLOAD`.
-    #[error("a record of {bytes} bytes is larger than the log allows")]
+    #[error("a record of {bytes} bytes is larger than the write-ahead log allows")]
     TooLarge {
         /// Size of the payload that room was requested for.
         bytes: usize,

@@ -213,7 +213,9 @@ impl Shared {
     pub(crate) fn stop(&self, error: &io::Error) {
         let mut tail = self.tail.lock();
         tail.stop_mapping(&self.marks);
-        tail.stopped = Some(format!("the log can't be made durable: {error}"));
+        tail.stopped = Some(format!(
+            "the write-ahead log can't be synced to disk: {error}"
+        ));
         tail.publish_room(&self.marks);
         drop(tail);
         self.prepare.notify_one();
@@ -345,7 +347,9 @@ impl Log {
                 }
                 refused
             }
-            None if tail.stopping => Err(NoRoom::Failed("the log is closed".to_owned())),
+            None if tail.stopping => {
+                Err(NoRoom::Failed("the write-ahead log is closed".to_owned()))
+            }
             None => Err(NoRoom::Preparing),
         }
     }
@@ -514,13 +518,14 @@ impl Log {
         for thread in threads {
             thread
                 .join()
-                .map_err(|_| io::Error::other("a thread of the log panicked"))?;
+                .map_err(|_| io::Error::other("a write-ahead log thread panicked"))?;
         }
         self.shared.remove_hot_files();
         self.lock.lock().take();
         let mut tail = self.shared.tail.lock();
         let reason = tail.refusal(0);
-        tail.stopped.get_or_insert("the log is closed".to_owned());
+        tail.stopped
+            .get_or_insert("the write-ahead log is closed".to_owned());
         drop(tail);
         self.shared.growth.notify_waiters();
         self.shared.publish_progress();
@@ -536,7 +541,7 @@ impl Log {
 impl Drop for Log {
     fn drop(&mut self) {
         if let Err(error) = self.close() {
-            tracing::error!(%error, "the log was closed with records that are not durable");
+            tracing::error!(%error, "the write-ahead log was closed with unsynced records");
         }
     }
 }

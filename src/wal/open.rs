@@ -300,7 +300,7 @@ impl Opening<'_> {
         }
         let file = self.files.open(&path).map_err(io("opening"))?;
         self.cut(&*file, end, capacity)
-            .map_err(io("cutting the torn tail of"))?;
+            .map_err(io("truncating the torn tail of"))?;
         Segment::open(number, file).map_err(io("mapping"))
     }
 
@@ -314,7 +314,7 @@ impl Opening<'_> {
                 offset = %torn.offset,
                 bytes = torn.bytes,
                 reason = %torn.reason,
-                "cut a torn tail from the log"
+                "truncated a torn tail of the write-ahead log"
             );
             fill_with_zeros(file, from, to)?;
         }

@@ -106,7 +106,7 @@ impl Options {
             pending_bytes: 16 << 20,
             recycled_segments: 2,
             on_sync_failure: Box::new(|error| {
-                tracing::error!(%error, "the log can't be made durable; stopping");
+                tracing::error!(%error, "the write-ahead log can't be synced to disk; stopping");
                 std::process::abort();
             }),
             log_id: None,

@@ -261,7 +261,7 @@ impl Preparer {
         let may_pass = is_out_of_space(error) && job.urgent && job.capacity == shared.segment_bytes;
         if tail.stopping || !may_pass || since.elapsed() >= PATIENCE {
             if tail.failure.is_none() {
-                tracing::warn!(%error, directory = %shared.directory.display(), "the log can't grow");
+                tracing::warn!(%error, directory = %shared.directory.display(), "the write-ahead log can't grow");
             }
             tail.failure = Some(describe(&shared.directory, error));
         }

@@ -96,9 +96,9 @@ pub(crate) struct ScannedRecord<'a> {
 pub(crate) enum Invalid {
     #[error("nothing is written here")]
     Unwritten,
-    #[error("the length is impossible")]
+    #[error("the length is invalid")]
     Length,
-    #[error("it names another place in the log")]
+    #[error("the record belongs at another log offset")]
     Place,
     #[error("the checksum is wrong")]
     Checksum,

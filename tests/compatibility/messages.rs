@@ -14,7 +14,7 @@ fn who_is_asked_to_let_a_node_join_is_named() {
     };
     let said = join(redis.port());
     assert!(
-        said.contains("redis-server 7") && said.contains("no Coterie node"),
+        said.contains("redis-server 7") && said.contains("not a Coterie node"),
         "{said}"
     );
 }

@@ -45,8 +45,8 @@ fn a_ring_is_opened_only_if_wanted() {
 #[test]
 fn a_system_that_refuses_io_uring_costs_no_request() {
     for (call, message) in [
-        ("io_uring_setup", "goes without"),
-        ("io_uring_enter", "goes on without"),
+        ("io_uring_setup", "io_uring is not available"),
+        ("io_uring_enter", "continues without"),
     ] {
         let trace = format!("--trace={call}");
         let fault = format!("--inject={call}:error=EPERM");

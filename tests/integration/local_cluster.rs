@@ -138,7 +138,7 @@ fn a_local_cluster_starts_stops_and_goes_on_with_its_data() {
     let unknown = ctl(port, &["node", "drain", "ffff0000"]);
     assert_eq!(unknown.status.code(), Some(1));
     assert!(
-        text(&unknown).contains("no member's id, or more than one"),
+        text(&unknown).contains("not the prefix of exactly one member's id"),
         "{}",
         text(&unknown)
     );

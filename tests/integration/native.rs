@@ -296,7 +296,7 @@ async fn concurrent_large_reads_keep_the_connection() {
         tasks.spawn(async move { database.get("large").await.unwrap().map(|it| it.len()) });
     }
     assert_eq!(tasks.join_all().await, [Some(length); 200]);
-    let has_closed = cluster.log(0).contains("disconnecting a dialler");
+    let has_closed = cluster.log(0).contains("closing an inbound connection");
     assert!(!has_closed, "{}", cluster.log_tail(0));
 }
 

@@ -87,11 +87,11 @@ impl Intakes {
             (queue, current)
         });
         if queue.is_closed() {
-            tracing::error!(peer = %from.node(), "the task that takes in a node's log panicked: it begins again");
+            tracing::error!(peer = %from.node(), "the task that receives a peer's log stream panicked; restarting it");
             all.remove(&from.node());
             from.close();
         } else if queue.try_send(message).is_err() {
-            tracing::warn!(peer = %from.node(), "disconnected: it sends more than its window");
+            tracing::warn!(peer = %from.node(), "disconnected a peer that exceeded its flow control window");
             from.close();
         }
     }
@@ -106,7 +106,7 @@ async fn run<I: Intake>(mut intake: I, mut messages: mpsc::Receiver<Message>) {
         };
         let Some(message) = message else { return };
         if handle(&mut intake, &message).await.is_err() {
-            tracing::error!(peer = %message.from.node(), "disconnected: it sent records that can't be read");
+            tracing::error!(peer = %message.from.node(), "disconnected a peer that sent malformed records");
             intake.source().disconnect();
             message.from.close();
         }

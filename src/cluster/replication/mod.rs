@@ -231,7 +231,7 @@ impl Replication {
                 self.give_up_all();
             }
             self.clustered.store(true, Ordering::Release);
-            tracing::info!(actor = %member.actor, "the node is one of several from now on");
+            tracing::info!(actor = %member.actor, "this node is now part of a multi-node cluster");
         }
     }
 
@@ -344,7 +344,7 @@ impl Replication {
         }
         let Some(routes) = Routes::new(topology.clone(), &self.peers, Some(&before)) else {
             tracing::error!(
-                "too many nodes have come and gone since the start: restart this one to go on"
+                "too many nodes have joined and left since this node started: restart it"
             );
             return;
         };

@@ -42,11 +42,11 @@ impl Window {
 pub(super) enum Ended {
     #[error("the link broke")]
     Link,
-    #[error("the peer is of a later epoch")]
+    #[error("the peer has a newer topology epoch")]
     Fenced,
-    #[error("the peer knows more of this node's log than there is")]
+    #[error("the peer's offset is past the end of this node's write-ahead log")]
     Lost,
-    #[error("the log has stopped")]
+    #[error("the write-ahead log has stopped")]
     Stopped,
     #[error("the peer answered {0}")]
     Answer(#[from] wire::Malformed),

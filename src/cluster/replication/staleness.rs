@@ -59,7 +59,7 @@ impl Replication {
         let report = TopologyReport { epoch, is_stale };
         if self.peers.own().set_topology_report(report) {
             if is_stale {
-                tracing::warn!(%epoch, %latest, "this node's topology is stale: others lead its partitions until it has caught up");
+                tracing::warn!(%epoch, %latest, "this node's topology is stale: other nodes lead its partitions until it has caught up");
             } else {
                 tracing::info!(%epoch, "this node's topology is no longer stale");
             }

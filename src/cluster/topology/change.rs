@@ -155,7 +155,7 @@ pub enum Refusal {
     #[error("node {0} is a member already")]
     DuplicateMember(NodeId),
     /// Another member has the same address.
-    #[error("address {address} is that of node {of}")]
+    #[error("address {address} already belongs to node {of}")]
     DuplicateAddress {
         /// The address.
         address: SocketAddr,
@@ -166,7 +166,7 @@ pub enum Refusal {
     #[error("a cluster has at most {MAX_MEMBERS} members")]
     TooManyMembers,
     /// All actors have been assigned.
-    #[error("no actor is left: this cluster has assigned all 65535")]
+    #[error("this cluster has used all 65535 actor ids, which identify the incarnations of nodes")]
     OutOfActors,
     /// No other member could hold the partitions.
     #[error("no other node could hold the partitions of node {0}")]
@@ -195,7 +195,9 @@ pub enum Refusal {
     #[error("replicas must be from 1 to {MAX_REPLICAS}, and quorums from 1 to that number")]
     InvalidPolicy,
     /// The number of replicas can't change while partitions move.
-    #[error("partitions are moving; the number of replicas can be changed afterwards")]
+    #[error(
+        "partitions are migrating; change the number of replicas after rebalancing has finished"
+    )]
     Moving,
     /// The partition does not exist.
     #[error("there is no partition {0}")]
@@ -204,16 +206,16 @@ pub enum Refusal {
     #[error("the new replicas of partition {0} are empty, repeated or not members")]
     InvalidTarget(PartitionId),
     /// The partition is moving already.
-    #[error("partition {0} is moving already")]
+    #[error("partition {0} is already migrating")]
     UnderWay(PartitionId),
     /// The move is at another step, as a concurrent change was faster.
-    #[error("the move of partition {0} is not at this step")]
+    #[error("the migration of partition {0} is not at this step")]
     OtherStep(PartitionId),
     /// The new replicas serve reads already.
-    #[error("the move of partition {0} can no longer be rolled back")]
+    #[error("the migration of partition {0} can no longer be rolled back")]
     NoWayBack(PartitionId),
     /// There is no drain or replacement to cancel.
-    #[error("node {0} is neither drained nor replaced")]
+    #[error("node {0} is not being drained or replaced")]
     NotLeaving(NodeId),
     /// The drain is complete and can't be cancelled any more.
     #[error(
@@ -222,11 +224,11 @@ pub enum Refusal {
     )]
     Drained(NodeId),
     /// Another amendment was made since this one was drafted.
-    #[error("another change came first")]
+    #[error("it conflicts with a concurrent change")]
     Outdated,
     /// An amendment exceeds a limit.
     #[error(
-        "users, libraries and settings of a cluster may take {} MiB in all, and {} MiB in one change",
+        "a cluster's users, function libraries and settings are limited to {} MiB in total, and to {} MiB per change",
         COMMON_BYTES_MAX >> 20,
         AMENDMENT_BYTES_MAX >> 20
     )]

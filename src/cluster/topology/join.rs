@@ -65,7 +65,7 @@ pub enum JoinError {
     #[error("{0}")]
     Refused(String),
     /// The cluster could not agree in time.
-    #[error("the cluster did not agree in time: {0}")]
+    #[error("the cluster did not reach consensus in time: {0}")]
     Unavailable(String),
     /// The request or the answer is malformed.
     #[error("the request can't be read")]

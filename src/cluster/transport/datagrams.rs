@@ -163,7 +163,7 @@ impl Datagrams {
         let header = match secrets.verify(|key| datagram::open(bytes, key)) {
             Ok((header, _)) => header,
             Err(datagram::DatagramError::Malformed) => {
-                let why = "garbage: it is not of this protocol";
+                let why = "garbage: it does not use Coterie's internal protocol";
                 return dropped(&counts.datagrams_malformed, why);
             }
             Err(datagram::DatagramError::Forged) => {
@@ -172,7 +172,7 @@ impl Datagrams {
             }
         };
         if !shared.options.versions.contains(&header.version) {
-            let why = "it is of another version of the internal protocol";
+            let why = "it uses another version of the internal protocol";
             return dropped(&counts.datagrams_malformed, why);
         }
         let mut peers = self.peers.lock();
@@ -184,7 +184,7 @@ impl Datagrams {
         }) else {
             // Not a warning: whenever a node restarts, some datagrams of its earlier run are still in flight.
             Counts::one(&counts.datagrams_foreign);
-            tracing::debug!(address = %from, sender = %header.sender, "dropped a datagram of an unknown node or an earlier run");
+            tracing::debug!(address = %from, sender = %header.sender, "dropped a datagram from an unknown node or from before a restart");
             return None;
         };
         if !peer.received.accept(header.sequence) {

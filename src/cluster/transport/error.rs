@@ -65,7 +65,7 @@ pub(super) enum Ended {
     Here,
     #[error("nothing was received for too long")]
     Silent,
-    #[error("the peer does not read")]
+    #[error("the peer is not reading from the connection")]
     Stuck,
     #[error("the handshake took too long")]
     Handshake,

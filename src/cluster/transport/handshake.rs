@@ -272,7 +272,7 @@ impl Line<'_> {
             return Err(Ended::Refusing(Refusal::new(
                 Reason::Version,
                 format!(
-                    "no common version of the internal protocol: the dialler speaks {:?}, this node {versions:?}",
+                    "no common version of the internal protocol: the connecting peer speaks {:?}, this node {versions:?}",
                     said.oldest..=said.newest
                 ),
             )));
@@ -342,10 +342,10 @@ fn examine(shared: &Shared, who: &Introduction, sent_ms: u64, side: Side) -> Res
     let options = &shared.options;
     if who.node == options.node {
         let detail = if who.life == shared.life {
-            format!("node {} dialled itself", who.node)
+            format!("node {} connected to itself", who.node)
         } else {
             format!(
-                "two processes say they are node {}, at {} and {}: is a data directory copied?",
+                "two processes claim to be node {}, at {} and {}: was a data directory copied?",
                 who.node, who.address, shared.advertised
             )
         };

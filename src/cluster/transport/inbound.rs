@@ -156,7 +156,7 @@ impl Inbound {
             Ok(()) => true,
             Err(SendError::Down) => false,
             Err(reason @ (SendError::Busy | SendError::TooLarge)) => {
-                tracing::warn!(peer = %self.node(), %reason, bytes, "disconnecting a dialler");
+                tracing::warn!(peer = %self.node(), %reason, bytes, "closing an inbound connection");
                 self.output.close();
                 false
             }
@@ -374,7 +374,7 @@ fn duplicate(one: &PeerIdentity, other: &PeerIdentity) -> Refusal {
     Refusal::new(
         Reason::Duplicate,
         format!(
-            "two processes say they are node {}, at {} and {}: is a data directory copied?",
+            "two processes claim to be node {}, at {} and {}: was a data directory copied?",
             one.who.node, one.who.address, other.who.address
         ),
     )

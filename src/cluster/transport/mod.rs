@@ -192,7 +192,7 @@ impl Shared {
     /// Logs that a peer refuses this node, and informs the handler.
     fn refused(&self, address: SocketAddr, refusal: &Refusal) {
         if self.is_news(Refused::Connection(address.ip(), refusal.reason)) {
-            tracing::warn!(%address, reason = ?refusal.reason, "a node refuses this one: {refusal}");
+            tracing::warn!(%address, reason = ?refusal.reason, "another node refused this node's connection: {refusal}");
         }
         self.handler.refused(address, refusal);
     }
@@ -220,7 +220,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The thread or its runtime can't be started.
-    #[error("can't start the thread of the cluster: {0}")]
+    #[error("can't start the cluster thread: {0}")]
     Thread(#[source] io::Error),
 }
 

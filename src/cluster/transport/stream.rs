@@ -89,7 +89,7 @@ impl FrameReader {
         loop {
             let compared = self.buffer.len().min(PREAMBLE.len());
             if self.buffer[..compared] != PREAMBLE[..compared] {
-                let other = "what arrived is not Coterie's internal protocol";
+                let other = "the received data is not Coterie's internal protocol";
                 let refusal = encryption::unexpected(&self.buffer);
                 return Err(refusal
                     .unwrap_or_else(|| Refusal::new(Reason::Garbage, other))

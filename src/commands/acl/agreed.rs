@@ -55,7 +55,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
             Some((rules, _)) => {
                 let user = User::of_rules(known, rules).unwrap_or_else(|| {
                     let user = name.escape_ascii();
-                    tracing::error!(%user, "this version can't read the agreed rules of a user, who is off here");
+                    tracing::error!(%user, "this version can't read a user's cluster-wide ACL rules, so the user is disabled on this node");
                     User::new(known, false)
                 });
                 end_listeners(node, &node.acl.set(name, user));

@@ -7,7 +7,7 @@ use crate::acl::{Denied, Selector};
 use crate::commands::{CommandError, CommandResult, Control, table};
 
 const SOME_KEYS: CommandError = CommandError::line(
-    "NOPERM A copy contains every key, so its user needs the permission to read all keys (%R~* or ~*)",
+    "NOPERM A snapshot contains every key, so its user needs the permission to read all keys (%R~* or ~*)",
 );
 
 /// Returns whether the user may read all keys with this command.

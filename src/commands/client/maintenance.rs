@@ -80,7 +80,9 @@ pub async fn give_notice_of_stop(node: &Node) {
     };
     let limit = Duration::from_secs(node.config.load().maintenance_notice.into());
     if timeout(limit, gone).await.is_err() {
-        tracing::info!("some clients have not moved in time after their notice");
+        tracing::info!(
+            "some clients did not reconnect elsewhere in time after the maintenance notification"
+        );
     }
 }
 

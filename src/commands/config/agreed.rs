@@ -66,7 +66,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let news = common.since(earlier, Topic::Setting);
     for (name, value) in news.filter(|(name, _)| *name != following::plan::NAME.as_bytes()) {
         if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
-            tracing::error!(%error, "this version can't apply a setting of the cluster");
+            tracing::error!(%error, "this version can't apply a cluster-wide setting");
         }
     }
 }

@@ -50,7 +50,7 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
         if renewal.is_some() {
             // Certificates are checked as they take effect, which is too late to undo an agreement.
             return Err(CommandError::line(
-                "ERR CONFIG SET failed - settings of TLS and of the whole cluster can't be changed in one command",
+                "ERR CONFIG SET failed - TLS settings and cluster-wide settings can't be changed in one command",
             ));
         }
         return agreed::set(call, &pairs).map(Some);

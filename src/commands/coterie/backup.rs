@@ -23,7 +23,7 @@ const SLICE_ENTRIES: usize = 64;
 const AHEAD_MS: u64 = 1000;
 
 const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
-const IN_USE: &str = "TRYAGAIN A checkpoint is under way";
+const IN_USE: &str = "TRYAGAIN A checkpoint is in progress";
 
 const HELP: &[&str] = &[
     "These subcommands are for `coterie-ctl backup`, `restore` and `import`.",

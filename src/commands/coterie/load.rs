@@ -84,7 +84,7 @@ fn store(node: &Node, file: &[u8]) -> CommandResult {
 fn check_writable(node: &Node) -> CommandResult {
     if node.following.is_on() {
         return Err(CommandError::line(
-            "READONLY The server has begun to follow another",
+            "READONLY The server has become a replica",
         ));
     }
     match node.pause.holds(true, node.now_ms()) {

@@ -63,9 +63,11 @@ pub fn restart(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match obstacle.unwrap_or_else(|error| Some(error.to_string())) {
-            Some(why) => reply.error_display(format_args!("ERR It would not start again: {why}")),
+            Some(why) => {
+                reply.error_display(format_args!("ERR The node would not start again: {why}"))
+            }
             None if node.restart() => reply.ok(),
-            None => reply.error_display("ERR This node stops already"),
+            None => reply.error_display("ERR This node is already shutting down"),
         }
         out
     }))

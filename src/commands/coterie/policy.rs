@@ -112,7 +112,7 @@ fn with_consistency(policy: Policy, value: &[u8]) -> Result<Policy, CommandError
         b"available" => Quorum::Count(1),
         _ => {
             return Err(CommandError::line(
-                "ERR consistency is one of strict, available",
+                "ERR consistency must be one of strict, available",
             ));
         }
     };
@@ -130,7 +130,7 @@ fn replicas(value: &[u8]) -> Result<u8, CommandError> {
         .and_then(|number| u8::try_from(number).ok())
         .ok_or_else(|| {
             CommandError::err(format_args!(
-                "replicas is a number from 1 to {REPLICAS_MAX}"
+                "replicas must be a number from 1 to {REPLICAS_MAX}"
             ))
         })
 }
@@ -140,7 +140,7 @@ fn durability(value: &[u8]) -> Result<Option<Durability>, CommandError> {
     let named = |durability: &Durability| durability.name().as_bytes() == word;
     match Durability::ALL.iter().find(|durability| named(durability)) {
         None if word != b"default" => Err(CommandError::line(
-            "ERR durability is one of always, everysec, os, default",
+            "ERR durability must be one of always, everysec, os, default",
         )),
         found => Ok(found.copied()),
     }

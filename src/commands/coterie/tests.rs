@@ -74,12 +74,12 @@ impl Drop for Server {
 fn a_restart_needs_a_program_that_starts_again_and_yields_to_a_stop() {
     const RESTART: &str = "COTERIE.NODE RESTART FORCE";
     let mut server = Server::new(Config::default());
-    assert!(server.text(RESTART).contains("part of another program"));
+    assert!(server.text(RESTART).contains("embedded in another program"));
     server.node.allow_restart(|_| None);
     assert_eq!(server.text(RESTART), "+OK\r\n");
     assert!(server.node.wants_restart());
     server.node.stop(false);
-    assert!(server.text(RESTART).contains("stops already"));
+    assert!(server.text(RESTART).contains("already shutting down"));
     assert!(!server.node.wants_restart());
 }
 

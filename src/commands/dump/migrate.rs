@@ -173,7 +173,7 @@ impl Migration {
         Err(CommandError::quoting(
             "TRYAGAIN The key '",
             key,
-            "' keeps changing: it stays here, and the target has an earlier value",
+            "' keeps changing: it was not removed here, and the target has an older value",
         ))
     }
 

@@ -23,7 +23,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     }
     if has_news && let Err(error) = node.functions.keep() {
         // Nothing is lost: the next start takes them from the topology.
-        tracing::warn!(%error, "could not save the libraries of the cluster");
+        tracing::warn!(%error, "could not save the cluster's function libraries");
     }
 }
 

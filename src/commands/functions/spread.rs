@@ -61,7 +61,10 @@ pub async fn hear(node: Arc<Node>, body: &[u8]) {
     if take_in(&node, body, LOADED_WITHIN)
         && let Err(error) = keep(node).await
     {
-        tracing::error!(error, "could not save a library of another node");
+        tracing::error!(
+            error,
+            "could not save a function library received from another node"
+        );
     }
 }
 
@@ -80,7 +83,7 @@ pub(super) fn take_in(node: &Node, encoded: &[u8], within: Duration) -> bool {
         Ok(library) if library.as_ref().is_none_or(|it| it.name == change.name) => library,
         Ok(_) => return false,
         Err(error) => {
-            tracing::warn!(library = %name, %error, "could not load a library of another node");
+            tracing::warn!(library = %name, %error, "could not load a function library received from another node");
             return false;
         }
     };

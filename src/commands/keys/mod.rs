@@ -296,7 +296,7 @@ fn check_flush_mode(call: &Call<'_, '_>) -> CommandResult {
 fn clear(call: &mut Call<'_, '_>, wanted: impl Fn(DatabaseId) -> bool) -> CommandResult {
     if call.transaction.is_of_several() && call.transaction.is_limited() {
         return Err(CommandError::line(
-            "ERR A database that is replicated can't be flushed in a transaction",
+            "ERR A database can't be flushed in a transaction in a cluster of several nodes",
         ));
     }
     let mut used = BTreeSet::new();
@@ -339,8 +339,8 @@ fn database(call: &Call<'_, '_>, number: i32) -> Result<DatabaseId, CommandError
 
 /// Refusal of a request that concerns a database with one order and one that replicas merge.
 const APART: CommandError = CommandError::line(
-    "ERR The databases have policies that no command can keep both (COTERIE.POLICY): one of them goes on on both sides \
-     of a network cut. Use DUMP and RESTORE",
+    "ERR A command can't use both an eventually consistent database and a linearizable one (see COTERIE.POLICY). \
+     Use DUMP and RESTORE",
 );
 
 fn parse_i32(argument: &[u8]) -> Result<i32, CommandError> {

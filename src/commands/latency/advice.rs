@@ -12,7 +12,7 @@ pub fn advice(node: &Node) -> String {
     let events = node.latency.events();
     if config.latency_monitor_threshold == 0 && events.is_empty() {
         return "The latency monitor is off. 'CONFIG SET latency-monitor-threshold <milliseconds>' turns it on: \
-                everything that takes longer is then remembered.\n"
+             everything that takes longer is then recorded.\n"
             .into();
     }
     if events.is_empty() {
@@ -64,18 +64,18 @@ fn remedies(event: &str, config: &Config) -> Vec<String> {
                      {threshold}' changes that."
                 ));
             } else {
-                remedies.push("SLOWLOG GET tells which commands these were.".into());
+                remedies.push("SLOWLOG GET shows which commands these were.".into());
             }
             if event == FAST_COMMAND {
                 remedies.push(
-                    "Commands that are fast by themselves wait for the processor: compare the number of threads \
-                     with the processors that are free."
+                    "Fast commands are waiting for a CPU: compare the 'threads' setting with the number of free \
+                     cores."
                         .into(),
                 );
             } else {
                 remedies.push(
-                    "Commands over many keys or large values take their time: use fewer keys in a command, SCAN \
-                     instead of KEYS, smaller values."
+                    "Commands over many keys or large values are slow: use fewer keys in a command, SCAN instead of \
+                     KEYS, smaller values."
                         .into(),
                 );
             }

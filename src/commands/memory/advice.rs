@@ -27,7 +27,7 @@ pub fn advice(figures: &MemoryFigures, node: &Node) -> String {
     if remarks.is_empty() {
         return "No problem with memory was found.\n".into();
     }
-    let mut text = String::from("What was found:\n\n");
+    let mut text = String::from("Findings:\n\n");
     for remark in remarks {
         let _ = writeln!(text, "- {remark}");
     }
@@ -52,7 +52,7 @@ fn remarks(figures: &MemoryFigures, node: &Node) -> Vec<String> {
     if figures.clients / clients > CLIENT_BYTES {
         remarks.push(format!(
             "The buffers of {clients} clients take {}: they send large requests, or do not read their replies. \
-             CLIENT LIST tells which ('qbuf', 'omem').",
+             CLIENT LIST shows which ('qbuf', 'omem').",
             human_bytes(figures.clients as u64)
         ));
     }

@@ -85,7 +85,7 @@ fn malloc_stats(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         let mut reply = ReplyWriter::new(&mut out, resp);
         match report {
             Ok(Ok(text)) => reply.verbatim("txt", &text),
-            _ => reply.error("ERR the allocator gives no report"),
+            _ => reply.error("ERR allocator statistics are not available"),
         }
         out
     }))

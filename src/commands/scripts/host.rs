@@ -149,7 +149,7 @@ impl Host for UnitHost<'_, '_> {
             Ok(()) => {}
             Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
                 self.given_up = Some(GivenUp::NoRoom(bytes));
-                return refuse("ERR the log has no room yet");
+                return refuse("ERR the write-ahead log has no space yet");
             }
             Err(error) => return ReplyWriter::new(out, resp).error(error.to_line()),
         }

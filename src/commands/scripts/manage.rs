@@ -81,7 +81,7 @@ pub fn debug(call: &mut Control<'_, '_>) -> CommandResult {
         call.reply.ok();
         return Ok(());
     }
-    Err(CommandError::line("ERR scripts can't be debugged here"))
+    Err(CommandError::line("ERR script debugging is not supported"))
 }
 
 /// `SCRIPT HELP`

@@ -48,7 +48,7 @@ fn master_address(call: &mut Control<'_, '_>) -> CommandResult {
         // Predis gives up after a null, and asks the next sentinel only after this error.
         if replica::is_predis(&call.session.origin.client) {
             return Err(CommandError::line(
-                "IDONTKNOW This node is cut off from its cluster. Ask another sentinel",
+                "IDONTKNOW This node can't reach its cluster. Ask another sentinel",
             ));
         }
         call.reply.null_array();
@@ -135,8 +135,8 @@ fn check_quorum(call: &mut Control<'_, '_>) -> CommandResult {
 fn refuse(call: &mut Control<'_, '_>) -> CommandResult {
     let word = String::from_utf8_lossy(call.request.arg(1)).to_ascii_uppercase();
     Err(CommandError::err(format_args!(
-        "SENTINEL {word} is not how this cluster is run: its nodes watch each other and need no failover. \
-         COTERIE.NODE DRAIN empties a node before maintenance; SENTINEL HELP lists what is answered"
+        "SENTINEL {word} is not supported: the nodes monitor each other and fail over automatically. COTERIE.NODE \
+         DRAIN empties a node before maintenance; SENTINEL HELP lists the supported subcommands"
     )))
 }
 

@@ -29,7 +29,7 @@ pub fn admit(spec: &CommandSpec) -> CommandResult {
         return Ok(());
     }
     Err(CommandError::err(format_args!(
-        "unknown command '{name}' at the sentinel-port. SENTINEL GET-MASTER-ADDR-BY-NAME tells where to send it"
+        "unknown command '{name}' at the sentinel-port. SENTINEL GET-MASTER-ADDR-BY-NAME returns the address to send it to"
     )))
 }
 

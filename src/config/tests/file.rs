@@ -105,8 +105,8 @@ fn errors_in_the_file_have_their_place() {
         ),
         (
             "port = 1\nmaxmemory 1gb",
-            "coterie.toml:2:11: key with no value, expected `=` (this file is TOML, as its first line: write maxmemory = …, \
-             texts in quotes)",
+            "coterie.toml:2:11: key with no value, expected `=` (this file is read as TOML because of its first line: write maxmemory = …, \
+             with strings in quotes)",
         ),
         (
             "durability = 'os'\nappendfsync = 'no'",

@@ -68,7 +68,7 @@ fn it_is_the_content_that_tells_the_form_of_a_file() {
     for (text, expected) in [
         (
             "hz 10\nport = 7000",
-            "coterie.toml:2:1: this file is a redis.conf, as its first line: write 'name value', without '='",
+            "coterie.toml:2:1: this file is read as a redis.conf because of its first line: write 'name value', without '='",
         ),
         (
             "hz 10\n  requirepass \"a",

@@ -37,7 +37,7 @@ pub(super) use walk::{Sink, write_partition};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// Another checkpoint is being made.
-    #[error("a checkpoint is under way already")]
+    #[error("a checkpoint is already in progress")]
     UnderWay,
     /// The checkpoint could not be written.
     #[error("checkpoint failed: {0}")]
@@ -180,12 +180,12 @@ impl Engine {
                 status.failures = 0;
                 status.log_start = *log_start;
                 let entries = checkpoints.entries.load(Ordering::Relaxed);
-                tracing::info!(entries, elapsed = ?began.elapsed(), "checkpoint made");
+                tracing::info!(entries, elapsed = ?began.elapsed(), "checkpoint written");
             }
             Err(error) => {
                 status.last_error = Some(error.clone());
                 status.failures += 1;
-                tracing::error!(%error, "checkpoint failed; the log is kept");
+                tracing::error!(%error, "checkpoint failed; the write-ahead log is kept");
             }
         }
         drop(status);

@@ -117,8 +117,8 @@ fn members(before: &ClusterView, now: &ClusterView) -> Vec<String> {
 fn topology(before: &ClusterView, now: &ClusterView) -> Vec<String> {
     let (old, new) = (&before.topology, &now.topology);
     let changes = [
-        (before.has_quorum && !now.has_quorum, "This node lost touch with a majority."),
-        (!before.has_quorum && now.has_quorum, "This node is in touch with a majority."),
+        (before.has_quorum && !now.has_quorum, "This node can't reach a majority."),
+        (!before.has_quorum && now.has_quorum, "This node can reach a majority."),
         (before.moving() == 0 && now.moving() > 0, "Rebalancing began."),
         (before.moving() > 0 && now.moving() == 0, "Rebalancing ended."),
         (old.policies != new.policies || old.default_policy != new.default_policy, "A policy changed."),

@@ -87,11 +87,11 @@ pub struct Answer {
 pub enum SourceError {
     #[error(transparent)]
     Broken(#[from] Broken),
-    #[error("a partition has another leader")]
+    #[error("a partition's leader has changed")]
     NotLed,
     #[error("a majority has not confirmed the changes in time")]
     Uncommitted,
-    #[error("its work has failed: {0}")]
+    #[error("its task failed: {0}")]
     Failed(#[from] JoinError),
 }
 

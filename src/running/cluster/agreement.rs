@@ -85,7 +85,9 @@ impl ClusterNode {
         if common.is_begun() && amendment.entries.is_empty() {
             if !is_all {
                 let limit = Refusal::TooLarge;
-                tracing::warn!("some changes of this node are not agreed: {limit}");
+                tracing::warn!(
+                    "some of this node's users, libraries or settings could not be shared with the cluster: {limit}"
+                );
             }
             return true;
         }
@@ -106,8 +108,8 @@ impl ClusterNode {
     pub(super) async fn catch_up(&self) -> Result<(), ProposalError> {
         let nothing_done = |why| ProposalError::Unavailable(format!("{why}. Nothing was done."));
         let latest = self.topology.latest().await;
-        let latest = latest
-            .ok_or_else(|| nothing_done("No majority of the nodes that vote can be reached"))?;
+        let latest =
+            latest.ok_or_else(|| nothing_done("No majority of the voting nodes can be reached"))?;
         let reached = self.node.agreed.reached(latest.common.revision);
         let reached = timeout(IN_FORCE_WITHIN, reached).await;
         reached.map_err(|_| nothing_done("This node is behind the others"))
@@ -128,7 +130,7 @@ impl ClusterNode {
                 Err(ProposeError::Refused(Refusal::Outdated)) => return Ok(false),
                 Err(ProposeError::Refused(refusal)) => return Err(refused(refusal)),
                 Err(ProposeError::Unavailable(reason)) => {
-                    let text = format!("{reason}. The change may yet be made.");
+                    let text = format!("{reason}. The change may still take effect.");
                     return Err(ProposalError::Unknown(text));
                 }
             }

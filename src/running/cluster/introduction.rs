@@ -63,7 +63,7 @@ async fn introduce(upkeep: &Upkeep) {
             }
             Ok(epoch) => {
                 if !is_known {
-                    tracing::info!(%epoch, "the cluster knows this node's new description");
+                    tracing::info!(%epoch, "updated this node's details in the topology");
                 }
                 return;
             }
@@ -74,7 +74,7 @@ async fn introduce(upkeep: &Upkeep) {
             // removed.
             Err(ProposeError::Refused(Refusal::DuplicateAddress { .. })) if is_known => return,
             Err(ProposeError::Refused(refusal @ Refusal::DuplicateAddress { of, .. })) => {
-                tracing::warn!(%refusal, "the cluster does not know this node's new description yet");
+                tracing::warn!(%refusal, "could not update this node's details in the topology yet");
                 // A dead member keeps its address until it is removed.
                 refused = if cluster.is_live(of) { refused + 1 } else { 0 };
             }
@@ -82,7 +82,7 @@ async fn introduce(upkeep: &Upkeep) {
                 tracing::debug!(%error, "can't find out yet whether this node is still a member");
             }
             Err(error) => {
-                tracing::warn!(%error, "the cluster does not know this node's new description yet")
+                tracing::warn!(%error, "could not update this node's details in the topology yet")
             }
         }
         tokio::time::sleep(PAUSE).await;

@@ -19,7 +19,7 @@ pub(super) async fn note(node: &Node, topology: &TopologyHandle) {
     }
     if let Err(error) = topology.remember_removal().await {
         // After a restart, the other nodes report the removal again.
-        tracing::warn!(%error, "can't save that this node was removed from the cluster");
+        tracing::warn!(%error, "can't record that this node was removed from the cluster");
     }
 }
 

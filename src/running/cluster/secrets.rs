@@ -92,9 +92,11 @@ pub(super) async fn renew(upkeep: Upkeep) {
                 Ok(secrets) => {
                     transport.set_secrets(secrets.clone());
                     let accepted = 1 + usize::from(secrets.second.is_some());
-                    tracing::info!("the cluster secrets were read again: {accepted} in force");
+                    tracing::info!("the cluster secrets were reloaded: {accepted} in use");
                 }
-                Err(error) => tracing::warn!("the cluster secrets stay as they were: {error}"),
+                Err(error) => tracing::warn!(
+                    "the cluster secrets could not be reloaded and are unchanged: {error}"
+                ),
             }
             handled = found.clone();
         }

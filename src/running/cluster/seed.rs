@@ -84,7 +84,7 @@ async fn ask(
         let stream = certificates.connect_node(address.ip(), stream).await;
         let stream = stream.inspect_err(|error| {
             if let Some(failure) = Failure::of(error) {
-                tracing::warn!(%address, "no TLS with a node in 'join': {failure}");
+                tracing::warn!(%address, "TLS handshake with a node in 'join' failed: {failure}");
             }
         });
         exchange(stream.ok()?, question, &is_enough).await

@@ -66,7 +66,7 @@ pub enum ClusterError {
     },
     /// The port for other nodes does not answer, although a server answers clients there, or may.
     #[error(
-        "can't join the cluster at {address}: its port for other nodes, {internal}, does not answer ({error}). Is this a \
+        "can't join the cluster at {address}: its cluster port, {internal}, does not answer ({error}). Is this a \
          Coterie node, with the same 'cluster-secret'? Without one, it only talks to nodes on its own machine"
     )]
     Silent {
@@ -78,7 +78,7 @@ pub enum ClusterError {
         error: CallError,
     },
     /// The server there is not a Coterie node.
-    #[error("can't join the cluster at {address}: {server} answers there, no Coterie node")]
+    #[error("can't join the cluster at {address}: {server} is listening there, not a Coterie node")]
     Stranger {
         /// Address that was tried.
         address: String,
@@ -87,7 +87,8 @@ pub enum ClusterError {
     },
     /// The data directory already holds data or another topology.
     #[error(
-        "the data directory {0} is in use already: a node joins with an empty one (its old data would not be the cluster's)"
+        "the data directory {0} has been used before: a node must join with an empty one, because its old data is \
+         not part of the cluster"
     )]
     Occupied(PathBuf),
     /// The file with the secret can't be read.
@@ -105,7 +106,7 @@ pub enum ClusterError {
     #[error("'{0}' in 'cluster-bind' or 'bind' is neither an IP address nor the name of a host")]
     Bind(String),
     /// There is no port for other nodes.
-    #[error("there is no port for other nodes: set 'cluster-port'")]
+    #[error("no cluster port is available: set 'cluster-port'")]
     Port,
     /// A thread can't be started.
     #[error("can't start a thread: {0}")]
@@ -376,7 +377,7 @@ impl Begin {
         if current.members.len() == 1
             && let Err(error) = TopologyHandle::begin_with_leaders(&self.directory)
         {
-            tracing::warn!(%error, "can't save that this node is alone");
+            tracing::warn!(%error, "can't record that this node is the only member");
         }
         self.transport.set_cluster(current.cluster);
         let node = &self.dispatch.node;
@@ -463,8 +464,8 @@ impl Begin {
             tracing::warn!(
                 ?configured,
                 ?agreed,
-                "the settings replicas, write-quorum, read-quorum, hinted-handoff and sloppy-quorum of this node are not \
-                 in force: the cluster has agreed on others (COTERIE.POLICY SET DEFAULT changes them)"
+                "the settings replicas, write-quorum, read-quorum, hinted-handoff and sloppy-quorum of this node \
+                 are overridden by the cluster's default policy (COTERIE.POLICY SET DEFAULT changes it)"
             );
         }
     }

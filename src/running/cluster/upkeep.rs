@@ -100,7 +100,7 @@ async fn follow(upkeep: Upkeep) {
 /// wait for it to apply them.
 async fn watch_consensus(upkeep: Upkeep) {
     let reason = upkeep.topology.failure().await;
-    let reason = format!("the topology's consensus has ended on this node: {reason}");
+    let reason = format!("the topology's Raft instance has stopped on this node: {reason}");
     upkeep.cluster.node.fail(reason);
 }
 
@@ -161,10 +161,10 @@ async fn renew_actor(upkeep: Upkeep) {
         let change = Change::RenewActor { node, from };
         match upkeep.topology.propose(change).await {
             Ok(epoch) => {
-                tracing::warn!(%epoch, "the end of the log was lost: this node has a new actor")
+                tracing::warn!(%epoch, "the end of the write-ahead log was lost: this node continues with a new actor id")
             }
             Err(error) => {
-                tracing::warn!(%error, "the end of the log was lost, and this node has no new actor yet")
+                tracing::warn!(%error, "the end of the write-ahead log was lost, and this node could not get a new actor id yet")
             }
         }
     }

@@ -96,9 +96,11 @@ impl cluster_view::Cluster for ClusterNode {
                     Err(ProposalError::Refused(refusal.to_string()))
                 }
                 Ok(Err(ProposeError::Unavailable(reason))) => Err(ProposalError::Unknown(format!(
-                    "{reason}. The change may yet be made."
+                    "{reason}. The change may still take effect."
                 ))),
-                Err(_) => Err(ProposalError::Unavailable("the node stops".into())),
+                Err(_) => Err(ProposalError::Unavailable(
+                    "the node is shutting down".into(),
+                )),
             }
         })
     }
@@ -155,8 +157,11 @@ impl ClusterNode {
         work: impl Future<Output = Result<T, ProposalError>> + Send + 'static,
     ) -> Answer<Result<T, ProposalError>> {
         let done = self.transport.runtime().spawn(work);
-        let stopped =
-            || ProposalError::Unknown("the node stops. The change may yet be made.".into());
+        let stopped = || {
+            ProposalError::Unknown(
+                "the node is shutting down. The change may still take effect.".into(),
+            )
+        };
         Box::pin(async move { done.await.unwrap_or_else(|_| Err(stopped())) })
     }
 

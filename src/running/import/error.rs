@@ -26,7 +26,8 @@ pub enum ImportError {
     },
     /// An append-only file has something else than a command.
     #[error(
-        "{} at byte {offset}: this is neither an RDB file nor a command. Take another copy, or let redis-check-aof --fix cut a copy of it there",
+        "{} at byte {offset}: this is neither an RDB file nor a command. Copy the file again, or truncate a copy of \
+         it with redis-check-aof --fix",
         path.display()
     )]
     NoCommand {
@@ -37,7 +38,7 @@ pub enum ImportError {
     },
     /// An append-only file ends within a command or transaction.
     #[error(
-        "{} at byte {offset}: the file is cut off within a command or transaction",
+        "{} at byte {offset}: the file is truncated within a command or transaction",
         path.display()
     )]
     CutOff {
@@ -67,7 +68,7 @@ pub enum ImportError {
         configured: u32,
     },
     /// Parts of the data can't be taken over, and may not be left out.
-    #[error("the files have what can't be taken over:\n{0}")]
+    #[error("the files contain data that can't be imported:\n{0}")]
     Unsupported(String),
     /// The data can't be stored.
     #[error("the data can't be stored: {0}")]

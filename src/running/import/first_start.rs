@@ -33,13 +33,16 @@ const SYNC_BYTES: u64 = 8 << 20;
 pub enum NotStarted {
     /// The files can't be loaded.
     #[error(
-        "the data of redis-server can't be loaded: {0}\n{advice}The next start begins again. With 'import-at-start no' it starts empty, and does not load the files later",
+        "the Redis data can't be loaded: {0}\n{advice}The next start retries the import. With 'import-at-start no' \
+         the node starts empty, and does not load the files later",
         advice = advice_on(.0)
     )]
     Files(#[from] ImportError),
     /// The append-only file may be a leftover.
     #[error(
-        "{} is empty or older than {}, so it is unclear which has the data of redis-server. 'appendonly no' loads the second; 'appendonly yes' loads the first unless it is empty, and 'dbfilename' set to \"\" in any case",
+        "{} is empty or older than {}, so it is unclear which has the current Redis data. 'appendonly no' loads the \
+         RDB file. 'appendonly yes' loads the append-only file unless it is empty; setting 'dbfilename' to \"\" \
+         always loads it",
         log.display(),
         snapshot.display()
     )]
@@ -51,7 +54,8 @@ pub enum NotStarted {
     },
     /// The mark lies beside data that its load has not written.
     #[error(
-        "{} tells of an unfinished load of Redis' files, but the directory has been used or replaced since. Remove that file to keep the data as it is, or load into a new directory",
+        "{} marks an unfinished import of Redis files, but the directory has been used or replaced since. Remove \
+         that file to keep the data as it is, or load into a new directory",
         .0.display()
     )]
     StrayMark(PathBuf),
@@ -59,7 +63,7 @@ pub enum NotStarted {
 
 fn advice_on(error: &ImportError) -> &'static str {
     match error {
-        ImportError::Unsupported(_) => "With 'import-skip yes' these are left out. ",
+        ImportError::Unsupported(_) => "With 'import-skip yes' these are skipped. ",
         ImportError::CutOff { is_last: true, .. } => {
             "With 'aof-load-truncated yes' the commands before that are loaded. "
         }
@@ -114,7 +118,9 @@ impl FirstStart {
             return Err(NotStarted::StrayMark(mark));
         }
         if self.is_repeated {
-            tracing::warn!("an earlier start has not finished loading: its part is dropped");
+            tracing::warn!(
+                "an earlier start did not finish importing: discarding the partial data"
+            );
             empty(node)?;
         }
         if let Some(source) = &self.source {
@@ -145,7 +151,7 @@ fn choose(found: redis_files::Found, config: &Config) -> Result<Option<Source>, 
             return Err(NotStarted::Unclear { log, snapshot });
         }
         tracing::warn!(
-            "{} is passed over for the append-only file; 'appendonly no' would load it",
+            "{} is ignored in favor of the append-only file; 'appendonly no' would load it",
             snapshot.display()
         );
     }
@@ -209,10 +215,7 @@ fn checkpoint(node: &Node) -> Result<(), ImportError> {
 fn load_for_good(node: &Arc<Node>, source: &Source) -> Result<(), ImportError> {
     let (config, log) = (node.config.load_full(), node.engine.log());
     let (path, total) = (source.path.display(), source.bytes());
-    tracing::info!(
-        bytes = total,
-        "loading the data of redis-server from {path}"
-    );
+    tracing::info!(bytes = total, "loading Redis data from {path}");
     let began = Instant::now();
     let (mut told, mut synced) = (began, 0);
     let mut progress = |bytes: u64| {

@@ -71,18 +71,18 @@ impl Report {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if !self.left_out.is_empty() {
-            warnings.push(format!("Left out:\n{}", self.unsupported()));
+            warnings.push(format!("Skipped:\n{}", self.unsupported()));
         }
         if !self.modules.is_empty() {
             let names = Vec::from_iter(self.modules.iter().map(String::as_str)).join(", ");
             warnings.push(format!(
-                "The modules' own state, such as definitions of indexes, is not taken over: {names}."
+                "Module state, such as index definitions, is not imported: {names}."
             ));
         }
         if let Some((path, offset)) = &self.cut_off {
             let path = path.display();
             warnings.push(format!(
-                "{path} is cut off within a command or transaction, and was loaded up to byte {offset}."
+                "{path} is truncated within a command or transaction, and was loaded up to byte {offset}."
             ));
         }
         warnings

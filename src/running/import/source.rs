@@ -39,7 +39,9 @@ impl Source {
         let sized = |path: PathBuf| {
             let metadata = fs::metadata(&path).map_err(ImportError::at(&path))?;
             if !metadata.is_file() {
-                let error = std::io::Error::other("not a regular file; it is read more than once");
+                let error = std::io::Error::other(
+                    "not a regular file, which is required because it is read more than once",
+                );
                 return Err(ImportError::at(&path)(error));
             }
             Ok((path, metadata.len()))

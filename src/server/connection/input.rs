@@ -78,7 +78,7 @@ impl<S: Stream> Connection<S> {
         statistics.protocol_errors.fetch_add(1, Relaxed);
         tracing::warn!(
             client = self.session.origin.client.id,
-            "closed: input exceeds client-query-buffer-limit"
+            "disconnected a client whose input exceeds client-query-buffer-limit"
         );
         End::Closed
     }

@@ -44,7 +44,7 @@ impl<S: Stream> Connection<S> {
         if is_owing && since.get_or_insert_with(Instant::now).elapsed() >= self.patience() {
             tracing::warn!(
                 replica = self.session.origin.client.address,
-                "closed: a replica has been silent for longer than repl-timeout"
+                "disconnected a replica that sent nothing for longer than repl-timeout"
             );
             return Err(End::Closed);
         }

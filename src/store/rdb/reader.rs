@@ -30,7 +30,7 @@ pub enum DecodeError {
     #[error("Bad data format: unknown value type {0} ({1:?})")]
     UnknownType(u8, Dialect),
     /// The value would be too large, although its encoding is small.
-    #[error("the value is larger than a record of the log can hold")]
+    #[error("the value is too large for a write-ahead log record")]
     TooLarge,
 }
 

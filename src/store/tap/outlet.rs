@@ -16,13 +16,13 @@ pub enum Broken {
     #[error("it was closed")]
     Closed,
     /// It has too much that was not fetched.
-    #[error("the changes that wait exceed the client-output-buffer-limit of replicas")]
+    #[error("the pending changes exceed the client-output-buffer-limit of replicas")]
     Overflow,
     /// A partition was emptied, or a database has changed over.
-    #[error("a partition has moved, or the policy of a database has changed")]
+    #[error("a partition has migrated, or the policy of a database has changed")]
     Replaced,
     /// Keys that a snapshot lacks are gone, or have another database.
-    #[error("databases were flushed or swapped during the copy")]
+    #[error("databases were flushed or swapped during the full sync")]
     Flushed,
 }
 

@@ -43,7 +43,7 @@ pub const MAX_BLOCK_BYTES: usize = 1 << 31;
 pub const MAX_METADATA_BYTES: usize = 16 << 20;
 
 /// What an operator can do about a damaged checkpoint.
-const REMEDY: &str = "Restore the file, or give it up with `coterie-ctl wal repair DIR`";
+const REMEDY: &str = "Restore the file, or discard it with `coterie-ctl wal repair DIR`";
 
 /// Error from writing or reading a checkpoint.
 #[derive(Debug, thiserror::Error)]

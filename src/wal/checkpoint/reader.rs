@@ -281,14 +281,14 @@ fn parse(bytes: &[u8]) -> Result<Parsed, Invalid> {
     checksum.update(
         bytes
             .get(metadata.clone())
-            .ok_or(Invalid::Damaged("it is cut off"))?,
+            .ok_or(Invalid::Damaged("it is truncated"))?,
     );
     if checksum.finalize() != u32_at(bytes, 32) {
         return Err(Invalid::Damaged("the header has a wrong checksum"));
     }
     let footer = bytes.len() - FOOTER_BYTES.min(bytes.len());
     if footer < header_end || &bytes[footer + 24..] != END_MAGIC {
-        return Err(Invalid::Damaged("it is cut off"));
+        return Err(Invalid::Damaged("it is truncated"));
     }
     let index = usize::try_from(u64_at(bytes, footer)).unwrap_or(usize::MAX);
     if index < header_end || index > footer || (footer - index) as u64 != u64_at(bytes, footer + 8)

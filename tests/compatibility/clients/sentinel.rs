@@ -220,7 +220,7 @@ fn a_server_alone_is_its_own_master() {
         .collect();
     assert_eq!(names, ["a", "b"]);
     let refusal = client.run("SENTINEL failover any");
-    assert!(refusal.is_error("ERR SENTINEL FAILOVER is not how"));
+    assert!(refusal.is_error("ERR SENTINEL FAILOVER is not supported"));
     assert!(client.run("SENTINEL x").is_error("ERR unknown subcommand"));
     assert!(client.run("SENTINEL MASTER").is_error("ERR wrong number"));
     assert!(texts(&client.run("SENTINEL HELP")).contains(&"MASTERS".to_owned()));

@@ -80,7 +80,7 @@ fn each_kind_of_difference_is_named() {
     assert_says(
         compare(source.port(), target.port(), &login),
         2,
-        &["libraries of functions differ"],
+        &["function libraries differ"],
     );
     assert_says(
         compare(target.port(), target.port(), &[]),

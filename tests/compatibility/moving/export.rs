@@ -29,7 +29,7 @@ fn load(port: u16, reader: &str, program: Program, source: &mut Connection) -> S
     let folder = tempfile::tempdir().expect("a folder");
     // A change of leaders ends a copy.
     let mut outputs = (0..5).map(|_| export(port, reader, folder.path()));
-    let is_final = |it: &Output| !String::from_utf8_lossy(&it.stderr).contains("broke off");
+    let is_final = |it: &Output| !String::from_utf8_lossy(&it.stderr).contains("was interrupted");
     let output = outputs.find(is_final).expect("one is whole");
     assert!(output.status.success(), "{output:?}");
     let server = start_in(folder.path(), program);
@@ -43,7 +43,7 @@ pub fn tells_of_a_node_that_is_away(port: u16, source: &mut Connection) {
     let mut outputs = (0..5).map(|_| export(port, "8", folder.path()));
     let output = outputs.find(|_| folder.path().join("dump.rdb").exists());
     let output = output.expect("one is whole");
-    let warns = String::from_utf8_lossy(&output.stderr).contains("is away");
+    let warns = String::from_utf8_lossy(&output.stderr).contains("is unreachable");
     assert!(warns && !output.status.success(), "{output:?}");
     let server = start_in(folder.path(), Program::Redis8);
     wait_until_equal(source, &mut server.connect(), true);
@@ -63,7 +63,7 @@ fn each_server_loads_its_export() {
         assert!(!load(server.port(), reader, program, client).contains("without"));
     }
     let report = load(server.port(), "7", Program::Oracle, client);
-    assert!(report.contains("fields of hashes were written without their expiry"));
+    assert!(report.contains("hash fields were written without their expiry"));
     wait_until("nothing is kept up", || {
         info(client, "repl_backlog_active") == "0"
     });
@@ -165,7 +165,7 @@ fn an_export_that_breaks_off_leaves_the_old_file() {
     let output = export(port, "7", folder.path());
     node.join().expect("it has answered");
     assert!(!output.status.success());
-    assert!(String::from_utf8_lossy(&output.stderr).contains("broke off after 9 bytes"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("was interrupted after 9 bytes"));
     assert_eq!(folder.path().read_dir().expect("a folder").count(), 1);
     assert_eq!(
         std::fs::read(folder.path().join("dump.rdb")).expect("a file"),

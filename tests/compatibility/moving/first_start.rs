@@ -87,7 +87,7 @@ fn the_append_only_file_goes_first_unless_it_is_turned_off() {
     folders.iter().for_each(|it| copy(&source.dir(), it.path()));
     date(&folders[0].path().join("dump.rdb"), 1000);
     let mut server = Server::start(options().dir(folders[0].path()));
-    assert!(server.log_tail().contains("dump.rdb is passed over"));
+    assert!(server.log_tail().contains("dump.rdb is ignored"));
     assert_same(&source, &mut server.connect());
     server.kill();
     server.restart();
@@ -117,7 +117,7 @@ fn damage_stops_the_start_and_the_next_one_begins_again() {
     fs::write(&last, [&good, &stray[..9]].concat()).expect("a file");
     stops(
         &beside.clone().flag("aof-load-truncated", "no"),
-        &["cut off"],
+        &["is truncated"],
     );
     let server = Server::start(beside);
     assert_same(&source, &mut server.connect());

@@ -109,7 +109,7 @@ fn bad_files_and_targets_are_refused_before_anything_is_written() {
     let cases: [(Vec<u8>, &[&str]); 5] = [
         (
             good[..value].to_vec(),
-            &["at byte", "key \"compressible\"", "cut off", "BGSAVE"],
+            &["at byte", "key \"compressible\"", "is truncated", "BGSAVE"],
         ),
         (changed(value, b'!'), &["at byte", "checksum"]),
         (changed(7, b'9'), &["RDB version 90 is newer"]),
@@ -163,7 +163,7 @@ fn an_import_that_fails_in_the_middle_is_marked_and_can_go_on() {
         Some(1)
     );
     run(&mut client, &["ACL SETUSER default allkeys"]);
-    assert_says(import(&file, &[], target.port()), 0, &["Going on"]);
+    assert_says(import(&file, &[], target.port()), 0, &["Resuming"]);
     assert_same(&source, &mut client);
 }
 
@@ -175,7 +175,7 @@ fn an_import_that_loses_keys_to_eviction_is_not_finished() {
     let small = options().flag("maxmemory", "15mb");
     let target = Server::start(small.flag("maxmemory-policy", "volatile-lru"));
     let said = import(&saved(&source), &[], target.port());
-    assert_says(said, 1, &["the files 2000", "evicted", "not finished"]);
+    assert_says(said, 1, &["the files have 2000", "evicted", "not finished"]);
     let mark = target.connect().call(&["EXISTS", UNFINISHED_RESTORE]);
     assert_eq!(mark.integer(), Some(1));
 }

@@ -140,9 +140,9 @@ fn bad_pieces_are_refused_and_announced_keys_take_no_memory() {
     let target = Server::start(options());
     let mut client = target.connect();
     let bad: [(&[u8], &str); 6] = [
-        (b"", "cut off"),
+        (b"", "is truncated"),
         (b"no file at all", "not an RDB file"),
-        (&LIST[..LIST.len() - 1], "cut off"),
+        (&LIST[..LIST.len() - 1], "is truncated"),
         (b"REDIS0004\x02\x01s\x02\x01a\x01a\xff", "key \"s\""),
         (b"REDIS0004\xfe\x3f\0\x01k\x01v\xff", "database 63"),
         (

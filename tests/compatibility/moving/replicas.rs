@@ -441,7 +441,7 @@ fn a_replica_follows_a_cluster_that_loses_a_node() {
     churn.write(2);
     replica.wait_until_like(client);
     let unproven = client.run("COTERIE.WAITREPLICAS 1 0");
-    assert!(unproven.is_error("ERR A node with"), "{unproven:?}");
+    assert!(unproven.is_error("ERR A node that holds"), "{unproven:?}");
     super::export::tells_of_a_node_that_is_away(cluster.address(1).port(), client);
     super::migrate::moves_keys(client);
 }

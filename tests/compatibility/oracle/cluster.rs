@@ -227,7 +227,7 @@ fn manual_changes_are_refused_in_words() {
     ] {
         let reply = side.connection.run(&format!("CLUSTER {line}"));
         let name = line.split(' ').next().expect("a word");
-        let expected = format!("-ERR CLUSTER {name} is not how this cluster is run: ");
+        let expected = format!("-ERR CLUSTER {name} is not supported: ");
         assert!(reply.to_string().starts_with(&expected), "{reply}");
         assert!(matches!(reply, Reply::Error(_)));
     }

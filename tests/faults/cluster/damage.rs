@@ -339,7 +339,7 @@ fn a_leader_that_lost_the_end_of_its_log_goes_on_as_another_actor() {
     cluster.kill(DAMAGED);
     lose_power(&cluster.dir(DAMAGED));
     cluster.restart(DAMAGED);
-    cluster.wait_for_log(DAMAGED, &["has a new actor"]);
+    cluster.wait_for_log(DAMAGED, &["continues with a new actor"]);
     expect_whole(&mut cluster);
 }
 

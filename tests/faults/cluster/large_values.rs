@@ -111,7 +111,7 @@ fn a_pipeline_of_large_reads_keeps_the_link() {
         }
     }
     for node in NODES {
-        let has_closed = cluster.log(node).contains("disconnecting a dialler");
+        let has_closed = cluster.log(node).contains("closing an inbound connection");
         assert!(!has_closed, "{}", cluster.log_tail(node));
     }
 }

@@ -92,10 +92,10 @@ fn a_log_with_other_records_at_the_same_offsets_leaves_a_gap() {
     let output = backup.output("backup", server.port());
     let warning = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.success() && warning.contains("can't take times"),
+        output.status.success() && warning.contains("can't restore to a time"),
         "{output:?}"
     );
-    backup.refuses(&line, server.port(), "does not reach to");
+    backup.refuses(&line, server.port(), "does not cover");
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn generations_add_only_changes_and_have_each_moment() {
         backup.refuses(
             &format!("restore --until {outside}"),
             port,
-            "does not reach to",
+            "does not cover",
         );
     }
 }

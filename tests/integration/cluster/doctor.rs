@@ -141,14 +141,14 @@ fn limits_and_disks_of_a_single_server_are_checked() {
     let obstacle = server.dir().join(format!("checkpoint-{:020}.ckpt.tmp", 1));
     fs::create_dir(&obstacle).expect("a folder where the checkpoint is to be");
     assert!(client.run("SAVE").is_error("ERR"));
-    wait_for_words(&server, 3, "failed to make its last checkpoint");
+    wait_for_words(&server, 3, "failed to write its last checkpoint");
 
     server.limit_files(Some(100_000));
     let value = "v".repeat(1 << 19);
     wait_until("the log is full", || {
         client.call(&["SET", "k", &value]).is_error("MISCONF")
     });
-    wait_for_words(&server, 2, "can't write to its log");
+    wait_for_words(&server, 2, "can't write to its write-ahead log");
 }
 
 #[test]

@@ -193,7 +193,7 @@ fn the_default_policy_is_that_of_the_first_node_until_it_is_changed() {
         let policy = cluster.client(node).run("COTERIE.POLICY GET 7");
         assert_eq!(policy.items()[5].text(), "1", "{policy}");
     }
-    cluster.wait_for_log(1, &["read-quorum", "not in force"]);
+    cluster.wait_for_log(1, &["read-quorum", "are overridden"]);
     cluster.set_policy("DEFAULT", "read_quorum majority");
     for node in 0..3 {
         let policy = cluster.client(node).run("COTERIE.POLICY GET 7");

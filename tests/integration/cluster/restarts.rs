@@ -133,7 +133,7 @@ fn no_node_is_restarted_after_one_that_stays_away() {
     let gone = format!("node {} is not back after 1 s", &first[..8]);
     expect_failure(&cluster, &[&first, &second, "--timeout", "1"], &gone);
     cluster.wait_until_exit(1);
-    let unwell = format!("the cluster is not well: node {} is down.", &first[..8]);
+    let unwell = format!("the cluster is not healthy: node {} is down.", &first[..8]);
     expect_failure(&cluster, &[&second, "--timeout", "1"], &unwell);
     assert_eq!(run_id(&cluster, 2), before);
 }

@@ -38,7 +38,7 @@ fn accepts(cluster: &Cluster, node: usize, secret: &str) -> bool {
 /// Waits until a node has put changed secrets in force so many times.
 fn wait_for_reading(cluster: &Cluster, node: usize, times: usize) {
     cluster.eventually(
-        || match cluster.log(node).matches("were read again").count() {
+        || match cluster.log(node).matches("were reloaded").count() {
             count if count == times => Ok(()),
             count => Err(format!("node {node} has read new secrets {count} times")),
         },
@@ -75,7 +75,7 @@ fn the_secret_is_changed_under_a_writing_client() {
         assert!(accepts(&cluster, 0, OLD) && accepts(&cluster, 0, NEW));
         for node in 0..3 {
             fs::write(file("first", node), NEW).unwrap();
-            cluster.wait_for_log(node, &["stay as they were", "the same secret"]);
+            cluster.wait_for_log(node, &["could not be reloaded", "the same secret"]);
             assert!(accepts(&cluster, node, OLD));
             fs::write(file("second", node), OLD).unwrap();
             wait_for_reading(&cluster, node, 2);
@@ -86,9 +86,12 @@ fn the_secret_is_changed_under_a_writing_client() {
         writer.join().expect("no panic")
     });
     fs::write(file("first", 0), "").unwrap();
-    cluster.wait_for_log(0, &["stay as they were", "is empty"]);
+    cluster.wait_for_log(0, &["could not be reloaded", "is empty"]);
     fs::write(file("first", 0), "x".repeat(1 << 20)).unwrap();
-    cluster.wait_for_log(0, &["stay as they were", "not a regular file of at most"]);
+    cluster.wait_for_log(
+        0,
+        &["could not be reloaded", "not a regular file of at most"],
+    );
     let refused = cluster
         .client(0)
         .run("CONFIG SET cluster-second-secret-file other");

@@ -73,7 +73,7 @@ fn a_drain_can_be_taken_back_until_it_is_finished() {
     let refused = cluster.ctl(0, &resume);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert_eq!(refused.status.code(), Some(1));
-    assert!(text.contains("neither drained nor replaced"), "{text}");
+    assert!(text.contains("not being drained or replaced"), "{text}");
 
     let mut client = cluster.client(0);
     // In one write, so that the drain can't finish during a pause of this client.

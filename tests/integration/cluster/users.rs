@@ -120,7 +120,10 @@ fn libraries_are_flushed_and_restored_on_every_node() {
     assert!(call(&["FUNCTION", "LOAD", LIBRARY]).is_error("ERR Library 'lib' already"));
     let large = format!("{LIBRARY}\n--{}", "x".repeat(2 << 20));
     let refused = call(&["FUNCTION", "LOAD", "REPLACE", &large]);
-    assert!(refused.is_error("ERR users, libraries and"), "{refused}");
+    assert!(
+        refused.is_error("ERR a cluster's users, function libraries and"),
+        "{refused}"
+    );
     assert!(call(&["FUNCTION", "FLUSH"]).is_ok());
     assert!(client.run("FCALL one 0").is_error("ERR Function not found"));
     let restore = [

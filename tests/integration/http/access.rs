@@ -99,7 +99,7 @@ fn a_user_sees_what_its_rules_allow() {
         reader
             .get("/api/keys?db=1")
             .body
-            .contains("right to run SELECT 1")
+            .contains("permission to run SELECT 1")
     );
 }
 

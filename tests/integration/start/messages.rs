@@ -25,12 +25,12 @@ fn data_of_redis_is_not_passed_over_in_silence() {
     let files = [("dump.rdb", "REDIS0011")];
     let process = Process::start("--port {port} --dir elsewhere", &files, "");
     let said = process.log();
-    assert!(said.contains("dump.rdb has data of redis-server"), "{said}");
+    assert!(said.contains("dump.rdb contains Redis data"), "{said}");
     let mut connection = process.connect().expect("it answers");
     assert!(connection.run("SET key value").is_ok());
     drop(connection);
     let quiet = Process::start("--port {port} --dir data", &[], "");
-    assert!(!quiet.log().contains("data of redis-server"));
+    assert!(!quiet.log().contains("Redis data"));
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn users_settings_and_scripts_outlast_restarts() {
     }
     let log = process.log();
     assert!(
-        log.contains("would lose: setting 'requirepass'") && !log.contains("hidden"),
+        log.contains("shutdown or crash: setting 'requirepass'") && !log.contains("hidden"),
         "{log}"
     );
 }
@@ -70,7 +70,10 @@ fn a_removed_password_stays_removed() {
     restart(&process, &mut client);
     client.expect_ok("SET key value");
     let log = process.log();
-    assert!(!log.contains("agreement overrides"), "{log}");
+    assert!(
+        !log.contains("cluster-wide configuration overrides"),
+        "{log}"
+    );
 }
 
 #[test]
@@ -92,7 +95,7 @@ fn edits_of_the_settings_apply_and_rewrites_undo_nothing() {
     assert!(
         process
             .log()
-            .contains("had changed: setting 'slowlog-max-len'")
+            .contains("made at run time: setting 'slowlog-max-len'")
     );
 }
 
@@ -155,7 +158,7 @@ fn it_is_refused_if_the_start_would_fail() {
         (&format!("http-port {}", process.port), "twice"),
         (
             &format!("join 127.0.0.1:{taken}"),
-            "joins with an empty one",
+            "must join with an empty one",
         ),
         ("dir dta", "not the data directory"),
         ("partitions 16", "created with 256"),
@@ -163,7 +166,7 @@ fn it_is_refused_if_the_start_would_fail() {
     ] {
         write(&process, "conf", line);
         let refusal = client.run(RESTART);
-        let is_refused = refusal.is_error("ERR It would not start again");
+        let is_refused = refusal.is_error("ERR The node would not start again");
         assert!(
             is_refused && refusal.text().contains(reason),
             "{line}: {refusal}"

@@ -22,8 +22,8 @@ fn unfit(authority: &Authority, good: &Identity) -> Vec<(&'static str, String, &
     vec![
         (certificate, String::new(), "TLS needs 'tls-cert-file'"),
         (certificate, authority.path("missing"), "can't be read"),
-        (certificate, authority.path(""), "no regular file"),
-        (certificate, good.key.clone(), "no whole certificate"),
+        (certificate, authority.path(""), "not a regular file"),
+        (certificate, good.key.clone(), "no complete certificate"),
         (certificate, damaged.clone(), "damaged"),
         (certificate, expired, "has expired"),
         (certificate, early, "not valid yet"),
@@ -105,13 +105,10 @@ fn files_that_are_overwritten_are_read_again_once_they_fit() {
     let (server, port) = own.serve(&[]);
     let next = authority.issue("next");
     fs::copy(&next.certificate, &own.certificate).expect("a copy");
-    wait_for_log(
-        &server,
-        "its certificate; the certificates that were read before stay",
-    );
+    wait_for_log(&server, "its certificate; the previous certificates remain");
     assert!(Client::new(port, &user).is_shown(&before));
     fs::copy(&next.key, &own.key).expect("a copy");
-    wait_for_log(&server, "the certificates were read again");
+    wait_for_log(&server, "the certificates were reloaded");
     assert!(Client::new(port, &user).is_shown(&next.certificate));
 }
 

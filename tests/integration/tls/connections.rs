@@ -20,11 +20,7 @@ fn tls_auth_clients_decides_who_is_served() {
         |identity: Option<&Identity>| Client::open(port, &trusted.authority, identity).is_served();
     let served = || [Some(&trusted), None, Some(&foreign), Some(&expired)].map(is_served);
     assert_eq!(served(), [true, false, false, false]);
-    for reason in [
-        "no certificate",
-        "not signed by an authority",
-        "has expired",
-    ] {
+    for reason in ["no certificate", "not signed by a CA", "has expired"] {
         wait_for_log(&server, reason);
     }
     let mut plain = server.connect();

@@ -67,7 +67,7 @@ fn all_nodes_are_asked_and_restarted_over_tls() {
     ]);
     let output = restart.output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
-    assert!(second.log().contains("starting again"));
+    assert!(second.log().contains("restarting"));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn certificates_that_do_not_fit_are_explained() {
         ..foreign.clone()
     };
     for (identity, message) in [
-        (foreign.clone(), "not signed by an authority in --cacert"),
+        (foreign.clone(), "not signed by a CA in --cacert"),
         (refused, "the node refuses the certificate in --cert"),
         (
             ours.issue_for("old", 2001, 2002),

@@ -60,7 +60,7 @@ pub enum ClientError {
     Connection { address: String, source: io::Error },
     #[error("{0}")]
     Refused(String),
-    #[error("{0} did not answer as a Coterie node does")]
+    #[error("{0} did not respond like a Coterie node")]
     Unexpected(String),
     #[error(transparent)]
     TlsOptions(#[from] OptionError),

@@ -109,7 +109,7 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
         writeln!(output, "\n{} of {connected} clients", loads.len())?;
         for (member, error) in &missing {
             let id = short(&member.id);
-            writeln!(output, "without those of node {id}: {error}")?;
+            writeln!(output, "the clients of node {id} are not included: {error}")?;
         }
     }
     Ok(exit_code(missing.is_empty()))

@@ -78,7 +78,8 @@ pub enum ExportError {
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
     #[error(
-        "the copy broke off after {0} bytes ({1}); nothing was written. The node's log says why; run the export again"
+        "the transfer was interrupted after {0} bytes ({1}); nothing was written. The node's log says why; run the \
+         export again"
     )]
     BrokenOff(u64, io::Error),
     #[error(
@@ -107,13 +108,13 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
     if tally.dropped_expiries > 0 {
         writeln!(
             output,
-            "{} fields of hashes were written without their expiry, which Redis 7.0 lacks. --for 8 and --for valkey9 keep it.",
+            "{} hash fields were written without their expiry, which Redis 7.0 lacks. --for 8 and --for valkey9 keep it.",
             tally.dropped_expiries
         )?;
     }
     if tally.unheard > 0 {
         eprintln!(
-            "A replica of {} partitions is away. Databases that stay available lack the writes that only it has.",
+            "A replica of {} partitions is unreachable. Eventually consistent databases lack any writes that only it has.",
             tally.unheard
         );
     }

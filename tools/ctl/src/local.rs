@@ -64,7 +64,7 @@ pub enum LocalError {
         log: PathBuf,
         tail: String,
     },
-    #[error("the nodes did not become one cluster in {} s; see {}", START.as_secs(), .0.display())]
+    #[error("the nodes did not form a cluster in {} s; see {}", START.as_secs(), .0.display())]
     TooSlow(PathBuf),
 }
 

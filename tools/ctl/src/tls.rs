@@ -44,7 +44,7 @@ pub struct Tls {
 /// Why the options for TLS can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OptionError {
-    #[error("--tls needs --cacert, the authority that signs the nodes' certificates")]
+    #[error("--tls needs --cacert, the CA that signs the nodes' certificates")]
     NoAuthority,
     #[error("--cacert, --cert and --sni need --tls, but COTERIE_CTL_TLS turns it off")]
     TurnedOff,
@@ -63,14 +63,14 @@ pub enum Disagreement {
     NeedsTls,
     #[error("this port does not speak TLS. {WHICH_PORT}")]
     NotTls,
-    #[error("the node's certificate is not signed by an authority in --cacert")]
+    #[error("the node's certificate is not signed by a CA in --cacert")]
     Foreign,
     #[error("the node's certificate has expired")]
     Expired,
     #[error("the node asks for a certificate: give --cert and --key")]
     NoCertificate,
     #[error(
-        "the node refuses the certificate in --cert ({0:?}): is it signed by an authority in the node's tls-ca-cert-file? \
+        "the node refuses the certificate in --cert ({0:?}): is it signed by a CA in the node's tls-ca-cert-file? \
          The node's log has the reason"
     )]
     Refused(AlertDescription),

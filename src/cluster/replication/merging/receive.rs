@@ -66,7 +66,7 @@ impl Intake for Receiver {
                 from.push(Service::Records, &epoch.0.to_le_bytes());
             }
             Err(Refused::Unknown(epoch)) => {
-                tracing::warn!(peer = %from.node(), %epoch, "its writes are not taken: it knows a later topology");
+                tracing::warn!(peer = %from.node(), %epoch, "rejected writes from a peer that has a newer topology");
                 self.0.end();
                 // It asks for the position again.
                 let own = self.0.replication.routes().epoch;

@@ -39,7 +39,7 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
             Some(link) => {
                 let Err(ended) = Stream::open(&replication, &peer, link).await;
                 if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
-                    tracing::error!(peer = %peer.id, %error, "the log is damaged: comparing all data");
+                    tracing::error!(peer = %peer.id, %error, "the write-ahead log is damaged: resynchronizing by comparing all data");
                     peer.open_gap();
                     peer.pass(LogOffset::ZERO, sendable(replication.engine.log()));
                 }
@@ -109,7 +109,7 @@ impl<'a> Stream<'a> {
                 // What is gone from the log is left to anti-entropy, as is what the peer has of a log that this node
                 // lost the end of.
                 self.peer.open_gap();
-                tracing::warn!(peer = %self.peer.id, %error, "it can't follow the log from where it is: comparing all data");
+                tracing::warn!(peer = %self.peer.id, %error, "the peer can't resume the log stream from its offset: resynchronizing by comparing all data");
                 log.tail(log.oldest())?
             }
         };

@@ -302,7 +302,7 @@ impl Replication {
                 });
             }
         }
-        tracing::debug!(count, "leads partitions");
+        tracing::debug!(count, "became the leader of partitions");
     }
 
     /// Begins to lead, from the position that the own promise told. Others lack changes `behind` these offsets. Returns where the

@@ -133,7 +133,7 @@ impl Replication {
                 }
             }
             Ok((Renewal::Large(bytes), _)) => self.allow_for(bytes),
-            Err(error) => tracing::debug!(peer = %from, %error, "bad message about leases"),
+            Err(error) => tracing::debug!(peer = %from, %error, "malformed lease message"),
         }
     }
 

@@ -200,7 +200,7 @@ impl Replication {
         match postcard::from_bytes(body) {
             Ok(ask) => self.answer_order(from, call, ask),
             Err(error) => {
-                tracing::warn!(peer = %from.node(), %error, "bad request about leaders");
+                tracing::warn!(peer = %from.node(), %error, "malformed leadership request");
                 from.close();
             }
         }
@@ -236,7 +236,7 @@ impl Replication {
             self.ordered.leaders.lost(partition);
         }
         if let Some(term) = self.engine.step_down(partition) {
-            tracing::debug!(%partition, %term, %promised, "leads no more");
+            tracing::debug!(%partition, %term, %promised, "stepped down as leader");
             self.ordered.leaders.lost(partition);
             self.waiters.marks_moved();
         }

@@ -140,7 +140,7 @@ impl Replication {
                 }
                 let merged = due.merged.clone();
                 let end = engine.change_over(due.partition, due.term, merged)?;
-                tracing::debug!(partition = %due.partition, merged = ?due.merged, "databases change over");
+                tracing::debug!(partition = %due.partition, merged = ?due.merged, "switching the consistency mode of databases");
                 Some((due, end))
             };
             all.into_iter().filter_map(change).collect::<Vec<_>>()
@@ -188,7 +188,7 @@ impl Replication {
         if is_ready {
             let count = all.len();
             self.change_over(all).await;
-            tracing::info!(partitions = count, "databases have one order from now on");
+            tracing::info!(partitions = count, "databases are now linearizable");
         } else {
             let open = all.iter().map(|due| (due, Databases::default()));
             self.close(&peers, &open.collect::<Vec<_>>()).await;
@@ -227,7 +227,7 @@ impl Replication {
     async fn are_equal(self: &Arc<Self>, peers: &[Arc<Peer>], partitions: &[PartitionId]) -> bool {
         for peer in peers {
             if let Err(error) = self.compare_with(peer, partitions).await {
-                tracing::debug!(peer = %peer.id, %error, "databases merge on: not compared");
+                tracing::debug!(peer = %peer.id, %error, "databases remain eventually consistent: their replicas could not be compared");
                 return false;
             }
         }

@@ -221,7 +221,7 @@ impl Replication {
                 leaders.settle(partition, term, end);
                 next.push((partition, term));
             } else {
-                tracing::debug!(%partition, %term, is_there, "keeps a partition");
+                tracing::debug!(%partition, %term, is_there, "leadership transfer did not complete; this node remains the leader");
                 kept.push((partition, term));
             }
         }

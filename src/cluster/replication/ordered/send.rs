@@ -49,7 +49,7 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
                 replication.tell_leading(&peer);
                 let Err(ended) = open(&replication, &peer, link, &mut first_told, sound_from).await;
                 if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
-                    tracing::error!(peer = %peer.id, %error, "the log is damaged: the peer gets whole copies instead");
+                    tracing::error!(peer = %peer.id, %error, "the write-ahead log is damaged: the peer gets a full resynchronization instead");
                     sound_from = sendable(replication.engine.log());
                 }
                 tracing::debug!(peer = %peer.id, reason = %ended, "log stream ended");

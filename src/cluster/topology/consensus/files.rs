@@ -82,6 +82,9 @@ pub(super) fn load(path: &Path, head: &[u8; 8]) -> io::Result<Option<Vec<u8>>> {
 
 /// Returns the error for a file with unexpected content.
 pub(super) fn unreadable(path: &Path) -> io::Error {
-    let message = format!("{} is damaged or of another version", path.display());
+    let message = format!(
+        "{} is damaged or was written by another version",
+        path.display()
+    );
     io::Error::new(io::ErrorKind::InvalidData, message)
 }

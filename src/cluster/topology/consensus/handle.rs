@@ -415,7 +415,7 @@ impl TopologyHandle {
         tasks.shutdown().await;
         self.core.patience.end();
         if let Err(error) = self.core.raft.shutdown().await {
-            tracing::warn!(%error, "the consensus did not stop cleanly");
+            tracing::warn!(%error, "the topology's Raft instance did not shut down cleanly");
         }
         let Some(writer) = writer else {
             return;

@@ -203,7 +203,10 @@ impl LogStore {
         }
         let bytes = files::read_synced(&path)?;
         if !bytes.starts_with(HEAD) {
-            let message = format!("{} is no log of this version", path.display());
+            let message = format!(
+                "{} is not a topology log that this version can read",
+                path.display()
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         let mut state = State::default();
@@ -213,7 +216,7 @@ impl LogStore {
         }
         let mut file = File::options().write(true).open(&path)?;
         if end < bytes.len() {
-            tracing::warn!(path = %path.display(), bytes = bytes.len() - end, "cut off an incomplete record at the end of the topology's log");
+            tracing::warn!(path = %path.display(), bytes = bytes.len() - end, "truncated an incomplete record at the end of the topology's log");
             file.set_len(end as u64)?;
             file.sync_all()?;
         }

@@ -34,7 +34,7 @@ impl Patience {
             Ok(done) => return Ok(done),
             Err(error) => error,
         };
-        tracing::error!(%error, "{what} can't be written: this node takes no part in changes of the cluster until it can");
+        tracing::error!(%error, "{what} can't be written: this node does not take part in topology changes until it can");
         *self.failure.lock() = format!("{what} can't be written: {error}");
         self.stuck.fetch_add(1, Ordering::Relaxed);
         let mut pause = FIRST_PAUSE;

@@ -30,7 +30,7 @@ pub enum ProposeError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// There was no agreement in time. The change may still take effect.
-    #[error("no agreement in time: {0}")]
+    #[error("timed out waiting for consensus: {0}")]
     Unavailable(String),
 }
 

@@ -208,7 +208,7 @@ impl Salvage {
         if let Err(error) = standing::load_known(directory)
             && let Some(topology) = Salvage::known(directory)?
         {
-            tracing::warn!(%error, "wrote a file of the topology again, from its log");
+            tracing::warn!(%error, "rebuilt a topology file from the topology's log");
             standing::save_known(directory, &topology)?;
         }
         Ok(())

@@ -96,7 +96,7 @@ pub(super) fn next_life(directory: &Path, clock_ms: u64) -> Life {
     if let Err(error) = save_life(directory, life) {
         // If the next run starts too low for that reason, other nodes will report the higher incarnation that they
         // know.
-        tracing::warn!(%error, "can't save that this node has started again");
+        tracing::warn!(%error, "can't record this node's restart on disk");
     }
     life
 }

@@ -139,7 +139,7 @@ impl Steward {
                     if let Err(refusal) = response.0 {
                         core.mover.lock().plan_again();
                         // A concurrent change was faster. The new state is considered next time.
-                        tracing::debug!(%refusal, "a change of moves was refused");
+                        tracing::debug!(%refusal, "a change to the partition migrations was rejected");
                         return;
                     }
                 }

@@ -112,7 +112,7 @@ impl Participant {
                 }
                 Some(event) = self.tasks.join_next() => match event {
                     Ok(event) => self.ended(event),
-                    Err(error) if error.is_panic() => tracing::error!(%error, "a task of a move failed"),
+                    Err(error) if error.is_panic() => tracing::error!(%error, "a partition migration task failed"),
                     Err(_) => {}
                 },
                 () = tokio::time::sleep_until(self.report_at), if again => {}
@@ -214,7 +214,7 @@ impl Participant {
                 let current = self.fetching.remove(&(partition, since)).is_some();
                 match result {
                     Ok(summary) if current => {
-                        tracing::debug!(%partition, keys = summary.keys, bytes = summary.bytes, "partition is in step");
+                        tracing::debug!(%partition, keys = summary.keys, bytes = summary.bytes, "partition is in sync");
                         self.in_step.insert((partition, since));
                         self.news = true;
                     }

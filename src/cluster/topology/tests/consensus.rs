@@ -245,7 +245,10 @@ async fn who_does_not_fit_is_not_let_in() {
             "the node speaks version 3 of the join protocol, this cluster version 2",
         ),
         (copied, "was its data directory copied?"),
-        (same_address, "address 127.0.0.1:7001 is that of node"),
+        (
+            same_address,
+            "address 127.0.0.1:7001 already belongs to node",
+        ),
     ] {
         let error = cluster.ask_to_join(&request, 2).await.unwrap_err();
         assert!(error.to_string().contains(expected), "{error}");

@@ -19,7 +19,7 @@ const RESPOND_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub(in crate::running::cluster) enum RecoveryError {
     #[error(
-        "A quorum is reachable, so the cluster needs no recovery. To give up a lost node, use coterie-ctl node remove"
+        "A quorum is reachable, so the cluster needs no recovery. To remove a lost node, use coterie-ctl node remove"
     )]
     HasQuorum,
     #[error("The node at {0} can't take part in a recovery: {1}")]
@@ -28,9 +28,7 @@ pub(in crate::running::cluster) enum RecoveryError {
         "The node at {0} does not respond, but a survivor is still connected to it. Stop it, or repair the network"
     )]
     StillHeard(SocketAddr),
-    #[error(
-        "The node at {0} knows a later topology than this one. Run the recovery at that address"
-    )]
+    #[error("The node at {0} has a newer topology than this one. Run the recovery at that address")]
     Behind(SocketAddr),
     #[error("The cluster has changed since this recovery was planned. Run the recovery again")]
     Changed,
@@ -63,7 +61,7 @@ impl ClusterNode {
         }
         let commit = Request::Commit(successor);
         self.ask_own(&commit).await?;
-        tracing::warn!(%successor, "a recovery of the cluster is decided: the survivors restart");
+        tracing::warn!(%successor, "cluster recovery is committed: the surviving nodes will restart");
         if let Err(error) = self.ask_others(&plan.topology, &commit).await {
             tracing::warn!(%error, "a survivor has yet to commit the recovery");
         }

@@ -115,7 +115,7 @@ impl ClusterNode {
         let obstacle = if self.node.is_removed() {
             "it was removed from the cluster".to_owned()
         } else if let Some(failure) = log_failure(self.node.engine.log()) {
-            format!("its write-ahead log takes no writes ({failure})")
+            format!("its write-ahead log is not writable ({failure})")
         } else if let Some(obstacle) = self.node.restart_obstacle() {
             format!("it would not start again ({obstacle})")
         } else {

@@ -31,7 +31,7 @@ pub enum Problem {
     )]
     Version(u16),
     /// The bytes end before the file does.
-    #[error("the data is cut off")]
+    #[error("the data is truncated")]
     Truncated,
     /// A length or tag is impossible.
     #[error("the data is damaged")]

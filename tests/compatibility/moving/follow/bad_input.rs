@@ -131,9 +131,13 @@ fn a_part_of_a_copy_never_looks_whole() {
         info(&mut to, "master_sync_total_bytes"),
         FILE.len().to_string()
     );
-    refused(&mut to, "REPLICAOF NO ONE", "the copy is under way");
+    refused(&mut to, "REPLICAOF NO ONE", "a full sync is in progress");
     drop(link);
-    wait_for(&mut to, "master_last_error", "at byte 16 of the copy");
+    wait_for(
+        &mut to,
+        "master_last_error",
+        "at byte 16 of the RDB snapshot",
+    );
     target.kill();
     target.restart();
     let mut to = target.connect();
@@ -159,7 +163,7 @@ fn a_new_repl_timeout_reaches_a_copy_that_is_under_way() {
     let _link = source.copy(FILE.len(), &FILE[..18]);
     wait_for(&mut to, "master_sync_keys", "1");
     run_all(&mut to, "CONFIG SET repl-timeout 1");
-    wait_for(&mut to, "master_last_error", "was silent for 1s");
+    wait_for(&mut to, "master_last_error", "sent nothing for 1s");
 }
 
 #[test]
@@ -177,7 +181,7 @@ fn the_page_has_the_progress_of_the_copy_and_the_lag() {
     let mut link = source.copy(FILE.len(), &FILE[..16]);
     shows(
         false,
-        &format!("copying, 1 keys and 16B of {}B", FILE.len()),
+        &format!("full sync in progress, 1 keys and 16B of {}B", FILE.len()),
     );
     // A transaction is applied only when it is whole.
     link.write_all(&[&FILE[16..], b"MULTI\r\n"].concat())
@@ -220,14 +224,14 @@ fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() 
     let _silent = source.copy(FILE.len(), &[FILE, whole, begun].concat());
     wait_for(&mut to, "master_link_status", "up");
     run_all(&mut to, "CONFIG SET repl-timeout 3");
-    wait_for(&mut to, "master_last_error", "silent");
+    wait_for(&mut to, "master_last_error", "sent nothing");
     run_all(&mut to, "CONFIG SET repl-timeout 60");
     let from = format!("{ID} {}", 100 + whole.len() + 1);
     let mut link = source.answer(&from, &[b"+CONTINUE\r\n", begun, b"EXEC\r\n"]);
     run_all(&mut to, "SELECT 2");
     coterie_harness::wait_until("the transaction", || to.run("GET n").text() == "2");
     link.write_all(b"JSON.SET doc $ 1\r\n").unwrap();
-    wait_for(&mut to, "master_last_error", "the command JSON.SET");
+    wait_for(&mut to, "master_last_error", "sent JSON.SET");
     refused(&mut to, "REPLICAOF NO ONE", "JSON.SET");
 
     for (stream, words) in [
@@ -235,7 +239,7 @@ fn a_stream_goes_on_behind_its_last_whole_transaction_and_stops_at_what_fails() 
             "LPUSH a x\r\n",
             "LPUSH of the key \"a\" failed here: WRONGTYPE",
         ),
-        ("CONFIG SET timeout 1\r\n", "the command CONFIG"),
+        ("CONFIG SET timeout 1\r\n", "sent CONFIG"),
         ("SELECT 99\r\nDEL a\r\n", "raise 'databases'"),
     ] {
         run_all(&mut to, &format!("REPLICAOF 127.0.0.1 {}", source.port));

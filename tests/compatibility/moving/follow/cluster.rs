@@ -42,7 +42,7 @@ fn three_nodes_follow_a_redis_and_outlast_the_node_that_runs_the_link() {
 
     cluster.kill(0);
     let load = Load::on(&source);
-    wait_for(&mut other, "master_last_error", "REPLICAOF at another node");
+    wait_for(&mut other, "master_last_error", "REPLICAOF on another node");
     wait_until("a refused switch", || {
         other
             .run("REPLICAOF NO ONE")
@@ -161,12 +161,12 @@ fn three_nodes_follow_a_redis_cluster_through_a_failover_and_a_moved_slot() {
     wait_for(
         &mut to,
         "master_last_error",
-        "slots of the Redis Cluster move",
+        "Redis Cluster is migrating slots",
     );
     refused(
         &mut to,
         "REPLICAOF NO ONE",
-        "slots of the Redis Cluster move",
+        "Redis Cluster is migrating slots",
     );
     for client in [&mut spare.client, &mut low.client] {
         run_all(client, &format!("CLUSTER SETSLOT 3300 NODE {id}"));

@@ -50,12 +50,14 @@ pub fn add_bridges(
         let prefix = scratch.path().join(index.to_string());
         match fetch(&mut nodes[index], &plans[index], &prefix) {
             // The other replicas may have all that is needed.
-            Err(BackupError::Client(error)) => eprintln!("A node's log can't be read: {error}"),
+            Err(BackupError::Client(error)) => {
+                eprintln!("A node's write-ahead log can't be read: {error}")
+            }
             spools => fetched.push(spools?),
         }
         Ok(())
     })?;
-    each_partition("partitions bridged", ids.len(), |index| {
+    each_partition("partition logs merged", ids.len(), |index| {
         let mut logs = Vec::new();
         for (bounds, spool) in fetched.iter().filter_map(|it| it.get(&ids[index])) {
             logs.push((*bounds, spool.read()?));

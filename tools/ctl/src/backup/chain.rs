@@ -142,7 +142,7 @@ impl Chain {
                 let path = file_of(&self.last.path, partition);
                 return Err(BackupError::damaged(
                     &path,
-                    "gives other keys than when it was made",
+                    "does not match the digest recorded when it was made",
                 ));
             }
             total.keys += contents.keys;

@@ -170,7 +170,7 @@ impl Destination {
             .at(self.home_of_mark(), |it| it.call(&["FUNCTION", "LIST"]))?;
         match list(&libraries).is_some_and(<[Frame]>::is_empty) {
             true => Ok(false),
-            false => Err(BackupError::NotEmpty("libraries of functions")),
+            false => Err(BackupError::NotEmpty("function libraries")),
         }
     }
 

@@ -29,16 +29,18 @@ pub enum BackupError {
     },
     #[error("{} has format {format}, which only a newer coterie-ctl reads", path.display())]
     Newer { path: PathBuf, format: u64 },
-    #[error("the backup does not reach to {asked}; it has {ranges}")]
+    #[error("the backup does not cover {asked}; it covers {ranges}")]
     OutOfRange { asked: String, ranges: String },
-    #[error("partition {partition} has no leader that answers; the last reason: {reason}")]
+    #[error("partition {partition} has no reachable leader; the last error was: {reason}")]
     Unavailable { partition: u16, reason: String },
     #[error(
-        "the cluster has only part of its data: a restore is not finished. Run that again, or give it up by deleting the key {UNFINISHED_RESTORE}"
+        "the cluster has only part of its data: a restore is not finished. Run that again, or abandon it by \
+         deleting the key {UNFINISHED_RESTORE}"
     )]
     Restoring,
     #[error(
-        "the backup has only part of the data at that time: a restore was not finished, as the key {UNFINISHED_RESTORE} tells. Choose another time or generation"
+        "the backup has only part of the data at that time: a restore was not finished, as the key \
+         {UNFINISHED_RESTORE} indicates. Choose another time or generation"
     )]
     HalfRestored,
     #[error(
@@ -62,7 +64,8 @@ pub enum BackupError {
     #[error("the library \"{heading}\" was refused: {error}")]
     Library { heading: String, error: String },
     #[error(
-        "partition {partition} of the target differs from the backup, with {found} keys for {expected}: have clients written, or were keys evicted?"
+        "partition {partition} of the target differs from the backup, with {found} keys instead of {expected}: have \
+         clients written, or were keys evicted?"
     )]
     Differs {
         partition: usize,
@@ -72,14 +75,17 @@ pub enum BackupError {
     #[error("{0}\nNothing was added to the backup.{advice}", advice = advice_on(.0))]
     BackupGivenUp(Box<BackupError>),
     #[error(
-        "{0}\nThe restore is not finished, as the key {UNFINISHED_RESTORE} tells. Run the same command again, or undo it with FLUSHALL and FUNCTION FLUSH."
+        "{0}\nThe restore is not finished, as the key {UNFINISHED_RESTORE} indicates. Run the same command again, \
+         or undo it with FLUSHALL and FUNCTION FLUSH."
     )]
     RestoreGivenUp(Box<BackupError>),
 }
 
 fn advice_on(error: &BackupError) -> &'static str {
     match error {
-        BackupError::Damaged { .. } => " With --full, a backup needs no earlier one.",
+        BackupError::Damaged { .. } => {
+            " With --full, a backup does not depend on earlier generations."
+        }
         _ => "",
     }
 }

@@ -151,7 +151,7 @@ impl Generation {
             }),
             None => Err(BackupError::damaged(
                 &file,
-                "is not that of this generation",
+                "does not belong to this generation",
             )),
         }
     }

@@ -106,7 +106,8 @@ fn close_gaps(backup: &Path, nodes: &mut [Node], before: Generation, new: &mut G
     );
     if gaps > 0 {
         eprintln!(
-            "The logs of {gaps} partitions don't reach back to the last generation, so restore --until can't take times between {from} and {until}."
+            "The write-ahead logs of {gaps} partitions don't reach back to the last generation, so restore --until \
+             can't restore to a time between {from} and {until}."
         );
     }
 }

@@ -88,7 +88,8 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
     }
     if unheard > 0 {
         eprintln!(
-            "A replica of {unheard} partitions is away. Databases that stay available lack the writes that only it has."
+            "A replica of {unheard} partitions is unreachable. Eventually consistent databases lack any writes that \
+             only it has."
         );
     }
     Ok(exit_code(unheard == 0))
@@ -109,7 +110,8 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
     let (generation, unheard) = (chain.last.number(), Summary::of(&chain.last).unheard);
     if unheard > 0 {
         eprintln!(
-            "A replica of {unheard} partitions was away during the backup. Databases that stay available lack the writes that only it had."
+            "A replica of {unheard} partitions was unreachable during the backup. Eventually consistent databases \
+             lack any writes that only it had."
         );
     }
     if arguments.question.json {

@@ -74,7 +74,7 @@ impl Policy {
             }
             let since = waiting_since.get_or_insert_with(|| {
                 eprintln!(
-                    "The {KIND} {} waits for partitions that are moving.",
+                    "The {KIND} {} is waiting for rebalancing to finish.",
                     self.database
                 );
                 Instant::now()
@@ -104,7 +104,7 @@ pub fn restore(destination: &mut Destination, saved: &[Policy]) -> Result<Outcom
             .iter()
             .any(|it| it.database == name && !it.is_built_in())
         {
-            true => outcome.skip(KIND, name, "the target has set another one"),
+            true => outcome.skip(KIND, name, "the target already has a different one"),
             false => outcome.note(KIND, name, policy.set(destination)?),
         }
     }

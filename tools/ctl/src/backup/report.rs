@@ -122,7 +122,7 @@ pub fn list(
                 match next.first <= summary.needs {
                     true => sound.push(summary),
                     false => problems.push(format!(
-                        "generation {number}: it needs generation {}, which is missing, damaged or of another backup",
+                        "generation {number}: it needs generation {}, which is missing, damaged or from another backup",
                         next.first - 1
                     )),
                 }
@@ -143,7 +143,7 @@ pub fn list(
             .iter()
             .try_for_each(|problem| writeln!(output, "{problem}"))?;
         if verifies && problems.is_empty() {
-            writeln!(output, "The backup is sound.")?;
+            writeln!(output, "The backup is intact.")?;
         }
     }
     Ok(if problems.is_empty() {

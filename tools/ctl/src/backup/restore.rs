@@ -52,7 +52,7 @@ pub fn restore(target: &Target, chain: &Chain, scope: &Scope) -> Result<Restored
         return Err(BackupError::Databases { used, configured });
     }
     if is_begun {
-        eprintln!("Going on with a restore that was not finished.");
+        eprintln!("Resuming an unfinished restore.");
     }
     let saved = chain.last.users()?;
     let mut users = Plan::make(&mut restore.destination, &saved, scope.users)?;

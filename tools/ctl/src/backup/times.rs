@@ -45,7 +45,7 @@ pub fn show_ranges(ranges: impl Iterator<Item = RangeInclusive<u64>>) -> String 
         .map(|(from, until)| format!("{} to {}", show(*from), show(*until)));
     let texts: Vec<String> = texts.collect();
     if texts.is_empty() {
-        "no common time of all partitions".to_owned()
+        "no point in time that all partitions cover".to_owned()
     } else {
         texts.join(", ")
     }

@@ -73,7 +73,7 @@ fn objection(name: &[u8], rules: &[&[u8]], present: &Users<'_>) -> Option<&'stat
         }
         Some(_) => Some("the target keeps its own, which differs"),
         None if is_open(rules) && !present.values().any(|it| is_open(it)) => {
-            Some("it has no password, and the target lets nobody in without one")
+            Some("it has no password, and the target requires one")
         }
         None => None,
     }

@@ -86,7 +86,7 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
                 if options.no_wait {
                     writeln!(
                         output,
-                        "run this again when its partitions have other replicas"
+                        "run this again when its partitions have migrated to other nodes"
                     )?;
                     return Ok(drained);
                 }
@@ -128,7 +128,7 @@ fn remove_drained(
 pub(super) fn member(topology: &Topology, prefix: &str) -> Result<String, ClientError> {
     let index = topology.find(prefix).ok_or_else(|| {
         ClientError::Refused(format!(
-            "no member's id, or more than one, begins with '{prefix}'"
+            "'{prefix}' is not the prefix of exactly one member's id"
         ))
     })?;
     Ok(topology.members[index].id.clone())
@@ -168,14 +168,14 @@ fn change(
     if options.no_wait {
         writeln!(
             output,
-            "agreed; coterie-ctl cluster status shows how far it is"
+            "accepted; coterie-ctl cluster status shows the progress"
         )?;
         return Ok(ExitCode::SUCCESS);
     }
     follow(&options.target, client, &id, before.held_by(&id), aim)?;
     match aim {
         Aim::Empty => writeln!(output, "{id} holds no partitions any more")?,
-        Aim::Gone => writeln!(output, "{id} is no member any more. {USE_AGAIN}")?,
+        Aim::Gone => writeln!(output, "{id} is no longer a member. {USE_AGAIN}")?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -17,21 +17,21 @@ pub enum Obstacle {
     Client(#[from] ClientError),
     #[error("node {0} is down")]
     Down(String),
-    #[error("node {0} can't be asked: {1}")]
+    #[error("node {0} can't be queried: {1}")]
     Silent(String, String),
-    #[error("node {0} does not hear node {1}")]
+    #[error("node {0} can't reach node {1}")]
     Unheard(String, String),
     #[error("requests fail at node {0}")]
     Failing(String),
-    #[error("node {0} is still being sent copies of partitions")]
+    #[error("node {0} is still resynchronizing partitions")]
     Copying(String),
     #[error("node {0} is {bytes} behind", bytes = size(*.1))]
     Behind(String, u64),
-    #[error("node {0} does not follow the log of node {1} yet")]
+    #[error("node {0} is not replicating from node {1} yet")]
     NotFollowing(String, String),
-    #[error("{0} partitions are moving")]
+    #[error("{0} partitions are migrating")]
     Moving(usize),
-    #[error("no majority of the nodes is in touch")]
+    #[error("no majority of the nodes is reachable")]
     NoMajority,
 }
 
@@ -122,17 +122,20 @@ mod tests {
     fn a_node_that_has_not_caught_up_is_waited_for() {
         let mut topology = topology();
         let moving = obstacle(&topology, "answers=1,behind_bytes=0");
-        assert_eq!(moving.as_deref(), Some("1 partitions are moving"));
+        assert_eq!(moving.as_deref(), Some("1 partitions are migrating"));
         topology.moves.clear();
         assert_eq!(obstacle(&topology, "answers=1,behind_bytes=0"), None);
         for (told, expected) in [
-            ("answers=0", "node aaaaaaaa does not hear node cccccccc"),
+            ("answers=0", "node aaaaaaaa can't reach node cccccccc"),
             (
                 "answers=1,behind_bytes=5242880",
                 "cccccccc is 5.0 MiB behind",
             ),
-            ("answers=1,behind_bytes=-1", "cccccccc does not follow"),
-            ("answers=1,needs_copies=1", "cccccccc is still being sent"),
+            ("answers=1,behind_bytes=-1", "cccccccc is not replicating"),
+            (
+                "answers=1,needs_copies=1",
+                "cccccccc is still resynchronizing",
+            ),
         ] {
             let found = obstacle(&topology, told).unwrap_or_default();
             assert!(found.contains(expected), "{told}: {found}");

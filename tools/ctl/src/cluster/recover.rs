@@ -141,7 +141,7 @@ fn check_lost(target: &Target, lost: &[Node]) -> Result<(), RecoverError> {
 }
 
 fn confirm() -> Result<(), RecoverError> {
-    eprint!("\nAre these nodes lost for good? Type yes to continue without them: ");
+    eprint!("\nAre these nodes permanently lost? Type yes to continue without them: ");
     let mut answer = String::new();
     match io::stdin().read_line(&mut answer) {
         Ok(_) if answer.trim().eq_ignore_ascii_case("yes") => Ok(()),

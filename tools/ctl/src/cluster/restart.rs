@@ -46,17 +46,18 @@ pub struct Arguments {
 #[derive(Debug, thiserror::Error)]
 pub enum RestartError {
     #[error(
-        "no node was restarted, because the cluster is not well: {0}. coterie-ctl doctor tells what to do"
+        "no node was restarted, because the cluster is not healthy: {0}. Run coterie-ctl doctor for advice"
     )]
     Unwell(Obstacle),
     #[error(
-        "node {node} was not restarted: {reason}. With --allow-downtime it is, and their requests fail meanwhile"
+        "node {node} was not restarted: {reason}. Pass --allow-downtime to restart it anyway; requests for those \
+         partitions fail until it is back"
     )]
     Needed { node: String, reason: String },
     #[error("node {node} was not restarted: {source}")]
     Refused { node: String, source: ClientError },
     #[error(
-        "node {node} is not back after {seconds} s ({source}). Its log tells why; no further node was restarted"
+        "node {node} is not back after {seconds} s ({source}). Check its log; no further node was restarted"
     )]
     NotBack {
         node: String,
@@ -64,7 +65,7 @@ pub enum RestartError {
         source: ClientError,
     },
     #[error(
-        "node {node} is back, but the cluster is not well after {seconds} s: {source}. No further node was restarted"
+        "node {node} is back, but the cluster is not healthy after {seconds} s: {source}. No further node was restarted"
     )]
     NotCaughtUp {
         node: String,
@@ -160,7 +161,7 @@ fn connect_to(target: &Target, id: &str) -> Result<Client, ClientError> {
     let mut client = Client::connect(target)?;
     let topology = Topology::ask(&mut client)?;
     let member = topology.members.iter().find(|it| it.id == id);
-    let member = member.ok_or_else(|| ClientError::Refused("it is no member".to_owned()))?;
+    let member = member.ok_or_else(|| ClientError::Refused("it is not a member".to_owned()))?;
     if topology.is_own(member) {
         return Ok(client);
     }

@@ -121,7 +121,7 @@ fn summary(topology: &Topology, report: &Report) -> Table {
         "replicas",
         match report.under_replicated {
             0 => "complete".to_owned(),
-            few => format!("{few} partitions have too few live ones"),
+            few => format!("{few} partitions are under-replicated"),
         },
     );
     row("nodes", format!("{nodes}, {} not up", report.absent));
@@ -160,8 +160,8 @@ fn nodes(topology: &Topology, answers: &Answers) -> Table {
                 let failure = info.text("coterie_log_failure");
                 let remark = match (failure, info.text("coterie_topology_failure")) {
                     ("", "") => String::new(),
-                    ("", reason) => format!("can't follow the topology: {reason}"),
-                    _ => format!("its log takes no writes: {failure}"),
+                    ("", reason) => format!("stale topology: {reason}"),
+                    _ => format!("write-ahead log not writable: {failure}"),
                 };
                 [served(unreadable), served(unwritable), remark]
             }

@@ -66,5 +66,5 @@ fn in_parallel<T: Send>(
 }
 
 fn not_asked<T>() -> Option<Result<T, String>> {
-    Some(Err("could not be asked".to_owned()))
+    Some(Err("could not be queried".to_owned()))
 }

@@ -75,7 +75,7 @@ pub enum CompareError {
     Client(ClientError),
     #[error("{address}: {error}{advice}", advice = advice_on(.error))]
     Refused { address: String, error: String },
-    #[error("{0} did not answer as a Redis does, or has a value of more than 256 MiB")]
+    #[error("{0} did not respond like a Redis server, or has a value of more than 256 MiB")]
     Unexpected(String),
     #[error("{0} and {1} are the same server or cluster. --address names the target")]
     Same(String, String),
@@ -94,7 +94,7 @@ impl CompareError {
 
 fn advice_on(error: &str) -> &'static str {
     match error.split(' ').next() {
-        Some("MOVED" | "ASK") => ". Slots are moving: compare again when they have arrived",
+        Some("MOVED" | "ASK") => ". Slots are migrating: compare again when that has finished",
         Some("NOAUTH") => " Give --source-password for the source, --password for the target",
         _ => "",
     }
@@ -149,7 +149,7 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
     } else {
         write_tables(&all, output)?;
         if !are_libraries_equal {
-            writeln!(output, "The libraries of functions differ.")?;
+            writeln!(output, "The function libraries differ.")?;
         }
         writeln!(output, "{}", conclusion(verdict, &all))?;
     }
@@ -199,12 +199,13 @@ fn conclusion(verdict: Verdict, all: &[Findings]) -> &'static str {
         Verdict::Equal if all.iter().all(|it| it.is_whole) => "All keys are equal.",
         Verdict::Equal => "Counts and samples are equal. --all compares every key.",
         Verdict::Changing => {
-            "All that differs was changing. Compare again when writes have stopped."
+            "All differences are in data that was changing. Compare again when writes have stopped."
         }
         Verdict::Behind => {
-            "The replica has not caught up, so what differs may be on its way. See its INFO replication, or raise --lag-timeout."
+            "The replica has not caught up, so the differences may be due to replication lag. See its INFO \
+             replication, or raise --lag-timeout."
         }
-        Verdict::Different => "The sides differ.",
+        Verdict::Different => "The source and the target differ.",
     }
 }
 

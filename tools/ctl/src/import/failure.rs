@@ -18,24 +18,29 @@ pub enum Failure {
     )]
     NotEmpty(&'static str),
     #[error(
-        "the files have only part of the data: a restore or import was not finished, as their key {UNFINISHED_RESTORE} tells"
+        "the files have only part of the data: a restore or import was not finished, as their key \
+         {UNFINISHED_RESTORE} indicates"
     )]
     HalfRestored,
-    #[error("can't make a temporary directory for the replay: {0}. TMPDIR names another place")]
+    #[error(
+        "can't make a temporary directory for the replay: {0}. Set TMPDIR to use another location"
+    )]
     Scratch(io::Error),
     #[error(
-        "the target has {found} keys, and the files {expected} that have not expired: were keys evicted for lack of 'maxmemory', or have clients deleted some?"
+        "the target has {found} keys, but the files have {expected} that have not expired: were keys evicted for \
+         lack of 'maxmemory', or have clients deleted some?"
     )]
     Missing { found: u64, expected: u64 },
     #[error(
-        "{0}\nThe import is not finished, as the key {UNFINISHED_RESTORE} tells. Run the same command again, or undo it with FLUSHALL and FUNCTION FLUSH."
+        "{0}\nThe import is not finished, as the key {UNFINISHED_RESTORE} indicates. Run the same command again, or \
+         undo it with FLUSHALL and FUNCTION FLUSH."
     )]
     GivenUp(Box<Failure>),
 }
 
 fn advice_on(error: &ImportError) -> &'static str {
     match error {
-        ImportError::Unsupported(_) => "\nWith --skip these are left out.",
+        ImportError::Unsupported(_) => "\nWith --skip these are skipped.",
         ImportError::CutOff { is_last: true, .. } => {
             ". With --truncated the commands before that are imported."
         }

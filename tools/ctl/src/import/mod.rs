@@ -73,7 +73,7 @@ fn import(arguments: &Arguments) -> Result<(Contents, u64), Failure> {
     };
     let mut contents = Contents::read(&source, destination.databases(), accepted)?;
     if is_begun {
-        eprintln!("Going on with an import that was not finished.");
+        eprintln!("Resuming an unfinished import.");
     }
     destination.begin(&mark)?;
     let keys = fill(&mut destination, &mut contents, arguments);
@@ -100,7 +100,7 @@ fn fill(
         match destination.load_library(&code) {
             Ok(()) => contents.libraries.push(code),
             Err(error @ BackupError::Library { .. }) if arguments.skip => {
-                eprintln!("Left out: {error}")
+                eprintln!("Skipped: {error}")
             }
             Err(error) => return Err(error.into()),
         }

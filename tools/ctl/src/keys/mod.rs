@@ -43,9 +43,9 @@ pub struct Arguments {
 /// Error for nodes that can't tell which keys are hot, with their addresses.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "uses of keys are not counted at {}: a node counts them only while its maxmemory-policy is volatile-lfu or \
-     allkeys-lfu. Set that on every node, let clients work for a minute, and ask again. Mind that these policies \
-     evict keys once a maxmemory is reached",
+    "key accesses are not counted at {}: a node counts them only while its maxmemory-policy is volatile-lfu or \
+     allkeys-lfu. Set that on every node, let clients work for a minute, and run this again. Note that these \
+     policies evict keys once a maxmemory is reached",
     .0.join(", ")
 )]
 pub struct Uncounted(Vec<String>);
@@ -100,7 +100,10 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
         )?;
         if let Some(error) = &ranking.last_error {
             let (skipped, error) = (ranking.skipped, escaped(error.as_bytes()));
-            writeln!(output, "without {skipped} that could not be read: {error}")?;
+            writeln!(
+                output,
+                "skipped {skipped} keys that could not be read: {error}"
+            )?;
         }
     }
     Ok(exit_code(ranking.skipped == 0))

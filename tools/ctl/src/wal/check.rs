@@ -161,7 +161,10 @@ fn log(
         writeln!(output, "{}: prepared for use", path.display())?;
     }
     if let Some(torn) = &inspection.torn_tail {
-        writeln!(output, "torn tail, to be cut at the next start: {torn}")?;
+        writeln!(
+            output,
+            "torn tail, to be truncated at the next start: {torn}"
+        )?;
     }
     match &inspection.end {
         Ok(end) => {

@@ -39,7 +39,7 @@ pub enum SyncError {
     #[error("an answer can't be read")]
     Malformed,
     /// A partition has left and come again on one side.
-    #[error("the partition has moved meanwhile")]
+    #[error("the partition has migrated in the meantime")]
     Moved,
     /// It can't do what it was asked for yet.
     #[error("node {0} is not ready")]

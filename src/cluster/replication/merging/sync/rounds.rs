@@ -65,7 +65,9 @@ impl Replication {
                         }
                     }
                 }
-                Err(error) => tracing::debug!(peer = %peer.id, %error, "not caught up"),
+                Err(error) => {
+                    tracing::debug!(peer = %peer.id, %error, "could not catch up with a peer")
+                }
             }
         }
         let routes = self.routes();
@@ -155,12 +157,14 @@ impl Replication {
             let gaps = peer.gaps();
             match self.compare_all(&peer, &shared).await {
                 Ok(_) => peer.close_gaps(gaps),
-                Err(error) => tracing::debug!(peer = %peer.id, %error, "round not finished"),
+                Err(error) => {
+                    tracing::debug!(peer = %peer.id, %error, "anti-entropy repair did not finish")
+                }
             }
         }
         for partition in self.due_for_horizon() {
             if let Err(error) = self.advance_horizon(partition).await {
-                tracing::debug!(%partition, %error, "the stable horizon stays");
+                tracing::debug!(%partition, %error, "could not advance the garbage-collection watermark");
                 if !matches!(error, SyncError::NotReady(_)) {
                     return;
                 }
