@@ -152,7 +152,7 @@ pub fn compare_with_own(node: &Node) {
         .collect();
     if !names.is_empty() {
         tracing::warn!(
-            "the cluster's agreement overrides this node's own files and flags (ACL and CONFIG SET change it): {}",
+            "the cluster-wide configuration overrides this node's own files and flags (ACL and CONFIG SET change it): {}",
             names.join(", ")
         );
     }

@@ -55,6 +55,6 @@ pub(crate) async fn amend<T>(
         catch_up(node).await?;
     }
     Err(CommandError::line(
-        "TRYAGAIN Changes through other nodes kept coming first. Nothing was done.",
+        "TRYAGAIN The change kept conflicting with concurrent changes on other nodes. Nothing was done.",
     ))
 }
