@@ -122,7 +122,7 @@ impl Kind {
 
 /// A state change. Times are absolute Unix milliseconds.
 ///
-/// `docs/development.md` lists the places that a new kind of change concerns.
+/// `docs/internals/development.md` lists the places that a new kind of change concerns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect<'a> {
     /// The key holds exactly this string and this expiry, whatever it held before.
