@@ -6,15 +6,14 @@ pub use crate::executor::spec::key_access::accesses;
 pub mod commands {
     use std::sync::Arc;
 
-    use coterie_protocol::OwnedRequest;
+    use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 
+    use crate::commands::table::register;
     use crate::executor::{self, Pipeline};
     use crate::node::Node;
     use session::Session;
 
-    pub use crate::executor::attempt::{
-        Outcome, attempt as execute, attempt_prepared as execute_prepared,
-    };
+    pub use crate::executor::attempt::{Outcome, attempt_prepared as execute_prepared};
     pub use crate::executor::batch::Batch;
     pub use crate::executor::blocking::serve_always;
     pub use crate::executor::commit::{wait as conclude, wait_for_quorum as conclude_commits};
@@ -43,11 +42,23 @@ pub mod commands {
     /// Adds the keys of a request to those that are prefetched.
     pub fn prepare<'a>(
         keys: &mut crate::store::Prefetch<'a>,
-        database: coterie_protocol::DatabaseId,
-        request: coterie_protocol::Request<'a>,
+        database: DatabaseId,
+        request: Request<'a>,
     ) -> Prepared {
-        crate::commands::table::register();
+        register();
         executor::prefetch::prepare(keys, database, request)
+    }
+
+    /// Tries to execute a request, appending its reply to `out`.
+    pub fn execute(
+        node: &Arc<Node>,
+        session: &mut Session,
+        request: Request<'_>,
+        out: &mut Vec<u8>,
+        batch: &mut Batch,
+    ) -> Outcome {
+        register();
+        executor::attempt::attempt(node, session, request, out, batch)
     }
 
     /// Executes a request, and returns its encoded reply.
@@ -56,6 +67,7 @@ pub mod commands {
         session: &mut Session,
         request: &OwnedRequest,
     ) -> Vec<u8> {
+        register();
         executor::execute_one(node, session, request).await.bytes
     }
 
@@ -65,6 +77,7 @@ pub mod commands {
         mut session: Session,
         requests: &[OwnedRequest],
     ) -> Vec<u8> {
+        register();
         let replies = executor::execute(node, &mut session, Pipeline::new(requests));
         replies.await.into_bytes()
     }

@@ -27,7 +27,7 @@ use crate::node::Node;
 
 /// Result of an attempt.
 pub enum Outcome {
-    /// The reply is written.
+    /// The reply is written, or has its place if the request was forwarded. It may be sent after the commit.
     Replied,
     /// The future returns the reply, which must be sent in the order of requests.
     Deferred(Pending),

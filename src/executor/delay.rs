@@ -40,6 +40,11 @@ pub enum Delay {
 }
 
 impl Delay {
+    /// Returns whether the request is a long command, or waits for one.
+    pub(crate) fn is_for_long_command(&self) -> bool {
+        matches!(self, Delay::Aside(_) | Delay::Behind(_) | Delay::Append)
+    }
+
     /// Waits until the request can be tried again.
     pub async fn over(self, node: &Node) {
         match self {

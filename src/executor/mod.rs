@@ -1,16 +1,16 @@
 //! Executes requests, whichever front end they come from. `docs/internals/requests.md` explains the stages.
 //!
 //! [`execute`] is the entry point. It makes [attempts](attempt) until one succeeds ([`retry`]), and then waits for the
-//! [`commit`]. An attempt never waits, and has these stages:
+//! [`commit`]. Front ends that stream requests call these steps themselves, so that they can go on reading and sending in
+//! between: a RESP request begins at [`attempt::attempt_prepared`].
+//!
+//! An attempt never waits, and has these stages:
 //!
 //! 1. [`admission`] checks the client, its permissions and the node's resources.
 //! 2. [`routing`] chooses the node. If that is another one, [`forward`] sends the request there.
 //! 3. [`offload`] moves a long command to another thread.
 //! 4. [`local`] locks the keys, calls the command's handler and appends the changes to the write-ahead log.
 //! 5. [`statistics`] counts the command.
-//!
-//! Front ends that stream requests (RESP connections and other nodes) call the same steps themselves, so that they can
-//! go on reading and sending in between.
 
 pub(crate) mod admission;
 pub(crate) mod attempt;
@@ -20,11 +20,11 @@ pub(crate) mod call;
 pub(crate) mod commit;
 pub(crate) mod consensus;
 pub(crate) mod delay;
+pub(crate) mod entry;
 pub(crate) mod error;
 pub(crate) mod forward;
 pub(crate) mod local;
 pub(crate) mod offload;
-pub(crate) mod pipeline;
 pub(crate) mod prefetch;
 pub(crate) mod reply;
 pub(crate) mod reply_limit;
@@ -35,7 +35,7 @@ pub(crate) mod spec;
 pub(crate) mod statistics;
 pub(crate) mod table;
 
-pub(crate) use pipeline::{Pipeline, execute, execute_one};
+pub(crate) use entry::{Pipeline, execute, execute_one};
 
 // What handlers of commands work with.
 pub use blocking::{Patience, Wait};

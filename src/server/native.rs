@@ -15,12 +15,12 @@ use coterie_protocol::internal::execute::ExecuteHead;
 use coterie_protocol::internal::request_id::{issued, read_issue_call, split_tags};
 use coterie_protocol::{Epoch, OwnedRequest, ReplyWriter, RespVersion};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::cluster::topology::{Step, Topology};
 use crate::cluster::transport::{CallId, Inbound};
 use crate::executor::Pipeline;
-use crate::executor::pipeline::execute;
+use crate::executor::entry::execute;
 use crate::executor::session::{Consistency, Origin, Session};
 use crate::node::Node;
 
@@ -110,19 +110,21 @@ async fn run(node: Arc<Node>, mut calls: mpsc::Receiver<Received>) {
             return;
         }
         let (node, origin) = (node.clone(), origin.clone());
+        let (turn, next_turn) = oneshot::channel();
         let mut work = Box::pin(async move {
-            answer(&node, origin, received).await;
+            answer(&node, origin, received, turn).await;
             drop(permit);
         });
-        // The call begins before the next one does. While it waits, the others go on.
+        // The call begins before the next one does. While it waits for other nodes or the disk, the others go on.
         let begun = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
         if begun.is_pending() {
             tokio::spawn(work);
+            let _ = next_turn.await;
         }
     }
 }
 
-async fn answer(node: &Arc<Node>, origin: Origin, received: Received) {
+async fn answer(node: &Arc<Node>, origin: Origin, received: Received, turn: oneshot::Sender<()>) {
     let Received {
         from, call, body, ..
     } = &received;
@@ -143,7 +145,7 @@ async fn answer(node: &Arc<Node>, origin: Origin, received: Received) {
         }
         Ok((ClientCall::Execute(head, requests), ids)) => {
             let owned: Vec<_> = requests.iter().map(|r| OwnedRequest::new(r)).collect();
-            let pipeline = Pipeline::new(owned).with_ids(&ids);
+            let pipeline = Pipeline::new(owned).with_ids(&ids).in_turn(turn);
             let mut session = session(origin, &head);
             let mut replies = execute(node, &mut session, pipeline).await.into_bytes();
             if replies.len() + HEAD_BYTES > from.body_limit() {

@@ -8,6 +8,7 @@ use coterie::config::{Config, Loaded};
 use coterie_client::{Batch, Client, Commands};
 use coterie_harness::{
     Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, free_port, site,
+    wait_until,
 };
 use coterie_protocol::{Frame, frame};
 use tokio::runtime::Runtime;
@@ -168,16 +169,32 @@ fn forwarded() {
 #[test]
 fn native() {
     let (cluster, runtime) = (cluster(2), Runtime::new().unwrap());
-    let options = crate::native::options(&cluster, &[0, 1]);
-    let database = runtime
-        .block_on(Client::connect(options))
-        .unwrap()
-        .database(0);
+    let connect = || {
+        let client = Client::connect(crate::native::options(&cluster, &[0, 1]));
+        runtime.block_on(client).unwrap().database(0)
+    };
     let leader = cluster.address(cluster.only_leader()).port();
     conforms(
-        &|lines| runtime.block_on(over_api(&database, lines)),
+        &|lines| runtime.block_on(over_api(&connect(), lines)),
         leader,
     );
+
+    // The calls of one connection begin in order, so a short one does not overtake one that is offloaded.
+    let database = connect();
+    let send = |line| runtime.block_on(over_api(&database, &[line]));
+    let log = || {
+        (cluster.log(0) + &cluster.log(1))
+            .matches("reached the breakpoint")
+            .count()
+    };
+    let earlier = log();
+    let mut debugger = self::connect(leader);
+    debugger.expect_ok("DEBUG BREAKPOINT");
+    thread::scope(|scope| {
+        scope.spawn(|| send("BITCOUNT big"));
+        wait_until("the breakpoint", || log() > earlier);
+        assert_eq!(waits(|| send("GET n"), || (), || drop(debugger)), ["4"]);
+    });
 }
 
 fn embed(directory: &Path, port: u16) -> coterie::Node {

@@ -14,7 +14,7 @@ use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
 use crate::executor::admission::permissions;
 use crate::executor::forward::eventual::{RETRY_AFTER, TRIES_MAX};
-use crate::executor::forward::failover::told_last;
+use crate::executor::forward::linearizable::told_last;
 use crate::executor::forward::time_limit::{answer_within, request_bytes, time_limit, tolerance};
 use crate::executor::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
 use crate::executor::routing::leader::partition_of;

@@ -13,7 +13,7 @@ use super::elsewhere::{Absence, wait_there};
 use super::queued::{Queued, way_of};
 use super::{Patience, nothing};
 use crate::cluster::replication::{Operation, Peer};
-use crate::executor::forward::failover::{new_operation, told_last};
+use crate::executor::forward::linearizable::{new_operation, told_last};
 use crate::executor::reply::{Reply, error};
 use crate::executor::routing::router::Way;
 use crate::executor::session::{Origin, Session};

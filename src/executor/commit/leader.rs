@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::cluster::replication::Replication;
-use crate::executor::forward::failover::execute_again;
+use crate::executor::forward::linearizable::execute_again;
 use crate::executor::session::Origin;
 use crate::node::Node;
 use crate::node::outstanding::{Led, Outstanding, Read};

@@ -1,4 +1,6 @@
 //! Completes replies before they are sent: waits for replicas, compares reads, collects the replies of other nodes.
+//!
+//! Nothing is sent from here: `cluster/replication/ordered/send.rs` streams the log to each replica as it grows.
 
 pub(crate) mod conditions;
 pub(crate) mod leader;
@@ -9,7 +11,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::forward::time_limit::{request_bytes, time_limit};
-use super::forward::{eventual, failover};
+use super::forward::{eventual, linearizable};
 use super::reply::{Edit, WRITE_UNKNOWN, apply, error};
 use super::reply_limit::{self, Budget};
 use super::session::{Origin, Session};
@@ -92,7 +94,9 @@ pub(super) async fn corrections(
         let at = forward.at;
         let withheld = forward.withheld;
         let reply = match forward.half {
-            Half::Ordered => failover::complete(node, origin, &mut forward, &mut deadline).await,
+            Half::Ordered => {
+                linearizable::complete(node, origin, &mut forward, &mut deadline).await
+            }
             Half::Merging => {
                 Box::pin(eventual::complete(node, origin, &mut forward, deadline)).await
             }

@@ -1,8 +1,9 @@
-//! Sends requests to the nodes that execute them. The other end is `server/forwarded/`.
+//! Sends requests to the nodes that execute them. There, `running/cluster/handler.rs` passes them to
+//! `server/forwarded/`. [`linearizable`] and [`eventual`] wait for the reply, by the kind of database.
 
 pub(crate) mod eventual;
-pub(crate) mod failover;
 pub(crate) mod flush;
+pub(crate) mod linearizable;
 pub(crate) mod scatter;
 pub(crate) mod scripts;
 pub(crate) mod time_limit;

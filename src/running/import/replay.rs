@@ -8,7 +8,7 @@ use crate::commands::dump::loader::{NotLoaded, wait_for_room};
 use crate::config::Config;
 use crate::engine::{Moment, Scope};
 use crate::executor::call::bytes_max;
-use crate::executor::pipeline::execute;
+use crate::executor::entry::execute;
 use crate::executor::reply::Status;
 use crate::executor::session::Session;
 use crate::executor::spec::{Categories, CommandSpec, Flags};

@@ -288,7 +288,7 @@ impl Retry for Short<'_> {
 
     async fn attempt(&mut self, node: &Arc<Node>, _: &Thread) -> Result<Self::Done, Delay> {
         match executed(self.0.attempt_here(node)) {
-            long @ Err(Delay::Aside(_) | Delay::Behind(_) | Delay::Append) => Ok(long),
+            Err(delay) if delay.is_for_long_command() => Ok(Err(delay)),
             other => other.map(Ok),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use coterie_protocol::internal::request_id::{NO_ID, RequestId};
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
+use tokio::sync::oneshot;
 
 use super::attempt::{Outcome, attempt, is_http};
 use super::batch::Batch;
@@ -36,6 +37,7 @@ const NOT_REACHED: CommandError =
 pub(crate) struct Pipeline<'r> {
     requests: Cow<'r, [OwnedRequest]>,
     caller: Caller<'r>,
+    turn: Option<oneshot::Sender<()>>,
 }
 
 /// What kind of caller the requests come from.
@@ -54,6 +56,7 @@ impl<'r> Pipeline<'r> {
         Pipeline {
             requests: requests.into(),
             caller: Caller::Stateless(&[]),
+            turn: None,
         }
     }
 
@@ -61,6 +64,15 @@ impl<'r> Pipeline<'r> {
     pub fn with_ids(self, ids: &'r [Option<RequestId>]) -> Self {
         Pipeline {
             caller: Caller::Stateless(ids),
+            ..self
+        }
+    }
+
+    /// Has `turn` dropped once the caller's next pipeline may begin: when this one is executed, or waits for anything
+    /// but a long command.
+    pub fn in_turn(self, turn: oneshot::Sender<()>) -> Self {
+        Pipeline {
+            turn: Some(turn),
             ..self
         }
     }
@@ -80,7 +92,11 @@ pub(crate) async fn execute(
     session: &mut Session,
     pipeline: Pipeline<'_>,
 ) -> Replies {
-    let Pipeline { requests, caller } = pipeline;
+    let Pipeline {
+        requests,
+        caller,
+        turn,
+    } = pipeline;
     // Forwarded requests are offloaded by their front end, which keeps their order.
     let haste = match session.origin.forwarded || matches!(caller, Caller::Replay(..)) {
         true => Haste::None,
@@ -91,11 +107,15 @@ pub(crate) async fn execute(
         session,
         requests,
         caller,
+        turn,
         replies: Replies::default(),
         committed: 0,
     };
     while !execution.is_done() {
         let deferred = retry(node, &mut execution, Thread::Current).await;
+        if deferred.is_some() || execution.is_done() {
+            execution.turn = None;
+        }
         execution.commit(node).await;
         if let Some(pending) = deferred {
             execution.complete(node, pending).await;
@@ -114,6 +134,7 @@ pub(crate) async fn execute_one(
     let pipeline = Pipeline {
         requests: std::slice::from_ref(request).into(),
         caller: Caller::Session,
+        turn: None,
     };
     Reply::new(execute(node, session, pipeline).await.into_bytes())
 }
@@ -123,6 +144,7 @@ struct Execution<'s, 'r> {
     session: &'s mut Session,
     requests: Cow<'r, [OwnedRequest]>,
     caller: Caller<'r>,
+    turn: Option<oneshot::Sender<()>>,
     replies: Replies,
     /// Number of replies that are final.
     committed: usize,
@@ -146,6 +168,9 @@ impl Retry for Execution<'_, '_> {
     }
 
     async fn wait(&mut self, node: &Arc<Node>, delay: Delay) -> ControlFlow<Self::Done> {
+        if !delay.is_for_long_command() {
+            self.turn = None;
+        }
         self.commit(node).await;
         delay.over(node).await;
         ControlFlow::Continue(())
