@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/operations.md` and `docs/backup.md`, with other addresses and ports than there.
+//! Runs the commands of the guides to operations, troubleshooting and backups, with other addresses and ports than there.
 
 use std::fs;
 use std::net::TcpStream;
@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 
 use coterie_harness::{DEADLINE, Program, built, free_port};
 
-const PAGES: [&str; 2] = [
-    include_str!("../../docs/operations.md"),
-    include_str!("../../docs/backup.md"),
+const PAGES: [&str; 3] = [
+    include_str!("../../docs/guides/troubleshooting.md"),
+    include_str!("../../docs/guides/operations.md"),
+    include_str!("../../docs/guides/backup.md"),
 ];
 
 /// A server, which ends with the test.
-struct Node(Child);
+pub(crate) struct Node(pub(crate) Child);
 
 impl Drop for Node {
     fn drop(&mut self) {
@@ -97,7 +98,7 @@ fn a_cluster_is_started_watched_and_backed_up() {
         directory: directory.path().to_owned(),
         port: free_port(),
     };
-    let lines: Vec<&str> = block("Grow").lines().collect();
+    let lines: Vec<&str> = block("Add nodes").lines().collect();
     assert_eq!(lines.len(), 3);
     let first = shell.start(lines[0], "data");
     let _others = [
@@ -115,7 +116,7 @@ fn a_cluster_is_started_watched_and_backed_up() {
     let set = shell.run("redis-cli -p 7001 SET key value");
     assert_eq!(set.stdout, b"OK\n", "{set:?}");
 
-    let nodes = shell.run_until(block("Look"), |output| output.status.success());
+    let nodes = shell.run_until(block("Check the cluster"), |output| output.status.success());
     let nodes = String::from_utf8_lossy(&nodes.stdout);
     for host in 1..=3 {
         assert!(
@@ -124,7 +125,8 @@ fn a_cluster_is_started_watched_and_backed_up() {
         );
     }
 
-    let found = shell.run_until(block("Find what is wrong"), |it| it.status.success());
+    let checks = ["Run doctor", "Find large keys and busy clients"].map(block);
+    let found = shell.run_until(&checks.concat(), |it| it.status.success());
     let found = String::from_utf8_lossy(&found.stdout);
     assert!(found.contains("Nothing is wrong."), "{found}");
     assert!(found.contains("\"key\"\n"), "{found}");

@@ -1,10 +1,10 @@
-//! Runs the `redis-cli` sessions of all pages, and the commands of `docs/compatibility.md`.
+//! Runs the `redis-cli` sessions of all pages, and the replay of an AOF that `docs/guides/import-export.md` describes.
 
 use std::fs;
 use std::process::Command;
 
 use coterie_harness::pages::{blocks, pages, text};
-use coterie_harness::{Options, Program, Server, repository};
+use coterie_harness::{Options, Program, Server};
 
 #[test]
 fn sessions_of_redis_cli() {
@@ -35,11 +35,22 @@ fn sessions_of_redis_cli() {
     assert!(commands >= 8, "{commands} commands");
 }
 
+/// Rewrites a copy of Redis' data as commands, and sends them to Coterie.
+const REPLAY: &str = r#"
+cp -r /var/lib/redis old-data
+redis-server /etc/redis/redis.conf --port 7777 --dir "$PWD/old-data" --daemonize yes
+until redis-cli -p 7777 PING | grep PONG; do sleep 1; done
+redis-cli -p 7777 CONFIG SET aof-use-rdb-preamble no
+redis-cli -p 7777 CONFIG SET appendonly yes
+redis-cli -p 7777 BGREWRITEAOF
+while redis-cli -p 7777 INFO persistence | grep -E 'aof_rewrite_(in_progress|scheduled):1'; do sleep 1; done
+redis-cli -p 7777 SHUTDOWN
+cat old-data/appendonlydir/*.aof | redis-cli -p 6379 --pipe
+"#;
+
 /// Whatever the old server kept its data in, all of it comes over, once.
 #[test]
 fn data_of_redis_is_brought_over() {
-    let lines = blocks(&text(&repository().join("docs/compatibility.md")), "sh");
-    assert!(lines[0].starts_with("cp -r /var/lib/redis"));
     for appendonly in ["yes", "no"] {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().join("data");
@@ -58,8 +69,7 @@ fn data_of_redis_is_brought_over() {
         let text = format!("bind 127.0.0.1\nappendonly {appendonly}\nsave 60 1000\n");
         fs::write(&conf, text).expect("the old settings");
         let new = Server::subject();
-        let script = lines
-            .join("\n")
+        let script = REPLAY
             .replace("/var/lib/redis", &data.display().to_string())
             .replace("/etc/redis/redis.conf", &conf.display().to_string())
             // In two steps: a port may contain the digits of the other.

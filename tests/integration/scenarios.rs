@@ -1,4 +1,4 @@
-//! Each file in `scenarios/` is started, and keeps what `docs/scenarios.md` promises of it.
+//! Each file in `scenarios/` is started, and keeps what `docs/guides/scenarios.md` promises of it.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};

@@ -234,7 +234,7 @@ fn questions_need_the_password_or_a_rule_that_opens_them() {
     assert!(owner.run("AUTH hidden").is_ok());
     let app = owner.run("ACL SETUSER app on >secret ~* +@all -@dangerous");
     assert!(app.is_ok());
-    let page = include_str!("../../../docs/compatibility.md");
+    let page = include_str!("../../../docs/guides/sentinel.md");
     let mut quoted = page.split('`');
     let rule = quoted.find(|it| it.starts_with("ACL SETUSER default"));
     assert!(owner.run(rule.expect("the page has the rule")).is_ok());

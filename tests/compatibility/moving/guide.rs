@@ -1,11 +1,11 @@
-//! Runs the commands of `docs/moving.md`, from its top to its end.
+//! Runs the commands of `docs/guides/migration.md`, from its top to its end.
 
 use std::path::Path;
 use std::process::Command;
 
 use coterie_harness::{Cluster, DEADLINE, Options, Program, Server};
 
-const GUIDE: &str = include_str!("../../../docs/moving.md");
+const GUIDE: &str = include_str!("../../../docs/guides/migration.md");
 
 #[test]
 fn the_guide_leads_over_and_back() {

@@ -22,7 +22,7 @@ fn ctl(backup: &Backup, line: &str, port: u16) -> Output {
 
 /// Returns the rules that the manual names for a command.
 fn documented_rules(command: &str) -> String {
-    let page = include_str!("../../../docs/backup.md");
+    let page = include_str!("../../../docs/guides/backup.md");
     let (_, table) = page.split_once("## Permissions").expect("the section");
     let (_, row) = table
         .split_once(&format!("| `{command}` | `"))
