@@ -1,9 +1,11 @@
 //! The settings, links, paths and cargo commands that the pages name exist.
 //! `tests/compatibility/pages.rs` runs their commands.
 
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
-use coterie_harness::pages::{blocks, pages, text};
+use coterie_harness::pages::{blocks, files, pages, text};
 use coterie_harness::repository;
 
 /// A page without its blocks of code.
@@ -40,7 +42,7 @@ fn commands_of_cargo() {
         let quoted = page.split('`').filter(|part| part.starts_with("cargo "));
         for command in blocks(&page, "sh").iter().map(String::as_str).chain(quoted) {
             let words: Vec<&str> = command.split_whitespace().collect();
-            if words[0] != "cargo" {
+            if words.first() != Some(&"cargo") {
                 continue;
             }
             seen += 1;
@@ -67,9 +69,9 @@ fn settings_exist() {
         .output()
         .expect("the server binary");
     let help = String::from_utf8_lossy(&help.stdout);
-    let page = text(&repository().join("docs/configuration.md"));
+    let page = text(&repository().join("docs/reference/configuration.md"));
     let (_, table) = page
-        .split_once("## The settings to know")
+        .split_once("## Settings to review")
         .expect("the section");
     let (table, _) = table.split_once("\n## ").expect("another one");
     let rows = table.lines().filter(|line| line.starts_with("| `"));
@@ -93,6 +95,17 @@ fn anchor(heading: &str) -> String {
     kept.collect::<String>().replace(' ', "-")
 }
 
+/// Whether the file and the heading of a page's relative link exist.
+fn resolves(page: &Path, link: &str) -> bool {
+    let (file, place) = link.split_once('#').unwrap_or((link, ""));
+    let target = match file {
+        "" => page.to_owned(),
+        file => page.with_file_name(file),
+    };
+    let is_place = |line: &str| line.starts_with('#') && anchor(line) == place;
+    target.exists() && (place.is_empty() || prose(&text(&target)).lines().any(is_place))
+}
+
 #[test]
 fn links_lead_somewhere() {
     for page in pages() {
@@ -102,20 +115,42 @@ fn links_lead_somewhere() {
             if link.starts_with("http") {
                 continue;
             }
-            let (file, place) = link.split_once('#').unwrap_or((link, ""));
-            let target = match file {
-                "" => page.clone(),
-                file => page.with_file_name(file),
-            };
-            assert!(target.exists(), "{}: {link}", page.display());
-            let is_there = || {
-                let target = text(&target);
-                let mut headings = target.lines().filter(|line| line.starts_with('#'));
-                headings.any(|heading| anchor(heading) == place)
-            };
-            assert!(place.is_empty() || is_there(), "{}: {link}", page.display());
+            assert!(resolves(&page, link), "{}: {link}", page.display());
         }
     }
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let docs = repository().join("docs");
+    let index = text(&docs.join("README.md"));
+    for page in pages().iter().filter(|page| !page.ends_with("README.md")) {
+        if let Ok(name) = page.strip_prefix(&docs) {
+            let link = format!("]({})", name.display());
+            assert!(index.contains(&link), "{}", name.display());
+        }
+    }
+}
+
+#[test]
+fn pages_that_the_source_names_exist() {
+    let readme = repository().join("README.md");
+    let folders = ".ci client examples fuzz/src packaging protocol scenarios src tests tools";
+    let mut seen = 0;
+    for file in folders.split(' ').flat_map(files) {
+        // Binary files name no pages.
+        let source = fs::read_to_string(&file).unwrap_or_default();
+        let lines = source.lines().filter(|line| line.contains("docs/"));
+        let ends_path = |c: char| !c.is_alphanumeric() && !"/.#-_".contains(c);
+        for word in lines.flat_map(|line| line.split(ends_path)) {
+            let link = word.trim_matches(['.', '/']);
+            if link.starts_with("docs/") && link.contains(".md") {
+                assert!(resolves(&readme, link), "{}: {link}", file.display());
+                seen += 1;
+            }
+        }
+    }
+    assert!(seen > 10, "{seen} mentions");
 }
 
 /// Files that a page names are there, from the root, from `src/` or from `src/cluster/`.

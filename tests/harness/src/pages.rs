@@ -9,20 +9,25 @@ pub fn text(page: &Path) -> String {
     fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
 }
 
-/// All pages of the repository.
-pub fn pages() -> Vec<PathBuf> {
-    let mut pages = vec![
-        repository().join("README.md"),
-        repository().join("ARCHITECTURE.md"),
-    ];
-    for directory in ["docs", "docs/internals"] {
-        for entry in fs::read_dir(repository().join(directory)).expect("the folder") {
-            let path = entry.expect("an entry").path();
-            if path.extension().is_some_and(|extension| extension == "md") {
-                pages.push(path);
-            }
+/// All files below a directory of the repository.
+pub fn files(directory: impl AsRef<Path>) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(repository().join(directory)).expect("the folder") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            found.extend(files(path));
+        } else {
+            found.push(path);
         }
     }
+    found
+}
+
+/// All pages of the repository.
+pub fn pages() -> Vec<PathBuf> {
+    let mut pages = files("docs");
+    pages.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
+    pages.extend(["README.md", "ARCHITECTURE.md"].map(|name| repository().join(name)));
     assert!(pages.len() > 10);
     pages
 }
