@@ -5,6 +5,7 @@
 mod bench;
 mod browser;
 mod clients;
+mod cluster_setup;
 mod messages;
 mod moving;
 mod operations;
