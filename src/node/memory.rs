@@ -1,8 +1,14 @@
 //! Memory of the process, as the allocator and the operating system report it.
 
-use std::io;
+// Unit tests run many nodes in one process, whose total says nothing about any of them. They go without jemalloc's
+// statistics, which also tests that configuration without another build.
+#[cfg_attr(all(feature = "jemalloc", not(test)), path = "memory/jemalloc.rs")]
+#[cfg_attr(any(not(feature = "jemalloc"), test), path = "memory/external.rs")]
+mod allocator;
 
-use tikv_jemalloc_ctl::{epoch, stats, stats_print};
+pub use allocator::{HAS_STATISTICS, allocator_name, allocator_report, purge};
+
+use super::Node;
 
 /// Memory of the process, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,28 +28,25 @@ pub struct ProcessMemory {
 impl ProcessMemory {
     /// Reads the current figures. A figure that the system does not report is 0.
     pub fn read() -> Self {
-        refresh();
         let (rss, shared) = resident_set().unwrap_or_default();
         ProcessMemory {
-            allocated: stats::allocated::read().unwrap_or(0),
-            active: stats::active::read().unwrap_or(0),
-            resident: stats::resident::read().unwrap_or(0),
             rss,
             anonymous: rss.saturating_sub(shared),
+            ..allocator::statistics().unwrap_or_default()
         }
     }
 }
 
-/// Returns the bytes that the program has allocated.
-pub fn allocated_bytes() -> usize {
-    refresh();
-    stats::allocated::read().unwrap_or(0)
-}
+impl Node {
+    /// Returns the bytes that the process has allocated, or those of the dataset if the allocator has no statistics.
+    pub(crate) fn used_memory(&self) -> usize {
+        allocator::statistics()
+            .map_or_else(|| self.engine.store().allocated_bytes(), |it| it.allocated)
+    }
 
-/// Refreshes the allocator's statistics, which only change when its epoch advances.
-fn refresh() {
-    if let Err(error) = epoch::advance() {
-        tracing::debug!(%error, "the allocator's statistics are not up to date");
+    /// Returns the bytes besides the dataset that count towards `maxmemory`.
+    pub(crate) fn measure_overhead(&self) -> u64 {
+        allocator::statistics().map_or(0, |it| self.overhead(it.allocated))
     }
 }
 
@@ -60,37 +63,4 @@ fn resident_set() -> Option<(usize, usize)> {
 pub fn total_system_bytes() -> u64 {
     let system = rustix::system::sysinfo();
     system.totalram * u64::from(system.mem_unit)
-}
-
-/// Returns the allocator's name and version.
-pub fn allocator_name() -> String {
-    let version = tikv_jemalloc_ctl::version::read().unwrap_or("?");
-    let release = version.split('-').next().unwrap_or(version);
-    format!("jemalloc-{release}")
-}
-
-/// Returns unused pages to the operating system. May take long.
-pub fn purge() -> io::Result<()> {
-    // `arena.<i>.purge` with i = MALLCTL_ARENAS_ALL (4096) means every arena (jemalloc(3)).
-    // SAFETY: the name is a C string; this control neither reads nor writes a value, as its null pointers say.
-    let code = unsafe {
-        tikv_jemalloc_sys::mallctl(
-            c"arena.4096.purge".as_ptr(),
-            std::ptr::null_mut(),
-            std::ptr::null_mut(),
-            std::ptr::null_mut(),
-            0,
-        )
-    };
-    match code {
-        0 => Ok(()),
-        code => Err(io::Error::from_raw_os_error(code)),
-    }
-}
-
-/// Returns the allocator's own report, a text of some tens of kilobytes.
-pub fn allocator_report() -> io::Result<Vec<u8>> {
-    let mut report = Vec::new();
-    stats_print::stats_print(&mut report, stats_print::Options::default())?;
-    Ok(report)
 }

@@ -457,7 +457,7 @@ impl Node {
         config.redis_version.show_to_scripts();
         self.engine.log().allow_direct_io(config.direct_io);
         self.engine.count_uses(uses_counted(&config));
-        self.set_overhead(self.overhead(memory::allocated_bytes()));
+        self.set_overhead(self.measure_overhead());
         // In a cluster, the new password comes with the agreed default user.
         if config.requirepass != self.config.load().requirepass && !self.agreed.is_begun() {
             let password = config.requirepass.expose().as_bytes();

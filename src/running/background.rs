@@ -14,8 +14,8 @@ use crate::engine::ExpiryCycle;
 use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint;
 use crate::node::latency::EXPIRE_CYCLE;
+use crate::node::rates;
 use crate::node::resources::Resources;
-use crate::node::{memory, rates};
 use crate::store::Databases;
 use crate::wal::Hold;
 
@@ -88,7 +88,7 @@ pub async fn sample(node: Arc<Node>) {
         let (received, sent) = node.link_bytes();
         statistics.rates.link_input.sample(received, elapsed);
         statistics.rates.link_output.sample(sent, elapsed);
-        node.note_memory(memory::allocated_bytes());
+        node.note_memory(node.used_memory());
         node.hot_keys.stop_if_due(node.now_ms());
     }
 }
@@ -147,7 +147,7 @@ async fn evict_excess(node: &Node, config: &Config, seen: &mut VecDeque<u64>) {
         seen.clear();
         return;
     }
-    seen.push_front(node.overhead(memory::allocated_bytes()));
+    seen.push_front(node.measure_overhead());
     seen.truncate(OVERHEAD_LOOKS);
     node.set_overhead(seen.iter().copied().min().unwrap_or(0));
     let Some(settings) = node.eviction(config) else {

@@ -19,6 +19,7 @@ pub(crate) fn share_if_small(maxmemory: u64) {
 
 /// Has the current thread allocate from the shared arena, if there is one. For threads that create keys.
 pub(crate) fn join() {
+    #[cfg(feature = "jemalloc")]
     if IS_SHARED.load(Ordering::Relaxed) {
         // SAFETY: the name ends with a NUL, and `thread.arena` takes an `unsigned` (jemalloc(3)). Arena 0 always exists.
         let joined = unsafe { tikv_jemalloc_ctl::raw::write(b"thread.arena\0", 0u32) };

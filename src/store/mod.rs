@@ -2,7 +2,7 @@
 
 pub mod access;
 // The address sanitizer sees only the allocations of the system's allocator.
-#[cfg(not(fuzzing))]
+#[cfg(all(any(feature = "jemalloc", test), not(fuzzing)))]
 mod allocator;
 pub(crate) mod arena;
 mod blocks;

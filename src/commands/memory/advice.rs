@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use crate::commands::report::{MemoryFigures, human_bytes};
 use crate::node::Node;
+use crate::node::memory::HAS_STATISTICS;
 
 /// Minimum size of the data in bytes for which the figures of the allocator and the system are meaningful.
 const DATASET_MIN: usize = 16 << 20;
@@ -45,7 +46,7 @@ fn remarks(figures: &MemoryFigures, node: &Node) -> Vec<String> {
             human_bytes(limit)
         ));
     }
-    if figures.dataset >= DATASET_MIN {
+    if HAS_STATISTICS && figures.dataset >= DATASET_MIN {
         remarks.extend(allocator_remarks(figures));
     }
     let clients = node.clients.len().max(1);

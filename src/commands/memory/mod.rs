@@ -4,6 +4,8 @@ mod advice;
 mod stats;
 mod table;
 
+use std::io::ErrorKind::Unsupported;
+
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 
@@ -14,6 +16,9 @@ use crate::commands::report::MemoryFigures;
 use crate::node::memory;
 
 pub use table::COMMANDS;
+
+const NEEDS_JEMALLOC: &str =
+    "ERR This command is not available because Coterie was built without the feature 'jemalloc'";
 
 /// `MEMORY USAGE`: size of an entry, and its share of the tables that contain it.
 fn usage(call: &mut Call<'_, '_>) -> CommandResult {
@@ -70,6 +75,7 @@ fn purge(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match purged {
+            Ok(Err(error)) if error.kind() == Unsupported => reply.error(NEEDS_JEMALLOC),
             Ok(Ok(())) => reply.ok(),
             _ => reply.error("ERR Error purging dirty pages"),
         }
@@ -84,6 +90,7 @@ fn malloc_stats(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match report {
+            Ok(Err(error)) if error.kind() == Unsupported => reply.error(NEEDS_JEMALLOC),
             Ok(Ok(text)) => reply.verbatim("txt", &text),
             _ => reply.error("ERR the allocator gives no report"),
         }

@@ -13,7 +13,10 @@ enum Number {
 
 /// Writes the figures as a map.
 pub fn write(reply: &mut ReplyWriter<'_>, figures: &MemoryFigures) {
-    let (before, after) = (allocation(figures), dataset(figures));
+    let [before, after] = [allocation(figures), dataset(figures)].map(|mut numbers| {
+        numbers.retain(|(name, _)| MemoryFigures::is_known(name));
+        numbers
+    });
     reply.map(before.len() + figures.totals.databases.len() + after.len());
     write_numbers(reply, &before);
     for (number, database) in &figures.totals.databases {

@@ -6,7 +6,7 @@ use super::totals::Totals;
 use super::value::{Field, Value};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
-use crate::node::memory::{ProcessMemory, allocator_name, total_system_bytes};
+use crate::node::memory::{HAS_STATISTICS, ProcessMemory, allocator_name, total_system_bytes};
 use crate::store::View;
 
 /// Use of memory in bytes, for `INFO memory` and the `MEMORY` commands.
@@ -31,17 +31,39 @@ pub struct MemoryFigures {
 impl MemoryFigures {
     /// Gathers the present figures.
     pub fn gather(node: &Node, data: &dyn View) -> Self {
-        let process = ProcessMemory::read();
+        let mut process = ProcessMemory::read();
+        let dataset = node.engine.store().allocated_bytes();
+        if !HAS_STATISTICS {
+            process.allocated = dataset;
+        }
         let (peak, startup) = node.note_memory(process.allocated);
         MemoryFigures {
             process,
             peak,
             startup,
-            dataset: node.engine.store().allocated_bytes(),
+            dataset,
             clients: Buffers::gather(node).total_bytes,
             log: node.engine.log().status().pending_bytes,
             totals: Totals::gather(node, data, node.now_ms()),
         }
+    }
+
+    /// Returns whether a field of `INFO memory` or `MEMORY STATS` has a value. Some need the allocator's statistics.
+    pub(crate) fn is_known(field: &str) -> bool {
+        const MEASURED_PREFIXES: [&str; 11] = [
+            "allocator",
+            "dataset.percentage",
+            "fragmentation",
+            "mem_fragmentation",
+            "overhead.total",
+            "rss-overhead",
+            "rss_overhead",
+            "startup.allocated",
+            "used_memory_dataset_perc",
+            "used_memory_overhead",
+            "used_memory_startup",
+        ];
+        HAS_STATISTICS || !MEASURED_PREFIXES.iter().any(|it| field.starts_with(it))
     }
 
     /// Returns the allocated memory that is not data.
@@ -157,6 +179,7 @@ pub(super) fn memory(node: &Node, data: &dyn View) -> Vec<Field> {
         Field::new("lazyfree_pending_objects", Value::count(unreclaimed)),
         Field::new("lazyfreed_objects", Value::count(reclaimed)),
     ];
+    fields.retain(|field| MemoryFigures::is_known(field.name));
     fields.extend(scripts(node));
     fields
 }

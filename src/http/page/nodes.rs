@@ -16,7 +16,7 @@ use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::Node;
 use crate::node::cluster_view::log_failure;
-use crate::node::memory::{allocated_bytes, total_system_bytes};
+use crate::node::memory::total_system_bytes;
 
 /// The status of the members that have answered.
 pub type Statuses = BTreeMap<NodeId, Status>;
@@ -57,7 +57,7 @@ impl Report for Status {
         Status {
             figures: Figures {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                memory_bytes: allocated_bytes(),
+                memory_bytes: node.used_memory(),
                 memory_limit_bytes: limits.fold(total_system_bytes(), u64::min),
                 disk_free_bytes: resources.disk_free,
                 disk_total_bytes: resources.disk_total,
