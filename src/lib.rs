@@ -1,51 +1,92 @@
-//! Coterie: a Redis-compatible, durable, distributed key-value database.
+//! Coterie is a Redis-compatible, durable, distributed key-value database. This crate runs a node inside your program.
+//!
+//! ```
+//! use coterie::{Commands, Node};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let directory = tempfile::tempdir()?;
+//! let node = Node::builder().directory(directory.path()).listen(false).start()?;
+//! let database = node.database(0);
+//! database.set("greeting", "hello").await?;
+//! assert_eq!(database.get("greeting").await?, Some(b"hello".to_vec()));
+//! node.stop().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A [`Builder`] starts a [`Node`], with any setting of the server in a [`Config`]. Each [`Database`] of the node
+//! implements [`Commands`], which executes single commands or a [`Batch`]. The crate `coterie-client` implements the
+//! same trait for a cluster in other processes.
+//!
+//! # Features
+//!
+//! The default feature `jemalloc` makes jemalloc the global allocator. `used_memory` and `maxmemory` then cover the whole
+//! process, including what your program allocates.
+//!
+//! A program with its own allocator sets `default-features = false`. `used_memory` and `maxmemory` then cover only the
+//! node's dataset, and figures that need the allocator's statistics are omitted.
 
-pub mod acl;
-pub mod clock;
-pub mod cluster;
-pub mod commands;
+#![warn(missing_docs)]
+
 pub mod config;
+
+#[doc(inline)]
+pub use coterie_protocol::Frame;
+#[doc(inline)]
+pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
+
+pub use config::{Config, Durability};
+pub use embed::{Builder, Database, Node};
+#[doc(inline)]
+pub use running::NodeError;
+
+// Internals that are public for the server binary, the tools, and programs that use a released version.
+#[doc(hidden)]
+pub mod acl;
+#[doc(hidden)]
+pub mod clock;
+#[doc(hidden)]
+pub mod cluster;
+#[doc(hidden)]
+pub mod commands;
 #[doc(hidden)]
 pub mod doctor;
-mod embed;
+#[doc(hidden)]
 pub mod engine;
+#[doc(hidden)]
 pub mod http;
-mod lasting;
-mod lock;
+#[doc(hidden)]
 pub mod lua;
+#[doc(hidden)]
 pub mod node;
-mod order;
+#[doc(hidden)]
 pub mod running;
-mod seams;
+#[doc(hidden)]
 pub mod server;
+#[doc(hidden)]
 pub mod service;
-#[cfg(test)]
-mod simulation;
+#[doc(hidden)]
 pub mod store;
-mod text;
+#[doc(hidden)]
 pub mod tls;
-mod wakeups;
+#[doc(hidden)]
 pub mod wal;
 
-pub use embed::{Batch, Builder, CallError, Commands, Database, Level, Node};
+#[doc(hidden)]
+pub use compat::paths::*;
 
-// Former paths of these modules, kept for compatibility.
-#[doc(hidden)]
-pub use cluster::{membership, replication, topology, transport};
-#[doc(hidden)]
-pub use commands::{report, session};
-#[doc(hidden)]
-pub use config::doors;
-#[doc(hidden)]
-pub use coterie_protocol::text::glob;
-#[doc(hidden)]
-pub use lua::{self as scripting, functions, scripts};
-#[doc(hidden)]
-pub use node::{
-    blocked as blocking, clients, cluster_view, latency, outstanding, pubsub, rates, statistics,
-    tracking,
-};
-#[doc(hidden)]
-pub use store::{effect, events, hyperloglog};
+mod compat;
+mod embed;
+mod lasting;
+mod lock;
+mod order;
+mod seams;
+#[cfg(test)]
+mod simulation;
+mod text;
+mod wakeups;
 
-pub use lua::REDIS_VERSION;
+#[cfg(doctest)]
+#[doc = include_str!("../docs/guides/rust.md")]
+mod guide {}

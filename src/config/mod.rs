@@ -9,13 +9,28 @@
 //! 4. flags (`--tcp-backlog 511` or `--tcp-backlog=511`),
 //! 5. `CONFIG SET` while the server runs.
 //!
-//! One static table (the `table` module) names every parameter once; the fields of [`Config`], the file, the
-//! environment, the flags, `--help`, the example file and `CONFIG GET|SET|REWRITE` all come from it. Names, ranges and
-//! error texts are those of Redis 7.0 wherever it has the same parameter. Parameters that only Redis has are in a table
-//! of their own (the `inert` module).
+//! An embedding program assigns to the fields of [`Config::default`], or reads these sources with [`Config::load`], which
+//! also checks the range of each value:
+//!
+//! ```
+//! use coterie::config::{Config, Loaded};
+//!
+//! let flags = ["--maxmemory", "1gb"].map(Into::into);
+//! let Loaded::Run(config) = Config::load(flags, [])? else {
+//!     unreachable!("only flags such as --help print a text");
+//! };
+//! assert_eq!(config.maxmemory, 1 << 30);
+//! # Ok::<(), coterie::config::ConfigError>(())
+//! ```
+
+// One static table (the `table` module) names every parameter once; the fields of `Config`, the file, the
+// environment, the flags, `--help`, the example file and `CONFIG GET|SET|REWRITE` all come from it. Names, ranges and
+// error texts are those of Redis 7.0 wherever it has the same parameter. Parameters that only Redis has are in a table
+// of their own (the `inert` module).
 
 mod address;
 pub(crate) mod descriptors;
+#[doc(hidden)]
 pub mod doors;
 mod environment;
 mod error;
@@ -26,6 +41,7 @@ mod inert;
 mod kind;
 mod loading;
 mod log_targets;
+#[doc(hidden)]
 pub mod logging;
 mod parameter;
 mod redis_conf;
@@ -50,8 +66,19 @@ pub use table::Config;
 pub use values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, LogFormat,
     LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimit, OutputBufferLimits, Redirect,
-    Secret, Supervisor, log_durability,
+    Secret, Supervisor,
 };
+
+// Types of fields that other modules define.
+#[doc(inline)]
+pub use crate::lua::RedisVersion;
+#[doc(inline)]
+pub use crate::store::events::EventClasses;
+#[doc(inline)]
+pub use coterie_protocol::Quorum;
+
+#[doc(hidden)]
+pub use values::log_durability;
 
 pub(crate) use rewrite::replace as replace_file;
 
@@ -193,6 +220,7 @@ impl Config {
 
     /// Returns the names of the parameters in which `self` and `other` differ, without aliases.
     #[must_use]
+    #[doc(hidden)]
     pub fn changed(&self, other: &Config) -> Vec<&'static str> {
         parameter::all()
             .filter(|parameter| (parameter.get)(self) != (parameter.get)(other))
@@ -202,6 +230,7 @@ impl Config {
 
     /// Returns the proper name of a parameter if `CONFIG SET` changes it for the whole cluster.
     #[must_use]
+    #[doc(hidden)]
     pub fn cluster_wide(name: &[u8]) -> Option<&'static str> {
         let parameter = lookup(str::from_utf8(name).ok()?)?.parameter;
         (parameter.change == Change::ClusterWide).then_some(parameter.name)
@@ -225,6 +254,7 @@ impl Config {
 
     /// Returns the number of threads that serve clients.
     #[must_use]
+    #[doc(hidden)]
     pub fn thread_count(&self) -> usize {
         match self.threads {
             0 => std::thread::available_parallelism().map_or(1, usize::from),
@@ -234,6 +264,7 @@ impl Config {
 
     /// Returns whether the node needs certificates.
     #[must_use]
+    #[doc(hidden)]
     pub fn uses_tls(&self) -> bool {
         self.tls_port != 0 || self.tls_cluster || self.tls_http
     }
@@ -241,6 +272,7 @@ impl Config {
     /// Returns the port for clients that a cluster knows this node by: `port`, or `tls-port` if that is the only one or
     /// `tls-cluster` is set. 0 if there is none.
     #[must_use]
+    #[doc(hidden)]
     pub fn client_port(&self) -> u16 {
         match self.tls_port != 0 && (self.port == 0 || self.tls_cluster) {
             true => self.tls_port,
@@ -256,12 +288,14 @@ impl Config {
 
     /// Returns the settings that were read from the standard input; empty if it was not read.
     #[must_use]
+    #[doc(hidden)]
     pub fn input(&self) -> &[u8] {
         &self.origin.input
     }
 
     /// Returns the text of the example file `coterie.toml`: every parameter with its documentation and default.
     #[must_use]
+    #[doc(hidden)]
     pub fn example() -> String {
         example::text()
     }
@@ -272,6 +306,7 @@ impl Config {
     /// # Errors
     ///
     /// The file can't be read, or is empty but for white space.
+    #[doc(hidden)]
     pub fn read_cluster_secret(&self) -> std::io::Result<Option<Secret>> {
         let Some(path) = &self.cluster_secret_file else {
             return Ok((!self.cluster_secret.is_empty()).then(|| self.cluster_secret.clone()));
@@ -292,6 +327,7 @@ impl Config {
 
     /// Whether the value of this parameter is a secret, which logs (`SLOWLOG`, `MONITOR`) must not show.
     #[must_use]
+    #[doc(hidden)]
     pub fn is_secret(name: &[u8]) -> bool {
         str::from_utf8(name)
             .ok()

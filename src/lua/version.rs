@@ -48,6 +48,7 @@ impl RedisVersion {
     }
 
     /// Makes this the version that scripts see from now on.
+    #[doc(hidden)]
     pub fn show_to_scripts(self) {
         IN_SCRIPTS.store(self.0, Relaxed);
     }

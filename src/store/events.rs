@@ -107,6 +107,7 @@ impl EventClasses {
     }
 
     /// Returns the event classes to record: none if neither kind of channel is enabled.
+    #[doc(hidden)]
     pub fn noted(self) -> EventClasses {
         if self.intersects(EventClasses::WAYS) {
             self - EventClasses::WAYS

@@ -35,7 +35,7 @@ impl<'a> Text<'a> {
     }
 
     /// For the public methods that lend slices, which the server does not call: each distinct number is kept for good.
-    pub(super) fn lent(self) -> &'a [u8] {
+    pub(crate) fn lent(self) -> &'a [u8] {
         static LENT: Mutex<BTreeSet<&'static [u8]>> = Mutex::new(BTreeSet::new());
         if let Source::Stored(bytes) = self.0 {
             return bytes;

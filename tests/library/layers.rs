@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: [&str; 29] = [
+const LAYERS: [&str; 30] = [
+    "compat",
     "simulation",
     "main",
     "embed",

@@ -105,7 +105,7 @@ impl<'a> ListView<'a> {
 
     /// The value that a stored one stands for.
     #[inline]
-    pub(super) fn text(self, stored: &'a [u8]) -> Text<'a> {
+    pub(crate) fn text(self, stored: &'a [u8]) -> Text<'a> {
         match self.sequence() {
             Some(_) => stored.into(),
             None => decoded(stored),
@@ -177,7 +177,7 @@ impl<'a> ListView<'a> {
     }
 
     /// Positions and stored values in a range of indices, double-ended.
-    pub(super) fn stored(
+    pub(crate) fn stored(
         self,
         indices: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (Position, &'a [u8])> {

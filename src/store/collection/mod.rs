@@ -14,7 +14,6 @@ mod list;
 mod producers;
 mod ranges;
 mod reading;
-mod slices;
 mod small;
 mod stream;
 mod telling;

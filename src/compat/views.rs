@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use super::{HashView, ListView, Position, SetView, SortedSetView};
-use crate::store::Text;
+use crate::store::{HashView, ListView, Position, SetView, SortedSetView, Text};
 
 impl<'a> HashView<'a> {
     /// Like [`Self::value`].

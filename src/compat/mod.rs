@@ -1,0 +1,6 @@
+//! Keeps programs compiling that use internal items of a released version. The server itself uses nothing from here.
+//!
+//! When a released item moves or changes, its former path or signature goes here. `.ci/api` compiles released programs.
+
+pub mod paths;
+mod views;
