@@ -1,4 +1,8 @@
-//! Released paths and signatures.
+//! Keeps programs compiling that use internal items of a released version. The server itself uses nothing from here.
+//!
+//! When a released item moves or changes, its former path or signature goes here. `.ci/api` compiles released programs.
 
-pub(crate) mod executor;
-pub(crate) mod rdb;
+pub mod executor;
+pub mod paths;
+pub mod rdb;
+mod views;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// The layers, from the top. The longest name that fits a module counts.
 const LAYERS: &[&str] = &[
+    "compat",
     "simulation",
     "main",
     "embed",
