@@ -129,6 +129,8 @@ impl Node {
     /// # Errors
     /// The log could not be synced, or the node had failed.
     pub async fn stop(self) -> std::io::Result<()> {
+        // A long command goes on when its caller stops waiting.
+        self.running.node().long_commands.drain().await;
         self.running.node().stop(false);
         self.running.until_stopped().await
     }

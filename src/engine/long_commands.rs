@@ -119,6 +119,11 @@ impl LongCommands {
         }
     }
 
+    /// Waits until the requests that have a thread, or wait for one, have ended.
+    pub(crate) async fn drain(&self) {
+        drop(self.threads.acquire_many(THREADS_MAX as u32).await);
+    }
+
     /// Waits until another request may have a thread of its own.
     pub async fn thread(&self) -> OwnedSemaphorePermit {
         self.threads
