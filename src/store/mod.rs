@@ -243,6 +243,11 @@ impl Store {
         self.guard(id, self.partitions[usize::from(id.0)].0.lock_nth(id.0))
     }
 
+    /// Locks a partition unless that would mean waiting.
+    pub(crate) fn try_lock(&self, id: PartitionId) -> Option<PartitionGuard<'_>> {
+        Some(self.guard(id, self.partitions[id.index()].0.try_lock()?))
+    }
+
     #[inline(always)]
     fn guard<'a>(
         &'a self,

@@ -16,3 +16,4 @@ mod redis_crate;
 mod scenarios;
 mod start;
 mod tls;
+mod undeclared_keys;

@@ -136,7 +136,7 @@ impl Host for UnitHost<'_, '_> {
             }
         };
         let spec = command.spec;
-        if !self.unit.covers(spec, request) || self.unit.is_stuck() {
+        if !self.unit.extend(spec, request) || self.unit.is_stuck() {
             self.given_up = Some(GivenUp::NotLocked);
             return refuse("ERR Script attempted to access a non local key in a cluster node");
         }

@@ -1,6 +1,7 @@
 //! One atomic unit of reads and changes, over one partition or several.
 
 mod change;
+mod extend;
 mod lookup;
 mod merge;
 mod narrowing;

@@ -5,6 +5,7 @@ pub(crate) mod idempotency;
 pub(crate) mod pipelined;
 pub(crate) mod transaction;
 
+use std::cell::OnceCell;
 use std::hint::cold_path;
 use std::time::Duration;
 
@@ -77,8 +78,8 @@ fn run_other(
     }
 }
 
-/// Executes a script in a unit of its own. If it needs more than its declared keys, executes it again with everything
-/// locked.
+/// Executes a script in a unit of its own. If it can't lock an undeclared key on the way, it runs again with that key
+/// locked, and then with everything.
 fn run_script(
     mut opening: Opening<'_>,
     spec: &'static CommandSpec,
@@ -89,6 +90,7 @@ fn run_script(
     show_script(opening.node, opening.session, spec, request);
     let start = out.len();
     let began = opening.batch.ticks;
+    let added = OnceCell::new();
     let mut reach = Reach {
         keys: spec.keys.of(request).collect(),
         is_open: true,
@@ -96,9 +98,11 @@ fn run_script(
     };
     loop {
         let mut payload = std::mem::take(&mut opening.session.payload);
+        let mut missed_key = None;
         let done = Unit::begin(opening.reborrow(), &reach, &mut payload).and_then(|mut unit| {
             if !unit.was_executed(out)? {
-                handler(&mut unit, request, out)?;
+                handler(&mut unit, request, out)
+                    .inspect_err(|_| missed_key = unit.missed_key.take())?;
                 unit.replies().charge(out, start);
             }
             let later = unit.commit(&out[start..]);
@@ -111,7 +115,10 @@ fn run_script(
         match done {
             Err(CommandError::NotLocked) if !reach.everything && opening.batch.routes.is_none() => {
                 out.truncate(start);
-                reach.everything = true;
+                match missed_key.filter(|_| added.get().is_none()) {
+                    Some(key) => reach.keys.push(added.get_or_init(|| key)),
+                    None => reach.everything = true,
+                }
             }
             done => return done.map(|()| None),
         }

@@ -120,6 +120,8 @@ pub struct Unit<'u> {
     once: Option<Once>,
     /// Lets a long command restart the unit on another thread, as long as all that it did can be undone.
     haste: Haste,
+    /// The undeclared key that a script could not lock.
+    pub(super) missed_key: Option<Vec<u8>>,
 }
 
 impl<'u> Unit<'u> {
@@ -180,6 +182,7 @@ impl<'u> Unit<'u> {
             transaction: transaction.of_several(),
             unsent_bytes,
             later: Vec::new(),
+            missed_key: None,
         })
     }
 
@@ -239,6 +242,21 @@ impl<'u> Unit<'u> {
                     .keys
                     .of(request)
                     .all(|key| self.transaction.covers(key))
+    }
+
+    /// Tries to lock what a script's command needs beyond the declared keys. Returns whether all of it is locked now.
+    pub(crate) fn extend(&mut self, spec: &CommandSpec, request: Request<'_>) -> bool {
+        if self.covers(spec, request) {
+            return true;
+        }
+        if spec.locks.covers_everything(request) {
+            return false;
+        }
+        let mut keys = spec.keys.of(request);
+        self.missed_key = keys
+            .find(|key| !self.transaction.try_extend(key))
+            .map(Vec::from);
+        self.missed_key.is_none()
     }
 
     /// Returns whether the unit must be restarted with everything locked, whatever command comes next.
