@@ -86,7 +86,9 @@ pub fn attempt_prepared(
     session.writes_elsewhere |= batch.routes.is_some() && multi::flags(session, spec).may_write();
     match route(node, session, spec, request, batch) {
         Ok(Routed::Here(here)) => execute_here(node, session, call, here.as_ref(), out, batch),
-        Ok(Routed::Elsewhere(way)) => execute_elsewhere(node, session, call, way, out, batch),
+        Ok(Routed::Elsewhere(way, predecessor)) => {
+            execute_elsewhere(node, session, call, (way, predecessor), out, batch)
+        }
         Ok(Routed::Later(delay)) => Outcome::Later(delay),
         Err(error) => reject(node, session, Some(command), &error, out),
     }
@@ -176,7 +178,7 @@ fn execute_elsewhere(
     node: &Arc<Node>,
     session: &mut Session,
     (command, request): (&'static Command, Request<'_>),
-    way: Way,
+    (way, predecessor): (Way, Option<u64>),
     out: &mut Vec<u8>,
     batch: &mut Batch,
 ) -> Outcome {
@@ -197,7 +199,10 @@ fn execute_elsewhere(
         return Outcome::Deferred(defer(node, session, command, request, batch, reply));
     }
     let target = (partition, peer, batch.epoch());
-    let forward = forward::begin(node, session, (spec, request), target, at);
+    let Some(forward) = forward::begin(node, session, (spec, request), target, (at, predecessor))
+    else {
+        return Outcome::Later(Delay::EarlierReplies);
+    };
     session.outstanding.forwards.push(forward);
     if let Handler::Script(_) = spec.handler {
         statistics::show_script(node, session, spec, request);

@@ -184,6 +184,11 @@ impl Outstanding {
     /// have to be executed again. A change made here must reach the node that executes the next command. A forwarded
     /// request is executed elsewhere, and possibly again: then a later one must not have been executed in between.
     pub fn conflicts(&self, subject: &Subject, step: Step) -> bool {
+        self.must_wait(subject, step, false)
+    }
+
+    /// The same for a command that may be `pipelined`: its leader then orders it behind the forwarded writes.
+    pub(crate) fn must_wait(&self, subject: &Subject, step: Step, pipelined: bool) -> bool {
         let reads = step.writes && self.reads.iter().any(|read| read.subject.overlaps(subject));
         let changed =
             || step.node != 0 && self.changed.iter().any(|earlier| earlier.overlaps(subject));
@@ -192,6 +197,7 @@ impl Outstanding {
             || self.forwards.iter().any(|forward| {
                 forward.subject.overlaps(subject)
                     && (step.writes || forward.writes)
+                    && !(pipelined && forward.writes)
                     && (forward.repeatable
                         || forward.operation.is_some()
                         || step.node != forward.peer.index)

@@ -45,6 +45,8 @@ pub enum Flaw {
     FollowerExpires,
     /// R15: requests don't go around a cut link.
     NoRelay,
+    /// R16: a pipelined write is executed although the one before it was not.
+    IgnoresPredecessor,
 }
 
 struct Surroundings {

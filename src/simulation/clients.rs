@@ -37,6 +37,8 @@ pub struct History {
     pub now: Ms,
     /// For each call: its node, when it began, and when it ended.
     pub times: Vec<(usize, Range<Ms>)>,
+    /// The calls of each pipeline, in their order.
+    pub pipelines: Vec<Vec<usize>>,
     /// Keys that were told to stay before they expired.
     pub persisted: Vec<String>,
 }
@@ -64,6 +66,9 @@ impl Visitor {
         if is_text(key) && one_in(6) {
             return self.compare_and_set(key).await;
         }
+        if one_in(8) {
+            return self.pipeline(vec![(key, true); random_range(3..7)]).await;
+        }
         let wanted = (0..random_range(1..4)).map(|_| (one_of(&KEYS), one_in(2)));
         self.pipeline(wanted.collect()).await;
     }
@@ -82,6 +87,7 @@ impl Visitor {
                 (true, true) => request(&["APPEND", key, &mark]),
             });
         }
+        self.history.lock().pipelines.push(numbers.clone());
         let replies = execute(&self.node, &mut self.session(), Pipeline::new(requests)).await;
         for (number, reply) in numbers.into_iter().zip(replies.iter()) {
             self.end(number, reply.value());

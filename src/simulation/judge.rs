@@ -64,6 +64,39 @@ pub fn judge(calls: &[&Call], last: &Value) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns what is wrong if a write has taken effect after a later one of its pipeline that was acknowledged.
+pub fn judge_pipelines(
+    calls: &[&Call],
+    pipelines: &[Vec<usize>],
+    last: &Value,
+) -> Result<(), String> {
+    let writes: BTreeMap<_, _> = calls
+        .iter()
+        .filter(|it| it.writes)
+        .map(|it| (it.number, it))
+        .collect();
+    for pipeline in pipelines {
+        let mut reached = 0;
+        for call in pipeline.iter().filter_map(|number| writes.get(number)) {
+            let length = match call.outcome {
+                Outcome::Done(length, _) if length < reached => {
+                    return Err(format!(
+                        "reordered: {call:?} has overtaken a write of its pipeline"
+                    ));
+                }
+                Outcome::Done(length, _) => length,
+                _ => last
+                    .writers
+                    .iter()
+                    .position(|it| *it == call.number)
+                    .map_or(0, |at| at + 1),
+            };
+            reached = reached.max(length);
+        }
+    }
+    Ok(())
+}
+
 /// Returns the call that made each write. Where neither a reply nor the value tells, the oldest call without an answer
 /// fits best.
 fn writers<'c>(calls: &[&'c Call], last: &Value) -> Result<Vec<&'c Call>, String> {

@@ -324,3 +324,8 @@ fn planted_no_relay() {
 fn planted_takes_earlier_move() {
     is_found(Flaw::TakesEarlierMove, 113, &["unequal", "lost"]);
 }
+
+#[test]
+fn planted_ignores_predecessor() {
+    is_found(Flaw::IgnoresPredecessor, 1, &["reordered"]);
+}

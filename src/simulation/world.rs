@@ -7,7 +7,7 @@ use coterie_protocol::{NodeId, PartitionId};
 use super::clients::{CHANGED, History, KEYS, Visitor};
 use super::consensus::Consensus;
 use super::faults::{Fault, Faults};
-use super::judge::{Call, Outcome, Value, judge};
+use super::judge::{Call, Outcome, Value, judge, judge_pipelines};
 use super::machine::Machine;
 use super::majority::Replicas;
 use super::network::{Network, address};
@@ -254,7 +254,9 @@ impl World {
         let calls = std::mem::take(&mut self.history.lock().calls);
         for key in KEYS {
             let calls: Vec<&Call> = calls.iter().filter(|call| call.key == key).collect();
-            judge(&calls, &self.last_value(key)?)?;
+            let last = self.last_value(key)?;
+            judge(&calls, &last)?;
+            judge_pipelines(&calls, &self.history.lock().pipelines, &last)?;
         }
         let persisted = std::mem::take(&mut self.history.lock().persisted);
         for key in persisted {

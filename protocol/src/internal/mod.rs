@@ -55,7 +55,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 6;
+pub const NEWEST_VERSION: u16 = 7;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
@@ -70,6 +70,8 @@ pub const LATE_VERSION: u16 = 5;
 pub const REQUEST_ID_VERSION: u16 = 6;
 /// The version from which a database with majority writes is linearizable whatever its read quorum.
 pub const MAJORITY_WRITES_VERSION: u16 = 6;
+/// The version from which a forwarded write may name the one that it [follows](execute::set_predecessor).
+pub const PIPELINE_VERSION: u16 = 7;
 
 /// Component of the receiving node that handles a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -45,6 +45,8 @@ pub struct Operation {
     pub settled: u64,
     /// Others that are over, and must not be executed any more.
     pub given_up: Vec<u64>,
+    /// In a pipeline, the number of the write that must be executed before it, or [`Operation::FIRST`] (R16).
+    pub(crate) predecessor: Option<u64>,
     /// At the origin.
     under_way: Option<Arc<UnderWay>>,
     /// At the origin, if another node has sent it back.
@@ -81,6 +83,26 @@ impl Drop for UnderWay {
 }
 
 impl Operation {
+    /// The predecessor of the first write of a pipeline. No operation has this number.
+    pub(crate) const FIRST: u64 = 0;
+
+    /// Prepares a pipelined write to be sent again by itself, once the earlier ones are answered. Those of them that may
+    /// still arrive must not be executed after it. Returns `false` if they are too many to name for now.
+    pub(crate) fn detach(&mut self) -> bool {
+        let listed = self.under_way.as_ref().and_then(|it| it.listed.as_ref());
+        let Some((all, partition)) = listed.filter(|_| self.predecessor.is_some()) else {
+            return true;
+        };
+        let mut all = all.lock();
+        self.predecessor = Some(Operation::FIRST);
+        self.settled = all.settle();
+        let earlier = all.given_up.range(..self.id.number);
+        self.given_up = (earlier.filter(|(_, at)| *at == partition))
+            .map(|(number, _)| *number)
+            .collect();
+        self.given_up.len() < GIVEN_UP_MAX
+    }
+
     /// Returns the operation of a native client's request, for the node that has received it.
     pub(crate) fn of_client(id: RequestId) -> Self {
         Operation {
@@ -96,6 +118,7 @@ impl Operation {
                 listed: None,
             })),
             returned: None,
+            predecessor: None,
         }
     }
 
@@ -174,6 +197,7 @@ impl Operations {
                 listed: Some((self.all.clone(), partition)),
             })),
             returned: None,
+            predecessor: None,
         }
     }
 
@@ -238,6 +262,7 @@ impl Replication {
             settled: head.settled,
             given_up: head.given_up.clone(),
             under_way: None,
+            predecessor: None,
             returned: is_own.then(|| self.operations.all.clone()),
         }
     }
@@ -331,5 +356,23 @@ mod tests {
         assert!(operations.is_crowded(HERE) && !operations.is_crowded(ELSEWHERE));
         drop(slow);
         assert!(!operations.is_crowded(HERE), "the watermark tells of all");
+    }
+
+    #[test]
+    fn a_pipelined_write_that_is_sent_again_fences_the_earlier_ones() {
+        let operations = Operations::new(1);
+        let [oldest, first, mut second] =
+            [(); 3].map(|()| operations.begin(Actor(1), PartitionId(0)));
+        let number = first.id.number;
+        second.predecessor = Some(number);
+        first.give_up();
+        drop(first);
+        assert!(second.detach());
+        assert_eq!(
+            (second.predecessor, &second.given_up[..]),
+            (Some(Operation::FIRST), &[number][..])
+        );
+        drop(oldest);
+        assert!(second.detach() && second.given_up.is_empty() && second.settled > number);
     }
 }

@@ -94,10 +94,10 @@ impl Resumed<'_> {
         }
         let here = match route(node, session, spec, request, batch)? {
             Routed::Here(here) => here,
-            Routed::Elsewhere(Way::Forward(_, peer)) => {
+            Routed::Elsewhere(Way::Forward(_, peer), _) => {
                 return Ok(Ok(Attempt::Elsewhere(peer, batch.epoch())));
             }
-            Routed::Elsewhere(_) => {
+            Routed::Elsewhere(..) => {
                 debug_assert!(false, "what waits is about one partition");
                 return Err(CommandError::Syntax);
             }

@@ -133,6 +133,10 @@ pub(crate) async fn execute_again(
         if Instant::now() >= deadline {
             return unknown.unwrap_or_else(|| Reply::new(error(origin.resp, READ_FAILED)));
         }
+        if !operation.as_mut().is_none_or(Operation::detach) {
+            Delay::Leader.over(node).await;
+            continue;
+        }
         let mut session = Session::of(origin.clone());
         session.origin.deadline = Some(deadline);
         session.origin.proxied = true;

@@ -4,6 +4,7 @@
 pub(crate) mod eventual;
 pub(crate) mod flush;
 pub(crate) mod linearizable;
+pub(crate) mod pipelining;
 pub(crate) mod scatter;
 pub(crate) mod scripts;
 pub(crate) mod time_limit;
@@ -13,6 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_protocol::internal::PIPELINE_VERSION;
+use coterie_protocol::internal::execute::set_predecessor;
 use coterie_protocol::{Epoch, OwnedRequest, PartitionId, Request, RespVersion};
 use tokio::time::Instant;
 
@@ -41,31 +44,36 @@ pub(super) fn is_backlogged(
 }
 
 /// Forwards a client's request, with an id if it writes. Its reply belongs at the position `at` of the output.
+/// Returns `None` for a pipelined write that can't have an id, because the policy of its database has just changed.
 pub(super) fn begin(
     node: &Node,
     session: &mut Session,
     (spec, request): (&CommandSpec, Request<'_>),
     (partition, peer, epoch): (PartitionId, Arc<Peer>, Epoch),
-    at: usize,
-) -> Forward {
+    (at, predecessor): (usize, Option<u64>),
+) -> Option<Forward> {
     let (replication, database) = (node.replication(), session.origin.database);
     let half = replication.map_or(Half::Ordered, |it| it.half_of(partition, database));
     let writes = spec.flags.is_write();
-    let operation = match &session.request.operation {
+    let mut operation = match &session.request.operation {
         None if writes => replication.and_then(|it| it.begin_operation(partition, database)),
         given => given.clone(),
     };
+    if predecessor.is_some() {
+        operation.as_mut()?.predecessor = predecessor;
+    }
     scripts::remember(node, request);
     let sent = scripts::spelled_out(node, request).unwrap_or_else(|| request.into());
     node.announce(request_bytes(sent.request()));
     let leads = || replication.is_some_and(|it| it.is_leader(partition, &peer));
-    session.request.is_relayed = half == Half::Ordered && !session.origin.forwarded && !leads();
+    session.request.is_relayed =
+        half == Half::Ordered && !session.origin.forwarded && predecessor.is_none() && !leads();
     let id = operation.as_ref();
     if let Some(operation) = id.filter(|it| session.request.is_relayed && it.is_of_client()) {
         // The node in between may send it twice, and does not tell the leader.
         operation.give_up();
     }
-    Forward {
+    Some(Forward {
         answer: send(
             &peer,
             session,
@@ -87,7 +95,7 @@ pub(super) fn begin(
         // A client may have seen the effect of a write and changed the key since: it must not take effect again.
         repeatable: operation.is_none() && (!writes || spec.is_plain(request)),
         operation,
-    }
+    })
 }
 
 /// Forwards a request to another node. The future returns the encoded reply.
@@ -117,7 +125,14 @@ pub fn send(
     if session.request.is_relayed {
         wire::let_pass_on(&mut body);
     }
-    match peer.link() {
+    let link = peer.link();
+    if let Some(number) = operation.and_then(|it| it.predecessor)
+// A retry may go to a node of an earlier version, and waits for no other write.
+&& (number != Operation::FIRST || link.as_ref().is_some_and(|it| it.status().version >= PIPELINE_VERSION))
+    {
+        set_predecessor(&mut body, number);
+    }
+    match link {
         Some(link) => Box::pin(link.call(Service::Execute, &body)),
         None => Box::pin(async { Err(CallError::Broken) }),
     }

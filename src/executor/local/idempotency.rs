@@ -20,6 +20,10 @@ const UNKNOWN: CommandError = CommandError::line(
     "NOQUORUM The node that executed the write has failed, and its reply is lost. The write may have taken effect.",
 );
 
+/// Refusal of a pipelined write. Its node sends it again by itself.
+const OUT_OF_ORDER: CommandError =
+    CommandError::line("TRYAGAIN An earlier write of the pipeline was not executed");
+
 /// Returns the refusal of a request whose id can't be recorded, or has expired.
 fn refusal(operation: &Operation) -> CommandError {
     match operation.is_of_client() && operation.all_given_up().is_empty() {
@@ -76,15 +80,36 @@ impl Once {
             Known::Done(Some(recorded)) => Ok(Some(recorded)),
             Known::Done(None) => Err(UNKNOWN),
             Known::Forgotten => Err(refusal(&self.operation)),
+            Known::Unknown if self.would_overtake(transaction) => Err(OUT_OF_ORDER),
             Known::Unknown => Ok(None),
         }
     }
 
+    /// Returns whether the write before this one in its pipeline may not have been executed (R16).
+    fn would_overtake(&self, transaction: &Transaction<'_>) -> bool {
+        crate::seams::plant!(IgnoresPredecessor, return false);
+        let predecessor = self
+            .operation
+            .predecessor
+            .filter(|it| *it != Operation::FIRST);
+        predecessor.is_some_and(|number| {
+            let id = OperationId {
+                number,
+                ..self.operation.id
+            };
+            !matches!(transaction.operation(&self.key, id), Known::Done(_))
+        })
+    }
+
     /// Records with the changes of a transaction that the request has made them, and its reply. A request that was sent before
-    /// is recorded without changes, too: if the first one comes later, it might find something to change.
+    /// is recorded without changes, too: if the first one comes later, it might find something to change. So is
+    /// one in a pipeline, for the next to follow.
     pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
         crate::seams::plant!(ForgetsOperation, return);
-        if !transaction.has_changes() && self.given_up.is_empty() {
+        if !transaction.has_changes()
+            && self.given_up.is_empty()
+            && self.operation.predecessor.is_none()
+        {
             return;
         }
         let OperationId { origin, number } = self.operation.id;

@@ -19,7 +19,7 @@ use super::routing::router::{Levels, may_execute, not_led};
 use super::session::{Origin, Session, track_read};
 use super::spec::{CommandSpec, Flags, Handler, Locks, ScriptHandler};
 use super::statistics::show_script;
-use super::{Call, CommandError, CommandResult, Deferred};
+use super::{Call, CommandError, CommandResult, Deferred, reply};
 use crate::cluster::replication::{Quorum, ReadKey};
 use crate::engine::{Moment, Scope, Transaction};
 use crate::node::Node;
@@ -301,7 +301,10 @@ fn run_locked(
             Ok(()) => once.note(&mut transaction, database, &out[start..]),
             // It is executed again soon.
             Err(CommandError::NoRoom(..)) => {}
-            Err(_) => once.note(&mut transaction, database, &[]),
+            Err(failure) => {
+                let reply = reply::error(session.origin.resp, &failure.to_line());
+                once.note(&mut transaction, database, &reply);
+            }
         }
     }
     handled?;

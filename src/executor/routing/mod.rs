@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::CommandError;
 use super::batch::Batch;
 use super::delay::{Delay, LEADER_WAITS_MAX};
+use super::forward::pipelining;
 use super::session::Session;
 use super::spec::{Categories, CommandSpec, Flags, Handler};
 use crate::cluster::replication::{EpochGuard, Replication, Routes};
@@ -32,8 +33,8 @@ const HOPELESS_AFTER: Duration = Duration::from_millis(50);
 pub(crate) enum Routed {
     /// On this node. In a cluster, with its partition and the quorums that it must reach.
     Here(Option<(PartitionId, Levels)>),
-    /// On another node, or in parts.
-    Elsewhere(Way),
+    /// On another node, or in parts. A pipelined write has its predecessor.
+    Elsewhere(Way, Option<u64>),
     /// Not yet: it has to be routed again after this delay.
     Later(Delay),
 }
@@ -136,24 +137,35 @@ fn route_in_cluster(
     let (partition, writes, executor) = match &way {
         Way::Here(partition, levels) => (*partition, !levels.write.is_empty(), 0),
         Way::Forward(partition, peer) => (*partition, spec.flags.is_write(), peer.index),
-        Way::Parts => return Ok(Routed::Elsewhere(way)),
+        Way::Parts => return Ok(Routed::Elsewhere(way, None)),
     };
     let step = Step {
         writes,
         node: executor,
     };
+    let predecessor = match &way {
+        Way::Forward(_, peer) => {
+            pipelining::predecessor(replication, session, spec, (partition, peer))
+        }
+        _ => None,
+    };
     let may_conflict = executor != 0 || session.outstanding.orders_commands();
     if may_conflict
-        && session
-            .outstanding
-            .conflicts(&subject_of(spec, request, partition), step)
+        && session.outstanding.must_wait(
+            &subject_of(spec, request, partition),
+            step,
+            predecessor.is_some(),
+        )
     {
+        if writes {
+            pipelining::observe(session);
+        }
         return Ok(Routed::Later(Delay::EarlierReplies));
     }
     session.outstanding.hold(guard);
     Ok(match way {
         Way::Here(partition, levels) => Routed::Here(Some((partition, levels))),
-        way => Routed::Elsewhere(way),
+        way => Routed::Elsewhere(way, predecessor),
     })
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use coterie_protocol::internal::execute::predecessor;
 use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -140,6 +141,9 @@ impl Dispatcher<'_> {
                 continue;
             };
             let mut session = session_of(node, client.clone(), &head);
+            if let Some(operation) = &mut session.request.operation {
+                operation.predecessor = predecessor(&body);
+            }
             session.request.is_relayed = wire::may_be_passed_on(&body);
             let mut forwarded = Forwarded {
                 session,

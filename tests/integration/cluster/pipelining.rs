@@ -1,0 +1,56 @@
+//! Pipelines of writes to one key, through a node that does not lead it.
+
+use coterie_harness::{Cluster, Connection, Link, Setup, wait_until};
+
+const WRITES: usize = 100;
+
+/// Has a follower forward a pipeline to a frozen leader, and then lets `resume` go on. The leader can't answer, so the
+/// follower has sent all writes without waiting for a reply.
+fn while_frozen(resume: fn(&mut Cluster, usize)) {
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("partitions", "1"));
+    let leader = cluster.only_leader();
+    let [mut client, mut observer] = [(); 2].map(|()| cluster.client((leader + 1) % 3));
+    client.pipeline(&vec![vec!["DEL", "list"]; 2]);
+    cluster.stop(leader);
+    // An error, and a write that changes nothing, must not hold up the later ones.
+    let round = |number| format!("RPUSH list {number}\r\nINCR list\r\nLREM list 0 x\r\n");
+    client
+        .send(String::from_iter((1..=WRITES).map(round)).as_bytes())
+        .unwrap();
+    let is_sent = |it: &mut Connection| {
+        it.run("INFO commandstats")
+            .text()
+            .contains(&format!("cmdstat_rpush:calls={WRITES},"))
+    };
+    wait_until("all writes are forwarded", || is_sent(&mut observer));
+    resume(&mut cluster, leader);
+    for number in 1..=WRITES {
+        assert_eq!(client.read().text(), number.to_string());
+        assert!(client.read().is_error("WRONGTYPE"));
+        assert_eq!(client.read().integer(), Some(0));
+    }
+    let list = client.run("LRANGE list 0 -1").items();
+    assert!(
+        list.iter()
+            .map(|it| it.text())
+            .eq((1..=WRITES).map(|it| it.to_string()))
+    );
+}
+
+#[test]
+fn writes_do_not_wait_for_each_other() {
+    while_frozen(|cluster, leader| {
+        cluster.cont(leader);
+        cluster.eventually(|| match cluster.client(leader).run("LLEN list").integer() {
+            Some(length) if length == WRITES as i64 => Ok(()),
+            length => Err(format!("{length:?} elements")),
+        });
+        let errors = cluster.client(leader).run("INFO errorstats").text();
+        assert!(!errors.contains("TRYAGAIN"), "{errors}");
+    });
+}
+
+#[test]
+fn writes_keep_their_order_in_a_failover() {
+    while_frozen(Cluster::kill);
+}
