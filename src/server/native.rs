@@ -137,7 +137,7 @@ async fn answer(node: &Arc<Node>, origin: Origin, received: Received, turn: ones
     match split_tags(body).and_then(|(ids, rest)| Ok((read_call(rest)?, ids))) {
         Ok((ClientCall::Topology, _)) => {
             let replication = node.replication();
-            match replication.and_then(|r| describe(&r.routes().topology)) {
+            match replication.and_then(|r| describe(&r.topology_for_clients())) {
                 Some(topology) => from.reply(*call, &topology.encode()),
                 // The node is starting. The client asks again, or asks another node.
                 None => from.close(),

@@ -109,6 +109,11 @@ impl Routes {
         &self.partitions[partition.index()]
     }
 
+    /// Returns whether one node leads all data, so that clients are best sent there.
+    pub(crate) fn has_one_leader(&self) -> bool {
+        self.partitions.len() == 1
+    }
+
     /// All partitions.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Route)> {
         self.partitions
@@ -244,19 +249,26 @@ impl Route {
 
     /// Returns the first replica that is fit to lead: live, and not much slower than others.
     pub fn first_fit(&self, is_fit: impl Fn(&Peer) -> bool) -> Option<&Arc<Peer>> {
-        let live = || {
-            self.full
-                .iter()
-                .filter(|peer| peer.is_live() && is_fit(peer))
-        };
-        let fastest = live().map(|peer| peer.slowness()).min()?;
+        self.all_fit(is_fit).next()
+    }
+
+    /// Returns all such replicas, in their order.
+    pub(crate) fn all_fit(
+        &self,
+        is_fit: impl Fn(&Peer) -> bool,
+    ) -> impl Iterator<Item = &Arc<Peer>> {
+        let is_live = move |peer: &&Arc<Peer>| peer.is_live() && is_fit(peer);
+        let live = self.full.iter().filter(&is_live);
+        let fastest = live.map(|peer| peer.slowness()).min().unwrap_or(0);
         // The pauses that `failure-timeout-ms` tolerates also lengthen the mean round trip.
         let link = self.full.iter().find_map(|peer| peer.link());
         let tolerated = link.map_or(0, |link| (link.tolerance() / 10).as_micros() as u32);
         let limit = fastest
             .saturating_mul(4)
             .saturating_add(SLOW_MICROS + tolerated);
-        live().find(|peer| peer.slowness() <= limit)
+        self.full
+            .iter()
+            .filter(move |peer| is_live(peer) && peer.slowness() <= limit)
     }
 
     /// The preferred coordinator.

@@ -262,6 +262,12 @@ fn swapdb(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let (first, second) = (number(1, "first")?, number(2, "second")?);
     let (first, second) = (database(call, first)?, database(call, second)?);
+    // A follower in a full resync would swap databases that it has received for ones that it has not.
+    if call.transaction.is_limited() {
+        return Err(CommandError::line(
+            "ERR SWAPDB is not allowed in a cluster of several nodes",
+        ));
+    }
     if first != second {
         call.transaction
             .apply_everywhere(first, &Effect::Swap { with: second });

@@ -453,6 +453,8 @@ fn spread(
         .node
         .replication()
         .is_some_and(|it| it.is_clustered())
+// A script gets here only with all partitions locked, at their leader.
+|| control.transaction.is_some()
     {
         return Ok(None);
     }

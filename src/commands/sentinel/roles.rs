@@ -1,6 +1,6 @@
 //! Which member clients of Sentinel take for the master, and which for its replicas.
 
-use coterie_protocol::NodeId;
+use coterie_protocol::{NodeId, PartitionId};
 
 use crate::cluster::topology::MemberState;
 use crate::node::cluster_view::{ClusterView, Liveness};
@@ -41,7 +41,8 @@ impl Instance {
 /// The members of a cluster in the roles of Sentinel.
 ///
 /// Any node answers for all keys, so any could be the master. But clients ask several sentinels and drop their
-/// connections when the answers differ, so all nodes name the same: the longest-serving member that is alive and stays.
+/// connections when the answers differ, so all nodes name the same: the leader of all data if there is one, or else
+/// the longest-serving member that is alive and stays.
 pub struct Roles {
     /// The member that clients are sent to.
     pub master: Instance,
@@ -67,9 +68,10 @@ impl Roles {
             is_leaving: member.state != MemberState::Normal,
         });
         let mut replicas: Vec<Instance> = instances.collect();
+        let leader = (view.topology.placements.len() == 1).then(|| view.master(PartitionId(0)));
         let master = replicas
             .iter()
-            .min_by_key(|it| (it.is_down, it.is_leaving))?
+            .min_by_key(|it| (it.is_down, it.is_leaving, Some(it.id) != leader))?
             .clone();
         replicas.retain(|it| it.id != master.id);
         Some(Roles {

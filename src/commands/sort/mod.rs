@@ -50,7 +50,7 @@ fn reads_other_keys(request: Request<'_>) -> bool {
 
 fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
     let (request, database) = (call.request, call.database);
-    let is_confined = call.transaction.is_limited() || !call.transaction.covers_everything();
+    let is_confined = call.transaction.is_replicated() || !call.transaction.covers_everything();
     let mut options = Options::parse(request, may_store, is_confined)?;
     let key = request.arg(1);
     let found = call.transaction.get(database, key);

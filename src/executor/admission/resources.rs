@@ -4,7 +4,7 @@ use coterie_protocol::Request;
 
 use crate::cluster::replication::ordered::ROOM_BYTES;
 use crate::executor::batch::Batch;
-use crate::executor::routing::router::MOVING;
+use crate::executor::routing::router::{MOVING, routing_keys};
 use crate::executor::session::{Session, multi};
 use crate::executor::spec::{CommandSpec, Flags};
 use crate::executor::{CommandError, CommandResult};
@@ -72,7 +72,9 @@ fn is_for_next_leader(
     if !is_full || session.request.operation.is_none() {
         return false;
     }
-    let place = node.replication().zip(spec.keys.of(request).next());
+    let place = node
+        .replication()
+        .zip(routing_keys(node.engine.store(), spec, request).next());
     place.is_some_and(|(it, key)| it.is_dispensable(node.engine.store().partition_of(key)))
 }
 

@@ -15,7 +15,7 @@ use super::batch::Batch;
 use super::blocking::{self, Patience, Wait};
 use super::commit::conditions::await_record;
 use super::offload::narrowing::{self, Named};
-use super::routing::router::{Levels, may_execute, not_led};
+use super::routing::router::{Levels, may_execute, not_led, routing_keys};
 use super::session::{Origin, Session, track_read};
 use super::spec::{CommandSpec, Flags, Handler, Locks, ScriptHandler};
 use super::statistics::show_script;
@@ -92,7 +92,10 @@ fn run_script(
     let began = opening.batch.ticks;
     let added = OnceCell::new();
     let mut reach = Reach {
-        keys: spec.keys.of(request).collect(),
+        keys: match opening.here {
+            Some(_) => routing_keys(opening.node.engine.store(), spec, request).collect(),
+            None => spec.keys.of(request).collect(),
+        },
         is_open: true,
         ..Reach::default()
     };

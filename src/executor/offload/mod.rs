@@ -16,6 +16,7 @@ use super::attempt::{Outcome, attempt};
 use super::batch::Batch;
 use super::delay::Delay;
 use super::forward::time_limit::request_bytes;
+use super::routing::router::routing_keys;
 use super::session::{Session, multi};
 use super::spec::{CommandSpec, Flags, Handler};
 use super::{CommandError, CommandResult};
@@ -117,8 +118,7 @@ pub(crate) fn needs(
             return Needs::All;
         }
         partitions.extend(
-            spec.keys
-                .of(request)
+            routing_keys(node.engine.store(), spec, request)
                 .map(|key| node.engine.store().partition_of(key)),
         );
     }

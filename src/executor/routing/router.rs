@@ -18,7 +18,7 @@ use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
 use crate::node::endpoints::Endpoints;
 use crate::order::Term;
-use crate::store::Half;
+use crate::store::{Half, Store};
 
 /// Refusal of a write before anything was done (I3).
 pub(crate) const NO_REPLICAS: CommandError =
@@ -107,7 +107,7 @@ impl Router<'_> {
             };
         }
         let store = self.node.engine.store();
-        let mut keys = spec.keys.of(request);
+        let mut keys = routing_keys(self.node.engine.store(), spec, request);
         let Some(first) = keys.next() else {
             return Ok(Way::Here(PartitionId(0), Levels::default()));
         };
@@ -143,11 +143,14 @@ impl Router<'_> {
             Way::Forward(partition, peer)
                 if !self.session.origin.proxied
                     && !self.session.origin.forwarded
+                    && spec.keys.of(request).len() > 0
                     && self.node.config.load().redirect == Redirect::Moved =>
             {
                 // Clients know the first replica as the master, which passes on what another one leads.
-                let route = self.routes.route(partition);
-                match route.first_live(&self.policy()).unwrap_or(&peer) {
+                let (route, leader) =
+                    (self.routes.route(partition), self.replication.sole_leader());
+                let master = leader.as_ref().or_else(|| route.first_live(&self.policy()));
+                match master.unwrap_or(&peer) {
                     master if master.index == 0 => Ok(Way::Forward(partition, peer)),
                     master => Err(self.moved(Slot::of(first), master)),
                 }
@@ -301,6 +304,20 @@ impl Router<'_> {
 const SPREAD: CommandError = CommandError::line(
     "ERR This command is not allowed in a transaction in a cluster of several nodes",
 );
+
+/// Returns the keys by which a request is routed and locked. If there is only one partition, a script that declares none
+/// gets the empty key, so that it runs at the leader and can use all data.
+pub(crate) fn routing_keys<'r>(
+    store: &Store,
+    spec: &CommandSpec,
+    request: Request<'r>,
+) -> impl Iterator<Item = &'r [u8]> + use<'r> {
+    let keys = spec.keys.of(request);
+    let is_implied = matches!(spec.handler, Handler::Script(_))
+        && keys.len() == 0
+        && store.layout().count() == 1;
+    keys.chain(is_implied.then_some(&[][..]))
+}
 
 /// Returns whether a command is executed where its keys are. A script without keys can be executed anywhere.
 pub(crate) fn is_about_keys(spec: &CommandSpec, request: Request<'_>) -> bool {

@@ -27,7 +27,7 @@ impl cluster_view::Cluster for ClusterNode {
 
     fn view(&self) -> ClusterView {
         let (status, counters) = (self.topology.status(), self.transport.counters());
-        let mut topology = cluster_view::Cluster::topology(self);
+        let mut topology = self.replication.topology_for_clients();
         self.correct_own(&mut topology);
         let peers = topology
             .members

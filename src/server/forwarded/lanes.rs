@@ -9,6 +9,7 @@ use coterie_protocol::{PartitionId, Request};
 use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::executor::routing::router::routing_keys;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::store::Store;
 
@@ -41,7 +42,7 @@ impl Claim {
         let keys = spec.keys.of(request);
         let is_exact = matches!(spec.handler, Handler::Data(_)) && keys.len() <= KEYS_MAX;
         let mut lanes = Vec::new();
-        for key in keys {
+        for key in routing_keys(store, spec, request) {
             let partition = store.partition_of(key);
             lanes.push((partition, is_exact.then(|| xxh3_64(key))));
             if is_exact && spec.flags.contains(Flags::WRITE) {

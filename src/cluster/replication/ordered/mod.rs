@@ -55,6 +55,7 @@ use super::barrier::{Barrier, Condition, Quorum};
 use super::intake::Intakes;
 use super::peers::Peer;
 pub use crate::clock::now_ns;
+use crate::cluster::topology::Topology;
 use crate::cluster::transport::{CallId, Inbound};
 use crate::order::Term;
 use crate::wal::LogOffset;
@@ -143,6 +144,25 @@ impl Replication {
         others
             .min_by_key(|peer| peer.bit() & replicas == 0)
             .cloned()
+    }
+
+    /// Returns the node that leads all data, if there is one and it is connected.
+    pub(crate) fn sole_leader(&self) -> Option<Arc<Peer>> {
+        let term = self.ordered.leaders.term(PartitionId(0));
+        let is_led = self.routes().has_one_leader() && term != Term::ZERO;
+        self.peer_of(term.leader())
+            .filter(|peer| is_led && peer.is_connected())
+    }
+
+    /// Returns the topology for clients, which take the first replica of a partition for its leader.
+    pub(crate) fn topology_for_clients(&self) -> Arc<Topology> {
+        let mut topology = self.routes().topology.clone();
+        if let Some(leader) = self.sole_leader() {
+            for placement in &mut Arc::make_mut(&mut topology).placements {
+                placement.replicas.sort_by_key(|id| *id != leader.id);
+            }
+        }
+        topology
     }
 
     /// Returns whether a node leads a partition, as far as this one knows.

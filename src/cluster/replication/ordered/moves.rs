@@ -134,7 +134,11 @@ impl Replication {
                     && !peer.lacks.has(partition)
                     && peer.ordered.acknowledged() >= before
             };
-            let first = route.first_fit(is_near);
+            // Clients follow a sole leader, so it keeps its role while it is as fit as any other.
+            let keeps =
+                routes.has_one_leader() && self.peers.own().health().fitness == Fitness::Fit;
+            let own = route.all_fit(is_near).find(|peer| keeps && peer.index == 0);
+            let first = own.or_else(|| route.first_fit(is_near));
             let first = first.or_else(|| route.first_fit(is_there).filter(|_| !is_member));
             let Some(first) = first.map(|peer| peer.bit()).or(is_member.then_some(OWN)) else {
                 continue;
