@@ -4,5 +4,5 @@
 
 pub mod executor;
 pub mod paths;
-pub mod rdb;
+pub mod store;
 mod views;

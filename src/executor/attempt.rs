@@ -296,7 +296,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::clock::Clock;
-    use crate::config::Durability;
+    use crate::config::{Config, Durability};
     use crate::engine::{Engine, EngineOptions};
     use crate::node::clients::Client;
     use crate::wal;

@@ -72,12 +72,14 @@ impl<'a> Reader<'a> {
         self.charge(bytes.saturating_add(ELEMENT_BYTES))
     }
 
+    /// Reads this many bytes.
     pub fn take(&mut self, count: usize) -> Read<&'a [u8]> {
         let (taken, rest) = (self.bytes.split_at_checked(count)).ok_or(DecodeError::Malformed)?;
         self.bytes = rest;
         Ok(taken)
     }
 
+    /// Reads `N` bytes.
     pub fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
         let (taken, rest) = self
             .bytes
@@ -87,6 +89,7 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
+    /// Reads one byte.
     pub fn byte(&mut self) -> Read<u8> {
         self.array::<1>().map(|[byte]| byte)
     }

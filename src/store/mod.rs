@@ -49,7 +49,7 @@ use crate::lock::{Mutex, MutexGuard, place};
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Slot};
 
 #[doc(hidden)]
-pub use crate::compat::rdb::*;
+pub use crate::compat::store::*;
 use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
 pub use blocks::Fields;

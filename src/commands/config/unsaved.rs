@@ -140,7 +140,7 @@ impl Unsaved {
 }
 
 /// Moves the base of the merge after `ACL LOAD` or `ACL SAVE`. Blocks on the disk.
-pub(super) fn note_aclfile(node: &Node) {
+pub(crate) fn note_aclfile(node: &Node) {
     let base = node.configured.lock().clone();
     if let Some(base) = base
         && let Ok(users) = configured_users(&base.config)
