@@ -17,21 +17,21 @@ pub(super) fn help() -> String {
     let mut text = String::from(
         "A Redis-compatible, durable, distributed key-value database.\n\n\
          Usage: coterie [FILE] [--name value]... [-]\n\n\
-         Settings come from, each overriding the one before: the defaults, a file, environment\n\
+         Each source of settings overrides the one before: the defaults, a file, environment\n\
          variables (COTERIE_TCP_BACKLOG for --tcp-backlog), these flags, and CONFIG SET.\n\
-         Files and flags of redis-server are taken too; what has no effect here is listed in the log.\n\n\
+         Files and flags of redis-server are accepted too. Those without an effect are listed in the log.\n\n\
          \x20 --config FILE\n\
          \x20       The file to read, TOML or a redis.conf; also as the first argument, or in COTERIE_CONFIG.\n\
          \x20       As first or last argument, - reads the standard input after it.\n\
          \x20 --include FILE\n\
-         \x20       A further file, in its place among the flags.\n\
+         \x20       An additional file, applied at its position among the flags.\n\
          \x20 --print-default-config\n\
          \x20       Print a TOML file with all settings, their documentation and defaults.\n\
          \x20 --version, -v\n\
          \x20       Print the version.\n\
          \x20 --help, -h\n\
          \x20       Print this help.\n\n\
-         COTERIE_LOG holds a filter of log messages that stands in for --loglevel (\"info,coterie=debug\").\n",
+         COTERIE_LOG holds a filter of log messages that overrides --loglevel (\"info,coterie=debug\").\n",
     );
     for_each_group(|group, parameters| {
         text += &format!("\n{group}\n");
@@ -59,7 +59,7 @@ pub(super) fn text() -> String {
          #\n\
          # Start the server with `coterie --config coterie.toml`. Environment variables (COTERIE_TCP_BACKLOG)\n\
          # and flags (--tcp-backlog) override this file. A setting that is left out has its default.\n\
-         # `coterie --print-default-config` prints this file anew.\n",
+         # `coterie --print-default-config` prints this file.\n",
     );
     for_each_group(|group, parameters| {
         let rule = "#".repeat(8);

@@ -5,13 +5,10 @@ use super::*;
 #[test]
 fn the_example_file_is_up_to_date_and_holds_the_defaults() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("coterie.toml");
-    if std::env::var_os("COTERIE_WRITE_EXAMPLE").is_some() {
-        std::fs::write(&path, Config::example()).unwrap();
-    }
     let example = std::fs::read_to_string(&path).unwrap();
     assert!(
         example == Config::example(),
-        "coterie.toml is out of date: run COTERIE_WRITE_EXAMPLE=1 cargo test config"
+        "coterie.toml is out of date: run tests/run reference"
     );
     assert_eq!(from_file(&example).unwrap(), Config::default());
     for parameter in parameter::all().filter(|parameter| parameter.is_documented()) {
