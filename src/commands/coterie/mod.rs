@@ -23,18 +23,26 @@ pub(crate) use topology::write as write_topology;
 
 const HELP: &[&str] = &[
     "COTERIE.BACKUP HELP",
-    "    Explain how coterie-ctl reads a backup from this node.",
+    "    List the subcommands that coterie-ctl uses for backups.",
     "COTERIE.CONSISTENCY [READ <quorum>] [WRITE <quorum>]",
-    "    Choose how many replicas the requests of this connection wait for: one, majority,",
-    "    all, or a number. Without arguments, return the present choice.",
+    "    Set the quorums of this connection: `one`, `majority`, `all` or a number. A write to a",
+    "    strict database always needs at least a majority.",
+    "    Reply: OK. Without arguments, a map of `read` and `write` (a quorum or `default`) and",
+    "    `local-reads` (`yes` after READONLY).",
     "COTERIE.CONSISTENCY DEFAULT",
-    "    Go back to the policy of each database.",
+    "    Use the quorums of each database's policy again.",
+    "    Reply: OK.",
     "COTERIE.NODE HELP",
-    "    Explain how to see and change the members.",
+    "    List the subcommands that manage nodes.",
     "COTERIE.POLICY HELP",
-    "    Explain how to see and change how a database is replicated.",
+    "    List the subcommands that manage the replication policies of databases.",
     "COTERIE.TOPOLOGY",
-    "    Return the replicas of every partition, and the moves under way, for programs.",
+    "    Return the nodes, the replicas of every partition and the state of rebalancing.",
+    "    Reply: a topology map.",
+    "COTERIE.WAITREPLICAS <numreplicas> <timeout>",
+    "    Wait until this many Redis replicas of this node have every write that the cluster has",
+    "    acknowledged. The timeout is in milliseconds; 0 waits forever.",
+    "    Reply: the number of Redis replicas that have those writes.",
 ];
 
 fn help(call: &mut Control<'_, '_>) -> CommandResult {

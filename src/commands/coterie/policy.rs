@@ -15,13 +15,15 @@ const REPLICAS_MAX: u64 = 16;
 
 const HELP: &[&str] = &[
     "GET <database>|DEFAULT",
-    "    Return how a database is replicated, and the consistency in force.",
+    "    Return the replication policy of a database.",
+    "    Reply: a policy map.",
     "SET <database>|DEFAULT <name> <value> [<name> <value> ...]",
-    "    Change that in the whole cluster. DEFAULT stands for all databases without a policy of their own.",
-    "    The names are consistency (strict, or available to go on on both sides of a network cut),",
-    "    replicas (a number), write_quorum and read_quorum",
-    "    (one, majority, all or a number), hinted_handoff and sloppy_quorum (yes or no), durability",
-    "    (always, everysec, os, or default for what each server is set to).",
+    "    Change the policy of a database on all nodes. DEFAULT stands for all databases without",
+    "    their own policy. The names are `consistency` (strict, or available for eventual",
+    "    consistency), `replicas` (1 to 16), `write_quorum` and `read_quorum` (one, majority, all",
+    "    or a number), `hinted_handoff` and `sloppy_quorum` (yes or no), and `durability`",
+    "    (always, everysec, os, or default for each node's own setting).",
+    "    Reply: the epoch of the new topology.",
 ];
 
 pub fn help(call: &mut Control<'_, '_>) -> CommandResult {

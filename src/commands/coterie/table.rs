@@ -81,7 +81,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             &[],
         )],
     ),
-    container("coterie.backup", "Hands out data for backups.", BACKUP),
+    container("coterie.backup", "Provides the data for backups.", BACKUP),
     CommandSpec {
         categories: Categories::CONNECTION,
         ..command(
@@ -92,7 +92,7 @@ pub static COMMANDS: &[CommandSpec] = &[
                 .union(Flags::NOSCRIPT)
                 .union(Flags::FAST)
                 .union(Flags::ABOUT_CONNECTION),
-            "Chooses how many replicas the requests of this connection wait for.",
+            "Sets the read and write quorums of this connection.",
             CONSISTENCY_ARGUMENTS,
         )
     },
@@ -113,7 +113,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             1,
             Handler::Control(super::topology::topology),
             TELLS,
-            "Returns the replicas of every partition, and the moves under way.",
+            "Returns the replicas of every partition and the state of rebalancing.",
             &[],
         )
     },
@@ -133,7 +133,7 @@ const BACKUP: &[CommandSpec] = &[
         2,
         Handler::Deferred(super::backup::state),
         BACKS_UP,
-        "Returns the extent of the log, and the partitions that this node leads.",
+        "Returns the extent of the WAL and the partitions that this node leads.",
         &[],
     ),
     command(
@@ -149,7 +149,7 @@ const BACKUP: &[CommandSpec] = &[
         2,
         Handler::Deferred(super::backup::cursors),
         BACKS_UP,
-        "Returns how far the log has each partition.",
+        "Returns the position of each partition in the WAL.",
         &[],
     ),
     command(
@@ -157,7 +157,7 @@ const BACKUP: &[CommandSpec] = &[
         3,
         Handler::Deferred(super::backup::fingerprint),
         BACKS_UP,
-        "Returns a hash of the log's records before an offset.",
+        "Returns a hash of the WAL's records before an offset.",
         &[Argument::new("offset", "integer")],
     ),
     command(
@@ -165,7 +165,7 @@ const BACKUP: &[CommandSpec] = &[
         3,
         Handler::Deferred(super::backup::base),
         BACKS_UP,
-        "Prepares a copy of a partition for reading.",
+        "Prepares a snapshot of a partition for reading.",
         &[PARTITION],
     ),
     command(
@@ -185,7 +185,7 @@ const BACKUP: &[CommandSpec] = &[
         2,
         Handler::Control(super::backup::read),
         BACKS_UP,
-        "Returns the next piece of what was prepared.",
+        "Returns the next chunk of what was prepared.",
         &[],
     ),
     command(
@@ -193,7 +193,7 @@ const BACKUP: &[CommandSpec] = &[
         2,
         Handler::Deferred(super::backup::cut),
         BACKS_UP,
-        "Returns an offset before which the log has all acknowledged writes.",
+        "Returns an offset before which the WAL has all acknowledged writes.",
         &[],
     ),
     command(
@@ -211,7 +211,7 @@ const BACKUP: &[CommandSpec] = &[
             3,
             Handler::Deferred(super::load::load),
             BACKS_UP.union(Flags::WRITE).union(Flags::DENYOOM),
-            "Stores the keys of a small RDB file in a single server.",
+            "Stores the keys of a small RDB file in a standalone server.",
             &[Argument::new("file", "string")],
         )
     },
@@ -274,7 +274,7 @@ const NODE: &[CommandSpec] = &[
         -2,
         Handler::Deferred(super::node::restart),
         CHANGES.union(Flags::NO_MULTI),
-        "Stops this node in order, and starts it again.",
+        "Shuts this node down gracefully and starts it again.",
         &[Argument::word("force", "FORCE").optional()],
     ),
     command(

@@ -18,7 +18,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         flags: SYNC,
         secrets: Secrets::None,
         docs: Docs {
-            summary: "Makes the connection a replica, which goes on from an offset if it can.",
+            summary: "Starts replication to a Redis replica, from an offset if possible.",
             since: "2.8.0",
             group: "server",
             arguments: &[
@@ -34,7 +34,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         handler: Handler::Control(sync),
         flags: SYNC,
         docs: Docs {
-            summary: "Makes the connection a replica, which begins with a full copy.",
+            summary: "Starts replication to a Redis replica with a full synchronization.",
             group: "server",
             ..Docs::NEW
         },
@@ -52,7 +52,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             .union(Flags::ABOUT_CONNECTION),
         secrets: Secrets::None,
         docs: Docs {
-            summary: "Tells the master what a replica can read, and how far it has come.",
+            summary: "Reports a replica's capabilities and offset.",
             since: "3.0.0",
             group: "server",
             ..Docs::NEW

@@ -26,7 +26,7 @@ const REPLICAOF: CommandSpec = CommandSpec {
         .union(Flags::NO_MULTI),
     secrets: Secrets::None,
     docs: Docs {
-        summary: "Follows a Redis or Valkey, or with NO ONE ends that and takes writes.",
+        summary: "Replicates from a Redis or Valkey server. NO ONE stops that and accepts writes.",
         since: "5.0.0",
         group: "server",
         arguments: &[

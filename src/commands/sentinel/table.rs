@@ -50,7 +50,7 @@ const fn refused(name: &'static str) -> CommandSpec {
             name,
             super::refuse,
             &[],
-            "Refused: there is no sentinel to steer.",
+            "Always an error: the cluster manages failover itself.",
         )
     }
 }

@@ -13,9 +13,9 @@ type Row = (&'static str, &'static str, fn(&PeerView) -> Option<u64>);
 
 #[rustfmt::skip]
 const OF_PEERS: [Row; 3] = [
-    ("coterie_peer_up", "Whether another member was heard from lately, and follows the topology.", |it| Some(it.answers.into())),
-    ("coterie_replica_lag_bytes", "This node's log that a member has not acknowledged.", |it| it.behind_bytes),
-    ("coterie_peer_unsent_bytes", "Bytes that wait to be sent to a member.", |it| Some(it.unsent_bytes as u64)),
+    ("coterie_peer_up", "Whether another node has responded recently and has the current topology.", |it| Some(it.answers.into())),
+    ("coterie_replica_lag_bytes", "Bytes of this node's WAL that another node has not acknowledged.", |it| it.behind_bytes),
+    ("coterie_peer_unsent_bytes", "Bytes queued for another node.", |it| Some(it.unsent_bytes as u64)),
 ];
 
 /// Writes these metrics. A node without a cluster is a cluster of one.
@@ -38,28 +38,28 @@ fn members(view: &ClusterView, out: &mut Exposition) {
     let topology = &view.topology;
     let down = view.peers.values().filter(|peer| peer.liveness == Liveness::Down).count();
     out.gauge("redis_cluster_known_nodes", "Members of the cluster.", topology.members.len());
-    out.gauge("redis_cluster_current_epoch", "Number of the topology in force.", topology.epoch);
+    out.gauge("redis_cluster_current_epoch", "Epoch of the current topology.", topology.epoch);
     out.gauge("redis_cluster_messages_sent_total", "Datagrams sent to other nodes.", view.messages_sent);
     out.gauge("redis_cluster_messages_received_total", "Datagrams from other nodes.", view.messages_received);
-    out.gauge("coterie_nodes_down", "Members that are considered dead.", down);
-    out.gauge("coterie_topology_quorum", "Whether the topology can change.", u8::from(view.has_quorum));
-    out.gauge("coterie_moves", "Partitions that move to other replicas, or are planned to.", view.moving());
+    out.gauge("coterie_nodes_down", "Nodes that are considered down.", down);
+    out.gauge("coterie_topology_quorum", "Whether a majority of the voting nodes is available, so that the topology can change.", u8::from(view.has_quorum));
+    out.gauge("coterie_moves", "Partition moves that are running or planned for rebalancing.", view.moving());
     let stuck = view.waits().into_iter().filter(|(_, wait)| *wait != Wait::Turn).count();
-    out.gauge("coterie_moves_blocked", "Moves that wait for a node that is down.", stuck);
+    out.gauge("coterie_moves_blocked", "Partition moves that are waiting for a node that is down.", stuck);
 }
 
 #[rustfmt::skip]
 fn availability(node: &Node, view: &ClusterView, out: &mut Exposition) {
     let slots = Slots::count(view);
     let is_ok = slots.failed == 0 && !node.has_stale_topology();
-    out.gauge("redis_cluster_state", "Whether enough replicas of all slots answer, and the topology is current.", u8::from(is_ok));
-    out.gauge("redis_cluster_slots_assigned", "All slots.", slots.ok + slots.doubtful + slots.failed);
-    out.gauge("redis_cluster_slots_ok", "Slots of which enough replicas answer.", slots.ok);
-    out.gauge("redis_cluster_slots_pfail", "Slots that depend on suspected nodes or a full log.", slots.doubtful);
-    out.gauge("redis_cluster_slots_fail", "Slots of which too few replicas answer.", slots.failed);
-    out.gauge("coterie_partitions", "All partitions.", view.topology.placements.len());
+    out.gauge("redis_cluster_state", "Whether all slots have a quorum and the topology is current.", u8::from(is_ok));
+    out.gauge("redis_cluster_slots_assigned", "Total number of slots.", slots.ok + slots.doubtful + slots.failed);
+    out.gauge("redis_cluster_slots_ok", "Slots that have a quorum.", slots.ok);
+    out.gauge("redis_cluster_slots_pfail", "Slots that depend on a suspected node or a full WAL.", slots.doubtful);
+    out.gauge("redis_cluster_slots_fail", "Slots without a quorum.", slots.failed);
+    out.gauge("coterie_partitions", "Total number of partitions.", view.topology.placements.len());
     out.gauge("coterie_partitions_unreadable", "Partitions that can't be read through this node.", slots.unreadable);
-    out.gauge("coterie_partitions_unwritable", "Partitions that can't be written through it.", slots.unwritable);
+    out.gauge("coterie_partitions_unwritable", "Partitions that can't be written through this node.", slots.unwritable);
     out.gauge("coterie_partitions_under_replicated", "Partitions that lack a replica.", view.under_replicated());
 }
 
@@ -69,8 +69,8 @@ fn leaders(view: &ClusterView, leads: &[Lead], out: &mut Exposition) {
     let leases = leads.iter().filter(|lead| lead.has_lease).count();
     let terms: u64 = leads.iter().map(|lead| lead.term).sum();
     out.gauge("coterie_partitions_led", "Partitions that this node leads.", led_by(Some(view.own)));
-    out.gauge("coterie_partitions_leaderless", "Partitions without a leader that it can reach.", led_by(None));
-    out.gauge("coterie_leases", "Partitions whose reads it answers without asking others.", leases);
+    out.gauge("coterie_partitions_leaderless", "Partitions without a leader that this node can reach.", led_by(None));
+    out.gauge("coterie_leases", "Partitions for which this node holds a read lease.", leases);
     out.counter("coterie_terms_total", "Sum of the terms of all partitions; elections raise it.", terms);
 }
 

@@ -15,10 +15,10 @@ type Row = (&'static str, &'static str, fn(&CommandCounters) -> f64);
 
 #[rustfmt::skip]
 const ROWS: [Row; 4] = [
-    ("redis_commands_total", "Executions of a command.", |it| it.calls.load(Relaxed) as f64),
-    ("redis_commands_duration_seconds_total", "Time spent executing it.", |it| microseconds(it) / 1e6),
-    ("redis_commands_rejected_calls_total", "Refusals before its execution.", |it| it.rejected.load(Relaxed) as f64),
-    ("redis_commands_failed_calls_total", "Errors in its execution.", |it| it.failed.load(Relaxed) as f64),
+    ("redis_commands_total", "Calls of a command.", |it| it.calls.load(Relaxed) as f64),
+    ("redis_commands_duration_seconds_total", "Time spent executing a command.", |it| microseconds(it) / 1e6),
+    ("redis_commands_rejected_calls_total", "Calls rejected before execution.", |it| it.rejected.load(Relaxed) as f64),
+    ("redis_commands_failed_calls_total", "Calls that failed during execution.", |it| it.failed.load(Relaxed) as f64),
 ];
 
 fn microseconds(counters: &CommandCounters) -> f64 {
@@ -42,12 +42,12 @@ pub fn write(node: &Node, out: &mut Exposition) {
     }
     let config = node.config.load();
     used.retain(|_| config.latency_tracking);
-    let help = "Durations of a command's executions, in microseconds.";
+    let help = "Execution time of a command, in microseconds.";
     let mut family = out.family(Kind::Histogram, "redis_commands_latencies_usec", help);
     for &(command, counters) in &used {
         histogram(command, counters, &mut family);
     }
-    let help = "Percentiles of these durations since the start; the label is in percent.";
+    let help = "Percentiles of a command's execution time; quantile is in percent.";
     let mut family = out.family(Kind::Summary, "redis_latency_percentiles_usec", help);
     for &(command, counters) in &used {
         summary(

@@ -12,7 +12,7 @@ use crate::node::Node;
 const ROWS: &[Row] = &[
     ("expired_keys", Counter, "redis_expired_keys_total", "Keys that expired and were removed."),
     ("expired_stale_perc", Gauge, "redis_expired_stale_percentage", "Share of keys with an expiry that are overdue."),
-    ("tombstones", Gauge, "coterie_tombstones", "Keys with marks of deletions."),
+    ("tombstones", Gauge, "coterie_tombstones", "Keys with tombstones, which record deletions."),
 ];
 
 /// Part of a database's line in `INFO`, its divisor, and name and help of the metric.
@@ -20,7 +20,7 @@ const ROWS: &[Row] = &[
 const OF_DATABASES: [(&str, f64, &str, &str); 3] = [
     ("keys", 1.0, "redis_db_keys", "Keys of a database on this node."),
     ("expires", 1.0, "redis_db_keys_expiring", "Keys of a database that have an expiry."),
-    ("avg_ttl", 1000.0, "redis_db_avg_ttl_seconds", "Mean time until these expire, from samples."),
+    ("avg_ttl", 1000.0, "redis_db_avg_ttl_seconds", "Average TTL of a database's expiring keys, from samples."),
 ];
 
 /// Empty databases are reported up to this number, as a dashboard shows no data where a series is missing.

@@ -24,14 +24,14 @@ pub fn write(node: &Node, out: &mut Exposition) {
     let config = node.config.load();
     let newest = node.slow_log.newest(1);
     let (id, microseconds) = newest.first().map_or((0, 0), |it| (it.id, it.microseconds));
-    out.gauge("redis_up", "Always 1: the node answers for itself.", 1);
+    out.gauge("redis_up", "Always 1: a node that is down serves no metrics.", 1);
     identity(node, out);
-    out.gauge("redis_start_time_seconds", "Time of the start.", node.started_ms / 1000);
+    out.gauge("redis_start_time_seconds", "Unix time of startup.", node.started_ms / 1000);
     out.gauge("redis_config_maxclients", "The setting maxclients.", config.maxclients);
     out.gauge("redis_config_maxmemory", "The setting maxmemory.", config.maxmemory);
     out.gauge("redis_slowlog_length", "Entries of the slow log.", node.slow_log.len());
     out.gauge("redis_slowlog_last_id", "Id of the newest entry of the slow log.", id);
-    out.gauge("redis_last_slow_execution_duration_seconds", "Duration of that entry.", microseconds as f64 / 1e6);
+    out.gauge("redis_last_slow_execution_duration_seconds", "Duration of the newest command in the slow log.", microseconds as f64 / 1e6);
 }
 
 fn identity(node: &Node, out: &mut Exposition) {

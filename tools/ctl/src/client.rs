@@ -25,12 +25,15 @@ pub struct Target {
         default_value = "127.0.0.1:6379",
         env = "COTERIE_CTL_ADDRESS"
     )]
+    #[arg(help_heading = "Connection options")]
     pub address: String,
     /// User to log in as, instead of the default user
     #[arg(long, value_name = "NAME", env = "COTERIE_CTL_USER")]
+    #[arg(help_heading = "Connection options")]
     pub user: Option<String>,
     /// Password of the user
     #[arg(long, env = "COTERIE_CTL_PASSWORD", hide_env_values = true)]
+    #[arg(help_heading = "Connection options")]
     pub password: Option<String>,
     #[command(flatten)]
     pub tls: Tls,

@@ -21,26 +21,26 @@ use crate::output::{Question, escaped, exit_code, size, write_json};
 pub struct Arguments {
     #[command(flatten)]
     question: Question,
-    /// The measure of load
+    /// What to sort the clients by
     #[arg(long, value_enum, default_value_t = Order::Commands)]
     by: Order,
     /// List at most this many clients
     #[arg(long, value_name = "N", default_value_t = 20)]
     top: usize,
-    /// Watch the clients for this long
+    /// Measure the clients for this many seconds
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Order {
-    /// Commands a second
+    /// Commands per second
     Commands,
-    /// Bytes a second from the client
+    /// Bytes per second from the client
     Input,
-    /// Bytes a second to the client
+    /// Bytes per second to the client
     Output,
-    /// Memory of its buffers
+    /// Memory of the client's buffers
     Memory,
 }
 

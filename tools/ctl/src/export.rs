@@ -26,9 +26,9 @@ const END_BYTES: usize = 256;
 
 #[derive(Args)]
 pub struct Arguments {
-    /// The file to write; one that exists is replaced when the new one is whole
+    /// The file to write; an existing file is replaced once the export is complete
     file: PathBuf,
-    /// The servers that are to load it; 7 by default, but required if the encoding of a stream depends on them
+    /// The server version that will load the file; 7 by default, but required if a stream's encoding depends on it
     #[arg(long = "for", value_name = "SERVER")]
     reader: Option<Reader>,
     #[command(flatten)]

@@ -21,9 +21,9 @@ use clap::{Parser, Subcommand};
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  done, and all is well
+  0  success
   1  the command failed, or wal check found damage
-  2  part of the data can't be read or written; also a wrong command line
+  2  part of the data can't be read or written; also an invalid command line
   3  something needs attention, or a report is incomplete";
 
 /// Operates and inspects Coterie nodes.
@@ -42,11 +42,11 @@ enum Command {
     /// Restarts, drains, removes and replaces nodes of a cluster
     #[command(subcommand)]
     Node(cluster::node::Command),
-    /// Says what is wrong with a cluster, and what to do about it
+    /// Diagnoses the problems of a cluster and suggests fixes
     ///
     /// Exit codes:
     ///   0  nothing is wrong
-    ///   1  the node at the address could not be asked
+    ///   1  the node at the address could not be queried
     ///   2  requests fail
     ///   3  something needs attention
     #[command(verbatim_doc_comment)]
@@ -66,16 +66,16 @@ enum Command {
     ///
     /// Exit codes:
     ///   0  no difference was found
-    ///   1  a side could not be asked
+    ///   1  a side could not be queried
     ///   2  the sides differ
-    ///   3  all that differs was changing meanwhile
+    ///   3  only data that was changing differs, or a replicating side is still behind
     #[command(verbatim_doc_comment)]
     Compare(Box<compare::Arguments>),
     /// Writes all keys and functions to an RDB file that Redis and Valkey load
     Export(export::Arguments),
     /// Runs a cluster of several processes on this machine, until Ctrl-C
     Local(local::Arguments),
-    /// Checks the log and checkpoints of a node, prints the log, and repairs it
+    /// Checks, prints and repairs the write-ahead log (WAL) of a node
     #[command(subcommand)]
     Wal(wal::Command),
 }

@@ -19,7 +19,7 @@ pub const IMPAIRED: u8 = 3;
 pub struct Question {
     #[command(flatten)]
     pub target: Target,
-    /// Print one JSON object, for programs
+    /// Print the result as one JSON object
     #[arg(long)]
     pub json: bool,
 }

@@ -18,23 +18,28 @@ const WHICH_PORT: &str = "Is it the tls-port? Every node needs one";
 pub struct Tls {
     /// Connect with TLS, to all nodes
     #[arg(long, env = "COTERIE_CTL_TLS", value_parser = BoolishValueParser::new())]
+    #[arg(help_heading = "Connection options")]
     tls: bool,
-    /// PEM file with the authorities that sign the nodes' certificates
+    /// PEM file with the CA certificates that verify the nodes
     #[arg(
         long,
         value_name = "FILE",
         env = "COTERIE_CTL_CACERT",
         requires = "tls"
     )]
+    #[arg(help_heading = "Connection options")]
     cacert: Option<PathBuf>,
-    /// PEM file with the certificate to show
+    /// PEM file with the client certificate
     #[arg(long, value_name = "FILE", env = "COTERIE_CTL_CERT", requires_all = ["tls", "key"])]
+    #[arg(help_heading = "Connection options")]
     cert: Option<PathBuf>,
-    /// PEM file with its private key
+    /// PEM file with the private key of the client certificate
     #[arg(long, value_name = "FILE", env = "COTERIE_CTL_KEY", requires = "cert")]
+    #[arg(help_heading = "Connection options")]
     key: Option<PathBuf>,
     /// Server name to send in the handshake
     #[arg(long, value_name = "HOST", env = "COTERIE_CTL_SNI", requires = "tls")]
+    #[arg(help_heading = "Connection options")]
     sni: Option<String>,
     /// The contents of the files, once they were read. Clones share them.
     #[arg(skip)]

@@ -40,7 +40,7 @@ pub struct Backup {
     /// Directory of the backup; each run adds a generation to it
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Copy everything, so that earlier generations can be deleted
+    /// Take a full backup, so that earlier generations can be deleted
     #[arg(long, group = "mode")]
     full: bool,
     /// Only list the generations, with the times that restore --until can take

@@ -27,9 +27,9 @@ const CLEAR: [&[u8]; 5] = [
 /// Which users of a backup are restored.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Selection {
-    /// Those that the target lacks
+    /// Only users that the target does not have
     Missing,
-    /// All, in place of the target's users of the same names, also the default user
+    /// All users, replacing those with the same names, including the default user
     All,
     /// None
     None,

@@ -29,21 +29,21 @@ pub enum Command {
     /// Shows the health of the cluster, as reported by each of its nodes
     ///
     /// Exit codes:
-    ///   0  all is well
-    ///   1  the node at the address could not be asked
+    ///   0  the cluster is healthy
+    ///   1  the node at the address could not be queried
     ///   2  part of the data can't be read or written through one of the nodes
     ///   3  all data is available, but a node is not up or does not answer,
     ///      a partition has too few live replicas, or the topology can't change
     #[command(verbatim_doc_comment)]
     Status(#[command(flatten)] Question),
-    /// Lists the members
+    /// Lists the nodes of the cluster
     Nodes(#[command(flatten)] Question),
     /// Lists the partitions and the nodes that hold them
     Partitions(#[command(flatten)] Question),
-    /// Continues with the surviving nodes when a majority is lost for good
+    /// Continues with the surviving nodes when a majority is permanently lost
     ///
     /// Shows which data may be missing, and asks before it changes anything. Start every node that still has its data
-    /// first: the others can never return with theirs.
+    /// first, because the other nodes can only rejoin with an empty data directory.
     Recover(recover::Arguments),
 }
 

@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Restarts nodes one after the other, each when the cluster can spare it
+    /// Performs a rolling restart, waiting for a healthy cluster before each node
     Restart(restart::Arguments),
     /// Moves all partitions of a node to other nodes, so that it can be stopped
     Drain {
@@ -37,7 +37,7 @@ pub enum Command {
         #[command(flatten)]
         target: Target,
     },
-    /// Removes a node from the cluster that is drained, or lost for good
+    /// Removes a drained or permanently lost node from the cluster
     Remove {
         /// The node's id, or its first digits
         node: String,

@@ -41,7 +41,7 @@ pub struct Arguments {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
-    /// Only show what would be given up
+    /// Only show which nodes and data would be lost
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
     /// Stop waiting if the survivors take longer than this to restart

@@ -35,7 +35,7 @@ pub struct Arguments {
     /// Give up if a node takes longer than this to come back, or to catch up
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u64,
-    /// Restart nodes even if data can't be used without them, as with fewer than three replicas
+    /// Restart nodes even if that makes data unavailable, as with fewer than three replicas
     #[arg(long)]
     allow_downtime: bool,
     #[command(flatten)]

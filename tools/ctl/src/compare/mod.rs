@@ -31,14 +31,14 @@ pub struct Arguments {
     /// Compare every key, not only counts and samples
     #[arg(long)]
     all: bool,
-    /// Number of keys to draw from each database of each side
+    /// Number of keys to sample from each database of each side
     #[arg(long, value_name = "NUMBER", default_value_t = 1000, conflicts_with = "all",
         value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     samples: u32,
-    /// Times of expiry may be this many milliseconds apart
+    /// Allow expiry times to differ by this many milliseconds
     #[arg(long, value_name = "MS", default_value_t = 1000)]
     tolerance: u64,
-    /// Look again at what differs for this many milliseconds
+    /// Recheck keys that differ for this many milliseconds
     #[arg(long, value_name = "MS", default_value_t = 2000)]
     settle: u32,
     /// If one side replicates the other, wait this many milliseconds for it to catch up
@@ -55,13 +55,13 @@ pub struct Arguments {
         hide_env_values = true
     )]
     source_password: Option<String>,
-    /// Connect to the source with TLS, and trust the authorities in this PEM file
+    /// Connect to the source with TLS, and trust the CA certificates in this PEM file
     #[arg(long, value_name = "FILE")]
     source_cacert: Option<PathBuf>,
-    /// PEM file with the certificate to show to the source
+    /// PEM file with the client certificate for the source
     #[arg(long, value_name = "FILE", requires_all = ["source_cacert", "source_key"])]
     source_cert: Option<PathBuf>,
-    /// PEM file with its private key
+    /// PEM file with the private key of the client certificate
     #[arg(long, value_name = "FILE", requires = "source_cert")]
     source_key: Option<PathBuf>,
     #[command(flatten)]

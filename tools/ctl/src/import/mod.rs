@@ -26,10 +26,10 @@ pub struct Arguments {
     /// An RDB file, an append-only file, or an appendonlydir
     #[arg(value_name = "PATH")]
     path: PathBuf,
-    /// Leave out keys and commands that can't be taken over, such as those of modules
+    /// Skip unsupported keys and commands, such as those of modules
     #[arg(long)]
     skip: bool,
-    /// Load an append-only file that ends within a command or transaction, up to that
+    /// Load a truncated append-only file up to its last complete command or transaction
     #[arg(long)]
     truncated: bool,
     #[command(flatten)]

@@ -21,7 +21,7 @@ use ranking::{Key, Ranking, Search};
 pub enum Command {
     /// Lists the keys that take the most memory
     Big(Arguments),
-    /// Lists the keys that are used most; nodes count uses only with an LFU maxmemory-policy
+    /// Lists the most frequently used keys; requires an LFU maxmemory-policy
     Hot(Arguments),
 }
 

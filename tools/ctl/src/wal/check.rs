@@ -17,7 +17,7 @@ pub struct Arguments {
     /// The data directory of the node, which may be running
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Print one JSON object, for programs
+    /// Print the result as one JSON object
     #[arg(long)]
     json: bool,
 }

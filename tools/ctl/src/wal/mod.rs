@@ -18,9 +18,9 @@ use crate::Error;
 pub enum Command {
     /// Verifies all segments and checkpoints; exit code 1 if something is damaged
     Check(check::Arguments),
-    /// Prints the records of the log, one a line
+    /// Prints the WAL's records, one per line
     Dump(dump::Arguments),
-    /// Gives up what is damaged, and keeps it in .removed files; a cluster sends the data again
+    /// Moves damaged data to .removed files; a cluster node then resynchronizes from the others
     Repair(repair::Arguments),
 }
 

@@ -18,7 +18,7 @@ pub struct Arguments {
     /// The data directory of the node, which must not be running
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Repair the log; without this option, only report the damage
+    /// Repair the WAL; without this option, only report the damage
     #[arg(long)]
     yes: bool,
 }
