@@ -12,6 +12,7 @@ mod pages;
 mod recorded;
 mod redis_8;
 mod redis_crate;
+mod reference;
 mod scenarios;
 mod start;
 mod tls;

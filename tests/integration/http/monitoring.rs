@@ -1,4 +1,4 @@
-//! The dashboard and the alert rules in `tools/monitoring/`, and the page about them, name metrics that exist.
+//! The dashboard and the alert rules in `tools/monitoring/` name metrics that exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -36,7 +36,6 @@ fn every_metric_that_is_named_exists() {
     for file in [
         "tools/monitoring/dashboard.json",
         "tools/monitoring/alerts.yml",
-        "docs/monitoring.md",
     ] {
         let text = read(file);
         let named = names(&text);
