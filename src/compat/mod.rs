@@ -4,3 +4,6 @@
 
 pub mod paths;
 mod views;
+
+// It was released with this auto trait, which its breakpoint lacks. The breakpoint's owner is counted but never accessed.
+impl std::panic::UnwindSafe for crate::engine::long_commands::LongCommands {}
