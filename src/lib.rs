@@ -73,7 +73,8 @@ pub mod tls;
 #[doc(hidden)]
 pub mod wal;
 
-#[doc(hidden)]
+// Without `no_inline`, rustdoc shows the items of a hidden glob.
+#[doc(hidden, no_inline)]
 pub use compat::paths::*;
 
 mod compat;
