@@ -180,7 +180,7 @@ fn ticks(time: Duration, interval: Duration) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use coterie_protocol::internal::frame;
+    use coterie_protocol::internal::{PREAMBLE, frame};
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
@@ -191,7 +191,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let (read, _write) = TcpStream::connect(address).await.unwrap().into_split();
         let (mut node, _) = listener.accept().await.unwrap();
-        let mut reply = Vec::new();
+        let mut reply = PREAMBLE.to_vec();
         frame::encode(Kind::Reply, 0, 1, &[0; 100], &mut reply);
         node.write_all(&reply[..reply.len() - 1]).await.unwrap();
         drop(node);

@@ -2,23 +2,23 @@
 
 use std::net::SocketAddr;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use coterie_protocol::internal::codec::{self, DecodeError, Event, FrameDecoder};
 use coterie_protocol::internal::handshake::{
     Challenge, Hello, Introduction, IntroductionError, Side, Transcript,
 };
 use coterie_protocol::internal::{
-    Frame, Kind, NEWEST_VERSION, OLDEST_VERSION, PREAMBLE, Reason, Refusal, Scan, frame,
+    Frame, Kind, NEWEST_VERSION, OLDEST_VERSION, PREAMBLE, Reason, Refusal, frame,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use futures_util::StreamExt;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
+use tokio_util::codec::FramedRead;
 
 use crate::error::ConnectError;
 use crate::options::Options;
-
-/// Smallest and largest buffer space reserved for one read, in bytes.
-const ROOM: std::ops::RangeInclusive<usize> = 16 << 10..=1 << 20;
 
 /// A connection after its handshake.
 pub(crate) struct Opened {
@@ -31,70 +31,31 @@ pub(crate) struct Opened {
 }
 
 /// The receiving half of a connection.
-pub(crate) struct FrameReader {
-    half: OwnedReadHalf,
-    buffer: BytesMut,
-    body_limit: usize,
-}
+pub(crate) struct FrameReader(FramedRead<OwnedReadHalf, FrameDecoder>);
 
 impl FrameReader {
     /// Creates a reader with the size limit of the handshake.
     pub(crate) fn new(half: OwnedReadHalf) -> FrameReader {
-        FrameReader {
-            half,
-            buffer: BytesMut::new(),
-            body_limit: frame::HANDSHAKE_BODY_LIMIT,
-        }
-    }
-
-    /// Reads more bytes. Reserves space for the missing ones, but at most as much as has already arrived (or 16 KiB if
-    /// that is more), so that an announced length alone can't make the client allocate.
-    async fn fill(&mut self, missing: usize) -> Result<(), ConnectError> {
-        let trusted = self.buffer.len().clamp(*ROOM.start(), *ROOM.end());
-        self.buffer.reserve(missing.clamp(*ROOM.start(), trusted));
-        if self.half.read_buf(&mut self.buffer).await? == 0 {
-            return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
-        }
-        Ok(())
-    }
-
-    async fn preamble(&mut self) -> Result<(), ConnectError> {
-        while self.buffer.len() < PREAMBLE.len() {
-            if !PREAMBLE.starts_with(&self.buffer) {
-                return Err(garbage(
-                    "the peer does not speak Coterie's internal protocol",
-                ));
-            }
-            self.fill(PREAMBLE.len() - self.buffer.len()).await?;
-        }
-        if self.buffer.split_to(PREAMBLE.len()) == PREAMBLE[..] {
-            Ok(())
-        } else {
-            Err(garbage(
-                "the peer does not speak Coterie's internal protocol",
-            ))
-        }
+        FrameReader(codec::framed(half))
     }
 
     /// Returns the next frame and its body. A `Refuse` frame becomes [`ConnectError::Refused`].
     /// Calls `heard` whenever bytes have arrived.
     pub(crate) async fn next(&mut self, heard: impl Fn()) -> Result<(Frame, Bytes), ConnectError> {
-        loop {
-            match frame::scan(&self.buffer, self.body_limit)? {
-                Scan::Complete(frame) => {
-                    let body = self.buffer.split_to(frame.length).freeze();
-                    if frame.kind == Kind::Refuse {
-                        let refusal = Refusal::decode(&body[frame::HEADER..]);
-                        return Err(ConnectError::Refused(refusal));
-                    }
-                    return Ok((frame, body.slice(frame::HEADER..)));
+        while let Some(event) = self.0.next().await {
+            match event {
+                Ok(Event::Frame(frame, body)) if frame.kind == Kind::Refuse => {
+                    return Err(ConnectError::Refused(Refusal::decode(&body)));
                 }
-                Scan::Incomplete(missing) => {
-                    self.fill(missing).await?;
-                    heard();
-                }
+                Ok(Event::Frame(frame, body)) => return Ok((frame, body)),
+                Ok(Event::Received(_)) => heard(),
+                Ok(_) => {}
+                Err(DecodeError::Io(error)) => return Err(error.into()),
+                Err(DecodeError::Frame(error)) => return Err(error.into()),
+                Err(other) => return Err(garbage(other.to_string())),
             }
         }
+        Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into())
     }
 }
 
@@ -135,7 +96,6 @@ async fn shake(
     let mut bytes = PREAMBLE.to_vec();
     frame::encode(Kind::Hello, 0, 0, &hello, &mut bytes);
     writer.write_all(&bytes).await?;
-    reader.preamble().await?;
     let challenge = hear(&mut reader, Kind::Challenge).await?;
     let version = Challenge::decode(&challenge)
         .ok_or(ConnectError::Malformed)?
@@ -166,7 +126,7 @@ async fn shake(
             }
             IntroductionError::Malformed => ConnectError::Malformed,
         })?;
-    reader.body_limit = options.body_limit;
+    reader.0.decoder_mut().body_limit = options.body_limit;
     Ok(Opened {
         reader,
         writer,

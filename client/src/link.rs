@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::{Reason, Refusal};
-use tokio::task::AbortHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::Connection;
 use crate::error::ConnectError;
@@ -17,7 +17,7 @@ use crate::options::Options;
 pub(crate) struct Link {
     pub(crate) address: SocketAddr,
     state: Arc<State>,
-    task: AbortHandle,
+    _task: AbortOnDropHandle<()>,
 }
 
 #[derive(Default)]
@@ -45,7 +45,7 @@ impl Link {
         Link {
             address,
             state,
-            task: tokio::spawn(maintained).abort_handle(),
+            _task: AbortOnDropHandle::new(tokio::spawn(maintained)),
         }
     }
 
@@ -57,12 +57,6 @@ impl Link {
     /// Returns why the last connection failed; `None` while connected.
     pub(crate) fn error(&self) -> Option<String> {
         lock(&self.state.error).clone()
-    }
-}
-
-impl Drop for Link {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use coterie_protocol::internal::client::{ClientTopology, topology_call};
 use coterie_protocol::{Epoch, NodeId, Slot};
 use tokio::sync::{Notify, watch};
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::Connection;
 use crate::error::{ConnectError, Error};
@@ -21,7 +21,7 @@ use crate::options::Options;
 pub(crate) struct Pool {
     pub(crate) options: Arc<Options>,
     shared: Arc<Shared>,
-    refresher: AbortHandle,
+    _refresher: AbortOnDropHandle<()>,
 }
 
 struct Shared {
@@ -36,12 +36,6 @@ struct Shared {
 struct View {
     topology: Arc<ClientTopology>,
     links: HashMap<NodeId, Link>,
-}
-
-impl Drop for Pool {
-    fn drop(&mut self) {
-        self.refresher.abort();
-    }
 }
 
 impl Pool {
@@ -61,7 +55,7 @@ impl Pool {
         shared.adopt(topology, &options);
         let refresher = keep_fresh(shared.clone(), options.clone());
         Ok(Pool {
-            refresher: tokio::spawn(refresher).abort_handle(),
+            _refresher: AbortOnDropHandle::new(tokio::spawn(refresher)),
             options,
             shared,
         })

@@ -34,6 +34,8 @@
 //! Each datagram is signed and protected against replay: see [`datagram`].
 
 pub mod client;
+#[cfg(feature = "codec")]
+pub mod codec;
 pub mod datagram;
 pub mod envelope;
 pub mod execute;

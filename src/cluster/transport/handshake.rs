@@ -134,7 +134,8 @@ async fn shake(
     let result = timeout(shared.handshake_timeout(), steps(&mut line)).await;
     match result {
         Ok(Ok(peer)) => {
-            line.reader.body_limit = shared.options.body_limit_of(peer.who.is_client());
+            let limit = shared.options.body_limit_of(peer.who.is_client());
+            line.reader.set_body_limit(limit);
             if !peer.who.is_client() {
                 shared.datagrams.introduced(&peer);
             }
@@ -212,7 +213,6 @@ impl Line<'_> {
         }
         .encode();
         self.say(Kind::Hello, &hello).await?;
-        self.reader.preamble(self.traffic, &self.silence).await?;
         let challenge = self.hear(Kind::Challenge).await?;
         let version = Challenge::decode(&challenge)
             .ok_or_else(|| garbage("a malformed challenge"))?
@@ -264,7 +264,6 @@ impl Line<'_> {
     ) -> Result<PeerIdentity, Ended> {
         // Sent first, so that the peer can read any refusal as part of this protocol.
         self.write(&PREAMBLE).await?;
-        self.reader.preamble(self.traffic, &self.silence).await?;
         let hello = self.hear(Kind::Hello).await?;
         let versions = &shared.options.versions;
         let said = Hello::decode(&hello).ok_or_else(|| garbage("a malformed hello"))?;

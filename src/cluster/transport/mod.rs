@@ -37,7 +37,8 @@ use coterie_protocol::internal::handshake::{Introduction, Purpose};
 pub use coterie_protocol::internal::{Reason, Refusal, Secret, Service};
 use coterie_protocol::{ClusterId, NodeId};
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::doors::{self, Door, local};
 use datagrams::Datagrams;
@@ -229,8 +230,9 @@ pub struct Transport {
     shared: Arc<Shared>,
     runtime: Handle,
     listening: SocketAddr,
-    stop: watch::Sender<bool>,
-    stopped: watch::Receiver<bool>,
+    stop: CancellationToken,
+    /// Cancelled when the thread ends, even by a panic.
+    stopped: CancellationToken,
 }
 
 impl Transport {
@@ -275,18 +277,17 @@ impl Transport {
             }
         }
         tracing::info!(?listening, %advertised, node = %shared.options.node, "listening for other nodes");
-        let (stop, stopping) = watch::channel(false);
-        let (done, stopped) = watch::channel(false);
+        let (stop, stopped) = (CancellationToken::new(), CancellationToken::new());
         let transport = Arc::new(Transport {
             shared: shared.clone(),
             runtime: runtime.handle().clone(),
             listening: listening.first().copied().unwrap_or(nowhere),
-            stop,
-            stopped,
+            stop: stop.clone(),
+            stopped: stopped.clone(),
         });
         std::thread::Builder::new()
             .name("cluster".into())
-            .spawn(move || run(runtime, &shared, stopping, &done))?;
+            .spawn(move || run(runtime, &shared, &stop, stopped))?;
         Ok(transport)
     }
 
@@ -416,14 +417,14 @@ impl Transport {
     ) -> Result<Bytes, CallError> {
         let body = Bytes::copy_from_slice(body);
         let call = link::call_once(self.shared.clone(), address, service, body);
-        let mut task = self.runtime.spawn(async move {
+        let task = self.runtime.spawn(async move {
             tokio::time::timeout_at(deadline.into(), call)
                 .await
                 .unwrap_or(Err(CallError::Timeout))
         });
         // The call ends when the caller drops this future or the runtime ends.
-        let _abort = AbortOnDrop(task.abort_handle());
-        (&mut task).await.unwrap_or(Err(CallError::Broken))
+        let task = AbortOnDropHandle::new(task);
+        task.await.unwrap_or(Err(CallError::Broken))
     }
 
     /// Sends a datagram to a node that has introduced itself in a handshake. Works from any thread. Delivery is not
@@ -440,37 +441,22 @@ impl Transport {
     /// Sends the queued frames (within a quarter of a second), closes all connections and ends the thread. Pending
     /// calls end with [`CallError::Broken`]. Tasks that were spawned on the runtime are dropped.
     pub async fn stop(&self) {
-        self.stop.send_replace(true);
-        let mut stopped = self.stopped.clone();
-        // An error means that the thread has ended already.
-        let _ = stopped.wait_for(|stopped| *stopped).await;
+        self.stop.cancel();
+        self.stopped.cancelled().await;
     }
 }
 
 impl Drop for Transport {
     fn drop(&mut self) {
-        self.stop.send_replace(true);
-    }
-}
-
-struct AbortOnDrop(tokio::task::AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
+        self.stop.cancel();
     }
 }
 
 /// Main function of the thread `cluster`.
-fn run(
-    runtime: Runtime,
-    shared: &Shared,
-    mut stop: watch::Receiver<bool>,
-    stopped: &watch::Sender<bool>,
-) {
+fn run(runtime: Runtime, shared: &Shared, stop: &CancellationToken, stopped: CancellationToken) {
+    let _stopped = stopped.drop_guard();
     runtime.block_on(async {
-        // An error means that the transport was dropped.
-        let _ = stop.wait_for(|stop| *stop).await;
+        stop.cancelled().await;
         let sessions: Vec<_> = (shared.links.read().values())
             .filter_map(|link| link.session())
             .collect();
@@ -489,7 +475,6 @@ fn run(
     });
     drop(runtime);
     shared.datagrams.close();
-    stopped.send_replace(true);
 }
 
 /// Opens sockets for TCP and UDP at each of these addresses. Port 0 stands for the port of the first address.

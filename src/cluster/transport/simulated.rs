@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::inbound::{self, Room};
 use super::{Datagrams, Handler, Options, Shared, Transport};
@@ -28,7 +28,9 @@ impl Transport {
         options.wires = Some(wires);
         let listening = options.listen[0].address;
         let datagrams = Datagrams::new(&[], None).expect("no socket is opened");
-        let (stop, stopped) = watch::channel(false);
+        // There is no thread to wait for.
+        let stop = CancellationToken::new();
+        let stopped = stop.clone();
         Arc::new(Transport {
             shared: Shared::new(options, listening, handler, datagrams),
             runtime: Handle::current(),

@@ -4,18 +4,19 @@ use std::io;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use coterie_protocol::internal::{Frame, PREAMBLE, Reason, Refusal, Scan, frame};
+use bytes::Bytes;
+use coterie_protocol::internal::codec::{self, DecodeError, Event, FrameDecoder};
+use coterie_protocol::internal::{Frame, Reason, Refusal};
+use futures_util::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
+use tokio_util::codec::FramedRead;
 
 use super::encryption::{self, ReadHalf, WriteHalf};
 use super::error::Ended;
 use super::output::Output;
 use super::traffic::Traffic;
 
-/// Minimum and maximum of the buffer space that is reserved for one read, in bytes.
-const ROOM: std::ops::RangeInclusive<usize> = 16 << 10..=1 << 20;
 /// Time limit for a refused peer to read the reason.
 const LINGER: Duration = Duration::from_millis(250);
 
@@ -40,68 +41,17 @@ impl Silence {
 }
 
 /// The receiving half of a connection.
-pub(super) struct FrameReader {
-    half: ReadHalf,
-    buffer: BytesMut,
-    /// Maximum size of a frame's body, in bytes. Larger frames are refused.
-    pub(super) body_limit: usize,
-}
+pub(super) struct FrameReader(FramedRead<ReadHalf, FrameDecoder>);
 
 impl FrameReader {
     /// Creates a reader with the size limit of the handshake.
     pub(super) fn new(half: ReadHalf) -> FrameReader {
-        FrameReader {
-            half,
-            buffer: BytesMut::new(),
-            body_limit: frame::HANDSHAKE_BODY_LIMIT,
-        }
+        FrameReader(codec::framed(half))
     }
 
-    /// Waits for data. Reserves buffer space for the missing bytes, but not for more than was received so far (within
-    /// [`ROOM`]): a peer must not cause a large allocation by merely announcing a large frame.
-    async fn fill(
-        &mut self,
-        missing: usize,
-        traffic: &Traffic,
-        silence: &Silence,
-    ) -> Result<(), Ended> {
-        let trusted = self.buffer.len().clamp(*ROOM.start(), *ROOM.end());
-        self.buffer.reserve(missing.clamp(*ROOM.start(), trusted));
-        let count = match self.half.read_buf(&mut self.buffer).await {
-            // How TLS reports that the peer has closed its socket.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
-            read => read?,
-        };
-        if count == 0 {
-            return Err(Ended::ByPeer);
-        }
-        traffic.add_received(count);
-        silence.heard();
-        Ok(())
-    }
-
-    /// Reads and checks the peer's preamble.
-    pub(super) async fn preamble(
-        &mut self,
-        traffic: &Traffic,
-        silence: &Silence,
-    ) -> Result<(), Ended> {
-        loop {
-            let compared = self.buffer.len().min(PREAMBLE.len());
-            if self.buffer[..compared] != PREAMBLE[..compared] {
-                let other = "what arrived is not Coterie's internal protocol";
-                let refusal = encryption::unexpected(&self.buffer);
-                return Err(refusal
-                    .unwrap_or_else(|| Refusal::new(Reason::Garbage, other))
-                    .into());
-            }
-            if compared == PREAMBLE.len() {
-                let _ = self.buffer.split_to(compared);
-                return Ok(());
-            }
-            self.fill(PREAMBLE.len() - compared, traffic, silence)
-                .await?;
-        }
+    /// Sets the maximum size of a frame's body, in bytes. Larger frames are refused.
+    pub(super) fn set_body_limit(&mut self, limit: usize) {
+        self.0.decoder_mut().body_limit = limit;
     }
 
     /// Reads the next frame and its body.
@@ -122,35 +72,44 @@ impl FrameReader {
         mut tell: impl FnMut(usize),
     ) -> Result<(Frame, Bytes), Ended> {
         let mut is_told = false;
-        loop {
-            match frame::scan(&self.buffer, self.body_limit)? {
-                Scan::Complete(frame) => {
-                    let body = self.buffer.split_to(frame.length).freeze();
+        while let Some(event) = self.0.next().await {
+            match event.map_err(|error| self.explain(error))? {
+                Event::Received(count) => {
+                    traffic.add_received(count);
+                    silence.heard();
+                }
+                Event::Partial(missing) => {
+                    is_told = true;
+                    tell(missing);
+                }
+                Event::Frame(frame, body) => {
                     if is_told {
                         tell(0);
                     }
-                    if frame.length > *ROOM.end() {
-                        // The data that follows must not keep the memory of a large frame allocated.
-                        self.buffer = BytesMut::from(&self.buffer[..]);
-                    }
-                    return Ok((frame, body.slice(frame::HEADER..)));
+                    return Ok((frame, body));
                 }
-                Scan::Incomplete(missing) => {
-                    if !self.buffer.is_empty() {
-                        is_told = true;
-                        tell(missing);
-                    }
-                    self.fill(missing, traffic, silence).await?;
-                }
+                _ => {}
             }
+        }
+        Err(Ended::ByPeer)
+    }
+
+    fn explain(&self, error: DecodeError) -> Ended {
+        match error {
+            // How TLS reports that the peer has closed its socket.
+            DecodeError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ended::ByPeer,
+            DecodeError::Io(error) => error.into(),
+            DecodeError::Frame(error) => error.into(),
+            other => encryption::unexpected(self.0.read_buffer())
+                .unwrap_or_else(|| Refusal::new(Reason::Garbage, other.to_string()))
+                .into(),
         }
     }
 
     /// Reads and discards what the peer still sends, so that it receives our last frame before the connection is reset.
     pub(super) async fn linger(&mut self) {
-        let mut discarded = [0; 4096];
-        let drain =
-            async { while !matches!(self.half.read(&mut discarded).await, Ok(0) | Err(_)) {} };
+        let (half, mut discarded) = (self.0.get_mut(), [0; 4096]);
+        let drain = async { while !matches!(half.read(&mut discarded).await, Ok(0) | Err(_)) {} };
         let _ = timeout(LINGER, drain).await;
     }
 }
