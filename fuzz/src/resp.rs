@@ -1,6 +1,6 @@
 //! Targets for RESP: requests and replies.
 
-use coterie_protocol::{Limits, ProtocolError, ReplyWriter, RespVersion, Scanner, frame};
+use coterie_protocol::{Limits, ProtocolError, ReplyWriter, RespVersion, Scanner, frame, remote};
 
 use crate::{Target, written};
 
@@ -98,7 +98,13 @@ fn replies(input: &[u8]) -> bool {
     if let Some(elements) = frame::elements(input) {
         assert!(input[..length.expect("a whole array")].ends_with(&elements.concat()));
     }
-    // The decoder is for trusted servers, and recurses without a limit.
+    if let Ok(Some((_, used))) = remote::decode_resp2(input, usize::MAX) {
+        assert_eq!(Some(used), length);
+    }
+    if let Ok(Some((_, used))) = remote::decode_resp3(input) {
+        assert_eq!(Some(used), length);
+    }
+    // This decoder is for trusted servers, and recurses without a limit.
     let input = &input[..input.len().min(512)];
     let Ok(Some((_, length))) = frame::decode(input) else {
         return false;

@@ -10,7 +10,7 @@ use crate::text::parse_i64;
 /// Decodes the reply at the start of `bytes`, and returns it with its length; `None` if it is incomplete.
 ///
 /// The reply may be RESP3, or RESP2 without nulls inside of other replies. Invalid UTF-8 in an error is replaced. Only
-/// for replies of a trusted server: nesting and lengths are not limited.
+/// for replies of a trusted server: nesting and lengths are not limited. [`remote`](crate::remote) is for others.
 ///
 /// # Errors
 /// The bytes are not a RESP reply.
@@ -35,23 +35,16 @@ pub fn length(bytes: &[u8]) -> Option<usize> {
     // Number of replies still to come. Nested ones are counted instead of recursed into.
     let mut left = 1_usize;
     while left > 0 {
-        let (kind, count, end) = head(bytes, at)?;
+        let (kind, count, end) = head(bytes, at).ok()?;
         at = end;
-        left -= 1;
-        // RESP2 writes a null as a length of -1.
-        let count = usize::try_from(count).unwrap_or(0);
-        left = match kind {
-            b'*' | b'~' | b'>' => left.checked_add(count)?,
-            b'%' => left.checked_add(count.checked_mul(2)?)?,
-            _ => left,
-        };
+        left = (left - 1).checked_add(element_count(kind, count))?;
     }
     Some(at)
 }
 
 /// Splits an encoded array into its encoded elements; `None` if it is not an array, or incomplete.
 pub fn elements(array: &[u8]) -> Option<Vec<&[u8]>> {
-    let (b'*', count, mut at) = head(array, 0)? else {
+    let (b'*', count, mut at) = head(array, 0).ok()? else {
         return None;
     };
     let mut elements = Vec::new();
@@ -64,25 +57,46 @@ pub fn elements(array: &[u8]) -> Option<Vec<&[u8]>> {
     Some(elements)
 }
 
+/// Returns the number of elements that follow a head with this type byte and number.
+pub(crate) fn element_count(kind: u8, number: i64) -> usize {
+    // RESP2 writes a null as a length of -1.
+    let count = usize::try_from(number).unwrap_or(0);
+    match kind {
+        b'*' | b'~' | b'>' => count,
+        b'%' => count.saturating_mul(2),
+        _ => 0,
+    }
+}
+
+/// Reason why the head of a reply can't be read.
+pub(crate) enum Unreadable {
+    Incomplete,
+    Malformed,
+}
+
 /// Reads the head of the reply at index `at`: its type byte, the number on its first line (0 if that is not a number),
 /// and the index where it ends; for an array, map, set or push, the index of its first element.
-fn head(bytes: &[u8], at: usize) -> Option<(u8, i64, usize)> {
-    let (&kind, text) = bytes.get(at..)?.split_first()?;
-    let end = text.iter().position(|&byte| byte == b'\n')?;
-    let line = text[..end].strip_suffix(b"\r")?;
-    let number = parse_i64(line);
+pub(crate) fn head(bytes: &[u8], at: usize) -> Result<(u8, i64, usize), Unreadable> {
+    use Unreadable::{Incomplete, Malformed};
+    let (&kind, text) = bytes[at..].split_first().ok_or(Incomplete)?;
+    let has_length = match kind {
+        b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' => false,
+        b'*' | b'~' | b'>' | b'%' | b'$' | b'!' | b'=' => true,
+        _ => return Err(Malformed),
+    };
+    let end = text.iter().position(|&it| it == b'\n').ok_or(Incomplete)?;
+    let number = match parse_i64(text[..end].strip_suffix(b"\r").ok_or(Malformed)?) {
+        None if has_length => return Err(Malformed),
+        number => number.unwrap_or(0),
+    };
     let mut next = at + 1 + end + 1;
-    match kind {
-        b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' => {}
-        b'*' | b'~' | b'>' | b'%' => _ = number?,
-        b'$' | b'!' | b'=' => {
-            if let Ok(length) = usize::try_from(number?) {
-                next = next.checked_add(length)?.checked_add(2)?;
-            }
-        }
-        _ => return None,
+    if let (b'$' | b'!' | b'=', Ok(length)) = (kind, usize::try_from(number)) {
+        next = next.saturating_add(length).saturating_add(2);
     }
-    (next <= bytes.len()).then_some((kind, number.unwrap_or(0), next))
+    match next <= bytes.len() {
+        true => Ok((kind, number, next)),
+        false => Err(Incomplete),
+    }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub mod frame;
 pub mod ids;
 pub mod internal;
 pub mod quorum;
+pub mod remote;
 pub mod reply;
 pub mod request;
 pub mod slot;

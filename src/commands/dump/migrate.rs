@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_protocol::remote::{self, Reply};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion, frame};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -20,8 +21,8 @@ use crate::store::rdb::dump::without_field_expiry;
 const OPTIONS: usize = 6;
 /// Number of times that a key is sent before it counts as too busy.
 const TRIES: usize = 5;
-/// Longest reply of the target that is read, in bytes.
-const LINE_BYTES_MAX: u64 = 1024;
+/// Number of bytes that the target's reply may have for each word of the command.
+const REPLY_BYTES_PER_WORD: usize = 1024;
 /// Number of bytes that have to be sent within the time limit.
 const STEP_BYTES: usize = 64 << 10;
 /// Number of fields of a hash that one command names.
@@ -242,9 +243,9 @@ impl Migration {
             Some(target) => target,
             None => self.connect().await?,
         };
-        let line = exchange(&mut target, words, self.limit).await?;
+        let reply = exchange(&mut target, words, self.limit).await?;
         self.target = Some(target);
-        accepted(&line)
+        accepted(&reply)
     }
 
     async fn connect(&mut self) -> Result<BufReader<TcpStream>, CommandError> {
@@ -283,46 +284,46 @@ fn integer(line: &[u8]) -> Option<i64> {
     line.trim_ascii().get(1..).and_then(parse_i64)
 }
 
-/// Sends a command whose reply is one line, or an array with at most a line for each word. Returns the first line.
+/// Sends a command whose reply is one line, or an array with at most an element for each word.
 async fn exchange(
     target: &mut BufReader<TcpStream>,
     words: &[&[u8]],
     limit: Duration,
-) -> Result<Vec<u8>, CommandError> {
-    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-    (words.iter()).for_each(|word| crate::store::tap::put_argument(word, &mut bytes));
+) -> Result<Reply, CommandError> {
+    let mut bytes = Vec::new();
+    remote::encode(words, &mut bytes);
     for step in bytes.chunks(STEP_BYTES) {
         let written = timeout(limit, target.write_all(step)).await;
         written.ok().and_then(Result::ok).ok_or(NOT_WRITTEN)?;
     }
-    let line = read_line(target, limit).await?;
-    if line.starts_with(b"*") {
-        let count = integer(&line).filter(|count| *count <= words.len() as i64);
-        for _ in 0..count.ok_or(NOT_READ)? {
-            read_line(target, limit).await?;
+    match timeout(limit, read_reply(target, words.len())).await {
+        Ok(Some(Reply::BulkString(_) | Reply::Null) | None) | Err(_) => Err(NOT_READ),
+        Ok(Some(reply)) => Ok(reply),
+    }
+}
+
+/// Reads the reply to a command with this many words.
+async fn read_reply(target: &mut BufReader<TcpStream>, words: usize) -> Option<Reply> {
+    let mut input = Vec::new();
+    while input.len() < words * REPLY_BYTES_PER_WORD {
+        let consumed = input.len();
+        input.extend_from_slice(target.fill_buf().await.ok().filter(|it| !it.is_empty())?);
+        if let Some((reply, length)) = remote::decode_resp2(&input, words).ok()? {
+            target.consume(length - consumed);
+            return Some(reply);
         }
+        target.consume(input.len() - consumed);
     }
-    Ok(line)
+    None
 }
 
-async fn read_line(
-    target: &mut BufReader<TcpStream>,
-    limit: Duration,
-) -> Result<Vec<u8>, CommandError> {
-    let (mut line, mut reply) = (Vec::new(), target.take(LINE_BYTES_MAX));
-    match timeout(limit, reply.read_until(b'\n', &mut line)).await {
-        Ok(Ok(_)) if line.ends_with(b"\r\n") && b"+-:*".contains(&line[0]) => Ok(line),
-        _ => Err(NOT_READ),
-    }
-}
-
-fn accepted(line: &[u8]) -> Result<(), CommandError> {
-    match line.strip_prefix(b"-") {
-        Some(error) => Err(CommandError::quoting(
+fn accepted(reply: &Reply) -> Result<(), CommandError> {
+    match reply {
+        Reply::Error(error) => Err(CommandError::quoting(
             "ERR Target instance replied with error: ",
-            error.trim_ascii(),
+            error.as_bytes().trim_ascii(),
             "",
         )),
-        None => Ok(()),
+        _ => Ok(()),
     }
 }

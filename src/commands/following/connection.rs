@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use coterie_protocol::{ReplyWriter, RespVersion, frame};
+use coterie_protocol::remote::{self, Reply};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -25,6 +25,8 @@ const RECHECK_EVERY: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 256 << 10;
 /// Size of the largest reply to a question.
 const REPLY_BYTES_MAX: usize = 16 << 20;
+/// Largest number of elements in such a reply.
+const REPLY_ELEMENTS_MAX: usize = 1 << 16;
 
 trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Socket for S {}
@@ -120,9 +122,7 @@ impl Connection {
     /// Sends a command.
     pub(super) async fn send(&mut self, words: &[&str]) -> Result<(), Trouble> {
         let mut out = Vec::new();
-        let mut request = ReplyWriter::new(&mut out, RespVersion::Resp2);
-        request.array(words.len());
-        words.iter().for_each(|word| request.bulk(word.as_bytes()));
+        remote::encode(words, &mut out);
         let socket = &mut self.socket;
         let write = async {
             socket.write_all(&out).await?;
@@ -140,12 +140,15 @@ impl Connection {
         self.send(words).await?;
         loop {
             skip_newlines(&mut self.input);
-            let is_resp = self.input.first().is_none_or(|it| b"+-:$*".contains(it));
-            if !is_resp || self.input.len() > REPLY_BYTES_MAX {
+            let decoded = remote::decode_resp2(&self.input, REPLY_ELEMENTS_MAX).ok();
+            let Some(decoded) = decoded.filter(|_| self.input.len() <= REPLY_BYTES_MAX) else {
                 return Err(self.broken("does not answer as a Redis: check 'tls-replication'"));
-            }
-            match frame::length(&self.input) {
-                Some(length) => return Ok(answer(&self.input.split_to(length))),
+            };
+            match decoded {
+                Some((reply, length)) => {
+                    self.input.advance(length);
+                    return Ok(answer(reply));
+                }
                 None => self.fill().await?,
             }
         }
@@ -175,15 +178,20 @@ pub(super) fn skip_newlines(input: &mut BytesMut) {
     input.advance(input.iter().take_while(|byte| **byte == b'\n').count());
 }
 
-/// Returns a line or a string without its framing, and an array as it was sent.
-fn answer(reply: &[u8]) -> Answer {
-    let text = String::from_utf8_lossy(reply);
-    match text.split_at_checked(1) {
-        Some(("-", line)) => Err(shown(line.as_bytes())),
-        Some(("+" | ":", line)) => Ok(line.trim_end().to_owned()),
-        Some(("$", rest)) => Ok(rest.split_once('\n').unwrap_or_default().1.to_owned()),
-        _ => Ok(text.into_owned()),
-    }
+/// Returns the text of a reply. That of an array has a line for each element.
+fn answer(reply: Reply) -> Answer {
+    Ok(match reply {
+        Reply::Error(line) => return Err(shown(line.as_bytes())),
+        Reply::SimpleString(text) | Reply::BulkString(text) => {
+            String::from_utf8_lossy(&text).into_owned()
+        }
+        Reply::Integer(number) => number.to_string(),
+        Reply::Null => String::new(),
+        Reply::Array(elements) => {
+            let lines: Result<Vec<_>, _> = elements.into_iter().map(answer).collect();
+            lines?.join("\n")
+        }
+    })
 }
 
 async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Socket>> {

@@ -104,7 +104,7 @@ impl Lookout {
             Err(line) => {
                 // `HELLO` needs no right.
                 let greeting = self.ask(&["HELLO", "2"]).await?;
-                return match greeting.is_ok_and(|text| text.contains("\ncluster\r")) {
+                return match greeting.is_ok_and(|text| text.lines().any(|it| it == "cluster")) {
                     true => Err(self.broken(&format!(
                         "is part of a cluster, but refuses CLUSTER NODES: {line}"
                     ))),

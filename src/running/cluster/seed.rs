@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use coterie_protocol::remote::{self, Reply, Resp2Frame, field};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -16,10 +17,12 @@ use crate::tls::Failure;
 
 /// Timeout of one question.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
-/// Longest reply that is read, in bytes. Members come first in it.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Longest reply that is read, in bytes. The topology of 16384 partitions is far smaller.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// Largest number of elements in a reply.
+const ELEMENTS_MAX: usize = 2 << 20;
 /// Request for the topology. A server that no other has joined yet does not answer `CLUSTER NODES`.
-const QUESTION: &[u8] = b"*1\r\n$16\r\nCOTERIE.TOPOLOGY\r\n";
+const QUESTION: &[&str] = &["COTERIE.TOPOLOGY"];
 
 /// A node to join, with its address for clients and the one for other nodes.
 pub(super) struct Seed {
@@ -37,8 +40,7 @@ impl Seed {
         let unresolved = || ClusterError::Address(name.to_owned());
         let mut addresses = lookup_host(name).await.map_err(|_| unresolved())?;
         let clients = addresses.next().ok_or_else(unresolved)?;
-        let is_found = |answer: &[u8]| parse(answer, clients).is_some();
-        let answer = ask(node, clients, QUESTION, is_found).await;
+        let answer = ask(node, clients, QUESTION).await;
         let answers = answer.is_some();
         let told = answer.and_then(|answer| parse(&answer, clients));
         Ok(Seed {
@@ -55,8 +57,7 @@ impl Seed {
 
     /// Returns the name and version of the server if it is not a Coterie node and reports them.
     pub(super) async fn stranger(&self, node: &Node) -> Option<String> {
-        let question = b"*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n";
-        stranger(&ask(node, self.clients, question, is_whole).await?)
+        stranger(&ask(node, self.clients, &["INFO", "server"]).await?)
     }
 }
 
@@ -67,16 +68,11 @@ fn usual(clients: SocketAddr) -> SocketAddr {
 }
 
 /// Asks the server at an address. If it hangs up and this node has certificates, the port may be one for TLS.
-async fn ask(
-    node: &Node,
-    address: SocketAddr,
-    question: &[u8],
-    is_enough: impl Fn(&[u8]) -> bool,
-) -> Option<Vec<u8>> {
+async fn ask(node: &Node, address: SocketAddr, question: &[&str]) -> Option<Reply> {
     let source = node.config.load().bind_source_addr;
     let asked = async {
         let stream = connect(source, address).await.ok()?;
-        if let Some(answer) = exchange(stream, question, &is_enough).await {
+        if let Some(answer) = exchange(stream, question).await {
             return Some(answer);
         }
         let certificates = node.certificates.get()?;
@@ -87,43 +83,33 @@ async fn ask(
                 tracing::warn!(%address, "no TLS with a node in 'join': {failure}");
             }
         });
-        exchange(stream.ok()?, question, &is_enough).await
+        exchange(stream.ok()?, question).await
     };
     timeout(ASK_WITHIN, Box::pin(asked)).await.ok()?
 }
 
-/// Sends a request and returns the reply as received so far, once that is enough or is an error.
+/// Sends a request and returns its reply.
 async fn exchange(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    question: &[u8],
-    is_enough: impl Fn(&[u8]) -> bool,
-) -> Option<Vec<u8>> {
-    stream.write_all(question).await.ok()?;
+    question: &[&str],
+) -> Option<Reply> {
+    let mut request = Vec::new();
+    remote::encode(question, &mut request);
+    stream.write_all(&request).await.ok()?;
     stream.flush().await.ok()?;
     let mut answer = Vec::new();
-    while !(is_enough(&answer) || answer.starts_with(b"-") && is_whole(&answer)) {
-        let count = stream.read_buf(&mut answer).await.ok()?;
-        if count == 0 || answer.len() > ANSWER_BYTES_MAX {
-            return None;
+    while stream.read_buf(&mut answer).await.ok()? > 0 && answer.len() <= ANSWER_BYTES_MAX {
+        if let Some((reply, _)) = remote::decode_resp2(&answer, ELEMENTS_MAX).ok()? {
+            return Some(reply);
         }
     }
-    Some(answer)
-}
-
-/// Returns whether this is a complete reply: a line, or a bulk string of the announced length.
-fn is_whole(answer: &[u8]) -> bool {
-    let Some(end) = answer.windows(2).position(|two| two == b"\r\n") else {
-        return false;
-    };
-    let length = answer[..end].strip_prefix(b"$");
-    let length = length.and_then(|digits| str::from_utf8(digits).ok()?.parse::<usize>().ok());
-    length.is_none_or(|length| answer.len() - end >= length.saturating_add(4))
+    None
 }
 
 /// Returns the name and version of another kind of server from its reply to `INFO server`; `None` for a Coterie node,
 /// or without a version.
-fn stranger(answer: &[u8]) -> Option<String> {
-    let text = String::from_utf8_lossy(answer);
+fn stranger(answer: &Reply) -> Option<String> {
+    let text = String::from_utf8_lossy(answer.as_bytes()?);
     let line = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
     if line("coterie_version:").is_some() {
         return None;
@@ -131,21 +117,14 @@ fn stranger(answer: &[u8]) -> Option<String> {
     Some(format!("redis-server {}", line("redis_version:")?))
 }
 
-/// Returns the internal address of the node that sent this reply, which may be incomplete. The reply has the node's own
-/// id first, then `id`, `address` and `internal` of each member, each followed by its value.
-fn parse(answer: &[u8], asked: SocketAddr) -> Option<SocketAddr> {
-    let text = String::from_utf8_lossy(answer);
-    let (whole, _) = text.rsplit_once("\r\n")?;
-    let lines: Vec<&str> = whole.split("\r\n").collect();
-    // The length of the value stands between a name and its value.
-    let value_of = |name: &str, lines: &[&str]| {
-        let place = lines.iter().position(|line| *line == name)?;
-        lines.get(place + 2).map(|value| (*value).to_owned())
+/// Returns the internal address of the node that sent this topology.
+fn parse(topology: &Reply, asked: SocketAddr) -> Option<SocketAddr> {
+    let own = field(topology, "own")?;
+    let Reply::Array(members) = field(topology, "members")? else {
+        return None;
     };
-    let own = value_of("own", &lines)?;
-    let is_own = |line: &[&str]| line[0] == "id" && line[2] == own;
-    let member = lines.windows(3).position(is_own)?;
-    let internal: SocketAddr = value_of("internal", &lines[member..])?.parse().ok()?;
+    let member = members.iter().find(|it| field(it, "id") == Some(own))?;
+    let internal: SocketAddr = field(member, "internal")?.as_str()?.parse().ok()?;
     Some(match internal.ip().is_unspecified() {
         true => SocketAddr::new(asked.ip(), internal.port()),
         false => internal,
@@ -156,42 +135,37 @@ fn parse(answer: &[u8], asked: SocketAddr) -> Option<SocketAddr> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_node_that_answers_is_found_among_the_members() {
-        let asked = "192.0.2.7:7001".parse().unwrap();
-        let bulk = |text: &str| format!("${}\r\n{text}\r\n", text.len());
-        let member = |id: &str, internal: &str| {
-            let words = ["id", id, "address", "192.0.2.1:1", "internal", internal];
-            "*20\r\n".to_owned() + &words.map(bulk).concat() + &bulk("hostname")
-        };
-        let head = format!("*18\r\n{}{}", bulk("own"), bulk("bb"));
-        let other = member("aa", "192.0.2.1:5000");
-        let found = |text: &str| parse(text.as_bytes(), asked);
-        let own = member("bb", "192.0.2.7:5001");
-        let expected = Some("192.0.2.7:5001".parse().unwrap());
-        assert_eq!(found(&format!("{head}{other}{own}")), expected);
-        let anywhere = member("bb", "0.0.0.0:5001");
-        assert_eq!(found(&format!("{head}{anywhere}{other}")), expected);
-        assert_eq!(found(&format!("{head}{other}")), None);
-        let cut = own.split("5001").next().unwrap();
-        assert_eq!(found(&format!("{head}{cut}50")), None);
-        assert_eq!(found("-NOAUTH Authentication required.\r\n"), None);
+    fn bulk(text: &str) -> Reply {
+        Reply::BulkString(text.into())
     }
 
     #[test]
-    fn an_answer_is_read_to_its_end() {
-        for whole in ["$2\r\nab\r\n", "-ERR no\r\n", "$-1\r\n"] {
-            assert!(is_whole(whole.as_bytes()), "{whole:?}");
-            assert!(!is_whole(&whole.as_bytes()[..whole.len() - 1]), "{whole:?}");
-        }
+    fn the_node_that_answers_is_found_among_the_members() {
+        let asked = "192.0.2.7:7001".parse().unwrap();
+        let member = |id: &str, internal: &str| {
+            let words = ["id", id, "address", "192.0.2.1:1", "internal", internal];
+            Reply::Array(words.map(bulk).into())
+        };
+        let found = |members| {
+            let members = Reply::Array(members);
+            let fields = vec![bulk("own"), bulk("bb"), bulk("members"), members];
+            parse(&Reply::Array(fields), asked)
+        };
+        let other = || member("aa", "192.0.2.1:5000");
+        let own = member("bb", "192.0.2.7:5001");
+        let expected = Some("192.0.2.7:5001".parse().unwrap());
+        assert_eq!(found(vec![other(), own]), expected);
+        assert_eq!(found(vec![member("bb", "0.0.0.0:5001"), other()]), expected);
+        assert_eq!(found(vec![other()]), None);
+        assert_eq!(parse(&Reply::Error("NOAUTH".into()), asked), None);
     }
 
     #[test]
     fn who_is_no_coterie_node_is_named() {
-        let redis = b"$40\r\n# Server\r\nredis_version:7.0.15\r\n";
-        assert_eq!(stranger(redis).as_deref(), Some("redis-server 7.0.15"));
-        let coterie = b"$40\r\nredis_version:7.0.15\r\ncoterie_version:1\r\n";
-        assert_eq!(stranger(coterie), None);
-        assert_eq!(stranger(b"-NOAUTH Authentication required.\r\n"), None);
+        let redis = bulk("# Server\r\nredis_version:7.0.15\r\n");
+        assert_eq!(stranger(&redis).as_deref(), Some("redis-server 7.0.15"));
+        let coterie = bulk("redis_version:7.0.15\r\ncoterie_version:1\r\n");
+        assert_eq!(stranger(&coterie), None);
+        assert_eq!(stranger(&Reply::Error("NOAUTH".into())), None);
     }
 }

@@ -5,7 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use clap::Args;
-use coterie_protocol::{Frame, frame};
+use coterie_protocol::{Frame, remote};
 
 use crate::tls::{self, Disagreement, OptionError, Tls};
 
@@ -189,12 +189,7 @@ impl Client {
     fn send(&mut self, commands: &[Vec<&[u8]>]) -> io::Result<()> {
         let mut request = Vec::new();
         for words in commands {
-            write!(request, "*{}\r\n", words.len())?;
-            for word in words {
-                write!(request, "${}\r\n", word.len())?;
-                request.extend_from_slice(word);
-                request.extend_from_slice(b"\r\n");
-            }
+            remote::encode(words, &mut request);
         }
         self.stream.write_all(&request)?;
         self.stream.flush()
@@ -233,7 +228,7 @@ impl Client {
 fn take_answers(unread: &mut Vec<u8>, answers: &mut Vec<Frame>) -> io::Result<()> {
     let mut used = 0;
     while used < unread.len() {
-        match frame::decode(&unread[used..]) {
+        match remote::decode_resp3(&unread[used..]) {
             Ok(Some((answer, length))) => {
                 answers.push(answer);
                 used += length;
