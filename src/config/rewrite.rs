@@ -6,6 +6,8 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use toml_edit::{Decor, DocumentMut, Item, Key, Value};
+
 use super::error::RewriteError;
 use super::file::{self, Form};
 use super::parameter::{self, lookup};
@@ -48,8 +50,8 @@ pub(super) fn rewrite(config: &Config) -> Result<(), RewriteError> {
 /// and that differ from their defaults are added at the end, and all else stays.
 pub(super) fn rewritten(config: &Config, path: &Path, old: &str) -> Result<String, RewriteError> {
     let defaults = Config::default();
-    let mut new = String::with_capacity(old.len());
-    let mut copied = 0;
+    let mut document = toml_file::document(path, old)?;
+    let unedited = document.to_string();
     let mut present = Vec::new();
     for item in toml_file::items(path, old)? {
         let Some(entry) = lookup(&item.name).filter(|entry| entry.name() == item.name) else {
@@ -60,34 +62,52 @@ pub(super) fn rewritten(config: &Config, path: &Path, old: &str) -> Result<Strin
         let unchanged =
             item.assign(entry, &mut said).is_ok() && entry.get(&said) == entry.get(config);
         if !unchanged {
-            new += &old[copied..item.value_span.start];
-            new += &toml_value(&entry.parameter.kind, &entry.get(config));
-            copied = item.value_span.end;
+            let value = document.get_mut(&item.name).and_then(Item::as_value_mut);
+            let value = value.ok_or(RewriteError::Structure(entry.name()))?;
+            let comments = value.decor().clone();
+            *value = toml_value(&entry.parameter.kind, &entry.get(config));
+            *value.decor_mut() = comments;
         }
     }
-    new += &old[copied..];
-    let mut added = String::new();
     for parameter in parameter::all() {
         let value = (parameter.get)(config);
         if !present.contains(&parameter.name) && value != (parameter.get)(&defaults) {
-            added += &format!(
-                "{} = {}\n",
-                parameter.name,
-                toml_value(&parameter.kind, &value)
-            );
+            let value = toml_value(&parameter.kind, &value);
+            append(&mut document, parameter.name, value)?;
         }
     }
-    if !added.is_empty() {
-        if !new.is_empty() && !new.ends_with('\n') {
-            new.push('\n');
-        }
-        if !new.contains(MARK) {
-            new += &format!("{}{MARK}\n", if new.is_empty() { "" } else { "\n" });
-        }
-        new += &added;
-    }
+    let new = document.to_string();
     check(config, path, &new)?;
-    Ok(new)
+    if new == unedited {
+        return Ok(old.to_owned());
+    }
+    // toml_edit ends lines with LF. A file keeps its CRLF, unless that would change a string of several lines.
+    let crlf = new.replace("\r\n", "\n").replace('\n', "\r\n");
+    let keeps_crlf = old.contains("\r\n") && check(config, path, &crlf).is_ok();
+    Ok(if keeps_crlf { crlf } else { new })
+}
+
+/// Adds a setting at the end of a file, below its last comments and [`MARK`].
+fn append(
+    document: &mut DocumentMut,
+    name: &'static str,
+    value: Value,
+) -> Result<(), RewriteError> {
+    if document.iter().any(|(_, item)| !item.is_value()) {
+        return Err(RewriteError::Structure(name));
+    }
+    let text = document.to_string();
+    let mut above = document.trailing().as_str().unwrap_or_default().to_owned();
+    if !above.is_empty() && !above.ends_with('\n') {
+        above.push('\n');
+    }
+    if !text.contains(MARK) {
+        above += &format!("{}{MARK}\n", if text.is_empty() { "" } else { "\n" });
+    }
+    document.set_trailing("");
+    let key = Key::new(name).with_leaf_decor(Decor::new(above, " "));
+    document.insert_formatted(&key, Item::Value(value));
+    Ok(())
 }
 
 /// Checks that a text reads back as these settings.

@@ -17,28 +17,8 @@ pub(super) fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> O
 /// The edit distance of two names without regard to case, `_` counting as `-`: insertions, deletions, substitutions
 /// and swaps of neighbours (optimal string alignment).
 fn distance(left: &str, right: &str) -> usize {
-    let fold = |text: &str| -> Vec<u8> {
-        let bytes = text.bytes().map(|byte| byte.to_ascii_lowercase());
-        bytes
-            .map(|byte| if byte == b'_' { b'-' } else { byte })
-            .collect()
-    };
-    let (left, right) = (fold(left), fold(right));
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, b) in right.iter().enumerate() {
-            let substitution = last[j] + usize::from(a != b);
-            let mut best = substitution.min(last[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *a == right[j - 1] && left[i - 1] == *b {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last[right.len()]
+    let fold = |text: &str| text.to_ascii_lowercase().replace('_', "-");
+    strsim::osa_distance(&fold(left), &fold(right))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use toml::de::{DeArray, DeTable, DeValue};
+use toml_edit::{DocumentMut, Value};
 
 use super::error::{ConfigError, ValueError};
 use super::file::{place, strange_space};
@@ -57,13 +58,8 @@ impl Item<'_> {
 
 /// Returns the items of a file in their order.
 pub(super) fn items<'text>(path: &Path, text: &'text str) -> Result<Vec<Item<'text>>, ConfigError> {
-    let table = DeTable::parse(text).map_err(|error| {
-        let offset = error.span().map_or(0, |span| span.start);
-        ConfigError::Syntax {
-            place: place(path, text, offset),
-            message: error.message().to_owned() + &advice(text, offset),
-        }
-    })?;
+    let table = DeTable::parse(text)
+        .map_err(|error| syntax_error(path, text, error.span(), error.message()))?;
     let mut items: Vec<Item> = table
         .into_inner()
         .into_iter()
@@ -76,6 +72,29 @@ pub(super) fn items<'text>(path: &Path, text: &'text str) -> Result<Vec<Item<'te
         .collect();
     items.sort_by_key(|item| item.key_span.start);
     Ok(items)
+}
+
+/// Parses a file for editing. Integers beyond `i64`, which `toml_edit` refuses, become strings of the same meaning.
+pub(super) fn document(path: &Path, text: &str) -> Result<DocumentMut, ConfigError> {
+    let mut editable = text.to_owned();
+    for item in items(path, text)?.into_iter().rev() {
+        if let DeValue::Integer(number) = &item.value
+            && let Ok(number) = i128::from_str_radix(number.as_str(), number.radix())
+            && i64::try_from(number).is_err()
+        {
+            editable.replace_range(item.value_span, &format!("\"{number}\""));
+        }
+    }
+    let document = editable.parse::<DocumentMut>();
+    document.map_err(|error| syntax_error(path, &editable, error.span(), error.message()))
+}
+
+fn syntax_error(path: &Path, text: &str, span: Option<Range<usize>>, message: &str) -> ConfigError {
+    let offset = span.map_or(0, |span| span.start);
+    ConfigError::Syntax {
+        place: place(path, text, offset),
+        message: message.to_owned() + &advice(text, offset),
+    }
 }
 
 /// Returns a hint for the line around this offset, if it is in the syntax of a redis.conf or has a
@@ -144,28 +163,19 @@ fn scalar_text(kind: &Kind, value: &DeValue) -> Result<String, ValueError> {
 }
 
 /// Converts a valid value to TOML, in the most readable form.
-pub(super) fn toml_value(kind: &Kind, text: &str) -> String {
-    let quoted = |text: &str| toml::Value::from(text).to_string();
+pub(super) fn toml_value(kind: &Kind, text: &str) -> Value {
+    let number = |text: &str| text.parse().unwrap_or_else(|_| Value::from(text));
     match kind {
-        Kind::Integer { .. } | Kind::Clamped { .. } | Kind::PowerOfTwo { .. } => text.to_owned(),
+        Kind::Integer { .. } | Kind::Clamped { .. } | Kind::PowerOfTwo { .. } => number(text),
         Kind::Memory { .. } => match parse_memory(text) {
-            Some(0) => "0".to_owned(),
-            Some(bytes) => quoted(&memory_text(bytes)),
-            None => quoted(text),
+            Some(0) => Value::from(0),
+            Some(bytes) => memory_text(bytes).into(),
+            None => text.into(),
         },
-        Kind::Bool => (text == "yes").to_string(),
-        Kind::List | Kind::Endpoints => {
-            let words: Vec<String> = text.split_ascii_whitespace().map(quoted).collect();
-            format!("[{}]", words.join(", "))
-        }
-        Kind::Lines | Kind::Renames => {
-            let lines: Vec<String> = text.lines().map(quoted).collect();
-            format!("[{}]", lines.join(", "))
-        }
-        Kind::Percentiles => {
-            let words: Vec<&str> = text.split_ascii_whitespace().collect();
-            format!("[{}]", words.join(", "))
-        }
-        _ => quoted(text),
+        Kind::Bool => (text == "yes").into(),
+        Kind::List | Kind::Endpoints => text.split_ascii_whitespace().collect(),
+        Kind::Lines | Kind::Renames => text.lines().collect(),
+        Kind::Percentiles => text.split_ascii_whitespace().map(number).collect(),
+        _ => text.into(),
     }
 }

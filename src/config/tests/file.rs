@@ -179,6 +179,22 @@ fn rewrite_keeps_comments_and_order() {
 }
 
 #[test]
+fn rewrite_keeps_line_ends_last_comments_and_large_integers() {
+    let rewritten = |old: &str| {
+        let config = set(&from_file(old).unwrap(), &[("timeout", "5")]).unwrap();
+        rewrite::rewritten(&config, Path::new("coterie.toml"), old).unwrap()
+    };
+    assert_eq!(
+        rewritten("  hz=11\r\n# last"),
+        "  hz=11\r\n# last\r\n\r\n# Written by CONFIG REWRITE\r\ntimeout = 5\r\n"
+    );
+    assert_eq!(
+        rewritten("maxmemory = 18446744073709551615 # all\ntimeout = 1\n"),
+        "maxmemory = \"18446744073709551615\" # all\ntimeout = 5\n"
+    );
+}
+
+#[test]
 fn rewrite_copes_with_a_file_that_was_changed() {
     let path = Path::new("coterie.toml");
     let config = set(&Config::default(), &[("timeout", "5")]).unwrap();
