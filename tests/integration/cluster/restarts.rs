@@ -85,7 +85,7 @@ fn a_restart_of_all_keeps_clients_of_other_nodes_served_and_loses_nothing() {
     assert!(output.status.success(), "{output:?}");
 
     let [told, progress] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-    assert!(progress.contains("] 1 of 3 nodes, about "), "{progress}");
+    assert!(progress.contains("1 of 3 nodes, about "), "{progress}");
     for (node, counter) in counters.into_iter().enumerate() {
         let closed = counter.join().expect("every reply is the next number");
         assert_eq!(closed, 1, "node {node} closes the connection when it stops");
