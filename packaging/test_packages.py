@@ -76,6 +76,9 @@ class Debian(Processes):
         subprocess.run(["dpkg-deb", "--extract", *self.folder.glob("*.deb"), root], check=True)
         self.assertIn("maxmemory", output("zcat", root / "usr/share/man/man1/coterie.1.gz"))
         self.assertEqual(len(list(root.glob("usr/share/doc/coterie/examples/*.toml"))), 6)
+        for shell in ("bash-completion", "fish", "zsh"):
+            [script] = root.glob(f"usr/share/{shell}/*/*coterie-ctl*")
+            self.assertIn("drain", script.read_text())
 
         unit = self.folder / "coterie.service"
         text = (root / "lib/systemd/system/coterie.service").read_text()
@@ -101,7 +104,10 @@ class Debian(Processes):
         def completed(line: str) -> list[str]:
             words = line.split()
             script = f"""source {shlex.quote(str(HERE / "debian/completion.bash"))}
-                COMP_WORDS=({line}); COMP_CWORD={len(words) - 1}; _coterie {words[0]} {words[-1]}; echo "${{COMPREPLY[@]}}" """
+                source <(coterie-ctl completions bash)
+                [[ $(complete -p {words[0]}) =~ -F.([a-z_]+) ]]
+                COMP_WORDS=({line}); COMP_CWORD={len(words) - 1}
+                "${{BASH_REMATCH[1]}}" {words[0]} {words[-1]} {words[-2]}; echo "${{COMPREPLY[@]}}" """
             return output("bash", "-c", script).split()
 
         self.assertEqual(completed("coterie --maxmemory-p"), ["--maxmemory-policy"])

@@ -5,6 +5,7 @@ mod client;
 mod clients;
 mod cluster;
 mod compare;
+mod completions;
 mod doctor;
 mod export;
 mod import;
@@ -17,7 +18,7 @@ mod wal;
 use std::io;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -78,6 +79,8 @@ enum Command {
     /// Checks the log and checkpoints of a node, prints the log, and repairs it
     #[command(subcommand)]
     Wal(wal::Command),
+    /// Prints a script with which a shell completes these commands and their options
+    Completions(completions::Arguments),
 }
 
 /// Error of a command.
@@ -127,6 +130,7 @@ fn main() -> ExitCode {
         Command::Export(arguments) => export::run(&arguments, &mut output),
         Command::Local(arguments) => local::run(&arguments, &mut output),
         Command::Wal(command) => wal::run(command, &mut output),
+        Command::Completions(shell) => completions::run(&shell, Arguments::command(), &mut output),
     };
     let result = result.and_then(|code| {
         io::Write::flush(&mut output)?;
