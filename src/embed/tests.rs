@@ -82,7 +82,7 @@ async fn what_needs_jemalloc_is_omitted_or_refused() {
     });
     let names: Vec<_> = stats.chain(info.keys().map(String::as_str)).collect();
     assert!(names.contains(&"dataset.bytes"));
-    for word in ["active", "frag", "overhead", "ratio", "startup"] {
+    for word in ["resident", "fragmentation", "overhead", "ratio", "startup"] {
         assert_eq!(names.iter().find(|name| name.contains(word)), None);
     }
 
