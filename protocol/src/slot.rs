@@ -154,7 +154,7 @@ fn has_open_brace(key: &[u8]) -> bool {
 /// CRC16/XMODEM: polynomial 0x1021, initial value 0, most significant bit first.
 ///
 /// Handles four bytes per step, each with its own table, so that the look-ups are independent of each other ("slicing",
-/// Kounavis and Berry, 2005).
+/// Kounavis and Berry, 2005). The `crc` crate takes almost twice the instructions for keys shorter than 16 bytes.
 #[inline]
 fn crc16(bytes: &[u8]) -> u16 {
     let mut crc = 0u16;

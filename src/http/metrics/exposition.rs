@@ -1,4 +1,7 @@
 //! Prometheus' text format (<https://prometheus.io/docs/instrumenting/exposition_formats/>).
+//!
+//! The libraries can't write this scrape: `prometheus` refuses to describe a metric that has no samples yet, and
+//! `prometheus-client` has no summaries.
 
 use std::fmt::{Display, Write};
 
