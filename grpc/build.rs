@@ -1,0 +1,3 @@
+//! Generates the code of the service.
+
+fn main() {}
