@@ -28,8 +28,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Finds the cluster through any of the seeds. Must be called within a tokio runtime, which then runs the client's
-    /// tasks.
+    /// Finds the cluster through any of the seeds, and connects to all its nodes. It waits for a slow one only as long as
+    /// [`Options::silence`] says. Must be called within a tokio runtime, which then runs the client's tasks.
     ///
     /// # Errors
     /// [`Error::Refused`] if all seeds refuse the client, [`Error::Deadline`] if none of them answers in time.

@@ -61,6 +61,9 @@ impl Pool {
             start: rand::random_range(0..1024),
         });
         shared.adopt(topology, &options);
+        // Until a key's leader is connected, its calls would go to another node, and later ones could overtake them.
+        let patience = deadline.saturating_duration_since(Instant::now());
+        let _ = timeout(patience.min(options.silence), shared.until_dialled()).await;
         let refresher = keep_fresh(shared.clone(), options.clone());
         Ok(Pool {
             _refresher: AbortOnDropHandle::new(tokio::spawn(refresher)),
@@ -135,6 +138,14 @@ impl Pool {
 }
 
 impl Shared {
+    /// Waits until each node is connected, or has failed to connect.
+    async fn until_dialled(&self) {
+        let is_dialled = |link: &Link| link.connection().is_some() || link.error().is_some();
+        let mut view = self.view.subscribe();
+        // Can't fail: `self` holds the sender.
+        let _ = view.wait_for(|it| it.links.values().all(is_dialled)).await;
+    }
+
     /// Waits until the topology may be out of date.
     async fn until_stale(&self) {
         while timeout(LEADER_CHECK_INTERVAL, self.stale.notified())

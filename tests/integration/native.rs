@@ -292,10 +292,9 @@ async fn three_nodes_and_one_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_keeps_its_order_while_nodes_are_being_connected() {
+async fn the_first_batch_of_a_client_keeps_its_order() {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback).sharded());
-    for round in 0..40 {
-        // Connects to the three nodes while the batch is already on its way.
+    for round in 0..4 {
         let client = Client::connect(options(&cluster, &[0])).await.unwrap();
         let key = format!("counter {round}");
         let batch = (0..2000).fold(Batch::new(), |batch, _| batch.increment(&key, 1));
@@ -303,6 +302,24 @@ async fn a_batch_keeps_its_order_while_nodes_are_being_connected() {
         let counts: Vec<i64> = replies.iter().map(number).collect();
         assert_eq!(counts, (1..=2000).collect::<Vec<_>>(), "round {round}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_call_goes_to_a_leader_that_connects_last() {
+    let cluster = Cluster::start(Setup::new(2, Link::Loopback).flag("partitions", "1"));
+    let proxy = NativeProxy::start((0..2).map(|node| cluster.cluster_address(node)));
+    let leader = cluster.only_leader();
+    let options = patient(vec![proxy.seeds().remove(1 - leader)]).silence(DEADLINE);
+    cluster.stop(leader);
+    let mut read = tokio::spawn(async {
+        let database = Client::connect(options).await.unwrap().database(0);
+        database.get("k").await.unwrap()
+    });
+    let early = tokio::time::timeout(Duration::from_millis(200), &mut read).await;
+    cluster.cont(leader);
+    assert!(early.is_err(), "only the leader can answer");
+    assert_eq!(read.await.unwrap(), None);
+    assert_eq!(proxy.last_called(), Some(cluster.cluster_address(leader)));
 }
 
 /// No connection breaks, and the epoch stays the same.
