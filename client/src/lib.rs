@@ -65,3 +65,7 @@ pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
 pub use database::{Client, Database};
 pub use error::{ConnectError, Error};
 pub use options::Options;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guides/native-client.md")]
+mod guide {}
