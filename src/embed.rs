@@ -1,20 +1,31 @@
 //! The embeddable API: a node in the caller's process, with or without sockets.
 
-use std::path::PathBuf;
+mod builder;
+mod database;
+mod temporary;
+
 use std::sync::Arc;
+use std::time::Duration;
 
-use coterie_protocol::api::{Batch, CallError, Commands, Level};
-use coterie_protocol::{DatabaseId, Frame};
+use coterie_protocol::DatabaseId;
+use tokio::time::{Instant, sleep};
 
-use crate::config::{Config, Durability};
-use crate::executor::session::{Consistency, Origin, Session};
-use crate::executor::{Pipeline, execute};
+pub use builder::Builder;
+pub use database::Database;
+
+use crate::http::health::obstacles;
 use crate::node;
-use crate::running::{NodeError, Running};
+use crate::node::cluster_view::{ClusterView, LayoutState, LayoutStatus};
+use crate::running::Running;
+use temporary::Temporary;
+
+/// Pause between two checks of a node that is not ready.
+const READINESS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node in this process. Its commands take the same path as those of network clients.
 ///
-/// Call [`Node::stop`] before the program ends: dropping a node does not shut it down gracefully.
+/// Call [`Node::stop`] before the program ends: dropping a node does not shut it down gracefully, unless it is
+/// [ephemeral](Builder::ephemeral).
 ///
 /// # Examples
 /// ```
@@ -32,82 +43,19 @@ use crate::running::{NodeError, Running};
 /// # }
 /// ```
 pub struct Node {
-    running: Running,
+    shared: Arc<node::Node>,
+    /// `None` once the node is stopping.
+    running: Option<Running>,
+    temporary: Option<Temporary>,
 }
 
-/// Settings of a [`Node`] before it starts. The builder reads no configuration file and no environment variables.
-///
-/// # Examples
-/// ```
-/// use coterie::{Config, Durability, Node};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let directory = tempfile::tempdir()?;
-/// let mut config = Config::default();
-/// config.maxmemory = 256 << 20;
-/// let node = Node::builder()
-///     .config(config)
-///     .directory(directory.path())
-///     .durability(Durability::Always)
-///     .listen(false)
-///     .start()?;
-/// # node.stop().await?;
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Default)]
-pub struct Builder {
-    config: Config,
-}
-
-impl Builder {
-    /// Sets the directory of the write-ahead log and the checkpoints; `./data` by default.
-    pub fn directory(mut self, directory: impl Into<PathBuf>) -> Self {
-        self.config.dir = directory.into();
-        self
-    }
-
-    /// Sets how durable a write is when it is acknowledged; by default the log is synced every second.
-    pub fn durability(mut self, durability: Durability) -> Self {
-        self.config.durability = durability;
-        self
-    }
-
-    /// Sets whether clients can connect, at the configured addresses; by default they can, on port 6379.
-    ///
-    /// `false` clears the settings for the Redis, TLS, Sentinel and HTTP ports and for the Unix socket, and a later `true`
-    /// does not restore them. A member of a cluster then needs [`Config::cluster_port`]. Without it, the node is read-only
-    /// and has only the data of its own directory, which may be stale.
-    pub fn listen(mut self, listen: bool) -> Self {
-        if !listen {
-            self.config.port = 0;
-            self.config.tls_port = 0;
-            self.config.sentinel_port = 0;
-            self.config.unixsocket = None;
-            self.config.http_port = 0;
-        }
-        self
-    }
-
-    /// Replaces all settings, including those made by the other methods, so call it first.
-    pub fn config(mut self, config: Config) -> Self {
-        self.config = config;
-        self
-    }
-
-    /// Recovers the data directory and starts the node. Blocks the calling thread until the data is loaded.
-    ///
-    /// # Errors
-    /// The directory is in use or damaged, an address is taken, or the node can't join its cluster, for example.
-    ///
-    /// # Panics
-    /// Outside a tokio runtime. The runtime needs I/O and timers, and runs background tasks such as expiry.
-    pub fn start(self) -> Result<Node, NodeError> {
-        Ok(Node {
-            running: Running::start(self.config)?,
-        })
-    }
+/// Error of [`Node::wait_until_ready`].
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("the node is not ready: {}", reasons.join(" "))]
+#[non_exhaustive]
+pub struct NotReady {
+    /// The reasons at the end of the wait, as sentences.
+    pub reasons: Vec<String>,
 }
 
 impl Node {
@@ -116,12 +64,45 @@ impl Node {
         Builder::default()
     }
 
-    /// Returns the database with this number. If the number is not below [`Config::databases`], every command fails.
+    /// Returns the database with this number. If the number is not below the setting `databases`, every command fails.
     pub fn database(&self, number: u16) -> Database {
-        Database {
-            node: self.running.node().clone(),
-            number: DatabaseId(number),
-            consistency: Consistency::default(),
+        Database::new(self.shared.clone(), DatabaseId(number))
+    }
+
+    /// Waits until the cluster has at least so many members, its partitions have their replicas and leaders, and all data
+    /// can be read and written through this node. Members that are down count, too.
+    ///
+    /// # Errors
+    /// The timeout has passed. The node keeps running.
+    pub async fn wait_until_ready(
+        &self,
+        members: usize,
+        timeout: Duration,
+    ) -> Result<(), NotReady> {
+        let began = Instant::now();
+        loop {
+            match self.readiness(members) {
+                Err(_) if began.elapsed() < timeout => sleep(READINESS_INTERVAL).await,
+                result => return result,
+            }
+        }
+    }
+
+    fn readiness(&self, members: usize) -> Result<(), NotReady> {
+        let view = ClusterView::of(&self.shared);
+        let mut reasons = obstacles(&self.shared, &view);
+        let joined = view.topology.members.len();
+        if joined < members {
+            reasons.push(format!("The cluster has {joined} of {members} members."));
+        }
+        match LayoutStatus::of(&self.shared, &view).state {
+            LayoutState::Moving => reasons.push("Partitions are migrating.".into()),
+            LayoutState::Electing => reasons.push("Leaders are being elected.".into()),
+            LayoutState::Stable => {}
+        }
+        match reasons.is_empty() {
+            true => Ok(()),
+            false => Err(NotReady { reasons }),
         }
     }
 
@@ -129,74 +110,24 @@ impl Node {
     ///
     /// # Errors
     /// The log could not be synced, or the node had failed.
-    pub async fn stop(self) -> std::io::Result<()> {
+    pub async fn stop(mut self) -> std::io::Result<()> {
         // A long command goes on when its caller stops waiting.
-        self.running.node().long_commands.drain().await;
-        self.running.node().stop(false);
-        self.running.until_stopped().await
+        self.shared.long_commands.drain().await;
+        self.shared.stop(false);
+        let running = self.running.take().expect("a node stops only once");
+        running.until_stopped().await
     }
 }
 
-/// A database of a node in this process; [`Commands`] has its methods. It is cheap to clone, and tasks can share it.
-///
-/// There is no connection, so commands such as `SELECT` and `SUBSCRIBE` are refused, and `MULTI` and `WATCH` do not carry
-/// over to the next call. Use a script to execute several commands atomically.
-///
-/// # Examples
-/// ```
-/// use coterie::{Batch, CallError, Commands, Frame};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let directory = tempfile::tempdir()?;
-/// # let node = coterie::Node::builder().directory(directory.path()).listen(false).start()?;
-/// let batch = Batch::new().command(&["RPUSH", "jobs", "a", "b"]).get("jobs");
-/// let replies = node.database(0).batch(batch).await;
-/// assert!(matches!(replies[0], Ok(Frame::Number { data: 2, .. })));
-/// assert!(matches!(&replies[1], Err(CallError::Command(text)) if text.starts_with("WRONGTYPE")));
-/// # node.stop().await?;
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Clone)]
-pub struct Database {
-    node: Arc<node::Node>,
-    number: DatabaseId,
-    consistency: Consistency,
-}
-
-impl Database {
-    fn session(&self) -> Session {
-        Session::of(Origin {
-            database: self.number,
-            consistency: self.consistency,
-            ..Origin::of_caller(&self.node, "embedded:0")
-        })
-    }
-}
-
-impl Commands for Database {
-    type Error = CallError;
-
-    fn reading(&self, level: Level) -> Self {
-        let mut database = self.clone();
-        database.consistency.read = Some(level.into());
-        database
-    }
-
-    fn writing(&self, level: Level) -> Self {
-        let mut database = self.clone();
-        database.consistency.write = Some(level.into());
-        database
-    }
-
-    async fn batch(&self, batch: Batch) -> Vec<Result<Frame, CallError>> {
-        let pipeline = Pipeline::new(batch.into_requests());
-        let replies = execute(&self.node, &mut self.session(), pipeline).await;
-        replies
-            .iter()
-            .map(|it| CallError::check(it.value()))
-            .collect()
+impl Drop for Node {
+    fn drop(&mut self) {
+        // The threads of an ephemeral node must end before their files are removed.
+        if self.temporary.is_some()
+            && let Some(running) = self.running.take()
+            && let Err(error) = running.stop_blocking()
+        {
+            tracing::warn!(%error, "an ephemeral node did not shut down gracefully");
+        }
     }
 }
 

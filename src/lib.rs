@@ -37,7 +37,7 @@ pub use coterie_protocol::Frame;
 pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
 
 pub use config::{Config, Durability};
-pub use embed::{Builder, Database, Node};
+pub use embed::{Builder, Database, Node, NotReady};
 #[doc(inline)]
 pub use running::NodeError;
 

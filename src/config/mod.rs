@@ -131,6 +131,15 @@ impl Config {
         Config::load_with(args, environment, std::io::stdin())
     }
 
+    /// Checks these settings, whose fields a program may have set to values that no source could give.
+    pub(crate) fn check(&self, names: &[&str]) -> Result<(), String> {
+        for parameter in parameter::all().filter(|it| names.contains(&it.name)) {
+            (parameter.set)(&mut self.clone(), &(parameter.get)(self))
+                .map_err(|reason| format!("'{}' is invalid: {reason}", parameter.name))?;
+        }
+        Ok(())
+    }
+
     /// As [`load`](Self::load), with `input` in place of the standard input.
     pub(crate) fn load_with(
         args: impl IntoIterator<Item = OsString>,

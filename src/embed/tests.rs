@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use tempfile::TempDir;
 
-use super::*;
+use crate::{Commands, Config, Database, Frame, Node};
 
 const MAXMEMORY: usize = 2 << 20;
 const VALUE: [u8; 16 << 10] = [7; _];

@@ -213,6 +213,14 @@ impl Running {
         &self.node
     }
 
+    /// Stops the node from code that can't await, even on the only thread of its runtime.
+    pub(crate) fn stop_blocking(mut self) -> std::io::Result<()> {
+        // Aborts these tasks without waiting for them, since their runtime may be the one that is blocked.
+        self.background = JoinSet::new();
+        self.node.stop(false);
+        cluster::wait(self.until_stopped())?
+    }
+
     /// Waits until the node is asked to stop, and stops it: closes connections, makes a checkpoint if requested, and
     /// syncs the log. Returns an error if the node stopped because of a failure or the log can't be synced.
     pub async fn until_stopped(mut self) -> std::io::Result<()> {

@@ -32,7 +32,7 @@ use crate::node::Node;
 
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
-pub(super) use start::{internal_bind, internal_doors};
+pub(super) use start::{internal_bind, internal_doors, wait};
 
 /// Longest time that a stopping node waits for the delivery of its pub/sub messages.
 const DELIVERY_WAIT: Duration = Duration::from_secs(5);

@@ -235,7 +235,7 @@ fn start_on(
 }
 
 /// Blocks until a future is ready that needs no particular runtime.
-fn wait<T: Send>(future: impl Future<Output = T> + Send) -> std::io::Result<T> {
+pub(crate) fn wait<T: Send>(future: impl Future<Output = T> + Send) -> std::io::Result<T> {
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
             let runtime = tokio::runtime::Builder::new_current_thread()
