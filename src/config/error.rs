@@ -179,7 +179,7 @@ pub enum ConfigError {
         /// The offset of the first bad byte, from 0.
         offset: usize,
     },
-    /// The file is neither TOML nor a redis.conf.
+    /// The file is not valid as TOML, YAML or a redis.conf.
     #[error("{place}: {message}")]
     Syntax {
         /// Place of the error.

@@ -1,4 +1,4 @@
-//! Reads a file of settings, and detects whether it is TOML or a redis.conf.
+//! Reads a file of settings, and detects whether it is TOML, YAML or a redis.conf.
 
 use std::borrow::Cow;
 use std::fs::File;
@@ -7,7 +7,8 @@ use std::path::Path;
 
 use super::error::{ConfigError, Place};
 use super::loading::Loading;
-use super::{redis_conf, toml_file};
+use super::parameter::{NamedParameter, lookup, unknown_error};
+use super::{redis_conf, toml_file, yaml_file};
 use crate::text;
 
 /// The largest file that is read, in bytes.
@@ -20,18 +21,56 @@ pub(super) enum Form {
     Toml,
     /// A redis.conf: `name value`.
     RedisConf,
+    /// YAML: `name: value`.
+    Yaml,
 }
 
 impl Form {
-    /// Detects the format from the first setting. A file without settings counts as TOML.
-    pub(super) fn of(text: &str) -> Form {
+    /// Detects the format from the first setting. A file without settings counts as TOML, unless its name says YAML.
+    pub(super) fn of(path: &Path, text: &str) -> Form {
         let mut lines = text.lines().map(str::trim);
-        let first = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
-        let is_toml = first.is_none_or(|line| {
-            let end = line.find([' ', '\t', '=']).unwrap_or(line.len());
-            line.starts_with('[') || line[end..].trim_start().starts_with('=')
-        });
-        if is_toml { Form::Toml } else { Form::RedisConf }
+        let Some(line) = lines.find(|line| !line.is_empty() && !line.starts_with('#')) else {
+            let is_yaml = path
+                .extension()
+                .is_some_and(|it| it == "yaml" || it == "yml");
+            return if is_yaml { Form::Yaml } else { Form::Toml };
+        };
+        let (name, rest) = line.split_at(line.find([' ', '\t', '=']).unwrap_or(line.len()));
+        let rest = rest.trim_start();
+        if line.starts_with('[') || rest.starts_with('=') {
+            Form::Toml
+        } else if name.ends_with(':')
+            || rest.starts_with(": ")
+            || name.starts_with(['{', '%'])
+            || name == "---"
+        {
+            Form::Yaml
+        } else {
+            Form::RedisConf
+        }
+    }
+}
+
+/// The settings that a TOML or YAML file has named so far.
+#[derive(Default)]
+pub(super) struct Named(Vec<NamedParameter>);
+
+impl Named {
+    /// Returns the setting of this exact name, which the file must not have named before.
+    pub(super) fn add(&mut self, name: &str, place: Place) -> Result<NamedParameter, ConfigError> {
+        let Some(entry) = lookup(name).filter(|entry| entry.name() == name) else {
+            return Err(unknown_error(place, name, str::to_owned));
+        };
+        let same = |other: &&NamedParameter| std::ptr::eq(other.parameter, entry.parameter);
+        if let Some(first) = self.0.iter().find(same) {
+            return Err(ConfigError::Twice {
+                place,
+                first: first.name(),
+                second: entry.name(),
+            });
+        }
+        self.0.push(entry);
+        Ok(entry)
     }
 }
 
@@ -55,7 +94,8 @@ pub(super) fn read_bytes(file: impl Read) -> std::io::Result<Vec<u8>> {
 /// Applies the settings in the bytes of a file; `path` is for error messages.
 pub(super) fn apply(path: &Path, bytes: &[u8], loading: &mut Loading) -> Result<(), ConfigError> {
     let text = decode(path, bytes).or_else(|error| escaped(bytes).map(Cow::Owned).ok_or(error))?;
-    match Form::of(&text) {
+    match Form::of(path, &text) {
+        Form::Yaml => yaml_file::apply(path, &text, &mut loading.config),
         Form::Toml => toml_file::apply(path, &text, &mut loading.config),
         Form::RedisConf => redis_conf::apply(path, &text, loading),
     }

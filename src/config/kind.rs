@@ -185,6 +185,20 @@ impl Kind {
         matches!(self, Kind::Lines | Kind::Renames)
     }
 
+    /// Whether a TOML or YAML file may give the value as a list.
+    pub(super) fn takes_list(&self) -> bool {
+        self.is_lines()
+            || matches!(
+                self,
+                Kind::List | Kind::Endpoints | Kind::Percentiles | Kind::OutputBufferLimits
+            )
+    }
+
+    /// Returns the text between the elements of a list.
+    pub(super) fn separator(&self) -> &'static str {
+        if self.is_lines() { "\n" } else { " " }
+    }
+
     /// Whether each flag, and each line of a redis.conf, adds to the value instead of replacing it.
     pub(super) fn grows(&self) -> bool {
         self.is_lines() || *self == Kind::SavePoints

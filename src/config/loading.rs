@@ -44,8 +44,7 @@ impl Loading {
             if !has_begun {
                 self.growing.push(parameter);
             } else if !assignment.text.is_empty() {
-                let separator = if parameter.kind.is_lines() { "\n" } else { " " };
-                let before = (parameter.get)(&self.config) + separator;
+                let before = (parameter.get)(&self.config) + parameter.kind.separator();
                 assignment.text.insert_str(0, &before);
             }
         }

@@ -3,7 +3,7 @@
 //! Each source overrides the one before it:
 //!
 //! 1. the defaults in the table of parameters,
-//! 2. a TOML file or a redis.conf (`--config FILE`, a first argument that is no flag, or `COTERIE_CONFIG`), then the
+//! 2. a TOML, YAML or redis.conf file (`--config FILE`, a first argument that is no flag, or `COTERIE_CONFIG`), then the
 //!    standard input if it is asked for (`-`),
 //! 3. environment variables (`COTERIE_TCP_BACKLOG=511`),
 //! 4. flags (`--tcp-backlog 511` or `--tcp-backlog=511`),
@@ -52,6 +52,7 @@ mod suggest;
 mod table;
 mod toml_file;
 mod values;
+mod yaml_file;
 
 #[cfg(test)]
 mod tests;

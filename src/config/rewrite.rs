@@ -11,9 +11,9 @@ use toml_edit::{Decor, DocumentMut, Item, Key, Value};
 use super::error::RewriteError;
 use super::file::{self, Form};
 use super::parameter::{self, lookup};
-use super::redis_conf;
 use super::table::Config;
 use super::toml_file::{self, toml_value};
+use super::{redis_conf, yaml_file};
 
 /// Comment before the settings that are added at the end of the file.
 pub(super) const MARK: &str = "# Written by CONFIG REWRITE";
@@ -35,7 +35,8 @@ pub(super) fn rewrite(config: &Config) -> Result<(), RewriteError> {
     let decoded = file::decode(&path, &old);
     let is_utf8 = decoded.is_ok();
     let old = decoded.or_else(|error| file::escaped(&old).map(Cow::Owned).ok_or(error))?;
-    let new = match Form::of(&old) {
+    let new = match Form::of(&path, &old) {
+        Form::Yaml => yaml_file::rewritten(config, &path, &old)?,
         Form::Toml => rewritten(config, &path, &old)?,
         Form::RedisConf => redis_conf::rewritten(config, &path, &old)?,
     };

@@ -7,30 +7,18 @@ use toml::de::{DeArray, DeTable, DeValue};
 use toml_edit::{DocumentMut, Value};
 
 use super::error::{ConfigError, ValueError};
-use super::file::{place, strange_space};
+use super::file::{Named, place, strange_space};
 use super::kind::{Kind, memory_text, parse_memory};
-use super::parameter::{NamedParameter, lookup, unknown_error, value_error};
+use super::parameter::{NamedParameter, lookup, value_error};
 use super::table::Config;
 
 /// Applies the settings in the text of a file.
 pub(super) fn apply(path: &Path, text: &str, config: &mut Config) -> Result<(), ConfigError> {
-    let mut seen: Vec<NamedParameter> = Vec::new();
+    let mut named = Named::default();
     for item in items(path, text)? {
-        let place = place(path, text, item.key_span.start);
-        let Some(entry) = lookup(&item.name).filter(|entry| entry.name() == item.name) else {
-            return Err(unknown_error(place, &item.name, str::to_owned));
-        };
-        let same = |other: &&NamedParameter| std::ptr::eq(other.parameter, entry.parameter);
-        if let Some(first) = seen.iter().find(same) {
-            return Err(ConfigError::Twice {
-                place,
-                first: first.name(),
-                second: entry.name(),
-            });
-        }
-        seen.push(entry);
+        let entry = named.add(&item.name, place(path, text, item.key_span.start))?;
         item.assign(entry, config).map_err(|reason| {
-            let place = self::place(path, text, item.value_span.start);
+            let place = place(path, text, item.value_span.start);
             value_error(entry, place, reason, "")
         })?;
     }
@@ -119,17 +107,8 @@ fn advice(text: &str, offset: usize) -> String {
 
 /// Converts a value to the text that the environment or `CONFIG SET` would have.
 fn value_text(kind: &Kind, value: &DeValue) -> Result<String, ValueError> {
-    let several = matches!(
-        kind,
-        Kind::List
-            | Kind::Lines
-            | Kind::Renames
-            | Kind::Endpoints
-            | Kind::Percentiles
-            | Kind::OutputBufferLimits
-    );
     match value {
-        DeValue::Array(array) if several => array_text(kind, array),
+        DeValue::Array(array) if kind.takes_list() => array_text(kind, array),
         DeValue::Array(_) => Err(ValueError::TOML_LIST),
         value => scalar_text(kind, value),
     }
@@ -140,7 +119,7 @@ fn array_text(kind: &Kind, array: &DeArray) -> Result<String, ValueError> {
     for element in array {
         words.push(scalar_text(kind, element.get_ref())?);
     }
-    Ok(words.join(if kind.is_lines() { "\n" } else { " " }))
+    Ok(words.join(kind.separator()))
 }
 
 fn scalar_text(kind: &Kind, value: &DeValue) -> Result<String, ValueError> {

@@ -6,6 +6,7 @@ mod redis;
 mod set_and_get;
 mod sources;
 mod table;
+mod yaml;
 
 use std::ffi::OsString;
 use std::path::Path;
