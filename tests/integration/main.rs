@@ -3,6 +3,7 @@
 mod backup;
 mod cluster;
 mod crash;
+mod embedded_cluster;
 mod front_ends;
 mod http;
 mod introspection;
