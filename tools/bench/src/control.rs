@@ -127,14 +127,15 @@ impl Control {
 
     /// Asks the server, as a Sentinel, for the port of the master.
     pub fn sentinel_master(&mut self) -> Result<u16> {
-        self.call(
-            &[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", b"mymaster"],
-            |_| Some(()),
-        )?;
-        // The port is the last line of the array.
+        self.port(&[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", b"mymaster"])
+    }
+
+    /// Executes a command whose reply is an array that ends with a port.
+    pub fn port(&mut self, args: &[&[u8]]) -> Result<u16> {
+        self.call(args, |_| Some(()))?;
         let reply = String::from_utf8_lossy(&self.buffer);
         let port = reply.lines().last().and_then(|line| line.parse().ok());
-        port.ok_or_else(|| Error::WrongReply(format!("{reply:?} to SENTINEL")))
+        port.ok_or_else(|| Error::WrongReply(format!("{reply:?} names no port")))
     }
 
     /// Returns a field of INFO's section `persistence`.

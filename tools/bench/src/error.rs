@@ -44,6 +44,10 @@ pub enum Error {
     BullMqMissing,
     #[error("BullMQ failed: {0}")]
     BullMq(String),
+    #[error("no program at {0:?}: run `cargo build --release --example embedded_speed` first")]
+    ExampleMissing(PathBuf),
+    #[error("the example embedded_speed failed: {0}")]
+    Example(String),
     #[error("making a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     #[error("setting up TLS: {0}")]

@@ -24,6 +24,7 @@ use crate::{
     interrupt,
     resp::{Reply, scan, write_command},
     tls::Tls,
+    wire::Wire,
     workload::{Expected, Workload},
 };
 
@@ -104,6 +105,7 @@ impl<T: Read + Write + Send> Stream for T {}
 
 struct Connection {
     stream: Box<dyn Stream>,
+    wire: Wire,
     out: Vec<u8>,
     sent: usize,
     in_flight: VecDeque<Pending>,
@@ -112,6 +114,17 @@ struct Connection {
 }
 
 impl Connection {
+    /// Appends the workload's next request to `out`. Returns whether there is one.
+    fn enqueue(&mut self, workload: &mut dyn Workload, since: u64) -> bool {
+        let start = self.out.len();
+        let Some(expected) = workload.next(&mut self.out) else {
+            return false;
+        };
+        self.wire.frame(&mut self.out, start);
+        self.in_flight.push_back(Pending { expected, since });
+        true
+    }
+
     /// Writes as much of `out` as the socket takes; the rest waits until it is writable.
     fn flush(&mut self) -> Result<()> {
         while self.sent < self.out.len() {
@@ -134,7 +147,7 @@ impl Connection {
     /// Consumes every complete reply in `bytes`, and returns their total length.
     fn take_replies(&mut self, bytes: &[u8], now: u64, tally: &mut Tally) -> Result<usize> {
         let mut taken = 0;
-        while let Some((reply, len)) = scan(&bytes[taken..])? {
+        while let Some((reply, len)) = self.wire.scan(&bytes[taken..], &mut self.out)? {
             let Some(pending) = self.in_flight.pop_front() else {
                 return Err(Error::WrongReply(format!("unasked {}", reply.describe())));
             };
@@ -218,6 +231,12 @@ impl Generator {
         Self::open(&[port], connections, None, Some(tls))
     }
 
+    /// Sets the protocol of all connections, before their first request.
+    pub fn speaking(mut self, wire: Wire) -> Self {
+        self.connections.iter_mut().for_each(|it| it.wire = wire);
+        self
+    }
+
     fn open(
         ports: &[u16],
         connections: usize,
@@ -252,6 +271,7 @@ impl Generator {
             duplicate.set_nonblocking(true).context("O_NONBLOCK")?;
             open.push(Connection {
                 stream,
+                wire: Wire::Resp,
                 out: Vec::new(),
                 sent: 0,
                 in_flight: VecDeque::new(),
@@ -380,11 +400,10 @@ impl Generator {
         let connection = &mut self.connections[id];
         workload.turn_to(id);
         for _ in 0..pipeline {
-            let Some(expected) = workload.next(&mut connection.out) else {
+            if !connection.enqueue(workload, since) {
                 self.exhausted = true;
                 break;
-            };
-            connection.in_flight.push_back(Pending { expected, since });
+            }
         }
         connection.flush()
     }
@@ -406,16 +425,13 @@ impl Generator {
             if connection.in_flight.len() >= MAX_IN_FLIGHT {
                 break;
             }
-            match workload.next(&mut connection.out) {
-                None => self.exhausted = true,
-                Some(expected) => {
-                    let since = at_tick(due);
-                    connection.in_flight.push_back(Pending { expected, since });
-                    connection.flush()?;
-                    self.turn = (self.turn + 1) % self.connections.len();
-                    due += interval;
-                }
+            if !connection.enqueue(workload, at_tick(due)) {
+                self.exhausted = true;
+                break;
             }
+            connection.flush()?;
+            self.turn = (self.turn + 1) % self.connections.len();
+            due += interval;
         }
         self.next_due = Some(due);
         // epoll_wait's own timeout is too coarse: at 50,000 requests a second one is due every 20 us.

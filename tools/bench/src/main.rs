@@ -16,6 +16,7 @@ mod server;
 mod sockets;
 mod timeline;
 mod tls;
+mod wire;
 mod workload;
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
@@ -23,7 +24,7 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Settings, bullmq},
+    cases::{Settings, bullmq, embedded},
     error::{Context, Result},
     report::combined,
     server::{Launcher, Product},
@@ -141,11 +142,15 @@ fn run(args: &Args) -> Result<()> {
         }
         return Ok(());
     }
-    if args.bullmq.is_none() && !args.cases.iter().any(|name| name == bullmq::NAME) {
-        cases.retain(|case| case.name != bullmq::NAME);
-    }
     interrupt::install()?;
     let settings = settings(args)?;
+    // A case whose program is missing is left out, unless it is asked for by name.
+    cases.retain(|case| match case.name.as_str() {
+        _ if args.cases.contains(&case.name) => true,
+        bullmq::NAME => args.bullmq.is_some(),
+        embedded::NAME => embedded::program(&settings).exists(),
+        _ => true,
+    });
     let facts = facts(args, &settings)?;
     for (name, value) in &facts {
         println!("{name}: {value}");
@@ -193,6 +198,7 @@ fn settings(args: &Args) -> Result<Settings> {
             coterie_args: args.coterie_arg.clone(),
             shared_args: Vec::new(),
             config: None,
+            has_api_port: false,
             cpus: (!args.no_pin).then(|| args.server_cpu.clone()),
             data: args.dir.clone().unwrap_or_else(std::env::temp_dir),
         },

@@ -98,6 +98,8 @@ pub struct Launcher {
     pub shared_args: Vec<OsString>,
     /// Coterie's configuration file, which then decides its durability.
     pub config: Option<PathBuf>,
+    /// Whether Coterie also serves HTTP and gRPC, on a free port.
+    pub has_api_port: bool,
     pub cpus: Option<Vec<usize>>,
     /// Directory in which the servers' data directories are created.
     pub data: PathBuf,
@@ -157,7 +159,7 @@ impl Launcher {
         Ok((server, began.elapsed()))
     }
 
-    fn new_directory(&self) -> Result<TempDir> {
+    pub fn new_directory(&self) -> Result<TempDir> {
         tempfile::Builder::new()
             .prefix("coterie-bench-")
             .tempdir_in(&self.data)
@@ -228,6 +230,9 @@ impl Launcher {
 
     fn spawn(&self, contender: Contender, role: Role, dir: &Path, port: u16) -> Result<Process> {
         let mut command = self.command(contender, role, dir, port);
+        if self.has_api_port {
+            command.args(["--api-port", &free_port()?.to_string()]);
+        }
         let child = on_cpus(self.cpus.as_deref(), || command.spawn())?;
         Ok(Process(
             child.map_err(|e| self.spawn_error(contender.product, e))?,

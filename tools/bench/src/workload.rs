@@ -22,6 +22,8 @@ pub enum Expected {
     Ok,
     /// A string of this many bytes.
     Bulk(usize),
+    /// A string that has this text this many times.
+    Containing(&'static str, usize),
     Integer,
     /// Any reply but an error.
     Answer,
@@ -42,6 +44,9 @@ impl Expected {
             (Expected::Queued, Reply::Status(text)) => *text == b"QUEUED",
             (Expected::Confirmation(_), Reply::Integer(replicas)) => *replicas > 0,
             (Expected::Bulk(len), Reply::Bulk(bytes)) => bytes.len() == len,
+            (Expected::Containing(part, times), Reply::Bulk(bytes)) => {
+                memchr::memmem::find_iter(bytes, part).count() == times
+            }
             _ => false,
         }
     }
@@ -49,7 +54,11 @@ impl Expected {
     /// Returns the number of operations that count as done with this reply.
     pub fn operations(self) -> u64 {
         match self {
-            Expected::Ok | Expected::Bulk(_) | Expected::Integer | Expected::Answer => 1,
+            Expected::Ok
+            | Expected::Bulk(_)
+            | Expected::Containing(..)
+            | Expected::Integer
+            | Expected::Answer => 1,
             Expected::Unconfirmed | Expected::Queued => 0,
             Expected::Confirmation(writes) => writes,
         }
@@ -78,6 +87,11 @@ impl Template {
     pub fn new(args: &[&[u8]]) -> Self {
         let mut frame = Vec::new();
         write_command(&mut frame, args);
+        Self::encoded(frame)
+    }
+
+    /// Takes a request in any protocol, which may contain placeholders.
+    pub fn encoded(frame: Vec<u8>) -> Self {
         let digits_at = (0..frame.len())
             .filter(|at| frame[*at..].starts_with(NUMBER))
             .collect();

@@ -1,9 +1,11 @@
 //! The benchmark cases: each has a workload, the servers to compare, and the metrics.
 
+mod api;
 pub mod bullmq;
 mod checkpoint;
 mod cluster;
 mod commands;
+pub mod embedded;
 mod failover;
 mod import;
 mod load;
@@ -177,6 +179,8 @@ pub fn all() -> Vec<Entry> {
     cases.extend(checkpoint::entries());
     cases.extend(stalls::entries());
     cases.extend(cluster::entries());
+    cases.extend(api::entries());
+    cases.push(embedded::entry());
     cases.push(bullmq::entry());
     cases.extend(timeline::entries());
     cases.extend(failover::entries());
