@@ -58,6 +58,21 @@ pub(super) struct Checked {
 }
 
 impl Engine {
+    /// Returns up to where this node has a leader's log. Crash recovery restores [`Engine::received`] only from changes, so
+    /// in a term without writes, only the positions tell that the start has arrived.
+    pub(crate) fn followed_up_to(&self, leader: Actor) -> LogOffset {
+        let received = self.received(Half::Ordered, leader);
+        // After a crash between two of its sections, the start of a group has to come again.
+        if self.is_partial() {
+            return received;
+        }
+        let copies = self.store.ids().map(|id| self.copy_of(id));
+        copies
+            .filter(|copy| copy.is_in_step() && copy.promised().leader() == leader)
+            .map(|copy| copy.position().end)
+            .fold(received, Ord::max)
+    }
+
     /// Takes in a change of the leader, whose record ends there in its log. Returns the end of the record in the own log;
     /// `None` if the copy is not in step, or has the change already. For a copy that is being filled in a term, `filling` tells
     /// which keys it has. All replicas have the leader's log up to `everywhere`.

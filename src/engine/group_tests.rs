@@ -73,3 +73,18 @@ fn a_start_that_comes_again_after_a_vote_leaves_the_replica_partial() {
     join(&engine, BEHIND, GROUPED);
     assert!(engine.is_partial());
 }
+
+#[test]
+fn after_a_restart_only_a_partial_replica_asks_for_the_start_again() {
+    for (is_complete, followed) in [(false, LogOffset::ZERO), (true, END)] {
+        let (directory, engine) = partial();
+        if is_complete {
+            join(&engine, BEHIND, GROUPED);
+        }
+        engine.close().unwrap();
+        drop(engine);
+        let engine = open(directory.path());
+        assert_eq!(engine.followed_up_to(GROUPED.leader()), followed);
+        assert_eq!(engine.followed_up_to(Actor(2)), LogOffset::ZERO);
+    }
+}

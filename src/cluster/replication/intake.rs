@@ -134,7 +134,11 @@ async fn handle<I: Intake>(intake: &mut I, message: &Message) -> Result<(), Malf
     source.acknowledge().await;
     let actor = Actor(Reader::new(&message.body).u16()?);
     source.current.store(Some(from.clone()));
-    let followed = source.replication.engine.received(I::HALF, actor);
+    let engine = &source.replication.engine;
+    let followed = match I::HALF {
+        Half::Ordered => engine.followed_up_to(actor),
+        Half::Merging => engine.received(Half::Merging, actor),
+    };
     from.reply(call, &intake.begin(from.node(), followed));
     Ok(())
 }

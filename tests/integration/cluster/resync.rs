@@ -113,10 +113,13 @@ fn a_node_that_leads_for_the_second_time_needs_no_full_resynchronization() {
     });
     cluster.kill(far);
     append(&cluster, leader, "old", 16, 70_000);
+    let [_, full, ..] = sent(&cluster, &[near]);
+    // It hands over, and so restarts as the follower of a term without writes.
     cluster.terminate(leader);
     cluster.restart(leader);
     cluster.wait_until_all_lead();
-    let [_, full, ..] = sent(&cluster, &[leader, near]);
+    // A commit needs it in sync.
+    append(&cluster, near, "old", 16, 1);
     cluster.restart(far);
     cluster.wait_until_replicas_agree(3);
     assert_eq!(sent(&cluster, &[leader, near])[1], full);
