@@ -319,6 +319,12 @@ impl TopologyHandle {
         self.current().progress()
     }
 
+    /// Returns the epoch that a node has reported to this one as drained.
+    #[cfg(test)]
+    pub(crate) fn reported_epoch(&self, node: NodeId) -> Epoch {
+        self.core.mover.lock().drained(node)
+    }
+
     /// Returns the status of the consensus, as far as this node knows.
     pub fn status(&self) -> Status {
         self.core.status()

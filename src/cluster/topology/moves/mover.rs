@@ -200,7 +200,8 @@ impl Mover {
         fetches
     }
 
-    fn drained(&self, node: NodeId) -> Epoch {
+    /// Returns the epoch that a node has reported as drained.
+    pub(crate) fn drained(&self, node: NodeId) -> Epoch {
         let reported = self.reports.get(&node);
         reported.map_or(Epoch::default(), |reported| reported.drained)
     }

@@ -16,6 +16,9 @@ use crate::cluster::topology::{Step, Topology};
 
 /// Time after which a report that did not arrive is sent again.
 const AGAIN: Duration = Duration::from_millis(100);
+/// Interval at which a report is repeated while partitions move. The leader keeps reports only in memory, and if it
+/// restarts within the election timeout, it resumes its term without any sign to the others.
+const REPEAT_EVERY: Duration = Duration::from_secs(1);
 
 /// Sends reports to the leader.
 pub(crate) trait Reporter: Send + Sync + 'static {
@@ -53,6 +56,8 @@ pub(crate) struct Participant {
     reporting: bool,
     /// Earliest time of the next report.
     report_at: Instant,
+    /// Time of the next report without news; `None` while nothing moves.
+    repeat_at: Option<Instant>,
 }
 
 impl Participant {
@@ -78,6 +83,7 @@ impl Participant {
             news: true,
             reporting: false,
             report_at: Instant::now(),
+            repeat_at: None,
         }
     }
 
@@ -91,7 +97,7 @@ impl Participant {
         topologies.mark_changed();
         loop {
             self.report();
-            let again = self.news && !self.reporting;
+            let due = self.report_due();
             crate::seams::select! {
                 changed = topologies.changed() => {
                     if changed.is_err() {
@@ -115,7 +121,7 @@ impl Participant {
                     Err(error) if error.is_panic() => tracing::error!(%error, "a partition migration task failed"),
                     Err(_) => {}
                 },
-                () = tokio::time::sleep_until(self.report_at), if again => {}
+                () = tokio::time::sleep_until(due.unwrap_or(self.report_at)), if due.is_some() => {}
             }
         }
     }
@@ -132,6 +138,8 @@ impl Participant {
                 self.leaving.insert(partition, topology.epoch);
             }
         }
+        let is_moving = topology.placements.iter().any(|p| p.under_way().is_some());
+        self.repeat_at = is_moving.then(|| Instant::now() + REPEAT_EVERY);
         self.topology = topology;
         let current = |topology: &Topology, &(partition, since): &(PartitionId, Epoch)| {
             let change = topology.placement(partition).change.as_ref();
@@ -262,10 +270,18 @@ impl Participant {
         }
     }
 
+    /// Returns when to send the next report, if there is one to send.
+    fn report_due(&self) -> Option<Instant> {
+        let due = self.news.then_some(self.report_at).or(self.repeat_at);
+        due.filter(|_| !self.reporting)
+    }
+
     fn report(&mut self) {
-        if !self.news || self.reporting || Instant::now() < self.report_at {
+        let now = Instant::now();
+        if self.report_due().is_none_or(|due| now < due) {
             return;
         }
+        self.repeat_at = self.repeat_at.and(Some(now + REPEAT_EVERY));
         self.news = false;
         self.reporting = true;
         let report = self.reporter.report(Report {

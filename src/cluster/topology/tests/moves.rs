@@ -357,7 +357,10 @@ async fn settled(cluster: &Cluster) -> Arc<Topology> {
 }
 
 async fn start(count: u8) -> (Cluster, World, Writers) {
-    let cluster = Cluster::new();
+    start_in(Cluster::new(), count).await
+}
+
+async fn start_in(cluster: Cluster, count: u8) -> (Cluster, World, Writers) {
     let world = World::default();
     cluster.create(1).await;
     world.attach(&cluster, 1);
@@ -514,6 +517,29 @@ async fn anyone_dies_when_there_is_no_way_back() {
     death_at(Step::WriteBothReadNew, Victim::New).await;
     death_at(Step::WriteBothReadNew, Victim::Old).await;
     death_at(Step::WriteBothReadNew, Victim::Leader).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn moves_go_on_after_the_leader_restarts_within_its_term() {
+    let mut cluster = Cluster::new();
+    (cluster.timing.election_min, cluster.timing.election_max) = (PATIENCE, 2 * PATIENCE);
+    let (cluster, world, writers) = start_in(cluster, 3).await;
+    // The moves wait for node 4, which has no data path yet.
+    cluster.join(4, 1).await;
+    cluster.until_voters(3).await;
+    until("the other nodes to have reported", || {
+        let (topology, handle) = (cluster.handle(1).current(), cluster.handle(1));
+        let has_reported = |number| handle.reported_epoch(node(number)) == topology.epoch;
+        topology.progress().moving >= cluster.moves_at_once && (1..=3).all(has_reported)
+    })
+    .await;
+    let term = cluster.handle(2).status().term;
+    world.kill(&cluster, 1).await;
+    world.restart(&cluster, 1).await;
+    world.attach(&cluster, 4);
+    settled(&cluster).await;
+    assert_eq!(cluster.handle(2).status().term, term);
+    finish(cluster, world, writers).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
