@@ -233,19 +233,20 @@ impl Engine {
         Ok(History { reader, cursors })
     }
 
-    /// Adds an anchor for each partition that no long command holds. Blocks.
-    pub(crate) fn index_positions(&self) {
+    /// Adds an anchor for each of some partitions. Returns those that it had to skip because they are locked. Blocks.
+    pub(crate) fn index_positions(&self, mut partitions: Vec<PartitionId>) -> Vec<PartitionId> {
         let oldest = self.log.oldest();
-        for mut guard in self
-            .store
-            .ids()
-            .filter_map(|id| self.store.lock_briefly(id))
-        {
+        partitions.retain(|id| {
+            let Some(mut guard) = self.store.lock_briefly(*id) else {
+                return true;
+            };
             guard.index_position(self.log.appended());
             if let Some(index) = guard.log_index() {
                 index.remove_before(oldest);
             }
-        }
+            guard.is_read_only()
+        });
+        partitions
     }
 
     /// Returns by how many bytes the log should grow between two calls of [`Engine::index_positions`].

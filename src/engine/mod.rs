@@ -22,7 +22,7 @@ mod past;
 mod reclaimer;
 mod recovery;
 #[cfg(test)]
-mod recovery_tests;
+pub(crate) mod recovery_tests;
 mod replicated;
 #[cfg(test)]
 mod replicated_tests;

@@ -498,7 +498,7 @@ fn key_of(key: u8) -> Vec<u8> {
     format!("key:{key}").into_bytes()
 }
 
-pub(super) fn open(directory: &Path) -> Arc<Engine> {
+pub(crate) fn open(directory: &Path) -> Arc<Engine> {
     let opened = Engine::open(options(directory));
     let (engine, _) = opened.expect("the directory is recovered");
     Arc::new(engine)
@@ -517,7 +517,7 @@ fn options(directory: &Path) -> EngineOptions {
     }
 }
 
-pub(super) fn wait_for_room(engine: &Engine, bytes: usize) {
+pub(crate) fn wait_for_room(engine: &Engine, bytes: usize) {
     let deadline = Instant::now() + Duration::from_secs(30);
     while let Err(error) = engine.log().room(bytes) {
         assert_eq!(error, NoRoom::Preparing);

@@ -25,6 +25,7 @@ use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::outflow::Ended;
 use crate::cluster::replication::{Peer, Replication};
 use crate::cluster::transport::Link;
+use crate::engine::Engine;
 use crate::order::Term;
 use crate::wal::LogOffset;
 pub(super) use negotiate::answer;
@@ -47,17 +48,26 @@ pub(crate) struct Counters {
 /// Indexes the log as it grows, for as long as the process lives.
 pub(crate) async fn index_log(replication: Arc<Replication>) {
     replication.joined().await;
-    let (engine, log) = (&replication.engine, replication.engine.log());
+    keep_indexed(&replication.engine).await;
+}
+
+async fn keep_indexed(engine: &Arc<Engine>) {
+    let log = engine.log();
+    let (mut indexed, mut due) = (log.appended(), Vec::from_iter(engine.store().ids()));
+    let mut seen = indexed;
     loop {
-        let (indexed, shared) = (log.appended(), engine.clone());
-        aside(move || shared.index_positions()).await;
-        let mut seen = indexed;
-        while seen == indexed || engine.log_bytes_since(indexed) < engine.index_interval_bytes() {
-            if !log.wait_for_growth(seen).await {
-                return;
-            }
-            tokio::time::sleep(INDEX_EVERY).await;
-            seen = log.appended();
+        if !due.is_empty() {
+            let engine = engine.clone();
+            due = aside(move || engine.index_positions(due)).await;
+        }
+        // A locked partition can't wait for more writes: its last anchor may be in a segment that is removed before them.
+        if due.is_empty() && !log.wait_for_growth(seen).await {
+            return;
+        }
+        tokio::time::sleep(INDEX_EVERY).await;
+        seen = log.appended();
+        if seen != indexed && engine.log_bytes_since(indexed) >= engine.index_interval_bytes() {
+            (indexed, due) = (seen, engine.store().ids().collect());
         }
     }
 }
@@ -192,5 +202,43 @@ impl Resync {
             },
         );
         (body.len() > head).then_some(body)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+    use crate::engine::recovery_tests::{open, wait_for_room};
+    use crate::order::Position;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_locked_partition_is_indexed_later_without_further_writes() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path());
+        wait_for_room(&engine, 4096);
+        engine.set_ordered(false);
+        let indexed = || {
+            let mut guard = engine.store().lock(PartitionId(0));
+            let (anchor, _) = guard.log_index().unwrap().find(Position::ZERO).unwrap();
+            anchor.offset
+        };
+        let ((locked, is_locked), (unlock, is_unlocked)) = (mpsc::channel(), mpsc::channel());
+        let shared = engine.clone();
+        let holder = std::thread::spawn(move || {
+            let _guard = shared.store().lock(PartitionId(0));
+            locked.send(()).unwrap();
+            is_unlocked.recv().unwrap()
+        });
+        is_locked.recv().unwrap();
+        let mut indexing = std::pin::pin!(keep_indexed(&engine));
+        // Virtual time stands still during a pass.
+        let _ = tokio::time::timeout(INDEX_EVERY / 2, &mut indexing).await;
+        unlock.send(()).unwrap();
+        holder.join().unwrap();
+        assert!(indexed() < engine.log().appended());
+        let _ = tokio::time::timeout(2 * INDEX_EVERY, &mut indexing).await;
+        assert_eq!(indexed(), engine.log().appended());
     }
 }
