@@ -377,12 +377,16 @@ impl Node {
         })
     }
 
+    /// Returns the size of the data from which keys are evicted. In a cluster, the smallest limit of all nodes applies.
+    #[inline]
+    pub(crate) fn eviction_limit(&self, settings: &EvictionSettings) -> u64 {
+        (settings.limit_bytes).min(self.shared_limit_bytes.load(Ordering::Relaxed))
+    }
+
     /// Evicts keys until memory is below its limit, at most a fixed number of them. Returns how many.
     #[inline]
     pub fn evict(&self, settings: &EvictionSettings, moment: Moment) -> Result<usize, OutOfMemory> {
-        let limit_bytes = settings
-            .limit_bytes
-            .min(self.shared_limit_bytes.load(Ordering::Relaxed));
+        let limit_bytes = self.eviction_limit(settings);
         if self.engine.store().allocated_bytes() as u64 <= limit_bytes {
             return Ok(0);
         }

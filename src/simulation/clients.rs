@@ -6,10 +6,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use coterie_protocol::{Frame, OwnedRequest, Quorum};
+use coterie_protocol::{Frame, OwnedRequest, Quorum, frame};
 
 use super::judge::{Call, Outcome, Value};
 use super::{Ms, one_in, one_of};
+use crate::executor::batch::Batch;
+use crate::executor::commit::settle;
+use crate::executor::local::pipelined::execute_series;
+use crate::executor::offload::Haste;
+use crate::executor::prefetch::locate;
 use crate::executor::session::{Origin, Session};
 use crate::executor::{Pipeline, execute, execute_one};
 use crate::lock::Mutex;
@@ -42,6 +47,8 @@ pub struct History {
     pub pipelines: Vec<Vec<usize>>,
     /// Keys that were told to stay before they expired.
     pub persisted: Vec<String>,
+    /// Whether pipelines begin with a series, as those of RESP clients do.
+    pub has_series: bool,
 }
 
 /// A client of one node.
@@ -89,10 +96,35 @@ impl Visitor {
             });
         }
         self.history.lock().pipelines.push(numbers.clone());
+        if self.history.lock().has_series {
+            let replies = self.series(&requests).await;
+            for reply in replies {
+                requests.remove(0);
+                self.end(numbers.remove(0), reply);
+            }
+        }
         let replies = execute(&self.node, &mut self.session(), Pipeline::new(requests)).await;
         for (number, reply) in numbers.into_iter().zip(replies.iter()) {
             self.end(number, reply.value());
         }
+    }
+
+    /// Executes requests as far as they are a series, and returns the replies of those.
+    pub async fn series(&self, requests: &[OwnedRequest]) -> Vec<Frame> {
+        let (node, mut session, mut out) = (&self.node, self.session(), Vec::new());
+        session.haste = Haste::Shared;
+        Batch::with(node, |batch| {
+            let requests = requests.iter().map(OwnedRequest::request);
+            let requests = requests.map(|it| (it, locate(node.engine.store(), it)));
+            execute_series(node, &mut session, requests, (&mut out, usize::MAX), batch)
+        });
+        settle(node, &mut session, &mut out).await;
+        let (mut replies, mut rest) = (Vec::new(), &out[..]);
+        while let Ok(Some((reply, bytes))) = frame::decode(rest) {
+            replies.push(reply);
+            rest = &rest[bytes..];
+        }
+        replies
     }
 
     /// Increments a counter twice in one pipeline, first by a script that only this node has. The leader refuses that one.

@@ -3,6 +3,7 @@
 mod group;
 mod idle;
 mod resync;
+mod series;
 mod two_phase;
 
 use std::cell::RefCell;

@@ -4,6 +4,7 @@ mod group;
 mod idle;
 pub mod layouts;
 mod resync;
+mod series;
 mod transactions;
 pub mod two_phase;
 

@@ -186,11 +186,10 @@ impl<'a> Transaction<'a> {
         self.counts_lookups = false;
     }
 
-    /// Returns whether its one partition tells nobody of changes: no subscriber, tracking client or replica.
+    /// Returns whether its one partition tells nobody of changes: no subscriber, tracking client or Redis replica.
     #[inline]
     pub(crate) fn is_unobserved(&self) -> bool {
-        self.wanted.is_nothing()
-            && matches!(&self.guards[..], [only] if !only.is_tapped() && !only.is_ordered())
+        self.wanted.is_nothing() && matches!(&self.guards[..], [only] if !only.is_tapped())
     }
 
     /// Begins another command on a single key. The changes so far are complete, and share their record with its change.

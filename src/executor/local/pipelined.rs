@@ -1,7 +1,11 @@
-//! Executes a *series*: consecutive requests of a pipeline on a single node, each on one key, that nothing refuses or delays.
+//! Executes a *series*: consecutive requests of a pipeline, each on one key, that nothing refuses or delays.
 //!
 //! Neighbours in one partition share its lock and one log record, such as many pushes to a queue. A series ends before the
 //! first request that needs anything else, and leaves that one to [`attempt`](crate::executor::attempt).
+//!
+//! A single node and a leader run the same loop. They differ in their [`Role`].
+
+mod role;
 
 use std::sync::Arc;
 
@@ -13,11 +17,9 @@ use crate::engine::{Scope, Transaction};
 use crate::executor::admission::{Source, admit};
 use crate::executor::batch::Batch;
 use crate::executor::blocking::{self, Patience};
-use crate::executor::commit::conditions::await_record;
 use crate::executor::offload::Haste;
 use crate::executor::prefetch::Prepared;
 use crate::executor::reply::write_failure;
-use crate::executor::routing::router::may_execute;
 use crate::executor::session::{ReplyMode, Session};
 use crate::executor::spec::{Flags, Handler, Locks};
 use crate::executor::statistics::finish;
@@ -25,6 +27,7 @@ use crate::executor::table::Command;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::node::Node;
 use crate::wal::NoRoom;
+use role::{Leader, Role, Standalone};
 
 /// Size of the longest request in a series. It is far from that of a long command.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
@@ -48,7 +51,8 @@ impl<'r> Keyed<'r> {
         else {
             return None;
         };
-        let is_special = (command.spec.flags).intersects(Flags::BLOCKING | Flags::ADMIN);
+        let is_special =
+            (command.spec.flags).intersects(Flags::BLOCKING | Flags::ADMIN | Flags::TWO_PHASE);
         (!is_special && request.bytes_max() <= REQUEST_BYTES_MAX).then_some(Keyed {
             request,
             command,
@@ -61,7 +65,7 @@ impl<'r> Keyed<'r> {
 /// Returns whether a series can begin with a request.
 #[inline]
 pub(crate) fn may_begin_series(session: &Session, batch: &Batch, first: Prepared) -> bool {
-    batch.routes.is_none()
+    (batch.routes.is_none() || !session.outstanding.orders_commands())
         && (first.command).is_some_and(|it| matches!(it.spec.handler, Handler::Data(_)))
         && session.queue.is_none()
         && session.tracking.is_none()
@@ -72,8 +76,39 @@ pub(crate) fn may_begin_series(session: &Session, batch: &Batch, first: Prepared
 
 /// Executes requests after [`may_begin_series`], until `out` is longer than `out_bytes_max` or the client has a message to
 /// take. Returns their number, which may be 0.
-#[inline(never)]
+#[inline]
 pub(crate) fn execute_series<'r>(
+    node: &Arc<Node>,
+    session: &mut Session,
+    requests: impl Iterator<Item = (Request<'r>, Prepared)>,
+    out: (&mut Vec<u8>, usize),
+    batch: &mut Batch,
+) -> usize {
+    let (Some(_), Some(replication)) = (&batch.routes, node.replication()) else {
+        return execute_as(Standalone, node, session, requests, out, batch);
+    };
+    // Only other nodes and native clients send request ids.
+    debug_assert!(session.request.operation.is_none());
+    let executed = execute_as(
+        Leader::new(replication),
+        node,
+        session,
+        requests,
+        out,
+        batch,
+    );
+    if let (1.., Some((_, epoch))) = (executed, &batch.routes) {
+        session.outstanding.hold(epoch);
+        session.request.routed();
+        // Keeps the leases renewed.
+        replication.transport.activity().note_work();
+    }
+    executed
+}
+
+#[inline(never)]
+fn execute_as<'r>(
+    role: impl Role,
     node: &Arc<Node>,
     session: &mut Session,
     requests: impl Iterator<Item = (Request<'r>, Prepared)>,
@@ -83,6 +118,7 @@ pub(crate) fn execute_series<'r>(
     debug_assert!(matches!(session.haste, Haste::Shared) && !session.origin.forwarded);
     let mut payload = std::mem::take(&mut session.payload);
     let mut series = Series {
+        role,
         node,
         session,
         batch,
@@ -93,6 +129,9 @@ pub(crate) fn execute_series<'r>(
     let mut requests = requests.map_while(Keyed::of);
     let mut next = requests.next();
     while let Some(first) = next
+        && series
+            .role
+            .route(node, series.session, series.batch, &first)
         && series.may_lock()
         && series.admits(&first, 0)
     {
@@ -100,6 +139,7 @@ pub(crate) fn execute_series<'r>(
         if node.engine.waited_keys().has_work() {
             blocking::serve(node);
         }
+        series.role.await_woken(node, series.session);
     }
     let executed = series.executed;
     session.payload = payload;
@@ -109,7 +149,8 @@ pub(crate) fn execute_series<'r>(
     executed
 }
 
-struct Series<'s> {
+struct Series<'s, R> {
+    role: R,
     node: &'s Node,
     session: &'s mut Session,
     batch: &'s mut Batch,
@@ -118,7 +159,7 @@ struct Series<'s> {
     executed: usize,
 }
 
-impl Series<'_> {
+impl<R: Role> Series<'_, R> {
     /// Returns whether there is nothing to wait for, to evict or to send before the next transaction.
     #[inline(always)]
     fn may_lock(&self) -> bool {
@@ -126,7 +167,13 @@ impl Series<'_> {
         !(client.is_killed()
             || client.outbox.is_busy()
             || node.long_commands.is_any()
-            || batch.config.maxmemory > 0 && node.is_out_of_memory(&batch.config))
+            || batch.config.maxmemory > 0 && self.must_evict())
+    }
+
+    fn must_evict(&self) -> bool {
+        let bytes = self.node.engine.store().allocated_bytes() as u64;
+        let settings = self.node.eviction(&self.batch.config);
+        settings.is_some_and(|it| bytes > self.node.eviction_limit(&it))
     }
 
     /// Returns whether a request may be executed, and may add to a record of `changed_bytes`.
@@ -156,16 +203,24 @@ impl Series<'_> {
             Scope::Partition(partition),
             moment_of(self.session, self.batch),
         );
+        let synced = node.is_synced(&self.batch.config, moment.database);
         let (last, record) = {
             let mut transaction = node.engine.begin_inline(scope, moment, payload);
-            // The node may have joined a cluster since the batch began.
-            if !may_execute(&transaction, None, true) {
+            if !self.role.may_execute(&transaction, self.batch) {
                 return None;
             }
             let last = loop {
                 let Some(reply_bytes) = self.execute(&current, &mut transaction) else {
                     break None;
                 };
+                let reply = (&current, self.out.len() - reply_bytes..self.out.len());
+                self.role.hold_reply(
+                    node,
+                    self.session,
+                    self.batch,
+                    (&transaction, synced),
+                    reply,
+                );
                 match rest.next() {
                     Some(next) if self.shares([&current, &next], &transaction) => {
                         self.finish(&current, reply_bytes);
@@ -176,12 +231,12 @@ impl Series<'_> {
                 }
             };
             debug_assert!(transaction.changes_only(moment.database));
-            (last, transaction.commit_in_place())
+            let bytes = transaction.changed_bytes();
+            (last, transaction.commit_in_place().map(|end| (end, bytes)))
         };
-        self.session.last_write = record.or(self.session.last_write);
-        let synced = node.is_synced(&self.batch.config, moment.database);
-        let outstanding = &mut self.session.outstanding;
-        await_record(node, outstanding, None, synced, (record, None), self.batch);
+        self.session.last_write = record.map(|(end, _)| end).or(self.session.last_write);
+        self.role
+            .await_record(node, self.session, self.batch, record, synced);
         // The time of the last one includes the append.
         let (reply_bytes, next) = last?;
         self.finish(&current, reply_bytes);
@@ -198,6 +253,7 @@ impl Series<'_> {
             && self.batch.config.maxmemory == 0
             && transaction.is_unobserved()
             && (self.node.engine.waited_keys().is_empty() || !transaction.has_changes() || !self.is_waited_for(*done))
+            && self.role.shares_route(self.session, self.batch, next)
             && self.admits(next, transaction.changed_bytes())
     }
 

@@ -200,8 +200,8 @@ fn may_affect_requests(spec: &CommandSpec) -> bool {
 }
 
 /// Fast path for the most common requests: those on one key at the default level, in a partition that this node leads.
-#[inline]
-fn as_leader(
+#[inline(always)]
+pub(super) fn as_leader(
     replication: &Replication,
     routes: &Routes,
     session: &Session,

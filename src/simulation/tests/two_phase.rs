@@ -30,6 +30,11 @@ fn a_write_waits_for_a_lock() {
 }
 
 #[test]
+fn a_series_ends_before_a_lock() {
+    expect(None, Schedule::batch_on_a_locked_key, "[] [2 2]");
+}
+
+#[test]
 fn a_lost_read_lock_aborts_the_attempt() {
     reveals(
         Flaw::SkipsReadValidation,

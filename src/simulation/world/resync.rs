@@ -135,7 +135,7 @@ impl World {
         self.compare()
     }
 
-    fn pass_until(&mut self, is_reached: impl Fn() -> bool) -> Result<(), String> {
+    pub(super) fn pass_until(&mut self, is_reached: impl Fn() -> bool) -> Result<(), String> {
         for _ in 0..5 * SETTLED_AFTER {
             if is_reached() {
                 return Ok(());

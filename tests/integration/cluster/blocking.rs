@@ -212,6 +212,25 @@ fn with_one_leader() -> (Cluster, usize) {
 }
 
 #[test]
+fn a_pipeline_at_the_leader_does_not_overtake_the_clients_that_it_wakes() {
+    let (cluster, leader) = with_one_leader();
+    let mut client = cluster.client(leader);
+    for node in 0..3 {
+        let mut waiting = waiter(&cluster, node, "BLPOP q 0");
+        wait_until_queued(&cluster, 1);
+        // Batching needs the lease that a read leaves.
+        client.run("LLEN q");
+        client
+            .send(b"RPUSH q a\r\nRPUSH q b\r\nLPOP q\r\n")
+            .unwrap();
+        assert_eq!([(); 2].map(|()| client.read().integer()), [Some(1); 2]);
+        assert_eq!(client.read().text(), "b");
+        assert_eq!(texts(&waiting.read()), ["q", "a"]);
+    }
+    cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
 fn readers_of_other_nodes_for_which_there_is_nothing_let_later_ones_pass() {
     let (cluster, leader) = with_one_leader();
     let mut client = cluster.client(leader);

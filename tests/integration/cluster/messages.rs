@@ -99,6 +99,8 @@ fn nothing_is_sent_before_its_commit() {
     let (mut writer, mut listener) = (cluster.client(leader), resp3(&cluster, leader));
     listener.run("PSUBSCRIBE *");
     listener.expect_ok("CLIENT TRACKING ON BCAST");
+    // The lease of this read lets the leader batch the write.
+    writer.run("GET key");
     followers.iter().for_each(|node| cluster.stop(*node));
     send(
         &mut writer,
