@@ -153,6 +153,7 @@ const KEYLESS: &[&str] = &[
 ];
 const KEY_SECOND: &[&str] = &["BITOP", "MEMORY", "OBJECT", "PFDEBUG", "XGROUP", "XINFO"];
 const COUNTED_FIRST: &[&str] = &[
+    "ITEM.BATCH",
     "LMPOP",
     "MSETEX",
     "SINTERCARD",
@@ -247,6 +248,8 @@ const READS: &[&str] = &[
     "HTTL",
     "HVALS",
     "INFO",
+    "ITEM.GET",
+    "ITEM.RANGE",
     "KEYS",
     "LCS",
     "LINDEX",

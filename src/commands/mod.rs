@@ -19,6 +19,7 @@ mod help;
 mod hot_keys;
 mod hyperloglog;
 mod info;
+mod items;
 mod keys;
 mod latency;
 mod lists;

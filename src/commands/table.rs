@@ -2,9 +2,9 @@
 
 use super::{
     acl, bitmaps, client, cluster, command, config, connection, coterie, debug, dump, expiry,
-    functions, geo, hashes, hot_keys, hyperloglog, info, keys, latency, lists, memory, modules,
-    object, psync, pubsub, replicaof, scan, scripts, sentinel, server, sets, slowlog, sort,
-    sorted_sets, streams, strings, transactions, wait,
+    functions, geo, hashes, hot_keys, hyperloglog, info, items, keys, latency, lists, memory,
+    modules, object, psync, pubsub, replicaof, scan, scripts, sentinel, server, sets, slowlog,
+    sort, sorted_sets, streams, strings, transactions, wait,
 };
 use crate::executor::spec::CommandSpec;
 use crate::executor::table::Registry;
@@ -34,6 +34,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     hot_keys::COMMANDS,
     hyperloglog::COMMANDS,
     info::COMMANDS,
+    items::COMMANDS,
     keys::COMMANDS,
     latency::COMMANDS,
     lists::COMMANDS,
@@ -69,6 +70,7 @@ pub(crate) fn register() {
         families: FAMILIES,
         stream_has_reply: streams::has_reply,
         lcs: strings::compare_replies,
+        split_batch: items::split_batch,
     }
     .install();
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
-use coterie_protocol::{Request, RespVersion};
+use coterie_protocol::{OwnedRequest, Request, RespVersion};
 use hashbrown::HashTable;
 
 use super::spec::CommandSpec;
@@ -13,6 +13,7 @@ use crate::store::Entry;
 
 type Comparison =
     fn(&Node, Request<'_>, [Vec<u8>; 2], RespVersion) -> Result<Deferred, CommandError>;
+type BatchSplitter = fn(Request<'_>, u64) -> Result<[Vec<OwnedRequest>; 2], CommandError>;
 
 /// What the executor is told of the commands, which are in a layer above it.
 pub(crate) struct Registry {
@@ -22,6 +23,8 @@ pub(crate) struct Registry {
     pub stream_has_reply: fn(Request<'_>, &[u8], Option<&Entry>, u64) -> bool,
     /// Answers `LCS`, given the RESP3 replies to a `GET` of each key.
     pub lcs: Comparison,
+    /// Splits `ITEM.BATCH`, given the time, into a check for each key and an unconditional change for each.
+    pub split_batch: BatchSplitter,
 }
 
 /// Upper bound of the length of command names, in bytes. Longer words are not looked up.

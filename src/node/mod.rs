@@ -428,8 +428,14 @@ impl Node {
 
     /// Returns whether memory is above its limit.
     pub fn is_out_of_memory(&self, config: &Config) -> bool {
-        let settings = self.eviction(config);
-        settings.is_some_and(|it| self.engine.store().allocated_bytes() as u64 > it.limit_bytes)
+        !self.has_memory_for(config, 0)
+    }
+
+    /// Returns whether this many more bytes of data would keep memory within its limit.
+    pub(crate) fn has_memory_for(&self, config: &Config, bytes: usize) -> bool {
+        let total = || (self.engine.store().allocated_bytes() + bytes) as u64;
+        self.eviction(config)
+            .is_none_or(|it| total() <= it.limit_bytes)
     }
 
     /// Sets the control by which `CONFIG SET loglevel` changes the log level.

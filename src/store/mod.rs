@@ -56,12 +56,12 @@ use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
 pub use blocks::Fields;
 pub use checksum::Checksum;
-pub(crate) use collection::Weighed;
 pub use collection::{
     Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
     ListView, Pending, PendingState, Position, Producers, Receipts, Score, SetView, Slice,
     SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
 };
+pub(crate) use collection::{Field, FieldRange, Weighed};
 pub use databases::Databases;
 pub(crate) use departed::Expiry;
 pub use departed::{Departed, Departure};

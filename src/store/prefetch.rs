@@ -279,7 +279,7 @@ impl Burst {
     }
 
     #[inline(always)]
-    fn add_entry(&mut self, table: &Table<Entry>, hash: u64) {
+    pub fn add_entry(&mut self, table: &Table<Entry>, hash: u64) {
         if let Some(entry) = table.find(hash, |_| true) {
             self.add(entry.start());
         }

@@ -118,7 +118,7 @@ pub(super) enum Change {
 }
 
 /// Parses an expiry. Returns it in Unix milliseconds. `command` is named in the error.
-pub(super) fn resolve(
+pub(in crate::commands) fn resolve(
     form: Form,
     text: &[u8],
     now_ms: u64,

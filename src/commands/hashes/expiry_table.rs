@@ -87,6 +87,12 @@ const EX: Argument = SECONDS.after("EX");
 const PX: Argument = MILLISECONDS.after("PX");
 const EXAT: Argument = UNIX_SECONDS.after("EXAT");
 const PXAT: Argument = UNIX_MILLISECONDS.after("PXAT");
+/// The options for the expiry of a field that is set.
+pub const EXPIRATION: Argument = Argument::one_of(
+    "expiration",
+    &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
+)
+.optional();
 const PAIR: Argument = Argument::block(
     "data",
     &[
@@ -171,11 +177,7 @@ pub static COMMANDS: &[CommandSpec] = &[
                     &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")],
                 )
                 .optional(),
-                Argument::one_of(
-                    "expiration",
-                    &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
-                )
-                .optional(),
+                EXPIRATION,
                 Argument::block(
                     "fields",
                     &[

@@ -10,8 +10,11 @@ mod single;
 mod table;
 mod timed;
 
+pub(super) use expiry::resolve as resolve_expiry;
 pub use expiry_table::COMMANDS as EXPIRY_COMMANDS;
+pub(super) use expiry_table::EXPIRATION;
 pub use table::COMMANDS;
+pub(super) use timed::form_of as expiry_form;
 
 use smallvec::SmallVec;
 

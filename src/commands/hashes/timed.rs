@@ -130,7 +130,8 @@ impl Options {
     }
 }
 
-fn form_of(word: &[u8]) -> Option<Form> {
+/// Returns the format of the time that follows an option; `None` if the option takes none.
+pub(in crate::commands) fn form_of(word: &[u8]) -> Option<Form> {
     let forms = [
         ("EX", SECONDS),
         ("PX", MILLISECONDS),

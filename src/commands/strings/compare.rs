@@ -51,23 +51,24 @@ impl Comparison {
                     "ERR must be exactly 16 hexadecimal characters",
                 ));
             }
-            Some(value) => given.eq_ignore_ascii_case(digest_of(value, haste)?.as_bytes()),
+            Some(value) => given.eq_ignore_ascii_case(&digest_of(value, haste)?),
         };
         Ok(is_equal == self.wants_equal)
     }
 }
 
-fn digest_of(value: &[u8], haste: &Haste) -> Result<String, CommandError> {
+/// Returns the XXH3 hash of a value in hexadecimal digits.
+pub fn digest_of(value: &[u8], haste: &Haste) -> Result<[u8; DIGEST_DIGITS], CommandError> {
     haste.allow_bytes(value.len())?;
-    Ok(format!("{:0DIGEST_DIGITS$x}", xxh3_64(value)))
+    let hash = xxh3_64(value);
+    let digit = |at: usize| b"0123456789abcdef"[(hash >> (60 - 4 * at)) as usize & 15];
+    Ok(std::array::from_fn(digit))
 }
 
 /// `DIGEST`: returns the XXH3 hash of a string.
 pub fn digest(call: &mut Call<'_, '_>) -> CommandResult {
     match string_of(call.transaction.get(call.database, call.request.arg(1)))? {
-        Some(entry) => call
-            .reply
-            .bulk(digest_of(entry.value(), call.haste)?.as_bytes()),
+        Some(entry) => call.reply.bulk(&digest_of(entry.value(), call.haste)?),
         None => call.reply.null(),
     }
     Ok(())

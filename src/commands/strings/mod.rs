@@ -10,6 +10,7 @@ mod range;
 mod set;
 mod table;
 
+pub(super) use compare::digest_of;
 pub use conditional_table::COMMANDS as CONDITIONAL_COMMANDS;
 pub(super) use lcs::compare_replies;
 pub use table::COMMANDS;

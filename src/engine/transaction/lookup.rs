@@ -51,6 +51,12 @@ impl Transaction<'_> {
         self.guards[index].set_access(database, key, access);
     }
 
+    /// Builds the order index of a hash. That is not a change, and is not logged.
+    pub(crate) fn index_order(&mut self, database: DatabaseId, key: &[u8]) {
+        let index = self.guard(key);
+        self.guards[index].index_order(database, key);
+    }
+
     #[inline]
     fn look_up(
         &mut self,

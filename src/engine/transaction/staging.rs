@@ -27,6 +27,11 @@ impl Transaction<'_> {
         self.is_tentative = true;
     }
 
+    /// Returns whether the changes are only staged, and will be applied with other versions.
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.is_tentative
+    }
+
     /// Undoes all changes, and stays usable.
     pub(crate) fn roll_back(&mut self) {
         self.undo_all();

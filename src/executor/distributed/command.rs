@@ -50,6 +50,14 @@ impl Statement {
         Action::Run(Invocation::new(self.database, self.resp, request), copies)
     }
 
+    /// Returns the actions that execute one part of the command for each of its keys.
+    fn run_each(&self, parts: &[OwnedRequest]) -> Vec<(&[u8], Action)> {
+        let actions = parts
+            .iter()
+            .map(|it| self.run(it.request(), Changes::new()));
+        self.keys().zip(actions).collect()
+    }
+
     /// Returns a read of several streams as one read for each.
     pub fn by_stream(&self) -> Vec<OwnedRequest> {
         let request = self.request.request();
@@ -84,6 +92,9 @@ impl Attempt {
                 0 if is_lcs(first.spec) => outputs.push(self.compare(first).await?),
                 0 if first.spec.categories.contains(Categories::STREAM) => {
                     outputs.push(self.read_streams(first).await?)
+                }
+                0 if first.spec.categories.contains(Categories::HASH) => {
+                    outputs.push(self.change_items(first).await?)
                 }
                 0 => outputs.push(self.gather(first).await?),
                 _ => outputs.extend(self.scatter(&statements[..count]).await?),
@@ -285,6 +296,35 @@ impl Attempt {
         })
     }
 
+    /// Checks all conditions of `ITEM.BATCH` where their keys are, and then makes the changes there.
+    async fn change_items(&mut self, statement: &Statement) -> Result<Output, Abort> {
+        let (split, mut joined) = (table::Registry::installed().split_batch, Output::default());
+        let [checks, changes] = match split(statement.request.request(), self.courier.node.now_ms())
+        {
+            Ok(parts) => parts,
+            Err(refusal) => {
+                joined.reply = error(statement.resp, &refusal.to_line());
+                return Ok(joined);
+            }
+        };
+        let checked = self.step(statement.run_each(&checks), false).await?;
+        if let Some(failed) = checked
+            .into_iter()
+            .find(|it| error_line(&it.reply).is_some())
+        {
+            return Ok(failed);
+        }
+        ReplyWriter::new(&mut joined.reply, statement.resp).array(changes.len());
+        for output in self.step(statement.run_each(&changes), false).await? {
+            if let Some(line) = error_line(&output.reply) {
+                // The other changes are staged, so the whole transaction has to end.
+                return Err(CommandError::Stopped(line.to_vec()).into());
+            }
+            joined.reply.extend_from_slice(body(&output.reply));
+        }
+        Ok(joined)
+    }
+
     /// Reads each stream where it is. A dry run comes first if that delivers entries, since an error must prevent all.
     async fn read_streams(&mut self, statement: &Statement) -> Result<Output, Abort> {
         let request = statement.request.request();
@@ -304,12 +344,7 @@ impl Attempt {
             &[false]
         };
         for &is_dry_run in runs {
-            let actions = statement
-                .keys()
-                .zip(&parts)
-                .map(|(key, part)| (key, statement.run(part.request(), Changes::new())))
-                .collect();
-            outputs = self.step(actions, is_dry_run).await?;
+            outputs = self.step(statement.run_each(&parts), is_dry_run).await?;
             if let Some(failed) = outputs
                 .iter()
                 .position(|it| error_line(&it.reply).is_some())

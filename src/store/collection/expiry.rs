@@ -107,6 +107,7 @@ impl Collection {
             };
             if let Some(entry) = table.remove(hash, is_it) {
                 self.element_bytes -= entry.allocated_bytes();
+                self.forget_order(entry.key());
                 if let Some(history) = &mut self.history {
                     history.hide(entry);
                 }

@@ -11,6 +11,7 @@ mod groups;
 mod history;
 mod lent;
 mod list;
+mod order;
 mod producers;
 mod ranges;
 mod reading;
@@ -29,6 +30,7 @@ use self::groups::Groups;
 use self::history::History;
 pub(super) use self::history::Trims;
 use self::lent::Lending;
+use self::order::OrderIndex;
 use self::reading::Reading;
 use super::blocks::{BlockView, Blocks, name_of};
 use super::entry::Entry;
@@ -39,6 +41,7 @@ use crate::store::effect::{Kind, StringEncoding};
 pub(super) use form::Form;
 pub use groups::{Consumer, Group, Pending};
 pub use list::{ListChange, ListView, Position, insert_changes};
+pub(crate) use order::{Field, FieldRange};
 pub use producers::{Idempotence, Producers, Receipts};
 pub(super) use ranges::Bounds;
 pub use reading::{Reader, Slice};
@@ -61,6 +64,8 @@ pub(super) struct Collection {
     seed: u64,
     /// Index of the fields that expire; `None` unless a hash has any.
     expiries: Option<Box<Expiries>>,
+    /// Index of the fields by name; `None` until a range of a large hash is read.
+    order: Option<Box<OrderIndex>>,
     /// Consumer groups as decoded from the attributes; only in a stream's attributes.
     groups: Option<Box<Groups>>,
     /// Attributes of a stream (mark, groups, consumers, pending entries), which are kept like a hash.
@@ -124,6 +129,7 @@ impl Collection {
             extent: Extent::default(),
             seed,
             expiries: None,
+            order: None,
             groups: None,
             attributes: None,
             reading: None,
@@ -212,10 +218,11 @@ impl Collection {
         })
     }
 
-    /// Memory of the elements and their container, in bytes.
+    /// Memory of the elements, their container and its order index, in bytes.
     #[inline]
     pub fn content_bytes(&self) -> usize {
-        self.elements.allocated_bytes() + self.element_bytes
+        let order = self.order.as_ref().map_or(0, |it| it.allocated_bytes());
+        self.elements.allocated_bytes() + self.element_bytes + order
     }
 
     /// Memory of the collection and everything in it, in bytes.
@@ -316,6 +323,9 @@ impl Collection {
         if let Some(groups) = &mut self.groups {
             groups.set(entry.key(), entry.value());
         }
+        if self.order.is_some() {
+            self.note_order(entry.key());
+        }
         self.elements.insert(entry);
         self.extent.peak_len = self.extent.peak_len.max(self.elements.len() as u32);
     }
@@ -326,6 +336,9 @@ impl Collection {
         let entry = self.elements.remove(element)?;
         self.element_bytes -= entry.allocated_bytes();
         self.forget_expiry(element, entry.expire_at());
+        if self.order.is_some() {
+            self.forget_order(element);
+        }
         if let Some(groups) = &mut self.groups {
             groups.remove(element);
         }
@@ -336,6 +349,7 @@ impl Collection {
     fn take_entries(&mut self) -> impl Iterator<Item = Entry> + use<> {
         self.element_bytes = 0;
         self.expiries = None;
+        self.order = None;
         self.groups = self.groups.as_ref().map(|_| Box::default());
         let empty = Elements::new(self.kind, self.seed);
         std::mem::replace(&mut self.elements, empty).into_entries()

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access::AccessClock;
+use super::collection::Collection;
 use super::departed::{Departure, Expiry};
 use super::entry::Entry;
 use super::keyspace::{Keyspace, Lookup};
@@ -406,6 +407,16 @@ impl Partition {
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
             keyspace.update(key, hash, |entry| entry.adopt(value))
+        });
+    }
+
+    /// Builds the order index of a hash.
+    pub(crate) fn index_order(&mut self, database: DatabaseId, key: &[u8]) {
+        let hash = self.hash(key);
+        self.change(database, |keyspace, _| {
+            keyspace.update(key, hash, |it| {
+                it.collection_mut().map(Collection::index_order)
+            })
         });
     }
 
