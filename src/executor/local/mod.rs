@@ -103,10 +103,22 @@ fn run_script(
     {
         reach.keys.push(NO_KEY);
     }
+    let database = opening.session.origin.database;
+    let compared = opening
+        .here
+        .and_then(|(id, levels)| Some((*id, levels.read?)));
     loop {
         let mut payload = std::mem::take(&mut opening.session.payload);
-        let mut missed_key = None;
+        let (mut missed_key, mut seen) = (None, Vec::new());
         let done = Unit::begin(opening.reborrow(), &reach, &mut payload).and_then(|mut unit| {
+            if let Some((partition, quorum)) = compared {
+                seen = digests(
+                    unit.transaction(),
+                    (spec, request),
+                    (partition, database),
+                    quorum,
+                );
+            }
             if !unit.was_executed(out)? {
                 handler(&mut unit, request, out)
                     .inspect_err(|_| missed_key = unit.missed_key.take())?;
@@ -129,7 +141,13 @@ fn run_script(
                     None => reach.everything = true,
                 }
             }
-            done => return done.map(|()| None),
+            done => {
+                // Other errors don't depend on the data, or lead to another attempt.
+                if matches!(done, Ok(()) | Err(CommandError::Bytes(_))) {
+                    opening.batch.seen = seen;
+                }
+                return done.map(|()| None);
+            }
         }
     }
 }
@@ -296,7 +314,12 @@ fn run_locked(
         return Err(locked);
     }
     if let Some((partition, quorum)) = data.here.and_then(|(id, levels)| Some((id, levels.read?))) {
-        batch.seen = digests(&mut transaction, data, (*partition, database), quorum);
+        batch.seen = digests(
+            &mut transaction,
+            (spec, request),
+            (*partition, database),
+            quorum,
+        );
     }
     let outstanding = &mut session.outstanding;
     // A change of several databases is as durable as the strictest of them requires.
@@ -368,11 +391,11 @@ fn block(node: &Node, origin: &Origin, data: &Data<'_>, wait: &Wait) -> Ran {
 #[cold]
 fn digests(
     transaction: &mut Transaction<'_>,
-    data: &Data<'_>,
+    (spec, request): (&CommandSpec, Request<'_>),
     (partition, database): (PartitionId, DatabaseId),
     quorum: Quorum,
 ) -> Vec<ReadKey> {
-    let keys = data.spec.keys.of(data.request);
+    let keys = spec.keys.of(request);
     keys.map(|key| ReadKey {
         partition,
         database,

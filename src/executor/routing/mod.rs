@@ -117,6 +117,7 @@ fn route_in_cluster(
     // Fast path for caches: a read that this node answers alone needs none of the following checks.
     if spec.flags.contains(Flags::READONLY)
         && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && !matches!(spec.handler, Handler::Script(_))
         && !session.outstanding.orders_commands()
     {
         let local =

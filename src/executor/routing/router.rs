@@ -146,7 +146,7 @@ impl Router<'_> {
             Err(refusal)
         } else if self.is_meant_for_leader() {
             Err(MOVING)
-        } else if reads {
+        } else if reads || is_reading_script(spec, request) {
             self.route_read(partition)
         } else {
             self.route_write(partition, spec.is_plain(request))
@@ -356,6 +356,13 @@ pub(crate) const SPREAD: CommandError = CommandError::line(
 
 /// Stands in for the keys of a request that names none. Its partition routes the request, and records its id.
 pub(crate) const NO_KEY: &[u8] = b"";
+
+/// Returns whether a script only reads, and names keys that replicas can compare.
+fn is_reading_script(spec: &CommandSpec, request: Request<'_>) -> bool {
+    matches!(spec.handler, Handler::Script(_))
+        && spec.flags.contains(Flags::READONLY)
+        && is_about_keys(spec, request)
+}
 
 /// Returns whether a command may use keys without naming any.
 pub(crate) fn uses_any_key(spec: &CommandSpec) -> bool {
