@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::DatabaseId;
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
+use coterie_protocol::{DatabaseId, NodeId};
 
+use crate::cluster::replication::peers::NodeSet;
 use crate::cluster::replication::{Peer, Replication};
 use crate::config::OutputBufferLimit;
 use crate::engine::{Notice, Report, Role, Wanted};
@@ -153,12 +154,17 @@ impl Node {
         self.tracking.clear_if_emptied(&self.clients, &limit);
     }
 
+    /// Returns the other nodes that get `expired` events.
+    pub(super) fn nodes_wanting_expiries(&self) -> NodeSet {
+        self.interested(|interest| interest.events & EventClasses::EXPIRED.bits() != 0)
+    }
+
     /// Sends an `expired` event to subscribers in a cluster.
     fn send_expired(&self, (database, key): (DatabaseId, &[u8]), deadline: u64, is_repeated: bool) {
-        self.tell_expired((database, key), deadline, is_repeated);
-        let nodes = self.interested(|interest| interest.events & EventClasses::EXPIRED.bits() != 0);
+        self.tell_expired(None, (database, key), deadline, is_repeated);
+        self.note_sent_expiry((database, key), deadline);
         self.send_delivery(
-            nodes,
+            self.nodes_wanting_expiries(),
             &DeliveryFrame::Expired {
                 is_repeated,
                 database,
@@ -171,15 +177,18 @@ impl Node {
     /// Publishes an `expired` event on this node, unless it has done so before.
     pub(super) fn tell_expired(
         &self,
+        sender: Option<NodeId>,
         (database, key): (DatabaseId, &[u8]),
         deadline: u64,
         is_repeated: bool,
     ) {
-        let is_new =
-            self.messages
-                .published_expiries
-                .lock()
-                .admit((database, key), deadline, is_repeated);
+        let source = self.source_of((database, key));
+        let is_new = self.messages.published_expiries.lock().admit(
+            (source, sender),
+            (database, key),
+            deadline,
+            is_repeated,
+        );
         if is_new {
             self.tell_event(EventClasses::EXPIRED.bits(), b"expired", database, key);
         }

@@ -169,6 +169,7 @@ impl Prepared {
             cluster,
         };
         running.keep("expire", background::expire);
+        running.keep("expired-events", crate::node::messages::follow_up_expiries);
         running.keep("evict", background::evict);
         running.keep("watch-idle", background::watch_idle);
         running.keep("tend-listeners", background::tend_listeners);

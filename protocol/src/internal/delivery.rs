@@ -8,13 +8,16 @@
 //! | 12 | its acknowledgement | the same |
 //! | 13 | a key has expired | whether it is a repetition `u8`, database `u16`, deadline `u64`, key `bytes` |
 //! | 14 | a client of the receiver has changed keys | 0 `u8`, its id `u64`, then each key `bytes` |
+//! | 15 | watermarks of `expired` events | 0 `u8`, then for each: partition `u16`, whether it is for eventually consistent databases `u8`, deadline `u64` |
 
 use super::Fields;
 use super::execute::{Malformed, put_bytes, take_bytes};
-use crate::DatabaseId;
+use crate::{DatabaseId, PartitionId};
 
 /// The version from which nodes read these frames.
 pub const DELIVERY_VERSION: u16 = 7;
+/// The version from which nodes read [`DeliveryFrame::Watermarks`].
+pub const WATERMARK_VERSION: u16 = 8;
 
 /// What the receiver of a fence waits for before it acknowledges. It has handled all earlier frames in any case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +33,9 @@ pub enum Fence {
 
 /// A topic (0 channel, 1 pattern, 2 shard channel), a name, and the number of its subscribers.
 pub type Count<'a> = (u8, &'a [u8], u64);
+
+/// A partition, whether its eventually consistent databases are meant or the others, and a time in Unix milliseconds.
+pub type PartitionWatermark = (PartitionId, bool, u64);
 
 /// Body of a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,6 +65,8 @@ pub enum DeliveryFrame<'a> {
     },
     /// The receiver's [client](super::batch::Head::client) with this id has changed these keys.
     ChangedBy(u64, Vec<&'a [u8]>),
+    /// The `expired` events of all keys that were due before these times have arrived at their subscribers' nodes.
+    Watermarks(Vec<PartitionWatermark>),
 }
 
 impl<'a> DeliveryFrame<'a> {
@@ -84,6 +92,15 @@ impl<'a> DeliveryFrame<'a> {
                 let mut out = vec![14, 0];
                 out.extend_from_slice(&client.to_le_bytes());
                 keys.iter().for_each(|key| put_bytes(&mut out, key));
+                out
+            }
+            DeliveryFrame::Watermarks(ref watermarks) => {
+                let mut out = vec![15, 0];
+                for &(partition, merges, before) in watermarks {
+                    out.extend_from_slice(&partition.0.to_le_bytes());
+                    out.push(merges.into());
+                    out.extend_from_slice(&before.to_le_bytes());
+                }
                 out
             }
             DeliveryFrame::Fence(fence, number) => numbered(11, fence, number),
@@ -142,6 +159,15 @@ impl<'a> DeliveryFrame<'a> {
                 }
                 DeliveryFrame::ChangedBy(client, keys)
             }
+            (15, 0) => {
+                let mut watermarks = Vec::new();
+                while !fields.0.is_empty() {
+                    let partition = PartitionId(fields.u16()?);
+                    let merges = fields.u8().filter(|flag| *flag < 2)? == 1;
+                    watermarks.push((partition, merges, fields.u64()?));
+                }
+                DeliveryFrame::Watermarks(watermarks)
+            }
             _ => return None,
         })
     }
@@ -153,7 +179,11 @@ mod tests {
 
     #[test]
     fn bytes_are_as_documented() {
-        let frames: [(DeliveryFrame<'_>, &[u8]); 5] = [
+        let frames: [(DeliveryFrame<'_>, &[u8]); 6] = [
+            (
+                DeliveryFrame::Watermarks(vec![(PartitionId(3), true, 9)]),
+                b"\x0f\0\x03\0\x01\x09\0\0\0\0\0\0\0",
+            ),
             (
                 DeliveryFrame::ChangedBy(7, vec![&b"k"[..]]),
                 b"\x0e\0\x07\0\0\0\0\0\0\0\x01\0\0\0k",

@@ -39,6 +39,10 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
             "expired_keys",
             Value::count(totals.expired.saturating_sub(before.expired)),
         ),
+        Field::new(
+            "retained_expired_bytes",
+            Value::count(node.retained_expiry_bytes() as u64),
+        ),
         Field::new("tombstones", Value::count(totals.tombstones)),
         Field::new(
             "merging_partitions",

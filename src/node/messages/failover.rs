@@ -1,8 +1,12 @@
 //! Makes up for the `expired` events and invalidations that a failed node did not send.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use coterie_protocol::PartitionId;
 
-use super::expiries::{Recent, UNSENT_BYTES_MAX};
+use super::TURN_BYTES;
+use super::expiries::{Events, Recent, Source};
 use super::gate::Gate;
 use crate::cluster::replication::peers::NodeSet;
 use crate::cluster::replication::{Barrier, Replication};
@@ -19,6 +23,21 @@ pub(super) struct KnownLeaders {
     changes: u64,
     terms: Vec<Term>,
     nodes: NodeSet,
+}
+
+/// Repeats the `expired` events of partitions that this node has taken over, and sends watermarks. One task does both, so
+/// that no watermark overtakes a repetition.
+pub(crate) async fn follow_up_expiries(node: Arc<Node>) {
+    loop {
+        let hz = node.config.load().hz.max(1);
+        crate::clock::next_tick(Duration::from_secs(1) / hz).await;
+        if let Some(replication) = node.others() {
+            for recent in node.inherit_expiries(replication) {
+                node.repeat_expiries(recent).await;
+            }
+            node.send_watermarks(replication).await;
+        }
+    }
 }
 
 impl Node {
@@ -54,7 +73,6 @@ impl Node {
             Half::Ordered
         };
         let store = self.engine.store();
-        let bytes_max = UNSENT_BYTES_MAX / usize::from(store.layout().count());
         let mut unsent = self.messages.unsent_expiries.lock();
         for (notice, deadline) in report.with_deadlines() {
             if let Notice::Expired {
@@ -67,19 +85,21 @@ impl Node {
                 let partition = store.partition_of(key);
                 let new = || Recent::new(replication.ordered.leaders.term(partition));
                 let recent = unsent.entry((partition, half)).or_insert_with(new);
-                recent.push((*database, key), deadline, bytes_max);
+                if is_superseded(replication, (partition, half), recent) {
+                    *recent = new();
+                }
+                recent.push((*database, key), deadline);
             }
         }
     }
 
-    /// Sends what the failovers since the last call may have lost. To be called now and then.
+    /// Makes up for the invalidations that failovers since the last call may have lost. To be called now and then.
     pub(crate) fn recover_messages(&self) {
-        if let Some(replication) = self.others() {
+        if self.others().is_some() {
             self.check_leaders();
             if self.tracking.clients() > 0 {
                 self.check_connections();
             }
-            self.repeat_expiries(replication);
         }
     }
 
@@ -93,40 +113,38 @@ impl Node {
         }
     }
 
-    fn repeat_expiries(&self, replication: &Replication) {
-        let leaders = &replication.ordered.leaders;
+    /// Takes the unsent expiries that this node now has to send, and drops those that it never will.
+    fn inherit_expiries(&self, replication: &Replication) -> Vec<Recent> {
         let is_wanted = self.engine.watch().wanted().wants(EventClasses::EXPIRED);
-        let mut report = Report {
-            is_repeated: true,
-            ..Report::new(0, Vec::new())
-        };
-        self.messages
-            .unsent_expiries
-            .lock()
-            .retain(|&(partition, half), recent| {
-                let term = leaders.term(partition);
-                let (sends, may_send_later) = match half {
-                    Half::Merging => (is_first_live(replication, partition), true),
-                    Half::Ordered => (
-                        leaders.is_ready(partition),
-                        term == recent.term || Some(term.leader()) == replication.actor(),
-                    ),
-                };
-                if sends {
-                    for (database, key, deadline) in recent.keys.drain(..) {
-                        report.notices.push(Notice::Expired {
-                            database,
-                            key,
-                            what: Departure::Key,
-                            told_here: true,
-                        });
-                        report.deadlines.push(deadline);
-                    }
-                }
-                is_wanted && !sends && may_send_later
-            });
-        if !report.notices.is_empty() {
-            self.submit(report, Gate::new(Barrier::default()));
+        let mut unsent = self.messages.unsent_expiries.lock();
+        unsent.retain(|source, recent| is_wanted && !is_superseded(replication, *source, recent));
+        let inherited = unsent.extract_if(.., |source, _| is_sender(replication, *source));
+        inherited.map(|(_, recent)| recent).collect()
+    }
+
+    /// Queues events in small reports, between which the queue waits for room in the links.
+    async fn repeat_expiries(&self, mut recent: Recent) {
+        while recent.size() > 0 {
+            let mut report = Report {
+                is_repeated: true,
+                ..Report::new(0, Vec::new())
+            };
+            let rest = recent.size().saturating_sub(TURN_BYTES);
+            while recent.size() > rest
+                && let Some((database, key, deadline)) = recent.pop()
+            {
+                report.notices.push(Notice::Expired {
+                    database,
+                    key,
+                    what: Departure::Key,
+                    told_here: true,
+                });
+                report.deadlines.push(deadline);
+            }
+            self.messages.push(report, Gate::new(Barrier::default()));
+            if self.messages.is_backlogged() {
+                self.messages.flushed().await;
+            }
         }
     }
 
@@ -169,6 +187,20 @@ impl Node {
         }
         known.nodes
     }
+}
+
+/// Returns whether this node sends the events of a source.
+pub(super) fn is_sender(replication: &Replication, (partition, half): Source) -> bool {
+    match half {
+        Half::Merging => is_first_live(replication, partition),
+        Half::Ordered => replication.ordered.leaders.is_ready(partition),
+    }
+}
+
+/// Returns whether another node has been elected since some expiries. Its history may lack them, and prolong their keys.
+fn is_superseded(replication: &Replication, (partition, half): Source, recent: &Recent) -> bool {
+    let term = replication.ordered.leaders.term(partition);
+    half == Half::Ordered && term != recent.term && Some(term.leader()) != replication.actor()
 }
 
 /// Returns whether this node is the first replica of a partition that has not failed.

@@ -7,8 +7,9 @@ mod expiries;
 mod failover;
 mod gate;
 mod pipelines;
+mod watermarks;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::cluster::replication::Barrier;
 use crate::cluster::replication::peers::NodeSet;
 use crate::engine::{Notice, Report};
 use crate::lock::{Mutex, place};
+pub(crate) use failover::follow_up_expiries;
 use gate::Gate;
 pub(crate) use pipelines::PendingMessages;
 
@@ -48,6 +50,9 @@ pub(crate) struct Messages {
     pub(super) forwards: Arc<pipelines::Forwards>,
     pub(super) published_expiries: Mutex<expiries::Published>,
     unsent_expiries: Mutex<expiries::Unsent, { place::TABLE }>,
+    /// The latest deadlines of the events that this node has sent, until a watermark has followed.
+    sent_expiries: Mutex<BTreeMap<expiries::Source, u64>>,
+    watermarks: Mutex<expiries::Watermarks>,
     leaders: Mutex<failover::KnownLeaders, { place::TABLE }>,
     /// The other nodes that were connected at the last look.
     connected: Mutex<NodeSet>,

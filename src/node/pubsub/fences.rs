@@ -74,16 +74,19 @@ impl Node {
         selected.fold(0, |all, peer| all | peer.bit())
     }
 
-    /// Waits until this node and some others have passed a fence. It does not wait for nodes that fail.
-    pub(crate) async fn fence(&self, kind: Fence, nodes: NodeSet) {
+    /// Waits until this node and some others have passed a fence. It does not wait for nodes that fail. Returns whether
+    /// all the rest have answered.
+    pub(crate) async fn fence(&self, kind: Fence, nodes: NodeSet) -> bool {
         let (fences, nodes) = (&self.remote.fences, self.reachable(nodes));
         let Some(replication) = self.others().filter(|_| nodes != 0) else {
-            return self.pass(kind).await;
+            self.pass(kind).await;
+            return true;
         };
         let before = fences.number.load(SeqCst);
         // Any later fence will do, so the connections of a thread share one.
         tokio::task::yield_now().await;
-        let nodes = nodes & !self.send_fence(kind, nodes, before);
+        let unsent = self.send_fence(kind, nodes, before);
+        let nodes = nodes & !unsent;
         let deadline = Instant::now() + self.message_timeout(replication);
         self.pass(kind).await;
         let is_awaited = |other: &mut Other, peer: &Peer| {
@@ -97,6 +100,7 @@ impl Node {
                 self.send_fence(kind, self.select(nodes, is_awaited), u64::MAX);
             }
         }
+        self.select(nodes | unsent, is_awaited) == 0
     }
 
     /// Sends a fence to the nodes that have had none after number `before`. Returns those for which that has failed.

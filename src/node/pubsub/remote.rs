@@ -392,7 +392,8 @@ impl Node {
                 database,
                 deadline,
                 key,
-            }) => self.tell_expired((database, key), deadline, is_repeated),
+            }) => self.tell_expired(Some(from), (database, key), deadline, is_repeated),
+            Ok(DeliveryFrame::Watermarks(all)) => self.hear_watermarks(Some(from), &all),
             Ok(DeliveryFrame::ChangedBy(client, keys)) => {
                 let limit = self.config.load().client_output_buffer_limit.pubsub;
                 self.tracking

@@ -373,3 +373,44 @@ fn fail_over(layout: &str) {
         (0..3).all(|node| count(&cluster, node) == Some(1))
     });
 }
+
+#[test]
+fn a_burst_of_expiries_is_retained_until_it_is_delivered_and_survives_a_failover() {
+    const TIMERS: u64 = 1500;
+    const ALWAYS_RETAINED_BYTES: u64 = 4 << 20;
+    let mut cluster = Cluster::start(setup("single", "Ex"));
+    let leader = (0..3)
+        .max_by_key(|node| cluster.statistic(*node, "led_partitions"))
+        .unwrap();
+    let mut followers = [1, 2].map(|next| cluster.client((leader + next) % 3));
+    let (mut writer, mut listener) = (cluster.client(leader), cluster.client((leader + 1) % 3));
+    listener.run("SUBSCRIBE __keyevent@0__:expired");
+    let mut heard = BTreeSet::new();
+    for (end, fails) in [(TIMERS, false), (2 * TIMERS, true)] {
+        // The followers remove the keys as writes advance the time, before the leader has sent any event.
+        writer.expect_ok("DEBUG SET-ACTIVE-EXPIRE 0");
+        let timers = (end - TIMERS..end).map(|n| format!("SET {{t}}{n:04000} 1 PX 1"));
+        pipeline(&mut writer, &Vec::from_iter(timers).join(";"));
+        wait_until("the followers have removed the keys", || {
+            writer.run("INCR {t}");
+            followers
+                .iter_mut()
+                .all(|it| it.info("expired_keys") == end)
+        });
+        assert!(followers[1].info("retained_expired_bytes") > ALWAYS_RETAINED_BYTES);
+        if fails {
+            cluster.kill(leader);
+        } else {
+            writer.expect_ok("DEBUG SET-ACTIVE-EXPIRE 1");
+        }
+        for _ in 0..TIMERS {
+            assert!(heard.insert(message(&mut listener)), "a duplicate");
+        }
+        wait_until("the followers forget the delivered events", || {
+            followers
+                .iter_mut()
+                .all(|it| it.info("retained_expired_bytes") <= ALWAYS_RETAINED_BYTES)
+        });
+    }
+    assert_eq!(listener.run("PING").items()[0].text(), "pong");
+}

@@ -117,7 +117,7 @@ impl Replication {
     }
 
     /// Returns whether a connected peer uses an earlier version of the internal protocol.
-    fn has_peer_before(&self, version: u16) -> bool {
+    pub(crate) fn has_peer_before(&self, version: u16) -> bool {
         let peers = self.peers.all();
         let mut links = peers.iter().filter_map(|peer| peer.link());
         links.any(|link| (1..version).contains(&link.status().version))
