@@ -46,7 +46,7 @@ impl Statement {
         self.keys().next().unwrap_or_default()
     }
 
-    fn run(&self, request: Request<'_>, copies: Changes) -> Action {
+    pub fn run(&self, request: Request<'_>, copies: Changes) -> Action {
         Action::Run(Invocation::new(self.database, self.resp, request), copies)
     }
 
@@ -189,6 +189,12 @@ impl Attempt {
             .or(sources.first())
             .copied()
             .unwrap_or(statement.first_key());
+        if let Some(output) = self
+            .count_to_limit(statement, (&sources, &sizes), host)
+            .await?
+        {
+            return Ok(output);
+        }
         let copies = match pops {
             true => Changes::new(),
             false => self.export(statement, (&sources, &sizes), host).await?,
@@ -262,6 +268,15 @@ impl Attempt {
                 .map(|key| (*key, Extent::Whole(statement.database))),
         );
         keys.extend(subsets);
+        self.copy_for(host, keys).await
+    }
+
+    /// Copies those of some keys that are not in the host's partition.
+    pub async fn copy_for(
+        &mut self,
+        host: &[u8],
+        mut keys: BTreeMap<&[u8], Extent>,
+    ) -> Result<Changes, Abort> {
         keys.retain(|key, _| self.courier.partition_of(key) != self.courier.partition_of(host));
         let actions = keys
             .into_iter()

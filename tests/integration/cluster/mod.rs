@@ -7,6 +7,7 @@ mod doctor;
 mod fields;
 mod group;
 mod guarantees;
+mod intersections;
 mod layouts;
 mod messages;
 mod one_leader;
