@@ -147,6 +147,7 @@ impl Engine {
     /// Another term was promised.
     pub fn begin_filling(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
         if term.is_grouped() && self.copy_of(partition).fill(term).is_ok() {
+            self.note_prior_votes(term);
             self.mark_behind(term);
         }
         let mut guard = self.store.lock(partition);

@@ -116,8 +116,7 @@ impl Engine {
         {
             let _ = self.promise(id, term);
         }
-        let standings = self.standings();
-        self.prior_votes.lock().note(term, &standings);
+        self.note_prior_votes(term);
         // After a crash between two of its sections, the start comes again.
         if self
             .store
@@ -125,6 +124,15 @@ impl Engine {
             .any(|id| group::awaits_start(&self.copy_of(id), term))
         {
             self.mark_behind(term);
+        }
+    }
+
+    /// Notes how the partitions stand before the leader of a grouped term changes any, by its start or by a resynchronization.
+    /// That needs the votes of all, without which they may go on acknowledging changes of an earlier leader.
+    pub(super) fn note_prior_votes(&self, term: Term) {
+        if self.store.ids().all(|id| self.store.promised(id).0 >= term) {
+            let standings = self.standings();
+            self.prior_votes.lock().note(term, &standings);
         }
     }
 

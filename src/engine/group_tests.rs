@@ -26,8 +26,8 @@ fn join(engine: &Engine, partition: PartitionId, term: Term) {
     assert!(engine.join_term(partition, &start, END) == Ok(Joined::InStep(1)));
 }
 
-/// Returns a replica of a new group, in which only [`BEHIND`] lacks the start.
-fn partial() -> (TempDir, Arc<Engine>) {
+/// Returns a replica whose partitions are in sync in an ordinary term.
+fn complete() -> (TempDir, Arc<Engine>) {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(directory.path());
     wait_for_room(&engine, 4096);
@@ -36,6 +36,12 @@ fn partial() -> (TempDir, Arc<Engine>) {
         .store()
         .ids()
         .for_each(|id| join(&engine, id, ORDINARY));
+    (directory, engine)
+}
+
+/// Returns a replica of a new group, in which only [`BEHIND`] lacks the start.
+fn partial() -> (TempDir, Arc<Engine>) {
+    let (directory, engine) = complete();
     engine.before_group_start(GROUPED);
     for id in engine.store().ids().filter(|id| *id != BEHIND) {
         join(&engine, id, GROUPED);
@@ -86,5 +92,18 @@ fn after_a_restart_only_a_partial_replica_asks_for_the_start_again() {
         let engine = open(directory.path());
         assert_eq!(engine.followed_up_to(GROUPED.leader()), followed);
         assert_eq!(engine.followed_up_to(Actor(2)), LogOffset::ZERO);
+    }
+}
+
+#[test]
+fn a_voter_that_missed_the_start_votes_as_before_its_resync() {
+    for (has_voted, needed) in [(true, ORDINARY), (false, GROUPED)] {
+        let (_directory, engine) = complete();
+        for id in engine.store().ids().filter(|_| has_voted) {
+            engine.promise(id, GROUPED).unwrap();
+        }
+        engine.begin_filling(BEHIND, GROUPED).unwrap();
+        let vote = engine.vote_of(BEHIND, engine.copy_of(BEHIND).standing());
+        assert_eq!(vote.filling, Some(needed));
     }
 }

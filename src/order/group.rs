@@ -58,7 +58,8 @@ pub(crate) struct PriorVotes {
 }
 
 impl PriorVotes {
-    /// Notes the standings of all partitions, which have voted for a term and are about to take in its start.
+    /// Notes the standings of all partitions, which have voted for a term and are about to take in its start, or to be
+    /// resynchronized without it.
     pub(crate) fn note(&mut self, term: Term, partitions: &[Standing]) {
         if self.term < term && partitions.iter().all(|it| it.position.term < term) {
             let vote = |id| self.vote(id, partitions).unwrap_or(partitions[id]);

@@ -335,6 +335,9 @@ impl World {
             return None;
         }
         node.give_way(id, term);
+        if term.is_grouped() && node.copies.iter().all(|it| it.promised() >= term) {
+            node.memory.prior.note(term, &node.standings());
+        }
         if self.bug != Some(Bug::HidesGap) {
             node.mark_behind(term);
         }

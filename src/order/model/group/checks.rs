@@ -32,8 +32,17 @@ const PARTIAL: &[Action] = &[
     Follow(2, 0),
 ];
 
+/// Node 0 begins a grouped term, and resynchronizes node 2, which has voted for it and missed its start.
+const MISSED_START: &[Action] = &[
+    Elect(0, Some(1), BOTH),
+    Gap(2, 0),
+    Resync(2, 0, 0),
+    Resync(2, 0, 0),
+];
+
 /// Each scene, and the bugs that do harm within [`DEPTH`] actions after it.
-const SCENES: [(Scene, &[Bug]); 8] = [
+const SCENES: [(Scene, &[Bug]); 9] = [
+    (&[GROUP, MISSED_START], &[]),
     (&[GROUP, &[Write(0, BOTH)]], &[]),
     (&[GROUP, PARTIAL], &[Bug::PartialLeads]),
     (&[GATHERED, PARTIAL], &[]),
@@ -211,7 +220,8 @@ fn only_a_broken_rule_does_harm_in_long_runs() {
 #[test]
 fn a_partial_replica_elects_a_complete_one_that_lacks_only_starts() {
     const AGAIN: &[Action] = &[Elect(0, None, BOTH), Follow(2, 0), Resync(2, 0, 1)];
-    let scenes: [Scene; 3] = [
+    let scenes: [Scene; 4] = [
+        &[GROUP, MISSED_START],
         &[GROUP, PARTIAL],
         &[GATHERED, PARTIAL],
         &[GROUP, PARTIAL, AGAIN],
