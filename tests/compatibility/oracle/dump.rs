@@ -204,8 +204,7 @@ impl Sides {
 
     fn make(connection: &mut Connection, commands: &[Command]) {
         connection.call(&["DEL", "k"]);
-        for command in commands {
-            let reply = connection.call(command);
+        for reply in connection.pipeline(commands) {
             assert!(!matches!(reply, Reply::Error(_)), "{reply}");
         }
     }
@@ -237,9 +236,23 @@ impl Sides {
     }
 }
 
-/// Runs a test on two fresh servers with generated values.
+/// Runs a test with generated values on a single node, and with fewer through a follower.
 fn run<S: Strategy>(values: S, test: impl Fn(&mut Sides, S::Value, &[usize])) {
-    let subject = Server::start(Options::subject_like(Program::Oracle));
+    let (options, cases) = (
+        Options::subject_like(Program::Oracle),
+        Config::default().cases,
+    );
+    run_on(options.clone(), cases, &values, &test);
+    run_on(options.follower(), cases.div_ceil(8), &values, &test);
+}
+
+fn run_on<S: Strategy>(
+    options: Options,
+    cases: u32,
+    values: S,
+    test: impl Fn(&mut Sides, S::Value, &[usize]),
+) {
+    let subject = Server::start(options);
     let oracle = Server::oracle();
     let sides = std::cell::RefCell::new(Sides {
         ours: subject.connect(),
@@ -250,6 +263,7 @@ fn run<S: Strategy>(values: S, test: impl Fn(&mut Sides, S::Value, &[usize])) {
         .theirs
         .run("CONFIG SET sanitize-dump-payload yes");
     let config = Config {
+        cases,
         failure_persistence: None,
         ..Config::default()
     };

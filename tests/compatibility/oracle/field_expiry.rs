@@ -135,9 +135,12 @@ const SCRIPT: &[(&str, &str)] = &[
 
 #[test]
 fn replies_are_those_of_the_documentation() {
-    for protocol in [Protocol::Resp2, Protocol::Resp3] {
+    for (server, protocol) in [
+        (Server::subject(), Protocol::Resp2),
+        (Server::subject(), Protocol::Resp3),
+        (Server::follower(), Protocol::Resp3),
+    ] {
         let began = Instant::now();
-        let server = Server::subject();
         let mut connection = server.connect_as(protocol);
         for (line, expected) in SCRIPT {
             let reply = connection.run(line).to_string();
@@ -191,13 +194,17 @@ fn wait_for(connection: &mut Connection, line: &str, expected: &str) {
 
 #[test]
 fn a_field_past_its_time_is_gone_for_every_command() {
-    let server = Server::subject();
-    let mut connection = server.connect();
+    expire_fields(&Server::subject());
+    expire_fields(&Server::follower());
+}
+
+fn expire_fields(server: &Server) {
+    let (mut connection, mut leader) = (server.connect(), server.leader().connect());
     connection.run("CONFIG SET notify-keyspace-events KEA");
     let mut listener = server.connect();
     listener.run("SUBSCRIBE __keyspace@0__:h");
     for is_active in [1, 0] {
-        connection.run(&format!("DEBUG SET-ACTIVE-EXPIRE {is_active}"));
+        leader.run(&format!("DEBUG SET-ACTIVE-EXPIRE {is_active}"));
         assert_eq!(connection.run("HSET h a 1 b 2 c 3").to_string(), ":3");
         assert_eq!(
             connection.run("HPEXPIRE h 30 FIELDS 2 a b").to_string(),
@@ -248,6 +255,11 @@ fn a_field_past_its_time_is_gone_for_every_command() {
 #[test]
 fn redis_reads_a_dump_without_the_times() {
     let options = Options::new(Program::Subject).flag("redis-version", "7.0.15");
+    dump_fields(options.clone());
+    dump_fields(options.follower());
+}
+
+fn dump_fields(options: Options) {
     let (subject, oracle) = (Server::start(options), Server::oracle());
     let (mut ours, mut theirs) = (subject.connect(), oracle.connect());
     ours.run("HSET h a 1 b 2");

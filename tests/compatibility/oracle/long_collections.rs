@@ -5,6 +5,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 const ROUNDS: usize = 6;
+/// One round for each size.
+const FOLLOWER_ROUNDS: usize = 3;
 const STEPS: usize = 250;
 
 /// In each line `#` stands for a number up to the number of additions so far, `%` for a small one, `$` for a value.
@@ -49,10 +51,15 @@ fn compare(sides: &mut [Connection; 2], commands: &[Vec<String>]) {
 }
 
 fn run(case: &Case) {
-    let (mut subject, oracle) = (Server::subject(), Server::redis_8());
+    run_rounds(case, Server::subject(), ROUNDS);
+    run_rounds(case, Server::follower(), FOLLOWER_ROUNDS);
+}
+
+fn run_rounds(case: &Case, mut subject: Server, rounds: usize) {
+    let oracle = Server::redis_8();
     let mut sides = [subject.connect(), oracle.connect()];
     let (rng, mut added) = (&mut StdRng::seed_from_u64(0), 0);
-    for round in 0..ROUNDS {
+    for round in 0..rounds {
         let numbers = added + 1..=added + [100, 3000, 40_000][round % 3];
         added = *numbers.end();
         let additions: Vec<_> = numbers.map(|number| words(case.add, number, rng)).collect();
@@ -177,8 +184,12 @@ fn an_element_takes_few_bytes_beyond_its_value() {
 /// Results are copied and applied in parts, whose bounds these sizes meet.
 #[test]
 fn stored_sets_are_whole_also_after_a_kill() {
+    store_sets(Server::subject());
+    store_sets(Server::follower());
+}
+
+fn store_sets(mut server: Server) {
     const SIZES: [i64; 6] = [255, 256, 257, 512, 4096, 9000];
-    let mut server = Server::subject();
     let mut client = server.connect();
     for size in SIZES {
         let mut add = vec!["SADD".to_owned(), format!("set:{size}")];

@@ -1,7 +1,7 @@
 //! Approximate trimming leaves as many entries as in Redis, for all sizes of entries and nodes.
 
+use coterie_harness::Server;
 use coterie_harness::scripts::report;
-use coterie_harness::{Connection, Server};
 
 /// `stream-node-max-entries` and `stream-node-max-bytes`.
 const NODES: [(&str, &str); 7] = [
@@ -17,58 +17,74 @@ const NODES: [(&str, &str); 7] = [
 const SIZES: [usize; 8] = [0, 1, 30, 62, 70, 500, 1500, 5000];
 const ENTRIES: usize = 450;
 
+/// Compares a single node and a follower with Redis.
 struct Sides {
-    sides: [Connection; 2],
+    /// Redis is the last.
+    servers: [Server; 3],
+    /// Commands that have yet to be sent, each with the case that it belongs to.
+    queued: Vec<(String, String)>,
     differences: Vec<String>,
     about: String,
 }
 
 impl Sides {
-    fn run(&mut self, line: &str) {
-        let [ours, theirs] = self.sides.each_mut().map(|side| side.run(line));
-        if ours != theirs {
-            let line = &line[..line.len().min(100)];
-            let about = &self.about;
-            self.differences.push(format!(
-                "{about}: {line}\n  oracle:  {theirs}\n  subject: {ours}"
-            ));
+    fn new(name: &str) -> Self {
+        Sides {
+            servers: [Server::subject(), Server::follower(), Server::redis_8()],
+            queued: Vec::new(),
+            differences: Vec::new(),
+            about: name.to_owned(),
         }
     }
-}
 
-fn sides(name: &str) -> (Sides, [Server; 2]) {
-    let servers = [Server::subject(), Server::redis_8()];
-    let sides = servers.each_ref().map(Server::connect);
-    let about = name.to_owned();
-    let differences = Vec::new();
-    (
-        Sides {
-            sides,
-            differences,
-            about,
-        },
-        servers,
-    )
-}
+    fn run(&mut self, line: &str) {
+        self.queued.push((self.about.clone(), line.to_owned()));
+    }
 
-fn set_nodes(sides: &mut Sides, (entries, bytes): (&str, &str)) {
-    sides.run(&format!(
-        "CONFIG SET stream-node-max-entries {entries} stream-node-max-bytes {bytes}"
-    ));
+    /// Sends the commands in pipelines, since a round trip through a follower for each would take long.
+    fn flush(&mut self) {
+        let mut clients = self.servers.each_ref().map(Server::connect);
+        for lines in std::mem::take(&mut self.queued).chunks(500) {
+            let commands = Vec::from_iter(lines.iter().map(|it| Vec::from_iter(it.1.split(' '))));
+            let replies = clients.each_mut().map(|it| it.pipeline(&commands));
+            for (index, (about, line)) in lines.iter().enumerate() {
+                let [ours, forwarded, theirs] = replies.each_ref().map(|it| &it[index]);
+                if ours != theirs || forwarded != theirs {
+                    self.differences.push(format!(
+                        "{about}: {line:.100}\n  oracle:   {theirs}\n  subject:  {ours}\n  follower: {forwarded}"
+                    ));
+                }
+            }
+        }
+    }
+
+    fn set_nodes(&mut self, (entries, bytes): (&str, &str)) {
+        self.flush();
+        let line =
+            format!("CONFIG SET stream-node-max-entries {entries} stream-node-max-bytes {bytes}");
+        for server in &self.servers {
+            server.leader().connect().expect_ok(&line);
+        }
+    }
+
+    fn report(mut self) {
+        self.flush();
+        report(&self.differences);
+    }
 }
 
 #[test]
 fn each_addition_trims_as_much() {
-    let (mut sides, _servers) = sides("XADD");
+    let mut sides = Sides::new("XADD");
     for nodes in NODES {
-        set_nodes(&mut sides, nodes);
+        sides.set_nodes(nodes);
         for size in SIZES {
             sides.about = format!("{nodes:?}, {size} bytes");
             sides.run("DEL s");
             let value = "x".repeat(size);
             for n in 0..ENTRIES {
                 let id = format!("{}-{}", n * 37, n % 3 + 1);
-                sides.run(&format!("XADD s MAXLEN ~ 50 {id} field \"{value}\" n {n}"));
+                sides.run(&format!("XADD s MAXLEN ~ 50 {id} field {value} n {n}"));
                 sides.run("XLEN s");
             }
             sides.run("XTRIM s MINID ~ 9000");
@@ -76,35 +92,35 @@ fn each_addition_trims_as_much() {
             sides.run("XRANGE s - + COUNT 1");
         }
     }
-    report(&sides.differences);
+    sides.report();
 }
 
 /// Entries with other fields than the first one of their node, and of several sizes.
 #[test]
 fn entries_of_several_kinds_share_a_node() {
-    let (mut sides, _servers) = sides("XTRIM");
+    let mut sides = Sides::new("XTRIM");
     for nodes in NODES {
-        set_nodes(&mut sides, nodes);
+        sides.set_nodes(nodes);
         sides.about = format!("{nodes:?}");
         sides.run("DEL s");
         for n in 0..ENTRIES {
             let size = [3, 40, 200, 9][n % 4] * (n % 7);
             let name = ["a", "a", "other", "12345", "-7"][n % 5];
             let value = "y".repeat(size);
-            sides.run(&format!("XADD s {}-1 {name} \"{value}\"", n + 1));
+            sides.run(&format!("XADD s {}-1 {name} {value}", n + 1));
         }
         for most in (0..ENTRIES).rev().step_by(23) {
             sides.run(&format!("XTRIM s MAXLEN ~ {most}"));
             sides.run("XLEN s");
         }
     }
-    report(&sides.differences);
+    sides.report();
 }
 
 /// Entries deleted from the beginning still count as part of the first node, if nodes are limited by number of entries.
 #[test]
 fn a_node_keeps_its_place_when_its_first_entries_are_deleted() {
-    let (mut sides, _servers) = sides("XDEL");
+    let mut sides = Sides::new("XDEL");
     for exact in [3, 50, 99, 100, 130] {
         sides.about = format!("{exact} entries gone");
         sides.run("DEL s");
@@ -116,12 +132,12 @@ fn a_node_keeps_its_place_when_its_first_entries_are_deleted() {
             sides.run(&format!("XTRIM s MAXLEN ~ {most}"));
         }
     }
-    report(&sides.differences);
+    sides.report();
 }
 
 #[test]
 fn a_deletion_in_the_first_node_counts_at_once() {
-    let (mut sides, _servers) = sides("XDEL");
+    let mut sides = Sides::new("XDEL");
     (1..=200).for_each(|n| sides.run(&format!("XADD s {n}-1 f v")));
     for line in [
         "XTRIM s MAXLEN ~ 199",
@@ -130,5 +146,5 @@ fn a_deletion_in_the_first_node_counts_at_once() {
     ] {
         sides.run(line);
     }
-    report(&sides.differences);
+    sides.report();
 }
