@@ -134,6 +134,7 @@ impl Engine {
         let before = guard.copy().map(PartitionCopy::position);
         let is_next = guard.change_copy(|copy| copy.take(change.from, change.end));
         let before = before.filter(|_| is_next)?;
+        guard.note_overwritten(change.database, effects, change.version.millis());
         let version = self.apply_effects(guard, (change.version, change.database), effects);
         let kept = (change.end, version, change.database);
         guard.keep_change(before, kept, effects, change.everywhere);

@@ -8,7 +8,8 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, discard};
 use crate::order::{PartitionCopy, Position, State};
-use crate::store::effect::{Effect, OperationId};
+use crate::store::Departure;
+use crate::store::effect::{Effect, Effects, OperationId};
 use crate::store::entry::Entry;
 use crate::store::intents::Intents;
 use crate::store::log_index::{Anchor, LogIndex};
@@ -169,6 +170,28 @@ impl Partition {
     pub(crate) fn keep_to(&mut self, leader: Version) {
         let is_ahead = leader.millis() < self.version().millis();
         self.wall_ms = if is_ahead { leader.millis() } else { u64::MAX };
+    }
+
+    /// Records the expired keys that a leader's change is about to replace, if expiries are recorded. Active expiry will
+    /// never find them, and this replica may have to send their events after a failover.
+    #[inline]
+    pub(crate) fn note_overwritten(&mut self, database: DatabaseId, effects: &[u8], now_ms: u64) {
+        if !self.notes_departed || self.due_at >= now_ms {
+            return;
+        }
+        let mut last = None;
+        for (database, effect) in Effects::new(database, effects).flatten() {
+            if let Some(key) = effect.key()
+                && last.replace((database, key)) != Some((database, key))
+                && !matches!(effect, Effect::ExpireAt { .. })
+                && let Some(keyspace) = self.keyspace(database)
+                && let Some(entry) = keyspace.find(key, self.hash(key))
+                && let Some(deadline) = entry.expire_at().filter(|_| entry.is_expired(now_ms))
+            {
+                self.departed
+                    .push((database, key.into(), Departure::Key, deadline));
+            }
+        }
     }
 
     /// Returns the time up to which keys have expired, in Unix milliseconds.

@@ -385,7 +385,20 @@ fn a_burst_of_expiries_is_retained_until_it_is_delivered_and_survives_a_failover
     let mut followers = [1, 2].map(|next| cluster.client((leader + next) % 3));
     let (mut writer, mut listener) = (cluster.client(leader), cluster.client((leader + 1) % 3));
     listener.run("SUBSCRIBE __keyevent@0__:expired");
-    let mut heard = BTreeSet::new();
+
+    // A key that is replaced before the followers have removed it is retained too.
+    followers
+        .iter_mut()
+        .for_each(|it| it.expect_ok("DEBUG SET-ACTIVE-EXPIRE 0"));
+    writer.expect_ok("SET replaced 1 PX 1");
+    let mut heard = BTreeSet::from([message(&mut listener)]);
+    writer.expect_ok("SET replaced 2");
+    for follower in &mut followers {
+        wait_until("it is retained", || {
+            follower.info("retained_expired_bytes") > 0
+        });
+        follower.expect_ok("DEBUG SET-ACTIVE-EXPIRE 1");
+    }
     for (end, fails) in [(TIMERS, false), (2 * TIMERS, true)] {
         // The followers remove the keys as writes advance the time, before the leader has sent any event.
         writer.expect_ok("DEBUG SET-ACTIVE-EXPIRE 0");
