@@ -80,6 +80,8 @@ pub const REQUEST_ID_VERSION: u16 = 6;
 pub const MAJORITY_WRITES_VERSION: u16 = 6;
 /// The version from which a cluster may have another layout than `sharded`.
 pub const LAYOUT_VERSION: u16 = 7;
+/// The version from which a database may keep concurrent values as siblings.
+pub const SIBLINGS_VERSION: u16 = 8;
 /// The version from which nodes execute a [`batch`] of forwarded requests.
 pub const PIPELINE_VERSION: u16 = 7;
 
