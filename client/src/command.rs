@@ -268,6 +268,7 @@ const READS: &[&str] = &[
     "SCAN",
     "SCARD",
     "SDIFF",
+    "SIBLINGS.GET",
     "SINTER",
     "SINTERCARD",
     "SISMEMBER",
@@ -325,7 +326,18 @@ const WITHOUT_ID: &[&str] = &[
 ];
 /// Writes that are blind and idempotent, whatever their arguments.
 const PLAIN_WRITES: &[&str] = &[
-    "DEL", "FLUSHALL", "FLUSHDB", "HDEL", "HMSET", "HSET", "MSET", "PSETEX", "SETEX", "UNLINK",
+    "DEL",
+    "FLUSHALL",
+    "FLUSHDB",
+    "HDEL",
+    "HMSET",
+    "HSET",
+    "MSET",
+    "PSETEX",
+    "SETEX",
+    "SIBLINGS.DEL",
+    "SIBLINGS.SET",
+    "UNLINK",
     "ZREM",
 ];
 /// Options of `SET` that set an expiry time and keep the write blind and idempotent.

@@ -108,6 +108,8 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         config::agreed::put_in_force(node, &common, &earlier);
         functions::agreed::put_in_force(node, &common, &earlier);
         inbound::plan::put_in_force(node, &common, &earlier);
+        node.engine
+            .set_sibling_databases(common.sibling_databases());
         node.agreed.set_in_force(common);
     }
 }

@@ -60,6 +60,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     streams::UPKEEP_COMMANDS,
     strings::COMMANDS,
     strings::CONDITIONAL_COMMANDS,
+    strings::SIBLING_COMMANDS,
     transactions::COMMANDS,
     wait::COMMANDS,
 ];

@@ -14,7 +14,7 @@ const EMPTY_LISTPACK_BYTES: u64 = 7;
 /// Returns the entry if it holds a string; an error if it holds another type.
 pub fn string_of(entry: Option<&Entry>) -> Result<Option<&Entry>, CommandError> {
     match entry {
-        Some(entry) if entry.kind() != Kind::String => Err(CommandError::WrongType),
+        Some(entry) if entry.visible_kind() != Kind::String => Err(CommandError::WrongType),
         entry => Ok(entry),
     }
 }
@@ -35,8 +35,16 @@ macro_rules! views {
     };
 }
 
+/// Returns the entry's hash; an error if it holds another type.
+#[inline]
+pub fn hash_of(entry: Option<&Entry>) -> Result<Option<HashView<'_>>, CommandError> {
+    match entry.map(|entry| entry.hash().filter(|_| !entry.has_siblings())) {
+        Some(None) => Err(CommandError::WrongType),
+        found => Ok(found.flatten()),
+    }
+}
+
 views! {
-    hash_of, HashView, hash, "hash";
     set_of, SetView, set, "set";
     sorted_set_of, SortedSetView, sorted_set, "sorted set";
     list_of, ListView, list, "list";
@@ -45,7 +53,7 @@ views! {
 
 /// Returns the name of a value's type, as `TYPE` reports it.
 pub fn kind_name(entry: &Entry) -> &'static str {
-    match entry.kind() {
+    match entry.visible_kind() {
         Kind::String => "string",
         Kind::Hash => "hash",
         Kind::Set => "set",
@@ -58,11 +66,12 @@ pub fn kind_name(entry: &Entry) -> &'static str {
 /// Returns the encoding that Redis would use for a value, as `OBJECT ENCODING` reports it.
 pub fn encoding_name(entry: &Entry, config: &Config) -> &'static str {
     let is_7_0 = config.redis_version.is_before_7_2();
-    match entry.kind() {
+    match entry.visible_kind() {
         Kind::String => {
             let is_long = entry.key().len() + entry.value().len() > EMBEDDED_BYTES_MAX;
             match entry.encoding() {
                 StringEncoding::Embedded if is_long && !is_7_0 => "raw",
+                _ if entry.has_siblings() => "raw",
                 encoding => encoding.name(),
             }
         }

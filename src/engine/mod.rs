@@ -31,6 +31,8 @@ mod replicated_world;
 mod report;
 pub(crate) mod resync;
 pub(crate) mod sections;
+#[cfg(test)]
+mod siblings_tests;
 mod space;
 mod transaction;
 mod waited_keys;
@@ -43,6 +45,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::lock::Mutex;
 use crate::order::group::PriorVotes;
+use arc_swap::ArcSwap;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use crate::store::access::LfuSettings;
@@ -64,7 +67,7 @@ pub(crate) use recovery::check_databases;
 pub use recovery::{RecoveryError, RecoverySummary};
 pub use replicated::{COORDINATED, FORGET, RECEIVED, effects_of};
 pub(crate) use report::{Basis, Report, Role};
-pub(crate) use transaction::{Beside, Locked};
+pub(crate) use transaction::{Beside, Locked, Replacement};
 pub use transaction::{Scope, Transaction};
 pub use waited_keys::{PlaceId, Serving, WaitedKeys};
 pub use watch::{Notice, Wanted, Watch, Watcher};
@@ -131,6 +134,8 @@ pub struct Engine {
     everywhere: AtomicU64,
     /// See [`Engine::set_peers_read_bulk`].
     peers_read_bulk: AtomicBool,
+    /// See [`Engine::set_sibling_databases`].
+    sibling_databases: ArcSwap<Databases>,
     /// See [`Engine::hold_time`].
     time_limit_ms: AtomicU64,
     watch: Watch,
@@ -161,6 +166,16 @@ impl Engine {
     /// Notes whether all other nodes are known to read the effects of [`Transaction::takes_bulk`].
     pub(crate) fn set_peers_read_bulk(&self, all_do: bool) {
         self.peers_read_bulk.store(all_do, Ordering::Relaxed);
+    }
+
+    /// Sets the databases that keep concurrent values of a string as siblings.
+    pub(crate) fn set_sibling_databases(&self, databases: Databases) {
+        self.sibling_databases.store(Arc::new(databases));
+    }
+
+    /// Returns whether a database is one of those.
+    pub(crate) fn keeps_siblings(&self, database: DatabaseId) -> bool {
+        self.sibling_databases.load().contains(database)
     }
 
     /// Keeps the time of transactions and of expiry from passing a limit, in Unix milliseconds; `None` frees it.

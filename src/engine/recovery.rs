@@ -172,6 +172,7 @@ pub(super) fn open(
         backlogs: Default::default(),
         prior_votes: Default::default(),
         everywhere: Default::default(),
+        sibling_databases: Default::default(),
         peers_read_bulk: Default::default(),
         time_limit_ms: u64::MAX.into(),
         reclaimer: Reclaimer::start()?,

@@ -95,6 +95,16 @@ impl Call<'_, '_> {
         }
     }
 
+    /// Returns whether the database keeps siblings. Fails while this partition has yet to follow that policy.
+    pub(crate) fn keeps_siblings(&self) -> Result<bool, CommandError> {
+        match self.node.keeps_siblings(self.database) {
+            true if !self.transaction.is_replicated() => Err(CommandError::line(
+                "TRYAGAIN The database is still becoming eventually consistent",
+            )),
+            keeps => Ok(keeps),
+        }
+    }
+
     /// Makes sure, before the first change, that the log has room for these effects and `more` bytes. For commands
     /// whose effects are larger than their arguments.
     pub fn reserve(&mut self, effects: &[Effect<'_>], more: usize) -> CommandResult {

@@ -11,7 +11,7 @@ const DRAFTS_MAX: usize = 200;
 /// The new values of entries, and the result of the command that makes them.
 pub(crate) type Drafted<T> = Result<(Entries, T), CommandError>;
 
-fn refusal(error: ProposalError) -> CommandError {
+pub(crate) fn refusal(error: ProposalError) -> CommandError {
     CommandError::Line(error.to_string().into())
 }
 

@@ -318,6 +318,11 @@ impl Node {
             .is_some_and(|it| it.peers.own().is_stale())
     }
 
+    /// Returns whether a database has the policy `conflicts siblings`.
+    pub(crate) fn keeps_siblings(&self, database: DatabaseId) -> bool {
+        self.engine.keeps_siblings(database)
+    }
+
     /// See [`Cluster::topology_failure`].
     pub(crate) fn topology_failure(&self) -> Option<String> {
         self.cluster()?.topology_failure()

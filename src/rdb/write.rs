@@ -31,7 +31,7 @@ pub fn encode(entry: &Entry, is_compact: bool) -> Vec<u8> {
 
 /// Appends the type and the value of a key. Only a stream depends on `backlen`: other types can do without listpacks.
 pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: &mut Vec<u8>) {
-    match entry.kind() {
+    match entry.visible_kind() {
         Kind::String => {
             out.push(kinds::STRING);
             put_string(entry.value(), out);
@@ -55,8 +55,8 @@ pub(super) fn put_value(entry: &Entry, is_compact: bool, backlen: Backlen, out: 
     }
 }
 
-/// Encodes a key's value for `RESTORE` on a Coterie node, with what Redis 7.0 has no room for: the expiry of fields, and
-/// when consumers were last active.
+/// Encodes a key's value for `RESTORE` on a Coterie node, with what Redis 7.0 has no room for: siblings, the expiry of
+/// fields, and when consumers were last active.
 pub fn encode_exact(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::new();
     if let Some(stream) = entry.stream() {

@@ -60,7 +60,8 @@ pub(crate) fn hash_of_name(database: DatabaseId, entry: &Entry) -> Xxh3 {
 
 fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) {
     hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());
-    let kind = entry.kind();
+    // Of siblings only the newest counts, since a strict database restores no others.
+    let kind = entry.visible_kind();
     hash.update(&[kind as u8]);
     match kind {
         Kind::String => hash.update(entry.value()),

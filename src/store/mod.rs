@@ -37,6 +37,7 @@ mod past;
 mod prefetch;
 mod register;
 mod replica;
+pub(crate) mod siblings;
 mod size_class;
 mod sketch;
 mod state;

@@ -10,9 +10,14 @@ use crate::order::Term;
 impl Replication {
     /// Returns a member that is not known to support layouts: it is older, or not connected.
     pub(crate) fn without_layouts(&self, topology: &Topology) -> Option<NodeId> {
+        self.older_than(LAYOUT_VERSION, topology)
+    }
+
+    /// Returns a member that is not known to speak a protocol version: it is older, or not connected.
+    pub(crate) fn older_than(&self, wanted: u16, topology: &Topology) -> Option<NodeId> {
         let version = |id| self.transport.link(id).map(|link| link.status().version);
         let mut members = topology.members.keys().copied();
-        members.find(|id| *id != self.peers.own().id && version(*id) < Some(LAYOUT_VERSION))
+        members.find(|id| *id != self.peers.own().id && version(*id) < Some(wanted))
     }
 
     /// Returns whether the leaders have formed the group that the topology asks for, or dissolved one that it does not.

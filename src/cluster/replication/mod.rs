@@ -49,7 +49,7 @@ use crate::lock::{Mutex, place};
 use crate::seams::watch;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use coterie_protocol::internal::BULK_VERSION;
+use coterie_protocol::internal::{BULK_VERSION, LAYOUT_VERSION, SIBLINGS_VERSION};
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
@@ -354,8 +354,10 @@ impl Replication {
             );
             return;
         };
-        if topology.uses_layouts() {
-            self.transport.require_layouts();
+        if topology.common.uses_siblings() {
+            self.transport.require_version(SIBLINGS_VERSION);
+        } else if topology.uses_layouts() {
+            self.transport.require_version(LAYOUT_VERSION);
         }
         let epoch = routes.epoch;
         self.lead(&routes);

@@ -3,6 +3,7 @@
 pub mod assignment;
 mod change;
 mod common;
+pub(crate) mod conflicts;
 mod consensus;
 mod encoding;
 mod flow;

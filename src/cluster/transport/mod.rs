@@ -30,7 +30,7 @@ use std::collections::hash_map::Entry;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU16;
 use std::time::{Duration, Instant};
 
 use crate::lock::{RwLock, place};
@@ -120,8 +120,8 @@ pub(crate) struct Shared {
     traffic: Arc<Traffic>,
     counts: Counts,
     refusals: Refusals,
-    /// Whether nodes that know no layouts are refused.
-    requires_layouts: AtomicBool,
+    /// Nodes with an older protocol version are refused.
+    required_version: AtomicU16,
     tolerance: Tolerance,
     activity: Arc<Activity>,
 }
@@ -146,7 +146,7 @@ impl Shared {
             traffic: Arc::default(),
             counts: Counts::default(),
             refusals: Refusals::default(),
-            requires_layouts: AtomicBool::new(false),
+            required_version: AtomicU16::new(0),
             tolerance: Tolerance::default(),
             activity: Arc::default(),
             options,

@@ -1,4 +1,4 @@
-//! Keeps nodes that know no layouts out of a cluster that uses them: they could not read the records of a group.
+//! Keeps nodes that know no layouts or siblings out of a cluster that uses them: they would misread its records.
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -8,16 +8,16 @@ use coterie_protocol::internal::LAYOUT_VERSION;
 use super::{Reason, Refusal, Shared, Transport};
 
 impl Transport {
-    /// Disconnects such nodes, and refuses them from now on. Native clients of any version stay welcome.
-    pub(crate) fn require_layouts(&self) {
-        self.shared.requires_layouts.store(true, SeqCst);
+    /// Disconnects nodes below a protocol version, and refuses them from now on. Native clients of any version stay welcome.
+    pub(crate) fn require_version(&self, required: u16) {
+        self.shared.required_version.fetch_max(required, SeqCst);
         for link in self.links() {
-            if (1..LAYOUT_VERSION).contains(&link.status().version) {
+            if (1..required).contains(&link.status().version) {
                 link.disconnect();
             }
         }
         for inbound in self.inbound() {
-            if !inbound.is_client() && inbound.version() < LAYOUT_VERSION {
+            if !inbound.is_client() && inbound.version() < required {
                 inbound.close();
             }
         }
@@ -27,11 +27,16 @@ impl Transport {
 impl Shared {
     /// Checks the protocol version of a node at the end of its handshake.
     pub(super) fn check_version(&self, node: NodeId, version: u16) -> Result<(), Refusal> {
-        if version >= LAYOUT_VERSION || !self.requires_layouts.load(SeqCst) {
+        if version >= self.required_version.load(SeqCst) {
             return Ok(());
         }
+        let feature = if version < LAYOUT_VERSION {
+            "layouts"
+        } else {
+            "siblings"
+        };
         let detail = format!(
-            "node {node} runs an older version of Coterie than this cluster, without layouts; upgrade it first"
+            "node {node} runs an older version of Coterie than this cluster, without {feature}; upgrade it first"
         );
         Err(Refusal::new(Reason::Version, detail))
     }

@@ -2,7 +2,7 @@
 
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
-use crate::cluster::topology::{Common, Entries, Topic, layout};
+use crate::cluster::topology::{Common, Entries, Topic, conflicts, layout};
 use crate::commands::acl;
 use crate::commands::agreement::Proposer;
 use crate::config::Config;
@@ -66,7 +66,11 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
 /// Applies the settings that have changed since `earlier`.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let news = common.since(earlier, Topic::Setting);
-    let applied_elsewhere = [inbound::plan::NAME.as_bytes(), layout::NAME];
+    let applied_elsewhere = [
+        inbound::plan::NAME.as_bytes(),
+        layout::NAME,
+        conflicts::NAME,
+    ];
     for (name, value) in news.filter(|(name, _)| !applied_elsewhere.contains(name)) {
         if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
             tracing::error!(%error, "this version can't apply a cluster-wide setting");

@@ -1,6 +1,7 @@
 //! `COTERIE.…`: commands that Redis does not have, for consistency and policies, the members, the topology, and backups.
 
 mod backup;
+mod conflicts;
 mod consistency;
 mod layout;
 mod load;

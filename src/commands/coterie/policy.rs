@@ -3,6 +3,7 @@
 use coterie_protocol::text::{parse_i64, parse_u64};
 use coterie_protocol::{DatabaseId, ReplyWriter};
 
+use super::conflicts;
 use super::consistency::quorum;
 use crate::cluster::topology::{Policy, Quorum};
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
@@ -22,7 +23,8 @@ const HELP: &[&str] = &[
     "    their own policy. The names are `consistency` (strict, or available for eventual",
     "    consistency), `replicas` (1 to 16), `write_quorum` and `read_quorum` (one, majority, all",
     "    or a number), `hinted_handoff` and `sloppy_quorum` (yes or no), and `durability`",
-    "    (always, everysec, os, or default for each node's own setting).",
+    "    (always, everysec, os, or default for each node's own setting). An eventually consistent",
+    "    database also takes `conflicts` (last-write-wins, or siblings to keep concurrent values).",
     "    Reply: the epoch of the new topology.",
 ];
 
@@ -35,11 +37,15 @@ pub fn get(call: &mut Control<'_, '_>) -> CommandResult {
     let database = database(call)?;
     let policy = of(call, database);
     let merges = policy.merges() || still_merges(call, database);
-    call.reply.map(FIELDS + 1);
+    let keeps = database.is_some_and(|it| call.node.keeps_siblings(it));
+    call.reply.map(FIELDS + 1 + usize::from(keeps));
     write_fields(&policy, call.reply);
     call.reply.bulk(b"consistency");
     call.reply
         .bulk(if merges { b"available" } else { b"strict" });
+    if keeps {
+        conflicts::write_field(call.reply);
+    }
     Ok(())
 }
 
@@ -64,9 +70,15 @@ fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
 
 pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let database = database(call)?;
-    let words: Vec<&[u8]> = call.request.iter().skip(3).collect();
+    let mut words: Vec<&[u8]> = call.request.iter().skip(3).collect();
+    let kept = database.is_some_and(|it| call.node.keeps_siblings(it));
+    let keeps = conflicts::take(&mut words)?.unwrap_or(kept);
     let policy = changed(of(call, database), &words)?;
+    if keeps {
+        conflicts::check(database, policy)?;
+    }
     let proposal = match database {
+        Some(database) if keeps != kept => return conflicts::switch(call, database, policy, keeps),
         Some(database) => Proposal::SetPolicy(database, policy),
         None => Proposal::SetDefaultPolicy(policy),
     };

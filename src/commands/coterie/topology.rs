@@ -112,11 +112,16 @@ fn write_policies(view: &ClusterView, reply: &mut ReplyWriter<'_>) {
     reply.array(1 + view.topology.policies.len());
     reply.map(policy::FIELDS);
     policy::write_fields(&view.topology.default_policy, reply);
+    let with_siblings = view.topology.common.sibling_databases();
     for (database, own) in &view.topology.policies {
-        reply.map(1 + policy::FIELDS);
+        let keeps = with_siblings.contains(*database);
+        reply.map(1 + policy::FIELDS + usize::from(keeps));
         reply.bulk(b"database");
         reply.integer(database.0.into());
         policy::write_fields(own, reply);
+        if keeps {
+            super::conflicts::write_field(reply);
+        }
     }
 }
 

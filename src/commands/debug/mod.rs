@@ -211,7 +211,7 @@ fn describe(
         .peek(database, key)
         .ok_or(CommandError::NoSuchKey)?;
     let mut serialized = 0;
-    match entry.kind() {
+    match entry.visible_kind() {
         Kind::String => serialized = serialized_length(entry.value()),
         _ => entry.for_each_element(|element, value, _| {
             serialized += serialized_length(element) + serialized_length(value);

@@ -14,7 +14,7 @@ use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb::{self, DecodeError};
 use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::events::EventClasses;
-use crate::store::{AccessClock, Entry, ListChange, insert_changes};
+use crate::store::{AccessClock, Entry, ListChange, insert_changes, siblings};
 
 pub use table::COMMANDS;
 
@@ -115,6 +115,8 @@ fn restore(call: &mut Call<'_, '_>) -> CommandResult {
     }
     let value = rdb::verified(request.arg(3)).and_then(rdb::decode);
     let value = value.map_err(refused)?;
+    // A backup's siblings follow its policy at once, and a partition that is still strict would drop them.
+    call.keeps_siblings()?;
     let now_ms = call.transaction.now_ms();
     // A sum that overflows lies far in the past, as in Redis.
     let expire_at = match ttl {
@@ -187,6 +189,16 @@ pub(super) fn kept(value: rdb::Value, now_ms: u64, actor: Actor) -> Option<Value
             elements.retain(|(_, _, until)| until.is_none_or(|at| at > now_ms));
             if elements.is_empty() && kind == Kind::Hash {
                 return None;
+            }
+            // Only replicas that merge have an actor, and can keep siblings.
+            let fields = elements
+                .iter()
+                .map(|(field, value, _)| (&field[..], &value[..]));
+            if kind == Kind::Hash
+                && actor == Actor::default()
+                && let Some(newest) = siblings::newest(fields)
+            {
+                return Some(Value::String(newest.to_vec(), StringEncoding::of(newest)));
             }
             Value::Collection(kind, elements, attributes)
         }

@@ -18,6 +18,11 @@ const EX: Argument = Argument::new("seconds", "integer").after("EX");
 const PX: Argument = Argument::new("milliseconds", "integer").after("PX");
 const EXAT: Argument = Argument::new("unix-time-seconds", "unix-time").after("EXAT");
 const PXAT: Argument = Argument::new("unix-time-milliseconds", "unix-time").after("PXAT");
+pub(super) const EXPIRATION: Argument = Argument::one_of(
+    "expiration",
+    &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
+)
+.optional();
 
 /// The string commands with comparisons, bounds or a shared expiry.
 pub static COMMANDS: &[CommandSpec] = &[
@@ -137,11 +142,7 @@ pub static COMMANDS: &[CommandSpec] = &[
                     &[Argument::word("nx", "NX"), Argument::word("xx", "XX")],
                 )
                 .optional(),
-                Argument::one_of(
-                    "expiration",
-                    &[EX, PX, EXAT, PXAT, Argument::word("keepttl", "KEEPTTL")],
-                )
-                .optional(),
+                EXPIRATION,
             ],
             ..DOCS
         },

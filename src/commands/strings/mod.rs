@@ -8,11 +8,13 @@ mod many;
 mod number;
 mod range;
 mod set;
+mod siblings;
 mod table;
 
 pub(super) use compare::digest_of;
 pub use conditional_table::COMMANDS as CONDITIONAL_COMMANDS;
 pub(super) use lcs::compare_replies;
+pub(super) use siblings::COMMANDS as SIBLING_COMMANDS;
 pub use table::COMMANDS;
 
 use crate::executor::CommandError;

@@ -105,8 +105,7 @@ impl Transaction<'_> {
         };
         debug_assert!(effects.iter().all(|effect| effect.key() == Some(key)));
         let index = self.guard(key);
-        self.is_whole_aside = false;
-        let is_new = !self.wanted.is_nothing() && self.note_effects(index, database, key);
+        let is_new = self.begin_change(index, database, key);
         let mut added = 0;
         if let Some(actor) = self.actor {
             self.merge_all(index, database, effects, actor);
@@ -117,6 +116,13 @@ impl Transaction<'_> {
             self.note_new(index, database, key);
         }
         added
+    }
+
+    /// Begins a change of a key. Returns whether the key's creation has to be noted afterwards.
+    #[inline]
+    pub(super) fn begin_change(&mut self, index: usize, database: DatabaseId, key: &[u8]) -> bool {
+        self.is_whole_aside = false;
+        !self.wanted.is_nothing() && self.note_effects(index, database, key)
     }
 
     /// Applies effects to a key of a partition that is not replicated. All are recorded before the first is applied.

@@ -15,26 +15,24 @@ impl Transaction<'_> {
         effects: &[Effect<'_>],
         actor: Actor,
     ) {
-        let now_ms = self.moment.now_ms;
         let mut rest = effects;
         while let Some((effect, after)) = rest.split_first() {
             let key = effect.key().unwrap_or_default();
-            let guard = &mut self.guards[index];
-            // An expired key no longer exists: a write to it starts from nothing, and replicas have to know that.
-            let is_there = guard.get(database, key, now_ms, None).is_some();
-            let begins_anew = !matches!(effect, Effect::Put { .. } | Effect::Delete { .. });
-            let settled = match is_there || !begins_anew {
-                true => None,
-                // A `Delete` instead would remove what other nodes create at the same time.
-                false => guard.lapsed(database, key, now_ms).or_else(|| {
-                    let is_new = makes_elements(effect);
-                    is_new.then(|| guard.begins_anew(database, key)).flatten()
-                }),
-            };
-            if let Some(settled) = settled {
-                self.merge(index, database, &Effect::Anew { key, settled }, actor);
+            if let Effect::Put { .. } | Effect::Delete { .. } = effect {
+                // The lookup removes a key that has expired.
+                self.guards[index].get(database, key, self.moment.now_ms, None);
+            } else {
+                self.begin_anew(index, database, key, makes_elements(effect), actor);
             }
             match *effect {
+                Effect::Put { .. } | Effect::Delete { .. } => {
+                    self.overwrite(index, database, effect, actor);
+                }
+                Effect::Count { .. } | Effect::Sketch { .. }
+                    if self.is_written_whole(database, key) =>
+                {
+                    self.put_result(index, database, effect, actor);
+                }
                 Effect::Splice { .. } | Effect::PutPadded { .. } => {
                     let edits = after.iter();
                     let edits = edits.take_while(|next| matches!(next, Effect::Splice { .. }));
@@ -68,7 +66,33 @@ impl Transaction<'_> {
         }
     }
 
-    fn merge(&mut self, index: usize, database: DatabaseId, effect: &Effect<'_>, actor: Actor) {
+    /// Tells replicas if the next write to a key starts from nothing, because the key has expired or was forgotten.
+    pub(super) fn begin_anew(
+        &mut self,
+        index: usize,
+        database: DatabaseId,
+        key: &[u8],
+        makes_elements: bool,
+        actor: Actor,
+    ) {
+        let (guard, now_ms) = (&mut self.guards[index], self.moment.now_ms);
+        if guard.get(database, key, now_ms, None).is_some() {
+            return;
+        }
+        let forgotten = || makes_elements.then(|| guard.begins_anew(database, key))?;
+        // A `Delete` instead would remove what other nodes create at the same time.
+        if let Some(settled) = guard.lapsed(database, key, now_ms).or_else(forgotten) {
+            self.merge(index, database, &Effect::Anew { key, settled }, actor);
+        }
+    }
+
+    pub(super) fn merge(
+        &mut self,
+        index: usize,
+        database: DatabaseId,
+        effect: &Effect<'_>,
+        actor: Actor,
+    ) {
         let version = self.record(database, effect);
         self.set_aside(index, database, effect, version);
         let stamp = Stamp::new(version, actor);
@@ -102,7 +126,7 @@ impl Transaction<'_> {
             encoding: StringEncoding::Raw,
             expire_at,
         };
-        self.merge(index, database, &put, actor);
+        self.overwrite(index, database, &put, actor);
     }
 
     /// Returns the length of the string that these effects edit in place; 0 if they edit nothing. In a replicated

@@ -9,6 +9,7 @@ mod merge;
 mod narrowing;
 mod notices;
 mod record;
+mod siblings;
 mod staging;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use crate::wal::LogOffset;
 pub(crate) use key_locks::Locked;
 pub(crate) use narrowing::Beside;
 use record::Undo;
+pub(crate) use siblings::Replacement;
 
 /// Which partitions a transaction locks.
 pub enum Scope<'i, 'k> {

@@ -59,7 +59,7 @@ impl Transaction<'_> {
         {
             return None;
         }
-        self.find(database, key).map(Entry::kind)
+        self.find(database, key).map(Entry::visible_kind)
     }
 
     /// Records the events for a value of the type `old` that was replaced by another one.
@@ -71,7 +71,7 @@ impl Transaction<'_> {
         old: Option<Kind>,
     ) {
         if let Some(old) = old
-            && let Some(new) = self.find(database, key).map(Entry::kind)
+            && let Some(new) = self.find(database, key).map(Entry::visible_kind)
         {
             self.notify(database, EventClasses::OVERWRITTEN, "overwritten", key);
             if new != old {

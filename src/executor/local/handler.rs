@@ -5,6 +5,7 @@ use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 use super::Data;
 use super::transaction::Opening;
 use crate::engine::Transaction;
+use crate::executor::admission::resources::record_bytes;
 use crate::executor::offload::Haste;
 use crate::executor::session::Origin;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
@@ -70,6 +71,8 @@ pub(crate) fn prepare_data(
 ) -> Result<(), CommandError> {
     if spec.flags.contains(Flags::READONLY) {
         transaction.count_lookups();
+    } else if transaction.keeps_siblings(database) && spec.flags.contains(Flags::WRITE) {
+        reserve_for_siblings(transaction, database, (spec, request))?;
     }
     if spec.flags.contains(Flags::WHOLE_VALUES) {
         let keys = spec.keys.of(request);
@@ -77,6 +80,22 @@ pub(crate) fn prepare_data(
         haste.allow_bytes(entries.map(|entry| entry.allocated_bytes()).sum())?;
     }
     Ok(())
+}
+
+/// Reserves room in the log for a write that also deletes the siblings of its keys one by one.
+#[cold]
+fn reserve_for_siblings(
+    transaction: &mut Transaction<'_>,
+    database: DatabaseId,
+    (spec, request): (&CommandSpec, Request<'_>),
+) -> Result<(), CommandError> {
+    let mut bytes = record_bytes(request);
+    for key in spec.keys.of(request) {
+        let values = transaction.sibling_stamps(database, key).len();
+        bytes += Transaction::superseding_bytes(key, values);
+    }
+    let reserved = transaction.reserve(bytes);
+    reserved.map_err(|error| CommandError::NoRoom(error, bytes))
 }
 
 /// Counts the hits and misses of the command that a transaction has just executed.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use coterie_protocol::internal::{BULK_VERSION, COMMON_VERSION, LAYOUT_VERSION};
+use coterie_protocol::internal::{BULK_VERSION, COMMON_VERSION, LAYOUT_VERSION, SIBLINGS_VERSION};
 use coterie_protocol::{ClusterId, NodeId};
 
 use super::start::topology_directory;
@@ -187,6 +187,9 @@ async fn admit(cluster: &ClusterNode, version: u16, request: &[u8]) -> Vec<u8> {
     }
     let topology = cluster.topology.current();
     if version < BULK_VERSION || version < COMMON_VERSION && topology.common.is_begun() {
+        return answer_to_outdated();
+    }
+    if version < SIBLINGS_VERSION && topology.common.uses_siblings() {
         return answer_to_outdated();
     }
     if version < LAYOUT_VERSION && !cluster.admits_without_layouts().await {

@@ -24,6 +24,7 @@ use crate::store::effect::{Kind, StringEncoding};
 use crate::store::entry::{Entry, Parts};
 use crate::store::metadata::Metadata;
 use crate::store::register::{Content, Register};
+use crate::store::siblings::is_sibling;
 use crate::store::size_class::size_class;
 use crate::store::table::Table;
 
@@ -37,6 +38,8 @@ pub struct History {
     pub mark: Stamp,
     /// Stamp of the latest write to any element or attribute; zero if there was none.
     pub written: Stamp,
+    /// Whether an element has had the name of a sibling, which spares other hashes the search for them.
+    pub may_have_siblings: bool,
 }
 
 /// Deletes everything that was written at or before `stamp` to elements below `below`.
@@ -61,6 +64,7 @@ impl History {
             sums: Sums::default(),
             mark: Stamp::ZERO,
             written: Stamp::ZERO,
+            may_have_siblings: false,
         }
     }
 
@@ -81,6 +85,7 @@ impl History {
         self.hidden
             .iter()
             .for_each(|entry| copy.hide(entry.duplicate()));
+        copy.may_have_siblings = self.may_have_siblings;
         copy.trims = self.trims.clone();
         (copy.sums, copy.mark, copy.written) = (self.sums, self.mark, self.written);
         copy
@@ -192,6 +197,7 @@ impl Collection {
         history.written = stamp;
         for mut entry in self.take_entries() {
             entry.set_stamp(stamp);
+            history.may_have_siblings |= is_sibling(entry.key());
             let item = plain_item(Item::Register, name_of_element(entry.key()), stamp);
             history.sums.add_to(true, item);
             self.insert(entry);
@@ -339,6 +345,7 @@ impl Collection {
         }
         let sums = register.sums(name_of_element(element), mark);
         history.sums.add(sums);
+        history.may_have_siblings |= is_sibling(element);
         match entry_of(element, register, mark) {
             (entry, true) => self.insert(entry),
             (entry, false) => self.history_mut().hide(entry),

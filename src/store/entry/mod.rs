@@ -298,7 +298,7 @@ impl Entry {
     pub fn parts(&self) -> Parts<'_> {
         Parts {
             key: self.key(),
-            value: self.value(),
+            value: if self.is_object() { &[] } else { self.value() },
             encoding: self.encoding(),
             expire_at: self.expire_at(),
             version: self.version(),
@@ -320,11 +320,12 @@ impl Entry {
         is_same_key(self.key(), key)
     }
 
-    /// The value of a string; empty for a collection.
+    /// The value of a string, or the newest of its siblings; empty for a collection.
     #[inline]
     pub fn value(&self) -> &[u8] {
         if self.is_object() {
-            return &[];
+            std::hint::cold_path();
+            return self.newest_sibling().unwrap_or_default();
         }
         match self.boxed() {
             None => self.inline(),

@@ -163,7 +163,11 @@ impl KeyState {
     /// Packs the state into an entry for a database that is not replicated, which keeps only what clients see.
     pub fn into_plain(mut self, key: &[u8], context: Context) -> Option<Entry> {
         let mark = self.mark(context);
-        let (shown, _) = std::mem::take(&mut self.register).show(mark);
+        let (mut shown, _) = std::mem::take(&mut self.register).show(mark);
+        if let Some(newest) = self.collection.as_ref().and_then(|it| it.newest_sibling()) {
+            shown = Some((newest.to_vec(), StringEncoding::of(newest)));
+            self.collection = None;
+        }
         let (text, encoding) = shown.unwrap_or((Vec::new(), StringEncoding::Raw));
         let parts = Parts {
             key,

@@ -7,4 +7,4 @@ mod data;
 mod distributed;
 mod faults;
 mod single;
-mod tool;
+pub mod tool;

@@ -18,6 +18,7 @@ mod reports;
 mod restarts;
 mod resync;
 mod secrets;
+mod siblings;
 mod status;
 mod streams;
 mod successors;

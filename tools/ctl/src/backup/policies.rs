@@ -41,9 +41,11 @@ impl Policy {
             text(value).or_else(|| Some(integer(value)?.to_string()))
         };
         let fields = FIELDS.map(|name| Some([name.to_owned(), value(name)?]));
+        // Only a database that keeps siblings has this field.
+        let conflicts = value("conflicts").map(|it| Some(["conflicts".to_owned(), it]));
         Some(Policy {
             database: value("database").unwrap_or_else(|| "default".to_owned()),
-            fields: fields.into_iter().collect::<Option<_>>()?,
+            fields: fields.into_iter().chain(conflicts).collect::<Option<_>>()?,
         })
     }
 
