@@ -6,16 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
-use coterie_protocol::internal::request_id::RequestId;
 use coterie_protocol::internal::{Kind, REQUEST_ID_VERSION, Reason, Refusal};
 use tokio::io::AsyncWriteExt;
-use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, timeout};
 
 use crate::error::ConnectError;
-use crate::handshake::{FrameReader, Opened};
-use crate::ids::Ids;
+use crate::handshake::{FrameReader, Opened, Writer};
+use crate::ids::{Ids, Issued};
 use crate::options::Options;
 use crate::queue::{Answer, Lost, Queue};
 
@@ -51,7 +49,7 @@ impl Connection {
     }
 
     /// Returns an unused request id; `None` if the node has none for this database.
-    pub(crate) async fn next_id(&self, database: DatabaseId) -> Result<Option<RequestId>, Lost> {
+    pub(crate) async fn next_id(&self, database: DatabaseId) -> Result<Option<Issued>, Lost> {
         match &self.ids {
             Some(ids) => ids.next(&self.queue, database).await,
             None => Ok(None),
@@ -108,7 +106,7 @@ impl Connection {
     }
 
     /// Sends everything that is queued, in one write if possible.
-    async fn write(&self, writer: &mut OwnedWriteHalf, stuck_after: Duration) -> ConnectError {
+    async fn write(&self, writer: &mut Writer, stuck_after: Duration) -> ConnectError {
         let mut buffer = Vec::new();
         while self.queue.take(&mut buffer).await {
             let mut rest = &buffer[..];
@@ -118,6 +116,10 @@ impl Connection {
                     Ok(Err(error)) => return error.into(),
                     Err(_) => return ConnectError::Timeout,
                 }
+            }
+            // TLS keeps back what the socket has not taken.
+            if let Err(error) = writer.flush().await {
+                return error.into();
             }
         }
         ConnectError::Timeout
@@ -199,7 +201,7 @@ mod tests {
         let connection = Connection::new(&Options::new([""; 0]), REQUEST_ID_VERSION);
         connection.ticks.store(9, Relaxed);
         connection.silent.send_replace(true);
-        connection.read(&mut FrameReader::new(read)).await;
+        connection.read(&mut FrameReader::new(Box::new(read))).await;
         assert_eq!(connection.ticks.load(Relaxed), 0);
         assert!(connection.is_responsive());
     }

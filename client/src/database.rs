@@ -6,6 +6,7 @@ use std::sync::Arc;
 use coterie_protocol::api::{Batch, CallError, Commands, Level};
 use coterie_protocol::internal::client::{add_request, begin_execute, read_executed};
 use coterie_protocol::internal::execute::ExecuteHead;
+use coterie_protocol::internal::login::{SignedBlock, begin_signed};
 use coterie_protocol::internal::request_id::{BLOCK, RequestId, tags};
 use coterie_protocol::{Actor, DatabaseId, Frame, Slot, frame};
 use tokio::task::JoinSet;
@@ -143,7 +144,10 @@ impl Run {
     }
 
     fn call_overhead(&self) -> usize {
-        tags(&[Some(RequestId::new(Actor(0), 0, 0))]).len() + begin_execute(&self.head).len()
+        // A signed block follows its kind and count.
+        3 + SignedBlock::BYTES
+            + tags(&[Some(RequestId::new(Actor(0), 0, 0))]).len()
+            + begin_execute(&self.head).len()
     }
 
     /// Makes one attempt to send commands, to all nodes in parallel.
@@ -324,7 +328,9 @@ impl Group {
                 }
             } else if pending.wants_id && pending.id.is_none() {
                 let id = self.connection.next_id(self.head.database).await;
-                pending.id = id.map_err(|_| "the connection broke")?;
+                if let Some((id, block)) = id.map_err(|_| "the connection broke")? {
+                    (pending.id, pending.block) = (Some(id), block);
+                }
             }
         }
         Ok(())
@@ -352,7 +358,8 @@ impl Group {
             () = self.silent(slot) => Err("the node stopped responding"),
         };
         identified.map_err(|why| (Lost::NotSent, why.to_owned()))?;
-        let mut body = tags(&Vec::from_iter(part.iter().map(|pending| pending.id)));
+        let mut body = begin_signed(part.iter().filter_map(|pending| pending.block).collect());
+        body.extend(tags(&Vec::from_iter(part.iter().map(|pending| pending.id))));
         body.extend(begin_execute(&self.head));
         for pending in &*part {
             add_request(self.commands[pending.index].request.request(), &mut body);

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use coterie_protocol::NodeId;
 use coterie_protocol::internal::codec::{self, DecodeError, Event, FrameDecoder};
 use coterie_protocol::internal::handshake::{
     Challenge, Hello, Introduction, IntroductionError, Side, Transcript,
@@ -11,31 +12,35 @@ use coterie_protocol::internal::{
     Frame, Kind, NEWEST_VERSION, OLDEST_VERSION, PREAMBLE, Reason, Refusal, frame,
 };
 use futures_util::StreamExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 use tokio_util::codec::FramedRead;
 
 use crate::error::ConnectError;
+use crate::login::log_in;
 use crate::options::Options;
+
+/// The halves of a socket, with or without TLS.
+pub(crate) type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
+pub(crate) type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
 
 /// A connection after its handshake.
 pub(crate) struct Opened {
     pub(crate) reader: FrameReader,
-    pub(crate) writer: OwnedWriteHalf,
+    pub(crate) writer: Writer,
     /// The node at the other end.
-    pub(crate) who: Introduction,
+    pub(crate) node: NodeId,
     /// Version of the internal protocol.
     pub(crate) version: u16,
 }
 
 /// The receiving half of a connection.
-pub(crate) struct FrameReader(FramedRead<OwnedReadHalf, FrameDecoder>);
+pub(crate) struct FrameReader(FramedRead<Reader, FrameDecoder>);
 
 impl FrameReader {
     /// Creates a reader with the size limit of the handshake.
-    pub(crate) fn new(half: OwnedReadHalf) -> FrameReader {
+    pub(crate) fn new(half: Reader) -> FrameReader {
         FrameReader(codec::framed(half))
     }
 
@@ -59,14 +64,20 @@ impl FrameReader {
     }
 }
 
-fn garbage(detail: impl Into<String>) -> ConnectError {
+pub(crate) fn garbage(detail: impl Into<String>) -> ConnectError {
     ConnectError::Refusing(Refusal::new(Reason::Garbage, detail))
 }
 
 /// Connects to a node and performs the handshake.
 pub(crate) async fn dial(address: SocketAddr, options: &Options) -> Result<Opened, ConnectError> {
-    if options.secret.is_none() && !address.ip().to_canonical().is_loopback() {
-        let detail = "without a cluster secret a client connects to nodes over loopback only";
+    if options.secret.is_some() && options.logs_in() {
+        let detail = "the cluster secret can't be combined with a user or TLS";
+        return Err(ConnectError::Refusing(Refusal::new(Reason::Secret, detail)));
+    }
+    let is_anonymous = options.secret.is_none() && !options.logs_in();
+    if is_anonymous && !address.ip().to_canonical().is_loopback() {
+        let detail =
+            "without a user or a cluster secret, a client connects to nodes over loopback only";
         return Err(ConnectError::Refusing(Refusal::new(
             Reason::Loopback,
             detail,
@@ -76,17 +87,18 @@ pub(crate) async fn dial(address: SocketAddr, options: &Options) -> Result<Opene
     let connected = timeout(limit, TcpStream::connect(address)).await;
     let stream = connected.map_err(|_| ConnectError::Timeout)??;
     stream.set_nodelay(true)?;
-    let (read, writer) = stream.into_split();
-    let reader = FrameReader::new(read);
-    let shaken = timeout(limit, shake(reader, writer, options)).await;
-    shaken.map_err(|_| ConnectError::Timeout)?
+    let opened = match options.logs_in() {
+        true => timeout(limit, log_in(stream, options)).await,
+        false => timeout(limit, shake(stream, options)).await,
+    };
+    let mut opened = opened.map_err(|_| ConnectError::Timeout)??;
+    opened.reader.0.decoder_mut().body_limit = options.body_limit;
+    Ok(opened)
 }
 
-async fn shake(
-    mut reader: FrameReader,
-    mut writer: OwnedWriteHalf,
-    options: &Options,
-) -> Result<Opened, ConnectError> {
+async fn shake(stream: TcpStream, options: &Options) -> Result<Opened, ConnectError> {
+    let (reader, mut writer) = stream.into_split();
+    let mut reader = FrameReader::new(Box::new(reader));
     let hello = Hello {
         oldest: OLDEST_VERSION,
         newest: NEWEST_VERSION,
@@ -126,11 +138,10 @@ async fn shake(
             }
             IntroductionError::Malformed => ConnectError::Malformed,
         })?;
-    reader.0.decoder_mut().body_limit = options.body_limit;
     Ok(Opened {
         reader,
-        writer,
-        who,
+        writer: Box::new(writer),
+        node: who.node,
         version,
     })
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use coterie_protocol::DatabaseId;
+use coterie_protocol::internal::login::SignedBlock;
 use coterie_protocol::internal::request_id::{BLOCK, RequestId, issue_call, read_issued};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -13,6 +14,9 @@ use crate::queue::{Lost, Queue};
 /// Time for which a block is used. Replicas forget ids in the order of their issue, so an old one leaves less time for retries.
 const FRESH_FOR: Duration = Duration::from_millis(250);
 
+/// An id, and for a user the proof that it may use it.
+pub(crate) type Issued = (RequestId, Option<SignedBlock>);
+
 /// The current block of each database. Tasks queue at the lock while one of them fetches the next.
 #[derive(Default)]
 pub(crate) struct Ids(Mutex<HashMap<DatabaseId, Block>>);
@@ -20,6 +24,7 @@ pub(crate) struct Ids(Mutex<HashMap<DatabaseId, Block>>);
 struct Block {
     /// `None` if the node has no ids for the database.
     first: Option<RequestId>,
+    signed: Option<SignedBlock>,
     used: u64,
     received: Instant,
 }
@@ -29,11 +34,11 @@ impl Block {
         self.used < BLOCK && self.received.elapsed() < FRESH_FOR
     }
 
-    fn take(&mut self) -> Option<RequestId> {
+    fn take(&mut self) -> Option<Issued> {
         let mut id = self.first?;
         id.number += self.used;
         self.used += 1;
-        Some(id)
+        Some((id, self.signed))
     }
 }
 
@@ -43,7 +48,7 @@ impl Ids {
         &self,
         queue: &Queue,
         database: DatabaseId,
-    ) -> Result<Option<RequestId>, Lost> {
+    ) -> Result<Option<Issued>, Lost> {
         let mut blocks = self.0.lock().await;
         if let Some(block) = blocks.get_mut(&database).filter(|it| it.is_usable()) {
             return Ok(block.take());
@@ -52,6 +57,7 @@ impl Ids {
         let body = answer.await.map_err(|_| Lost::Broken)??;
         let mut block = Block {
             first: read_issued(&body),
+            signed: SignedBlock::decode(&body),
             used: 0,
             received: Instant::now(),
         };

@@ -1,14 +1,16 @@
 //! The native client of Coterie.
 //!
-//! It uses the binary protocol between nodes ([`coterie_protocol::internal`]) at their internal port (by default the
-//! port for Redis clients plus 10000), knows which nodes hold which key, and keeps one connection to each node, shared
-//! by all tasks. A command is sent directly to the first available replica of its key; any other node would forward it.
+//! It uses a binary protocol ([`coterie_protocol::internal`]), knows which nodes hold which key, and keeps one connection
+//! to each node, shared by all tasks. A command is sent directly to the leader of its key; any other node would forward it.
+//!
+//! The client logs in as an ACL user at the ports for Redis clients ([`Options::user`], [`Options::tls`]), or proves the
+//! cluster secret at the cluster ports ([`Options::secret`]).
 //!
 //! ```no_run
 //! use coterie_client::{Batch, Client, Commands, Level, Options};
 //!
 //! # async fn example() -> Result<(), coterie_client::Error> {
-//! let options = Options::new(["10.0.0.1:17001", "10.0.0.2:17001"]).secret("our cluster's secret");
+//! let options = Options::new(["10.0.0.1:6379", "10.0.0.2:6379"]).user("alice", "her password");
 //! let client = Client::connect(options).await?;
 //! let database = client.database(0);
 //! database.set("greeting", "hello").await?;
@@ -32,7 +34,8 @@
 //! [`Error::Unknown`], and is never sent again. These have none:
 //!
 //! - commands without keys, such as `FLUSHALL`, and commands that may block, such as `BLPOP`;
-//! - writes to a single server, to an eventually consistent database, or through a node too old to issue ids.
+//! - writes to a single server, to an eventually consistent database, or through a node too old to issue ids;
+//! - writes of a user, unless the nodes have a cluster secret of at least 16 bytes, with which they sign the ids.
 //!
 //! Nodes issue ids in blocks. That costs one more round trip for 512 writes, and for the first write after 250 ms.
 //!
@@ -51,10 +54,12 @@ mod error;
 mod handshake;
 mod ids;
 mod link;
+mod login;
 mod options;
 mod pool;
 mod queue;
 mod retry;
+mod tls;
 
 pub use command::is_read;
 // For tests that compare these tables with the server's.
@@ -65,6 +70,7 @@ pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
 pub use database::{Client, Database};
 pub use error::{ConnectError, Error};
 pub use options::Options;
+pub use tls::{Tls, TlsError};
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guides/native-client.md")]

@@ -86,8 +86,8 @@ async fn maintain(
     let mut pause = Backoff::new(&options);
     loop {
         let ended = match dial(address, &options).await {
-            Ok(opened) if opened.who.node != node => {
-                let detail = format!("node {} answers where {node} was expected", opened.who.node);
+            Ok(opened) if opened.node != node => {
+                let detail = format!("node {} answers where {node} was expected", opened.node);
                 ConnectError::Refusing(Refusal::new(Reason::Unexpected, detail))
             }
             Ok(opened) => {

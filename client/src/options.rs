@@ -3,15 +3,18 @@
 use std::time::Duration;
 
 use coterie_protocol::internal::Secret;
+use coterie_protocol::internal::client::BODY_LIMIT;
 
-/// Largest frame that nodes accept by default, in bytes: a value of 512 MiB, and 1 MiB for its key and the framing.
-const BODY_LIMIT: usize = (512 << 20) + (1 << 20);
+use crate::login::User;
+use crate::tls::Tls;
 
 /// Settings of a [`Client`](crate::Client).
 #[derive(Clone, Debug)]
 pub struct Options {
     pub(crate) seeds: Vec<String>,
     pub(crate) secret: Option<Secret>,
+    pub(crate) user: Option<User>,
+    pub(crate) tls: Option<Tls>,
     pub(crate) deadline: Duration,
     pub(crate) connect_timeout: Duration,
     pub(crate) ping_interval: Duration,
@@ -28,12 +31,14 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns the default settings. `seeds` are internal addresses of nodes, `host:port`; any of them will do to find
-    /// the cluster.
+    /// Returns the default settings. `seeds` are addresses of nodes, `host:port`; any of them will do to find the cluster.
+    /// With [`user`](Self::user) or [`tls`](Self::tls) they name the ports for Redis clients, otherwise the cluster ports.
     pub fn new<S: Into<String>>(seeds: impl IntoIterator<Item = S>) -> Options {
         Options {
             seeds: seeds.into_iter().map(Into::into).collect(),
             secret: None,
+            user: None,
+            tls: None,
             deadline: Duration::from_secs(5),
             connect_timeout: Duration::from_secs(1),
             ping_interval: Duration::from_millis(100),
@@ -47,7 +52,31 @@ impl Options {
         }
     }
 
-    /// Sets the cluster secret. Without one, the client connects to loopback addresses only.
+    /// Logs in as an ACL user, at the ports for Redis clients. The user of `requirepass` is `default`, and one without a
+    /// password accepts any.
+    #[must_use]
+    pub fn user(mut self, name: impl Into<Vec<u8>>, password: impl Into<Vec<u8>>) -> Options {
+        self.user = Some(User {
+            name: name.into(),
+            password: password.into(),
+        });
+        self
+    }
+
+    /// Connects with TLS, to the `tls-port` of each node. Without [`user`](Self::user), the client is the default user.
+    #[must_use]
+    pub fn tls(mut self, tls: Tls) -> Options {
+        self.tls = Some(tls);
+        self
+    }
+
+    /// Returns whether the client uses the ports for Redis clients.
+    pub(crate) fn logs_in(&self) -> bool {
+        self.user.is_some() || self.tls.is_some()
+    }
+
+    /// Sets the cluster secret, which grants every permission, and can't be combined with a user or TLS. With none of the
+    /// three, the client connects to loopback addresses only.
     #[must_use]
     pub fn secret(mut self, secret: impl Into<Vec<u8>>) -> Options {
         let secret = secret.into();

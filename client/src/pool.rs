@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::internal::client::{ClientTopology, topology_call};
-use coterie_protocol::{Epoch, NodeId, PartitionId, Slot};
+use coterie_protocol::{ClusterId, Epoch, NodeId, Slot};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -19,7 +19,7 @@ use crate::handshake::dial;
 use crate::link::{Backoff, Change, Link};
 use crate::options::Options;
 
-/// Interval at which a client in use asks which node leads all data. No reply tells it, since any node forwards requests.
+/// Interval at which a client in use asks for the leaders. No reply tells them, since any node forwards requests.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Connections to all nodes of a cluster, with a task that keeps the topology up to date.
@@ -152,7 +152,7 @@ impl Shared {
             .await
             .is_err()
         {
-            if self.is_used.swap(false, Relaxed) && has_one_leader(&self.view.borrow().topology) {
+            if self.is_used.swap(false, Relaxed) && self.view.borrow().topology.members.len() > 1 {
                 return;
             }
         }
@@ -178,16 +178,6 @@ impl Shared {
     }
 }
 
-/// Returns whether one of several members is the first replica of all partitions.
-fn has_one_leader(topology: &ClientTopology) -> bool {
-    let first = |partition| topology.replicas_of(partition).next().map(|it| it.node);
-    let partitions = topology.partitions();
-    topology.members.len() > 1
-        && partitions
-            .iter()
-            .all(|id| first(id) == first(PartitionId(0)))
-}
-
 fn tell(shared: &Weak<Shared>, change: Change) {
     if let Some(shared) = shared.upgrade() {
         if change == Change::Down {
@@ -204,13 +194,14 @@ async fn keep_fresh(shared: Arc<Shared>, options: Arc<Options>) {
         shared.until_stale().await;
         let (known, connections) = {
             let view = shared.view.borrow();
-            let connections: Vec<_> = view.links.values().filter_map(Link::connection).collect();
+            let connected = |link: &Link| Some((link.address, link.connection()?));
+            let connections: Vec<_> = view.links.values().filter_map(connected).collect();
             (view.topology.clone(), connections)
         };
         match newest(&known, connections, &options).await {
             Some(topology) => {
                 pause = Backoff::new(&options);
-                // A node that leads all data is listed first, and changes without a new epoch.
+                // Leaders are listed first, and change without a new epoch.
                 let is_new = topology.epoch >= known.epoch && topology != *known;
                 if is_new && is_same_cluster(&topology, &known) {
                     shared.adopt(Arc::new(topology), &options);
@@ -226,22 +217,22 @@ async fn keep_fresh(shared: Arc<Shared>, options: Arc<Options>) {
 /// reached.
 async fn newest(
     known: &ClientTopology,
-    connections: Vec<Arc<Connection>>,
+    connections: Vec<(SocketAddr, Arc<Connection>)>,
     options: &Options,
 ) -> Option<ClientTopology> {
     let limit = options.connect_timeout;
-    let mut latest: Option<ClientTopology> = None;
-    for connection in connections.iter().filter(|c| c.is_responsive()) {
+    let mut told = Vec::new();
+    for (address, connection) in connections {
         let ask = async {
             let answer = connection.call(&topology_call()).await.ok()?;
-            decode(&answer.await.ok()?.ok()?).ok()
+            decode(&answer.await.ok()?.ok()?, address, options).ok()
         };
-        let told = timeout(limit, ask).await.ok().flatten();
-        let later = told.filter(|told| latest.as_ref().is_none_or(|l| told.epoch > l.epoch));
-        latest = later.or(latest);
+        if connection.is_responsive() {
+            told.extend(timeout(limit, ask).await.ok().flatten());
+        }
     }
-    if latest.is_some() {
-        return latest;
+    if let Some(latest) = most_credible(&told) {
+        return Some(latest.clone());
     }
     let members = known.members.iter().map(|member| member.internal);
     let mut addresses: Vec<SocketAddr> = members.collect();
@@ -258,9 +249,16 @@ async fn newest(
     None
 }
 
-/// A cluster that was recovered from the loss of its majority has a new id with the same seed.
-fn is_same_cluster(one: &ClientTopology, other: &ClientTopology) -> bool {
-    one.cluster.seed() == other.cluster.seed()
+/// Returns the topology of the latest epoch that most nodes report. An isolated node may still take itself for the leader.
+fn most_credible(told: &[ClientTopology]) -> Option<&ClientTopology> {
+    told.iter()
+        .max_by_key(|one| (one.epoch, told.iter().filter(|other| other == one).count()))
+}
+
+/// A cluster that was recovered from the loss of its majority has a new id with the same seed. A server without a cluster
+/// port has no id.
+fn is_same_cluster(told: &ClientTopology, known: &ClientTopology) -> bool {
+    told.cluster.seed() == known.cluster.seed() || known.cluster == ClusterId::default()
 }
 
 async fn first_topology(
@@ -312,13 +310,55 @@ async fn fetch(address: SocketAddr, options: &Options) -> Result<ClientTopology,
     let call = topology_call();
     let asked = Connection::call_once(opened, options, &call);
     let answer = timeout(options.connect_timeout, asked).await;
-    decode(&answer.map_err(|_| ConnectError::Timeout)??)
+    decode(
+        &answer.map_err(|_| ConnectError::Timeout)??,
+        address,
+        options,
+    )
 }
 
-fn decode(body: &Bytes) -> Result<ClientTopology, ConnectError> {
-    let topology = ClientTopology::decode(body).map_err(|_| ConnectError::Malformed)?;
-    if topology.members.is_empty() {
-        return Err(ConnectError::NotReady);
+fn decode(
+    body: &Bytes,
+    from: SocketAddr,
+    options: &Options,
+) -> Result<ClientTopology, ConnectError> {
+    let mut topology = ClientTopology::decode(body).map_err(|_| ConnectError::Malformed)?;
+    match &mut topology.members[..] {
+        [] => return Err(ConnectError::NotReady),
+        // A standalone server behind a port mapping does not know the address that reaches it.
+        [only] if options.logs_in() => only.internal = from,
+        _ => {}
     }
     Ok(topology)
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::internal::client::ClientMember;
+
+    use super::*;
+
+    #[test]
+    fn most_nodes_of_the_latest_epoch_name_the_leader() {
+        let topology = |epoch, leader| {
+            let members = [1, 2].map(|number| ClientMember {
+                node: NodeId([number; 20]),
+                internal: SocketAddr::from(([127, 0, 0, number], 1)),
+            });
+            ClientTopology::new(
+                ClusterId(1),
+                Epoch(epoch),
+                members.into(),
+                vec![vec![leader]],
+            )
+            .unwrap()
+        };
+        let mut told = vec![topology(1, 0), topology(1, 1), topology(1, 1)];
+        for _ in 0..3 {
+            told.rotate_left(1);
+            assert_eq!(most_credible(&told), Some(&topology(1, 1)));
+        }
+        told.insert(1, topology(2, 0));
+        assert_eq!(most_credible(&told), Some(&topology(2, 0)));
+    }
 }

@@ -2,6 +2,7 @@
 
 use coterie_protocol::Frame;
 use coterie_protocol::api::CallError;
+use coterie_protocol::internal::login::SignedBlock;
 use coterie_protocol::internal::request_id::{NO_ID, RequestId};
 
 use crate::command::{Command, Repeat};
@@ -48,6 +49,8 @@ pub(crate) struct Pending {
     /// Whether it gets an id before it is sent, if the node has one.
     pub(crate) wants_id: bool,
     pub(crate) id: Option<RequestId>,
+    /// The block of that id, if the client is a user.
+    pub(crate) block: Option<SignedBlock>,
     /// Whether it is a write that an attempt may have executed.
     pub(crate) is_in_doubt: bool,
 }
@@ -59,6 +62,7 @@ impl Pending {
             is_write: command.repeat != Repeat::Read,
             wants_id: command.takes_id,
             id: None,
+            block: None,
             is_in_doubt: false,
         }
     }
@@ -71,7 +75,7 @@ impl Pending {
     /// Goes on without an id, unless that is all that keeps it from being executed twice.
     pub(crate) fn give_up_id(&mut self) {
         if !self.is_in_doubt {
-            (self.wants_id, self.id) = (false, None);
+            (self.wants_id, self.id, self.block) = (false, None, None);
         }
     }
 

@@ -18,6 +18,8 @@ pub mod reply;
 pub mod request;
 pub mod slot;
 pub mod text;
+#[cfg(feature = "tls")]
+pub mod tls;
 pub mod version;
 
 pub use error::ProtocolError;

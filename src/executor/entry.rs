@@ -15,7 +15,7 @@ use super::forward::batching;
 use super::local::idempotency::records_id;
 use super::offload::{Haste, attempt_offloaded};
 use super::reply::{Refusal, Replies, Reply, Status};
-use super::reply_limit::{self, Budget};
+use super::reply_limit::{self, Budget, Held};
 use super::retry::{Retry, Thread, retry};
 use super::session::Session;
 use super::spec::Flags;
@@ -39,6 +39,7 @@ pub(crate) struct Pipeline<'r> {
     requests: Cow<'r, [OwnedRequest]>,
     caller: Caller<'r>,
     turn: Option<oneshot::Sender<()>>,
+    held: Option<Held>,
 }
 
 /// What kind of caller the requests come from.
@@ -58,6 +59,7 @@ impl<'r> Pipeline<'r> {
             requests: requests.into(),
             caller: Caller::Stateless(&[]),
             turn: None,
+            held: None,
         }
     }
 
@@ -76,6 +78,11 @@ impl<'r> Pipeline<'r> {
             turn: Some(turn),
             ..self
         }
+    }
+
+    /// Has the replies counted while it waits, for a caller that runs many pipelines at a time.
+    pub fn counted_in(self, held: Option<Held>) -> Self {
+        Pipeline { held, ..self }
     }
 
     /// Has the requests replayed on a node without clients. None blocks or is offloaded, and the caller makes them durable.
@@ -97,6 +104,7 @@ pub(crate) async fn execute(
         requests,
         caller,
         turn,
+        held,
     } = pipeline;
     // Forwarded requests are offloaded by their front end, which keeps their order.
     let haste = match session.origin.forwarded || matches!(caller, Caller::Replay(..)) {
@@ -110,6 +118,7 @@ pub(crate) async fn execute(
         requests,
         caller,
         turn,
+        held,
         replies: Replies::default(),
         committed: 0,
     };
@@ -137,6 +146,7 @@ pub(crate) async fn execute_one(
         requests: std::slice::from_ref(request).into(),
         caller: Caller::Session,
         turn: None,
+        held: None,
     };
     Reply::new(execute(node, session, pipeline).await.into_bytes())
 }
@@ -147,6 +157,7 @@ struct Execution<'s, 'r> {
     requests: Cow<'r, [OwnedRequest]>,
     caller: Caller<'r>,
     turn: Option<oneshot::Sender<()>>,
+    held: Option<Held>,
     replies: Replies,
     /// Number of replies that are final.
     committed: usize,
@@ -277,13 +288,21 @@ impl Execution<'_, '_> {
         }
     }
 
+    fn count_replies(&mut self) {
+        if let Some(held) = &mut self.held {
+            held.set(self.replies.bytes.len());
+        }
+    }
+
     /// Waits until the replies so far are final.
     async fn commit(&mut self, node: &Arc<Node>) {
+        self.count_replies();
         let outstanding = self.session.outstanding.take();
         if !outstanding.is_empty() && !matches!(self.caller, Caller::Replay(..)) {
             let (origin, written) = (&self.session.origin, self.replies.bytes.len());
             let edits = commit::corrections(outstanding, node, origin, written).await;
             self.replies.correct(self.committed, edits);
+            self.count_replies();
         }
         self.committed = self.next();
     }

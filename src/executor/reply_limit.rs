@@ -3,8 +3,9 @@
 //! Handlers write through a [`ReplyWriter`] that discards what exceeds the limit. The command runs to its end all the
 //! same, so that no write is left half done, and its reply is then replaced by an error.
 
-use std::sync::LazyLock;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock};
 
 use coterie_protocol::{ReplyWriter, RespVersion};
 use rustix::process::{Resource, getrlimit};
@@ -139,5 +140,25 @@ impl Budget {
         if self.is_exceeded {
             enforce(node, client);
         }
+    }
+}
+
+/// Adds to a shared count of bytes until it is dropped.
+pub(crate) struct Held(Arc<AtomicUsize>, usize);
+
+impl Held {
+    pub fn new(count: &Arc<AtomicUsize>, bytes: usize) -> Self {
+        count.fetch_add(bytes, Relaxed);
+        Held(count.clone(), bytes)
+    }
+
+    pub fn set(&mut self, bytes: usize) {
+        *self = Held::new(&self.0, bytes);
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
     }
 }

@@ -40,6 +40,8 @@ pub struct Client {
     pub traffic: Traffic,
     /// Whether a message that it has published may still be on its way to subscribers.
     pub(crate) has_published: AtomicBool,
+    /// Whether it has left RESP for the native protocol (`COTERIE.NATIVE`).
+    pub(crate) is_native: AtomicBool,
     /// Messages to the client besides replies (pub/sub, invalidations).
     pub outbox: Outbox,
     /// Mode of client-side caching; `None` if it is off.
@@ -231,6 +233,7 @@ impl Client {
             buffers: Buffers::default(),
             traffic: Traffic::default(),
             has_published: AtomicBool::new(false),
+            is_native: AtomicBool::new(false),
             outbox: Outbox::default(),
             tracking: Mutex::new(None),
             details: Mutex::new(ClientDetails {

@@ -5,6 +5,7 @@ mod batch;
 mod dormant;
 mod idle;
 mod input;
+mod native;
 mod offload;
 mod pushes;
 mod replica;
@@ -166,6 +167,9 @@ impl<S: Stream> Connection<S> {
 
     async fn run_and_finish(&mut self) -> Result<(), End> {
         match self.run().await {
+            Err(End::Finished) if self.session.origin.client.is_native.load(Relaxed) => {
+                Box::pin(self.serve_native()).await
+            }
             Err(End::Finished) if !self.output.bytes.is_empty() => Box::pin(self.send_rest()).await,
             ended => ended,
         }

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_protocol::tls::{client_builder, provider};
 use rustls::ClientConfig;
 use rustls::sign::SingleCertAndKey;
 
 use super::error::CertificateError;
 use super::files::{read_authorities, read_identity};
-use super::sides::{AnyName, provider};
 
 /// Returns the settings of a client that trusts `authorities` and shows `identity`, a certificate and its key. Each file
 /// comes with the option that names it. Names in certificates are not compared: nodes are reached by their addresses.
@@ -19,18 +19,10 @@ pub fn tool_side(
     authorities: (&'static str, &Path),
     identity: Option<[(&'static str, &Path); 2]>,
 ) -> Result<ClientConfig, CertificateError> {
-    let provider = provider();
-    let nodes = AnyName {
-        authorities: read_authorities(authorities)?.into(),
-        algorithms: provider.signature_verification_algorithms,
-    };
-    let builder = ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(nodes));
+    let builder = client_builder(read_authorities(authorities)?)?;
     Ok(match identity {
         Some(files) => {
-            let own = SingleCertAndKey::from(read_identity(files, &provider)?);
+            let own = SingleCertAndKey::from(read_identity(files, &provider())?);
             builder.with_client_cert_resolver(Arc::new(own))
         }
         None => builder.with_no_client_auth(),

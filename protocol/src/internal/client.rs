@@ -7,7 +7,7 @@
 //! | call to execute | 2 `u8`, head, requests (one or more, up to the end of the body); both as in [`execute`] |
 //! | … its reply | the node's epoch `u64`, the replies to the requests, in their order, in RESP3 |
 //!
-//! Calls that begin with 3 or 4 concern [request ids](super::request_id).
+//! Calls that begin with 3 or 4 concern [request ids](super::request_id), and those with 5 their [signatures](super::login).
 //!
 //! The node executes the requests of a call one after the other, like a pipeline of a Redis client, and those of
 //! several calls on one connection begin in the order of the calls. Any node can be asked: one that is not a replica
@@ -24,6 +24,9 @@ use crate::{ClusterId, Epoch, NodeId, PartitionId, Partitions, Request, Slot};
 
 const TOPOLOGY: u8 = 1;
 const EXECUTE: u8 = 2;
+
+/// Largest body of a call or reply by default, in bytes: a value of 512 MiB, and 1 MiB for its key and the framing.
+pub const BODY_LIMIT: usize = (512 << 20) + (1 << 20);
 
 /// Decoded call of a native client.
 #[derive(Debug, PartialEq, Eq)]
@@ -76,6 +79,15 @@ fn read(body: &[u8]) -> Option<ClientCall<'_>> {
     }
 }
 
+/// Returns whether a body is a call to execute exactly one request, without decoding any further ones.
+pub(super) fn has_one_request(body: &[u8]) -> bool {
+    let mut fields = Fields(body);
+    fields.u8() == Some(EXECUTE)
+        && take_head(&mut fields).is_some()
+        && take_request(&mut fields).is_some()
+        && fields.0.is_empty()
+}
+
 /// Encodes the body of the reply to a call to execute.
 pub fn executed(epoch: Epoch, replies: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(8 + replies.len());
@@ -99,7 +111,7 @@ pub fn read_executed(body: &[u8]) -> Result<(Epoch, &[u8]), Malformed> {
 pub struct ClientMember {
     /// Id of the node.
     pub node: NodeId,
-    /// Address at which the node listens for other nodes and native clients.
+    /// Address at which the node listens for this client: its cluster port, or a client port after a login.
     pub internal: SocketAddr,
 }
 

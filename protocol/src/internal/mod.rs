@@ -27,7 +27,7 @@
 //! A native client ([`client`]) opens connections like a node, with the same proof of the secret (and over loopback
 //! only without a secret). Its `Proof` says that it is a client and has no identity: cluster, node id, partitions,
 //! clock and address are 0. It may use only the service `Client`. It is refused for a wrong secret, an unsupported
-//! version, malformed frames, or too many connections.
+//! version, malformed frames, or too many connections. Without the secret, it uses a [`login`] at a client port instead.
 //!
 //! # UDP
 //!
@@ -43,6 +43,7 @@ pub mod envelope;
 pub mod execute;
 pub mod frame;
 pub mod handshake;
+pub mod login;
 pub mod pubsub;
 pub mod refusal;
 pub mod request_id;

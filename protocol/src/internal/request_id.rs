@@ -49,13 +49,13 @@ impl RequestId {
         }
     }
 
-    fn put(self, out: &mut Vec<u8>) {
+    pub(super) fn put(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.origin.0.to_le_bytes());
         out.extend_from_slice(&self.number.to_le_bytes());
         out.extend_from_slice(&self.settled.to_le_bytes());
     }
 
-    fn take(fields: &mut Fields<'_>) -> Option<Self> {
+    pub(super) fn take(fields: &mut Fields<'_>) -> Option<Self> {
         let id = RequestId::new(Actor(fields.u16()?), fields.u64()?, fields.u64()?);
         (id.settled <= id.number).then_some(id)
     }
@@ -100,6 +100,11 @@ pub fn tags(ids: &[Option<RequestId>]) -> Vec<u8> {
         }
     }
     out
+}
+
+/// Returns whether the body of a call announces more than one tag.
+pub(super) fn has_several_tags(body: &[u8]) -> bool {
+    matches!(body, [TAGGED, rest @ ..] if !rest.starts_with(&1_u32.to_le_bytes()))
 }
 
 /// Splits the body of a call into the ids of its requests, if it has any, and the rest.

@@ -22,6 +22,11 @@ impl Secret {
         self.0.is_empty()
     }
 
+    /// Whether users may see its signatures, with which they could try guesses offline.
+    pub(super) fn is_long(&self) -> bool {
+        self.0.len() >= 16
+    }
+
     fn over(&self, parts: &[&[u8]]) -> Hmac<Sha256> {
         let mut mac = Hmac::<Sha256>::new_from_slice(&self.0)
             .unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));

@@ -5,6 +5,7 @@ mod conflicts;
 mod consistency;
 mod layout;
 mod load;
+mod native;
 mod node;
 mod policy;
 mod recover;
@@ -34,6 +35,10 @@ const HELP: &[&str] = &[
     "    Reply: OK.",
     "COTERIE.LAYOUT HELP",
     "    List the subcommands that show and change whether all partitions share one leader.",
+    "COTERIE.NATIVE",
+    "    Switch this connection to the binary protocol of the native client. It keeps its user.",
+    "    Any user that has logged in may do so.",
+    "    Reply: the newest version of that protocol and the ID of this node, in one string.",
     "COTERIE.NODE HELP",
     "    List the subcommands that manage nodes.",
     "COTERIE.POLICY HELP",

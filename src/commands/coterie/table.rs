@@ -101,6 +101,22 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Shows and changes whether all partitions share one leader.",
         LAYOUT,
     ),
+    CommandSpec {
+        categories: Categories::CONNECTION,
+        ..command(
+            "coterie.native",
+            1,
+            Handler::Control(super::native::native),
+            TELLS
+                .union(Flags::NOSCRIPT)
+                .union(Flags::NO_MULTI)
+                .union(Flags::NO_AUTH)
+                .union(Flags::ALLOW_BUSY)
+                .union(Flags::ABOUT_CONNECTION),
+            "Switches this connection to the protocol of the native client.",
+            &[],
+        )
+    },
     container(
         "coterie.node",
         "Shows and changes the members of the cluster.",

@@ -62,7 +62,7 @@ impl<S: Stream> Connection<S> {
         self.last_read_bytes >= READ_BYTES || self.input.len() >= TURN_BYTES
     }
 
-    fn query_limit(&self) -> usize {
+    pub(super) fn query_limit(&self) -> usize {
         let limit = self.node.config.load().client_query_buffer_limit;
         usize::try_from(limit).unwrap_or(usize::MAX)
     }

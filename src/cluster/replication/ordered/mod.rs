@@ -172,10 +172,15 @@ impl Replication {
 
     /// Returns the node that leads all data, if there is one and it is connected.
     pub(crate) fn sole_leader(&self) -> Option<Arc<Peer>> {
-        let term = self.ordered.leaders.term(PartitionId(0));
-        let is_led = self.routes().has_one_leader() && term != Term::ZERO;
+        self.connected_leader(PartitionId(0))
+            .filter(|_| self.routes().has_one_leader())
+    }
+
+    /// Returns the leader of a partition, if there is one and it is connected.
+    pub(crate) fn connected_leader(&self, partition: PartitionId) -> Option<Arc<Peer>> {
+        let term = self.ordered.leaders.term(partition);
         self.peer_of(term.leader())
-            .filter(|peer| is_led && peer.is_connected())
+            .filter(|peer| term != Term::ZERO && peer.is_connected())
     }
 
     /// Returns the topology for clients, which take the first replica of a partition for its leader.
