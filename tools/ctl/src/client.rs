@@ -87,7 +87,7 @@ impl ClientError {
     }
 
     /// Returns the error for a failure of the connection to an address.
-    fn at(address: &str, source: io::Error) -> ClientError {
+    pub fn at(address: &str, source: io::Error) -> ClientError {
         let address = address.to_owned();
         if let Some(source) = Disagreement::of(&source) {
             return ClientError::Tls { address, source };
@@ -124,7 +124,7 @@ impl coterie::doctor::Connection for Client {
 }
 
 /// A socket, with or without TLS.
-trait Stream: Read + Write + Send {}
+pub trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
 
@@ -183,7 +183,7 @@ impl Client {
     }
 
     /// Sends a command whose answer is no frame, and returns the connection to read it from.
-    pub fn into_answer(mut self, words: &[&[u8]]) -> Result<impl Read + use<>, ClientError> {
+    pub fn into_answer(mut self, words: &[&[u8]]) -> Result<Box<dyn Stream>, ClientError> {
         let sent = self.send(&[words.to_vec()]);
         sent.map_err(|source| ClientError::at(&self.address, source))?;
         Ok(self.stream)

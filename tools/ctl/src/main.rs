@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod compare;
 mod completions;
+mod data;
 mod doctor;
 mod export;
 mod import;
@@ -25,7 +26,9 @@ Exit codes:
   0  success
   1  the command failed, or wal check found damage
   2  part of the data can't be read or written; also an invalid command line
-  3  something needs attention, or a report is incomplete";
+  3  something needs attention, or a report is incomplete
+  4  get: the key does not exist
+  5  set, del: the outcome is unknown";
 
 /// Operates and inspects Coterie nodes.
 #[derive(Parser)]
@@ -37,6 +40,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Data(data::Command),
     /// Shows the health, nodes and partitions of a cluster, and recovers it from a lost majority
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -95,6 +100,8 @@ enum Error {
     #[error(transparent)]
     Client(#[from] client::ClientError),
     #[error(transparent)]
+    Data(#[from] data::DataError),
+    #[error(transparent)]
     Backup(#[from] backup::BackupError),
     #[error(transparent)]
     Import(#[from] import::Failure),
@@ -118,6 +125,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let mut output = io::BufWriter::new(io::stdout().lock());
     let result = match arguments.command {
+        Command::Data(command) => data::run(command, &mut output),
         Command::Cluster(command) => cluster::run(command, &mut output),
         Command::Node(command) => cluster::node::run(command, &mut output),
         Command::Doctor(question) => doctor::run(&question, &mut output),
@@ -144,7 +152,10 @@ fn main() -> ExitCode {
             // Print the output so far. The error below matters more than one of the output.
             let _ = io::Write::flush(&mut output);
             eprintln!("coterie-ctl: {error}");
-            ExitCode::FAILURE
+            match error {
+                Error::Data(data::DataError::Unknown(_)) => data::UNKNOWN.into(),
+                _ => ExitCode::FAILURE,
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `coterie-ctl keys`: the largest and the most used keys of a cluster.
 
-mod ranking;
+pub mod ranking;
 
 use std::io::Write;
 use std::process::ExitCode;

@@ -169,7 +169,7 @@ fn scan(
 }
 
 /// Returns the cursor and the names in an answer to `SCAN`.
-fn read_batch(answer: &Frame) -> Option<(String, Vec<&[u8]>)> {
+pub fn read_batch(answer: &Frame) -> Option<(String, Vec<&[u8]>)> {
     let [cursor, names] = list(answer)? else {
         return None;
     };
