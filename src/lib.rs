@@ -77,6 +77,7 @@ pub mod wal;
 #[doc(hidden, no_inline)]
 pub use compat::paths::*;
 
+mod api;
 mod compat;
 mod embed;
 mod executor;

@@ -57,6 +57,35 @@ pub fn elements(array: &[u8]) -> Option<Vec<&[u8]>> {
     Some(elements)
 }
 
+/// A reply without its elements.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Token<'r> {
+    /// The type byte.
+    pub kind: u8,
+    /// The integer, the length or the number of elements; -1 for a null of RESP2.
+    pub number: i64,
+    /// The bytes of a bulk string, or else the rest of the line.
+    pub content: &'r [u8],
+}
+
+/// Takes the first token off encoded replies. If it is incomplete or malformed, takes all and returns `None`.
+pub fn next_token<'r>(rest: &mut &'r [u8]) -> Option<Token<'r>> {
+    let bytes = std::mem::take(rest);
+    let (kind, number, end) = head(bytes, 0).ok()?;
+    let start = match (kind, usize::try_from(number)) {
+        (b'$' | b'!' | b'=', Ok(length)) => end - 2 - length,
+        _ => 1,
+    };
+    *rest = &bytes[end..];
+    let content = &bytes[start..end - 2];
+    Some(Token {
+        kind,
+        number,
+        content,
+    })
+}
+
 /// Returns the number of elements that follow a head with this type byte and number.
 pub(crate) fn element_count(kind: u8, number: i64) -> usize {
     // RESP2 writes a null as a length of -1.

@@ -285,7 +285,7 @@ impl Config {
     #[must_use]
     #[doc(hidden)]
     pub fn uses_tls(&self) -> bool {
-        self.tls_port != 0 || self.tls_cluster || self.tls_http
+        self.tls_port != 0 || self.tls_cluster || self.tls_http || self.tls_api
     }
 
     /// Returns the port for clients that a cluster knows this node by: `port`, or `tls-port` if that is the only one or

@@ -122,6 +122,15 @@ parameters! {
         http_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Addresses to listen on for HTTP, in the same format as bind.
         http_bind: Vec<String> = "127.0.0.1 -::1", Kind::List, AtStart;
+        /// TCP port for data over HTTP and gRPC, at the addresses of bind; 0 for none.
+        api_port: u16 = "0", integer(0, 65_535), AtStart;
+        /// Origins of the web pages that may use the api-port, such as `https://app.example.com`. `*` allows all.
+        api_allowed_origins: Vec<String> = "", Kind::List, Live;
+        /// Largest body of a request to the api-port, in bytes, before and after decompression.
+        api_max_body_size: u64 = "16mb", memory(1024, GIGABYTE), Live;
+        /// Time in milliseconds for the head of a request to arrive at the api-port, and again for its body. A body gets
+        /// another second for every 64,000 bytes.
+        api_request_timeout_ms: u32 = "10000", integer(1, 3_600_000), Live;
     }
     "Security" {
         /// Refuse clients from other machines as long as no password is set.
@@ -166,6 +175,9 @@ parameters! {
         tls_cluster: bool = "no", Kind::Bool, Settled;
         /// Use TLS on the http-port, with the same certificates and the same tls-auth-clients.
         tls_http: bool = "no", Kind::Bool, Settled;
+        /// Use TLS on the api-port, with the same certificates and the same tls-auth-clients. A node with a tls-port and
+        /// port 0 always does.
+        tls_api: bool = "no", Kind::Bool, Settled;
     }
     "Client limits" {
         /// Largest bulk string in a request, and largest string value, in bytes.

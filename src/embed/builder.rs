@@ -103,7 +103,7 @@ impl Builder {
 
     /// Sets whether clients can connect, at the configured addresses; by default they can, on port 6379.
     ///
-    /// `false` clears the settings for the Redis, TLS, Sentinel and HTTP ports and for the Unix socket, and a later `true`
+    /// `false` clears the settings for the Redis, TLS, Sentinel, HTTP and API ports and for the Unix socket, and a later `true`
     /// does not restore them. A member of a cluster then needs [`Config::cluster_port`]. Without it, the node is read-only
     /// and has only the data of its own directory, which may be stale.
     pub fn listen(mut self, listen: bool) -> Self {
@@ -113,6 +113,7 @@ impl Builder {
             self.config.sentinel_port = 0;
             self.config.unixsocket = None;
             self.config.http_port = 0;
+            self.config.api_port = 0;
         }
         self
     }

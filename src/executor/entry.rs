@@ -322,7 +322,7 @@ impl Execution<'_, '_> {
 
 /// Returns whether a request changes the state of a connection, or ends it. Callers without a connection send their
 /// settings with each call instead.
-fn is_about_connection(request: Request<'_>) -> bool {
+pub(crate) fn is_about_connection(request: Request<'_>) -> bool {
     let command = table::by_name(request.name());
     is_http(request) || command.is_some_and(|it| it.spec.flags.contains(Flags::ABOUT_CONNECTION))
 }

@@ -1,19 +1,16 @@
 //! The sender of a request: logged in as an ACL user, and held to that user's rules.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, header};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
 
 use super::Site;
 use super::listener::Ends;
 use super::refusal::Refusal;
-use crate::acl::DEFAULT_USER;
+use crate::api::credentials::{basic, is_own_host};
 use crate::config::ClientCertificates;
 use crate::executor::admission::permissions::{self, log_in};
 use crate::executor::session::Session;
@@ -67,18 +64,11 @@ impl Visitor {
         Ok(Visitor { node, session })
     }
 
-    /// Logs in by HTTP Basic (RFC 7617). An empty name stands for the default user.
+    /// Logs in by HTTP Basic.
     fn log_in(&mut self, header: &HeaderValue) -> Option<()> {
-        let (scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
-        if !scheme.eq_ignore_ascii_case("basic") {
-            return None;
-        }
-        let pair = BASE64_STANDARD.decode(encoded.trim()).ok()?;
-        let colon = pair.iter().position(|&byte| byte == b':')?;
-        let (name, password) = (&pair[..colon], &pair[colon + 1..]);
-        let name = if name.is_empty() { DEFAULT_USER } else { name };
+        let (name, password) = basic(header.as_bytes())?;
         let (session, auth) = (&mut self.session, OwnedRequest::new(&["AUTH"]));
-        log_in(&self.node, session, auth.request(), name, password).ok()
+        log_in(&self.node, session, auth.request(), &name, &password).ok()
     }
 
     fn has_password(&self) -> bool {
@@ -91,7 +81,9 @@ impl Visitor {
     pub fn check_host(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         let announced = &self.node.config.load().cluster_announce_hostname;
         let host = headers.get(header::HOST);
-        match self.has_password() || host.is_some_and(|host| is_own(host, announced)) {
+        match self.has_password()
+            || host.is_some_and(|host| is_own_host(host.as_bytes(), announced))
+        {
             true => Ok(()),
             false => Err(Refusal::ForeignHost),
         }
@@ -128,18 +120,6 @@ impl Visitor {
             value => Ok(value),
         }
     }
-}
-
-/// Returns whether a `Host` header names this node in a way that no stranger's DNS decides about.
-fn is_own(host: &HeaderValue, announced: &str) -> bool {
-    let Ok(authority) = Authority::try_from(host.as_bytes()) else {
-        return false;
-    };
-    let name = authority.host();
-    name.parse::<Ipv4Addr>().is_ok()
-        || name.trim_matches(['[', ']']).parse::<Ipv6Addr>().is_ok()
-        || name.eq_ignore_ascii_case("localhost")
-        || !announced.is_empty() && name.eq_ignore_ascii_case(announced)
 }
 
 #[cfg(test)]

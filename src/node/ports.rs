@@ -32,6 +32,14 @@ impl PortKind {
             is_sentinel: true,
         }
     }
+
+    /// Returns the kind of `api-port`, which must not be a way around TLS either.
+    pub(crate) fn api(config: &Config) -> PortKind {
+        match config.tls_api || config.port == 0 && config.tls_port != 0 {
+            true => PortKind::TLS,
+            false => PortKind::PLAIN,
+        }
+    }
 }
 
 /// The ports that a node announces. Other nodes decode this, so new fields go at the end.

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::Partitions;
 use tokio::task::JoinSet;
 
+use crate::api::ApiPort;
 use crate::clock::{Clock, Steady};
 use crate::commands::config::unsaved::Unsaved;
 pub use crate::config::log_durability;
@@ -41,6 +42,7 @@ pub struct Prepared {
 pub struct Running {
     node: Arc<Node>,
     server: Server,
+    api: Arc<ApiPort>,
     http: Option<Http>,
     background: JoinSet<()>,
     cluster: Option<Arc<ClusterNode>>,
@@ -92,7 +94,7 @@ impl Prepared {
         let known = commands::known_commands();
         let mut config = unsaved.settings_over(&configured.config);
         // A process that only embeds a node keeps its limit of open files.
-        if config.client_port() != 0 || config.unixsocket.is_some() {
+        if config.client_port() != 0 || config.api_port != 0 || config.unixsocket.is_some() {
             descriptors::fit_clients(&mut config);
         }
         tell_ineffective(&configured.config);
@@ -159,11 +161,15 @@ impl Prepared {
             http_listeners,
             cluster,
         } = self;
-        let server = Server::start(&node)?;
+        let mut server = Server::without_ports(&node)?;
+        // First, so that a node which answers `PING` has its API port too.
+        let api = ApiPort::open(&node, &mut server)?;
+        server.open_resp_ports(&node)?;
         let http = Http::start(&node, http_listeners)?;
         let mut running = Running {
             node,
             server,
+            api,
             http,
             background: JoinSet::new(),
             cluster,
@@ -233,6 +239,7 @@ impl Running {
             .map(|phase| *phase);
         tracing::info!("stopping");
         commands::give_notice_of_stop(&self.node).await;
+        self.api.drain().await;
         if let Some(cluster) = &self.cluster {
             cluster.prepare_stop().await;
         }

@@ -131,6 +131,7 @@ fn addresses(node: &Node, config: &Config) -> Result<Vec<Door>, Obstacle> {
         (&config.bind, config.port),
         (&config.bind, config.tls_port),
         (&config.bind, config.sentinel_port),
+        (&config.bind, config.api_port),
         (&config.http_bind, config.http_port),
     ];
     let mut all = Vec::new();

@@ -48,6 +48,20 @@ impl Arrival {
             descriptor,
         }
     }
+
+    /// Returns the state of a client that is not registered yet.
+    pub fn into_client(self, now_ms: u64) -> Client {
+        let mut client = Client::new(
+            self.id,
+            self.address,
+            self.local_address,
+            self.is_local,
+            self.descriptor,
+            now_ms,
+        );
+        client.port_kind = self.port_kind;
+        client
+    }
 }
 
 /// Returns whether protected mode keeps a client out.
@@ -64,16 +78,7 @@ pub struct Registered {
 impl Registered {
     /// Registers a client; `None` if there are too many.
     pub fn new(node: Arc<Node>, arrival: Arrival) -> Option<Registered> {
-        let mut client = Client::new(
-            arrival.id,
-            arrival.address,
-            arrival.local_address,
-            arrival.is_local,
-            arrival.descriptor,
-            node.now_ms(),
-        );
-        client.port_kind = arrival.port_kind;
-        let client = Arc::new(client);
+        let client = Arc::new(arrival.into_client(node.now_ms()));
         let most = node.config.load().maxclients as usize;
         if !node.clients.add(client.clone(), most) {
             node.statistics.rejected_connections.fetch_add(1, Relaxed);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::admission::{Arrival, PROTECTED, Registered, is_denied};
@@ -28,6 +29,7 @@ const WARNING_PAUSE: Duration = Duration::from_secs(10);
 /// State that the connections of the TLS port share.
 pub struct Encryption {
     certificates: Arc<Certificates>,
+    acceptor: fn(&Certificates) -> TlsAcceptor,
     /// When each kind of failure was last warned of. A client that retries in a loop must not flood the log.
     warned: Mutex<HashMap<Discriminant<Failure>, Instant>>,
 }
@@ -39,7 +41,16 @@ impl Encryption {
     pub fn new(certificates: Arc<Certificates>) -> Self {
         Encryption {
             certificates,
+            acceptor: Certificates::acceptor,
             warned: Mutex::default(),
+        }
+    }
+
+    /// The same for clients that negotiate a version of HTTP.
+    pub fn for_http(certificates: Arc<Certificates>) -> Self {
+        Encryption {
+            acceptor: Certificates::http_acceptor,
+            ..Encryption::new(certificates)
         }
     }
 
@@ -67,8 +78,12 @@ impl Encryption {
     }
 
     /// Performs the handshake. The stream is large, and boxed so that the task has it once.
-    async fn shake(&self, stream: TcpStream, client: &Client) -> Option<Box<TlsStream<TcpStream>>> {
-        let accepted = self.certificates.acceptor().accept(stream);
+    pub async fn shake(
+        &self,
+        stream: TcpStream,
+        client: &Client,
+    ) -> Option<Box<TlsStream<TcpStream>>> {
+        let accepted = (self.acceptor)(&self.certificates).accept(stream);
         let shaken = tokio::select! {
             shaken = timeout(HANDSHAKE_WITHIN, accepted) => shaken,
             () = client.killed() => return None,

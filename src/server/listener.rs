@@ -71,11 +71,11 @@ pub fn bind_unix(path: &Path, mode: u32) -> Result<UnixListener, ListenError> {
     })
 }
 
-/// Accepts TCP connections for ever, with TLS if there is `encryption`.
-pub async fn accept_tcp(
+/// Accepts TCP connections for ever, and runs `serve` for each on a worker.
+pub async fn accept_tcp<F: Future<Output = ()> + Send + 'static>(
     listener: Arc<TcpListener>,
     kind: PortKind,
-    encryption: Option<Arc<Encryption>>,
+    serve: impl Fn(std::net::TcpStream, Arrival) -> F,
     node: Arc<Node>,
     workers: Arc<Workers>,
 ) {
@@ -86,14 +86,8 @@ pub async fn accept_tcp(
                     // Assigned here, so that ids are in order of arrival.
                     let id = node.clients.next_id();
                     let is_busy = node.scripts.is_busy();
-                    let served = serve_tcp(
-                        stream,
-                        kind,
-                        encryption.clone(),
-                        node.clone(),
-                        id,
-                        (peer, local),
-                    );
+                    let arrival = Arrival::over_tcp(id, (peer, local), kind, stream.as_raw_fd());
+                    let served = serve(stream, arrival);
                     workers.spawn(is_busy, served).await;
                 }
                 Err(error) => tracing::debug!(%error, "connection lost before it was served"),
@@ -106,15 +100,13 @@ pub async fn accept_tcp(
     }
 }
 
-async fn serve_tcp(
+/// Serves a Redis client, with TLS if there is `encryption`.
+pub async fn serve_tcp(
     stream: std::net::TcpStream,
-    kind: PortKind,
     encryption: Option<Arc<Encryption>>,
     node: Arc<Node>,
-    id: u64,
-    addresses: (SocketAddr, SocketAddr),
+    arrival: Arrival,
 ) {
-    let arrival = Arrival::over_tcp(id, addresses, kind, stream.as_raw_fd());
     let error = match encryption {
         Some(encryption) => match TcpStream::from_std(stream) {
             // Boxed, so that the tasks of other clients keep no room for TLS.

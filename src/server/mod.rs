@@ -1,9 +1,9 @@
 //! The RESP server: sockets, connections, threads.
 
-mod admission;
+pub(crate) mod admission;
 mod buffers;
 mod connection;
-mod encrypted;
+pub(crate) mod encrypted;
 pub(crate) mod forwarded;
 mod listener;
 pub(crate) mod native;
@@ -15,6 +15,7 @@ mod turns;
 mod window;
 pub(crate) mod workers;
 
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,6 +26,7 @@ use crate::config::Config;
 use crate::lasting::lasting;
 use crate::node::Node;
 use crate::node::ports::PortKind;
+use admission::Arrival;
 use encrypted::Encryption;
 pub use listener::ListenError;
 use workers::{Worker, Workers};
@@ -41,15 +43,31 @@ pub struct Server {
 impl Server {
     /// Opens the configured sockets and starts the threads.
     pub fn start(node: &Arc<Node>) -> Result<Server, StartError> {
-        let config = node.config.load_full();
+        let mut server = Server::without_ports(node)?;
+        server.open_resp_ports(node)?;
+        Ok(server)
+    }
+
+    /// Starts the threads.
+    pub(crate) fn without_ports(node: &Node) -> Result<Server, StartError> {
         let accepting = Worker::start("accept".to_owned())?;
-        // The sockets belong to the runtime that they are opened in.
-        let entered = accepting.handle().enter();
-        let listeners = open_ports(node, &config)?;
-        let threads = config.thread_count();
-        let workers = Arc::new(Workers::start(threads)?);
+        let workers = Arc::new(Workers::start(node.config.load().thread_count())?);
         node.threads.store(workers.count(), Relaxed);
-        let mut acceptors = JoinSet::new();
+        Ok(Server {
+            acceptors: JoinSet::new(),
+            accepting,
+            workers,
+        })
+    }
+
+    /// Opens the configured sockets for Redis clients.
+    pub(crate) fn open_resp_ports(&mut self, node: &Arc<Node>) -> Result<(), StartError> {
+        let config = node.config.load_full();
+        // The sockets belong to the runtime that they are opened in.
+        let runtime = self.accepting.handle().clone();
+        let _entered = runtime.enter();
+        let listeners = open_ports(node, &config)?;
+        let threads = self.workers.count();
         for Port {
             listener,
             kind,
@@ -69,33 +87,54 @@ impl Server {
                 };
                 tracing::info!(%address, threads, "ready to accept connections{role}{how}");
             }
-            let (listener, node, workers) = (Arc::new(listener), node.clone(), workers.clone());
-            acceptors.spawn(lasting("accept", move || {
-                listener::accept_tcp(
-                    listener.clone(),
-                    kind,
-                    encryption.clone(),
-                    node.clone(),
-                    workers.clone(),
-                )
-            }));
+            let shared = node.clone();
+            self.accept(node, (listener, kind), move |stream, arrival| {
+                listener::serve_tcp(stream, encryption.clone(), shared.clone(), arrival)
+            });
         }
         if let Some(path) = &config.unixsocket {
             let listener = listener::bind_unix(path, config.unixsocketperm)?;
             let name = path.display().to_string();
             tracing::info!(path = name, "ready to accept connections");
-            let (listener, node, workers) = (Arc::new(listener), node.clone(), workers.clone());
-            acceptors.spawn(lasting("accept-unix", move || {
+            let (listener, node, workers) =
+                (Arc::new(listener), node.clone(), self.workers.clone());
+            self.acceptors.spawn(lasting("accept-unix", move || {
                 let (node, workers) = (node.clone(), workers.clone());
                 listener::accept_unix(listener.clone(), name.clone(), node, workers)
             }));
         }
-        drop(entered);
-        Ok(Server {
-            acceptors,
-            accepting,
-            workers,
-        })
+        Ok(())
+    }
+
+    /// Opens a port of another protocol, whose connections `serve` takes on the workers. Returns its addresses.
+    pub(crate) fn add_port<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        node: &Arc<Node>,
+        (port, kind): (u16, PortKind),
+        serve: impl Fn(TcpStream, Arrival) -> F + Clone + Send + 'static,
+    ) -> Result<Vec<SocketAddr>, ListenError> {
+        let runtime = self.accepting.handle().clone();
+        let _entered = runtime.enter();
+        let mut addresses = Vec::new();
+        for listener in listener::bind_tcp(&node.config.load(), port)? {
+            addresses.extend(listener.local_addr().ok());
+            self.accept(node, (listener, kind), serve.clone());
+        }
+        Ok(addresses)
+    }
+
+    fn accept<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        node: &Arc<Node>,
+        (listener, kind): (TcpListener, PortKind),
+        serve: impl Fn(TcpStream, Arrival) -> F + Clone + Send + 'static,
+    ) {
+        let (listener, node, workers) = (Arc::new(listener), node.clone(), self.workers.clone());
+        let accepting = lasting("accept", move || {
+            let (node, workers) = (node.clone(), workers.clone());
+            listener::accept_tcp(listener.clone(), kind, serve.clone(), node, workers)
+        });
+        self.acceptors.spawn_on(accepting, self.accepting.handle());
     }
 
     /// Stops accepting connections, and ends all connections at their next await point.

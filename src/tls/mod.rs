@@ -132,6 +132,13 @@ impl Certificates {
         self.sides.load().clients.clone()
     }
 
+    /// The same, but it offers HTTP/2 and HTTP/1.1 by ALPN.
+    pub(crate) fn http_acceptor(&self) -> TlsAcceptor {
+        let mut config = rustls::ServerConfig::clone(self.acceptor().config());
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        Arc::new(config).into()
+    }
+
     /// Performs the handshake with a node that has connected. Both must have a certificate of a trusted authority.
     ///
     /// # Errors

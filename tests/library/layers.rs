@@ -11,6 +11,7 @@ const LAYERS: &[&str] = &[
     "embed",
     "running",
     "http",
+    "api",
     "server",
     "commands",
     "redis_replication",

@@ -40,7 +40,8 @@ pub fn declared_by(text: &[u8]) -> Result<Declared, CommandError> {
             let known = FLAGS.iter().find(|(name, _)| name.as_bytes() == flag);
             match known {
                 Some((_, known)) => declared |= *known,
-                None if flag.is_empty() => {}
+                // With this flag, Upstash locks only a script's keys. That is the default here.
+                None if flag.is_empty() || flag == b"allow-key-locking" => {}
                 None => {
                     let text = "ERR Unexpected flag in script shebang: ";
                     return Err(CommandError::quoting(text, flag, ""));

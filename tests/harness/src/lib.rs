@@ -1,5 +1,6 @@
 //! The test harness of all tiers: server processes, clusters, a blocking RESP client, and comparable replies.
 
+pub mod api;
 mod authority;
 mod cluster;
 mod connection;

@@ -1,0 +1,196 @@
+//! Reads the body of a request, within limits on its size, its time and the depth of its JSON.
+
+use std::io::Read as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use flate2::bufread::MultiGzDecoder;
+use futures_util::FutureExt as _;
+use http_body_util::BodyExt as _;
+use hyper::HeaderMap;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::CONTENT_ENCODING;
+use serde::Deserialize;
+use tokio::time::{Instant, timeout_at};
+
+use super::{ApiError, Connection, ErrorKind};
+
+/// Deepest nesting of JSON.
+const DEPTH_MAX: usize = 128;
+/// Each this many bytes of a body extend its time limit by a millisecond, so that slow links can send large ones.
+const BYTES_PER_MS: usize = 64;
+/// Size of which a conversion takes about a millisecond.
+const OFFLOAD_BYTES: usize = 256 * 1024;
+/// Highest compression ratio of gzip.
+const GZIP_RATIO_MAX: usize = 1032;
+
+/// Returns the whole body, decompressed.
+pub async fn read(
+    connection: &Arc<Connection>,
+    headers: &HeaderMap,
+    mut body: Incoming,
+) -> Result<Bytes, ApiError> {
+    if body.is_end_stream() {
+        return Ok(Bytes::new());
+    }
+    let limit = connection.node.config.load().api_max_body_size;
+    let is_compressed = is_compressed(headers)?;
+    check_size(body.size_hint().lower(), limit)?;
+    // Most bodies arrive with their head, and need no timer and no copy.
+    let first = next(&mut body).now_or_never().transpose()?;
+    let mut bytes = first.flatten().unwrap_or_default();
+    check_size(bytes.len() as u64, limit)?;
+    if !body.is_end_stream() {
+        bytes = Box::pin(read_rest(connection, bytes.to_vec(), body, limit)).await?;
+    }
+    if is_compressed {
+        bytes = Box::pin(decompress(connection, bytes, limit)).await?;
+    }
+    Ok(connection.charged(bytes))
+}
+
+async fn read_rest(
+    connection: &Arc<Connection>,
+    mut bytes: Vec<u8>,
+    mut body: Incoming,
+    limit: u64,
+) -> Result<Bytes, ApiError> {
+    let _in_progress = connection.begin_request()?;
+    let deadline = Instant::now() + connection.request_timeout();
+    loop {
+        let _charge = connection.charge(bytes.len());
+        let earned = Duration::from_millis((bytes.len() / BYTES_PER_MS) as u64);
+        let more = timeout_at(deadline + earned, next(&mut body)).await;
+        let Some(more) = more.map_err(|_| ApiError::too_slow())?? else {
+            return Ok(bytes.into());
+        };
+        check_size((bytes.len() + more.len()) as u64, limit)?;
+        connection.check_memory(more.len())?;
+        bytes.extend_from_slice(&more);
+    }
+}
+
+/// Returns the next bytes of a body; `None` at its end.
+async fn next(body: &mut Incoming) -> Result<Option<Bytes>, ApiError> {
+    match body.frame().await.transpose() {
+        Ok(frame) => Ok(frame.and_then(|frame| frame.into_data().ok())),
+        Err(error) => Err(ApiError::invalid(format!(
+            "The body is incomplete: {error}."
+        ))),
+    }
+}
+
+fn is_compressed(headers: &HeaderMap) -> Result<bool, ApiError> {
+    match headers.get(CONTENT_ENCODING).map(|it| it.as_bytes()) {
+        None | Some(b"identity") => Ok(false),
+        Some(name) if name.eq_ignore_ascii_case(b"gzip") => Ok(true),
+        Some(_) => Err(ApiError::new(
+            ErrorKind::MediaType,
+            "The only supported Content-Encoding is gzip.",
+        )),
+    }
+}
+
+async fn decompress(
+    connection: &Arc<Connection>,
+    compressed: Bytes,
+    limit: u64,
+) -> Result<Bytes, ApiError> {
+    let most = compressed
+        .len()
+        .saturating_mul(GZIP_RATIO_MAX)
+        .min(limit as usize);
+    let held = (connection.begin_request()?, connection.charge(most));
+    let work = move || {
+        let (_held, mut bytes) = (held, Vec::new());
+        let mut decoder = MultiGzDecoder::new(&compressed[..]).take(limit + 1);
+        match decoder.read_to_end(&mut bytes) {
+            Ok(size) => check_size(size as u64, limit).map(|()| Bytes::from(bytes)),
+            Err(error) => Err(ApiError::invalid(format!(
+                "The body is not valid gzip: {error}."
+            ))),
+        }
+    };
+    convert(most, work).await
+}
+
+fn check_size(bytes: u64, limit: u64) -> Result<(), ApiError> {
+    if bytes <= limit {
+        return Ok(());
+    }
+    let message =
+        format!("The body exceeds api-max-body-size, which is {limit} bytes after decompression.");
+    Err(ApiError::new(ErrorKind::TooLarge, message))
+}
+
+/// Does work that goes through this many bytes: on another thread, if it would hold up the worker's other clients.
+pub async fn convert<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if bytes <= OFFLOAD_BYTES {
+        return work();
+    }
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime shuts down, and drops this task next.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// Parses a body.
+pub fn json<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<T, ApiError> {
+    check_depth(bytes)?;
+    serde_json::from_slice(bytes).map_err(|error| malformed(&error))
+}
+
+fn malformed(error: &serde_json::Error) -> ApiError {
+    let problem = match error.is_data() {
+        true => "The JSON in the body has the wrong form",
+        false => "The body is not valid JSON",
+    };
+    // The error may quote a whole string.
+    ApiError::invalid(format!("{problem}: {:.300}.", error.to_string()))
+}
+
+/// `serde_json` has a limit too, but not for raw values and ignored fields.
+fn check_depth(json: &[u8]) -> Result<(), ApiError> {
+    if memchr::memchr2_iter(b'[', b'{', json)
+        .nth(DEPTH_MAX)
+        .is_none()
+    {
+        return Ok(());
+    }
+    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => in_string = !in_string,
+            b'[' | b'{' if !in_string => depth += 1,
+            b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if depth > DEPTH_MAX {
+            let message = format!("The JSON in the body is nested deeper than {DEPTH_MAX} levels.");
+            return Err(ApiError::invalid(message));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_open_brackets_outside_strings_count_as_depth() {
+        let is_allowed = |text: String| check_depth(text.as_bytes()).is_ok();
+        let deep = "[".repeat(DEPTH_MAX);
+        assert!(is_allowed(format!("{deep}],[")));
+        assert!(is_allowed(format!(r#"["\"{deep}"]"#)));
+        assert!(!is_allowed(format!(r#"["\\",{deep}"#)));
+    }
+}

@@ -1,0 +1,51 @@
+//! Hands a request to its protocol, and does what all responses have in common.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use hyper::Version;
+use hyper::body::Body as _;
+use hyper::header::{CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+
+use super::{ApiError, Body, Connection, Request, Response, cors, upstash};
+
+/// Answers a request.
+pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
+    let is_http1 = request.version() < Version::HTTP_2;
+    let has_body = !request.body().is_end_stream();
+    connection.awaits_head.store(false, Relaxed);
+    let (answered, origin) = match cors::check(&connection.node, &request) {
+        Ok(origin) => (route(&connection, request).await, origin),
+        Err(error) => (Err(error), None),
+    };
+    if is_http1 {
+        connection.awaits_head.store(true, Relaxed);
+        connection
+            .has_refused_body
+            .store(has_body && answered.is_err(), Relaxed);
+    }
+    let mut response = answered.unwrap_or_else(ApiError::into_response);
+    if let Some(origin) = origin {
+        cors::allow(response.headers_mut(), origin);
+    }
+    if let Body::Whole(bytes) = response.body_mut() {
+        *bytes = connection.charged(std::mem::take(bytes));
+        let headers = response.headers_mut();
+        headers.insert(
+            CACHE_CONTROL,
+            const { HeaderValue::from_static("no-store") },
+        );
+        headers.insert(
+            X_CONTENT_TYPE_OPTIONS,
+            const { HeaderValue::from_static("nosniff") },
+        );
+    }
+    response
+}
+
+async fn route(connection: &Arc<Connection>, request: Request) -> Result<Response, ApiError> {
+    if let Some(response) = cors::preflight(&request) {
+        return Ok(response);
+    }
+    upstash::answer(connection, request).await
+}

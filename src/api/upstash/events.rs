@@ -1,0 +1,105 @@
+//! Streams the messages of `SUBSCRIBE` and `PSUBSCRIBE` as server-sent events.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coterie_protocol::OwnedRequest;
+use coterie_protocol::frame::next_token;
+use futures_util::stream;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use tokio_util::sync::CancellationToken;
+
+use crate::api::connection::{InProgress, SMALL_BYTES};
+use crate::api::{ApiError, Body, Caller, ErrorKind, Response};
+use crate::executor::execute_one;
+use crate::executor::session::Session;
+use crate::server::admission::Registered;
+
+/// Silence after which a comment is sent, since proxies and Node.js give up on a silent response.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+
+/// A client of its own, so that output limits, `CLIENT KILL` and changes of its user apply as to any subscriber.
+struct Subscriber {
+    session: Session,
+    stopping: CancellationToken,
+    _held: (Registered, InProgress),
+}
+
+/// Subscribes for as long as the client reads the response.
+pub async fn subscribe(caller: &Caller, request: &OwnedRequest) -> Result<Response, ApiError> {
+    let (node, connection) = (caller.node(), caller.connection());
+    let registered = Registered::new(node.clone(), connection.another_client());
+    let registered = registered.ok_or_else(|| {
+        ApiError::new(ErrorKind::Unavailable, "ERR max number of clients reached")
+    })?;
+    let mut subscriber = Box::new(Subscriber {
+        session: Session::new(registered.client.clone(), false),
+        stopping: connection.stopping.clone(),
+        _held: (registered, connection.begin_request()?),
+    });
+    caller.prepare(&mut subscriber.session);
+    let reply = Box::pin(execute_one(node, &mut subscriber.session, request)).await;
+    ApiError::check(&reply.bytes)?;
+    subscriber.session.publish(node.now_ms());
+    let events = stream::unfold(subscriber, |mut subscriber| async move {
+        let events = subscriber.next().await?;
+        Some((Ok::<_, Infallible>(Frame::data(events)), subscriber))
+    });
+    let mut response = Response::new(Body::Stream(tonic::body::Body::new(StreamBody::new(
+        events,
+    ))));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+impl Subscriber {
+    /// Returns the next events; `None` once the server ends the subscription.
+    async fn next(&mut self) -> Option<Bytes> {
+        let client = &self.session.origin.client;
+        tokio::select! {
+            biased;
+            () = client.killed() => return None,
+            () = self.stopping.cancelled() => return None,
+            () = poll_fn(|context| client.outbox.poll_busy(context)) => {}
+            () = tokio::time::sleep(HEARTBEAT) => return Some(Bytes::from_static(b":\n\n")),
+        }
+        let mut messages = Vec::new();
+        client.outbox.take(&mut messages, SMALL_BYTES);
+        Some(to_events(&messages).into())
+    }
+}
+
+/// Writes each message as `data: message,channel,text`.
+fn to_events(mut messages: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(messages.len());
+    while let Some(array) = next_token(&mut messages) {
+        let mut separator = "data: ";
+        for field in (0..array.number).filter_map(|_| next_token(&mut messages)) {
+            out.extend_from_slice(std::mem::replace(&mut separator, ",").as_bytes());
+            write_lines(&mut out, field.content);
+        }
+        out.extend_from_slice(b"\n\n");
+    }
+    out
+}
+
+/// Continues the event after each line break. Upstash's client takes every line that begins with `data: ` for a
+/// message, so the optional space is left out: a publisher must not be able to forge a message of another channel.
+fn write_lines(out: &mut Vec<u8>, text: &[u8]) {
+    let mut bytes = text.iter().copied().peekable();
+    while let Some(byte) = bytes.next() {
+        match (byte, bytes.peek()) {
+            (b'\r', Some(b'\n')) => {}
+            // Readers drop one space.
+            (b'\r' | b'\n', Some(b' ')) => out.extend_from_slice(b"\ndata: "),
+            (b'\r' | b'\n', _) => out.extend_from_slice(b"\ndata:"),
+            _ => out.push(byte),
+        }
+    }
+}
