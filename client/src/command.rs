@@ -122,6 +122,7 @@ const KEYLESS: &[&str] = &[
     "FUNCTION",
     "HOTKEYS",
     "INFO",
+    "ITEM.FUNCTION",
     "KEYS",
     "LASTSAVE",
     "LATENCY",
@@ -151,7 +152,16 @@ const KEYLESS: &[&str] = &[
     "WAIT",
     "WAITAOF",
 ];
-const KEY_SECOND: &[&str] = &["BITOP", "MEMORY", "OBJECT", "PFDEBUG", "XGROUP", "XINFO"];
+const KEY_SECOND: &[&str] = &[
+    "BITOP",
+    "ITEM.CALL",
+    "ITEM.CALL_RO",
+    "MEMORY",
+    "OBJECT",
+    "PFDEBUG",
+    "XGROUP",
+    "XINFO",
+];
 const COUNTED_FIRST: &[&str] = &[
     "ITEM.BATCH",
     "LMPOP",
@@ -248,6 +258,7 @@ const READS: &[&str] = &[
     "HTTL",
     "HVALS",
     "INFO",
+    "ITEM.CALL_RO",
     "ITEM.GET",
     "ITEM.RANGE",
     "KEYS",

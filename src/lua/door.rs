@@ -32,7 +32,7 @@ const REPLY_BYTES_MIN: usize = 3;
 /// Field that marks errors from commands, which the statistics have already counted.
 pub(super) const MARK: &str = "ignore_error_stats_update";
 /// Error for an invalid reply, which is a bug in the server.
-const MALFORMED: &str = "ERR malformed reply";
+pub(super) const MALFORMED: &str = "ERR malformed reply";
 /// Error for a reply that does not fit on Lua's stack: it is nested too deeply, or there is no memory to extend
 /// the stack.
 const NO_ROOM: &str = "ERR reached lua stack limit";
@@ -321,7 +321,7 @@ unsafe fn push_reply(state: *mut lua_State, reply: &[u8]) -> Result<&[u8], &'sta
 }
 
 /// Splits a reply into its type, its first line and the rest.
-fn first_line(reply: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+pub(super) fn first_line(reply: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (kind, text) = reply.split_first()?;
     let mut from = 0;
     loop {

@@ -9,6 +9,7 @@ use hashbrown::HashMap;
 use mlua::{Function, Lua, MultiValue, Value};
 use sha1::{Digest as _, Sha1};
 
+use super::compute;
 use super::door::{Answer, Server};
 use super::error::{SCRIPT_SOURCE, is_marked};
 use super::launcher::{Callee, Returned};
@@ -20,7 +21,7 @@ use super::value;
 use super::watch::{Budget, MEMORY_BYTES_MAX, MayGoOn, no_memory};
 
 /// Maximum number of compiled scripts in the cache of an interpreter.
-const COMPILED_MAX: usize = 1_000;
+pub(super) const COMPILED_MAX: usize = 1_000;
 
 /// Memory above which an interpreter is discarded after a script, in bytes.
 const KEPT_BYTES_MAX: usize = 128 << 20;
@@ -133,6 +134,7 @@ pub struct Interpreter {
     pub(super) sandbox: Sandbox,
     compiled: HashMap<Digest, Function>,
     pub(super) libraries: HashMap<u64, Callbacks>,
+    pub(super) compute: compute::Compiled,
     is_spent: Cell<bool>,
     usage: Usage,
 }
@@ -147,6 +149,7 @@ impl Interpreter {
             sandbox: Sandbox::new().map_err(|error| error.to_string())?,
             compiled: HashMap::new(),
             libraries: HashMap::new(),
+            compute: compute::Compiled::default(),
             is_spent: Cell::new(false),
             usage: Usage::default(),
         })
@@ -180,23 +183,28 @@ impl Interpreter {
         if let Some(function) = self.compiled.get(&name) {
             return Ok(function.clone());
         }
-        let chunk = self.sandbox.lua.load(body_of(text));
-        let chunk = chunk
-            .set_name(SCRIPT_SOURCE)
-            .set_mode(mlua::chunk::ChunkMode::Text);
-        let function = self.sandbox.limited(|| chunk.into_function());
-        let function = function.map_err(|error| {
-            if !matches!(error, mlua::Error::SyntaxError { .. }) {
-                self.is_spent.set(true);
-            }
-            let text = compile_error(&error);
-            on_one_line(format!("ERR Error compiling script (new function): {text}").into_bytes())
-        })?;
+        let function = self.compile_uncached(text)?;
         if self.compiled.len() >= COMPILED_MAX {
             self.compiled.clear();
         }
         self.compiled.insert(name, function.clone());
         Ok(function)
+    }
+
+    /// Compiles a script. The error is a reply.
+    pub(crate) fn compile_uncached(&self, text: &[u8]) -> Result<Function, Vec<u8>> {
+        let chunk = self.sandbox.lua.load(body_of(text));
+        let chunk = chunk
+            .set_name(SCRIPT_SOURCE)
+            .set_mode(mlua::chunk::ChunkMode::Text);
+        let function = self.sandbox.limited(|| chunk.into_function());
+        function.map_err(|error| {
+            if !matches!(error, mlua::Error::SyntaxError { .. }) {
+                self.is_spent.set(true);
+            }
+            let text = compile_error(&error);
+            on_one_line(format!("ERR Error compiling script (new function): {text}").into_bytes())
+        })
     }
 
     /// Runs a script and writes its result.

@@ -1,6 +1,7 @@
 //! Lua 5.1 scripts as in Redis: the interpreter, its libraries, and the conversion of values to replies and
 //! back. This module has no access to data: a [`Host`] executes the commands of scripts.
 
+mod compute;
 mod door;
 mod error;
 pub mod functions;
@@ -23,6 +24,7 @@ mod value;
 mod version;
 mod watch;
 
+pub(crate) use compute::Computation;
 pub use interpreter::{Digest, Ended, Host, Interpreter, LogLevel, Run, digest_of};
 pub use library::{BAD_NAME, LoadError, Registered, is_name};
 pub use usage::interpreter_bytes;

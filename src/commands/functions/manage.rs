@@ -79,7 +79,7 @@ pub fn flush(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 }
 
 /// Changes the libraries of all nodes, and then sends `reply`.
-fn change(
+pub fn change(
     call: &mut Control<'_, '_>,
     reply: Vec<u8>,
     change: impl Fn(&Node, &mut Libraries) -> Result<(), CommandError> + Send + 'static,

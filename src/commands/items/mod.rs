@@ -1,6 +1,8 @@
-//! Items: the fields of a hash, in the order of their names and with conditional writes.
+//! Items: the fields of a hash, in the order of their names, with conditional writes and compute functions.
 
 mod batch;
+mod compute;
+mod functions;
 mod operation;
 mod read;
 mod selection;

@@ -43,6 +43,21 @@ impl<'a> Selection<'a> {
         }
     }
 
+    /// Returns the options that stay the same from page to page.
+    pub fn fixed_options(&self) -> Vec<&'a [u8]> {
+        let mut words = Vec::from_iter(self.is_reversed.then_some(&b"REV"[..]));
+        for (keyword, value) in [
+            ("PREFIX", self.prefix),
+            ("FROM", self.from),
+            ("TO", self.to),
+        ] {
+            if let Some(value) = value {
+                words.extend([keyword.as_bytes(), value]);
+            }
+        }
+        words
+    }
+
     /// Returns the intersection of all bounds.
     pub fn range(&self) -> FieldRange {
         let (above, below) = match self.is_reversed {

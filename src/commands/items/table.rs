@@ -1,6 +1,6 @@
 //! Table of the item commands.
 
-use super::{batch, read, write};
+use super::{batch, compute, functions, read, write};
 use crate::commands::hashes::EXPIRATION;
 use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
@@ -8,6 +8,7 @@ use crate::executor::spec::{
 
 const KEY: Argument = Argument::key("key");
 const RANGE_KEY: Argument = Argument::new("range-key", "string");
+const FUNCTION: Argument = Argument::new("function", "string");
 const VALUE: Argument = Argument::new("value", "string");
 
 const CONDITIONS: Argument = Argument::block(
@@ -69,6 +70,97 @@ const ITEM: CommandSpec = CommandSpec {
 
 const WRITE_COMPLEXITY: &str = "O(1), or O(log N) if the key's N items have an order index.";
 
+/// Common properties of `ITEM.CALL` and `ITEM.CALL_RO`.
+const CALL: CommandSpec = CommandSpec {
+    arity: -3,
+    flags: Flags::NOSCRIPT
+        .union(Flags::CALLS_FUNCTION)
+        .union(Flags::SKIP_MONITOR),
+    categories: Categories::SCRIPTING,
+    keys: Keys::SECOND,
+    docs: Docs {
+        complexity: "Depends on the function that is executed.",
+        arguments: &[
+            FUNCTION,
+            KEY,
+            SELECTION,
+            Argument::new("arg", "string")
+                .after("ARGS")
+                .flagged(&["optional", "multiple"]),
+        ],
+        ..DOCS
+    },
+    ..CommandSpec::NEW
+};
+
+/// Common properties of the subcommands of `ITEM.FUNCTION`.
+const FUNCTION_PART: CommandSpec = CommandSpec {
+    flags: Flags::NOSCRIPT,
+    categories: Categories::SCRIPTING,
+    ..CommandSpec::NEW
+};
+
+static FUNCTION_SUBCOMMANDS: &[CommandSpec] = &[
+    CommandSpec {
+        name: "item.function|del",
+        arity: 3,
+        handler: Handler::Deferred(functions::delete),
+        flags: Flags::NOSCRIPT.union(Flags::WRITE),
+        docs: Docs {
+            summary: "Deletes a compute function.",
+            arguments: &[FUNCTION],
+            ..DOCS
+        },
+        ..FUNCTION_PART
+    },
+    CommandSpec {
+        name: "item.function|get",
+        arity: 3,
+        handler: Handler::Control(functions::get),
+        docs: Docs {
+            summary: "Returns the script of a compute function.",
+            arguments: &[FUNCTION],
+            ..DOCS
+        },
+        ..FUNCTION_PART
+    },
+    CommandSpec {
+        name: "item.function|help",
+        arity: 2,
+        handler: Handler::Control(functions::help),
+        flags: Flags::LOADING.union(Flags::STALE),
+        docs: Docs {
+            summary: "Describes the subcommands.",
+            ..DOCS
+        },
+        ..FUNCTION_PART
+    },
+    CommandSpec {
+        name: "item.function|list",
+        arity: 2,
+        handler: Handler::Control(functions::list),
+        docs: Docs {
+            summary: "Returns the names of all compute functions.",
+            complexity: "O(N) where N is the number of libraries.",
+            ..DOCS
+        },
+        ..FUNCTION_PART
+    },
+    CommandSpec {
+        name: "item.function|set",
+        arity: 4,
+        handler: Handler::Deferred(functions::set),
+        flags: Flags::NOSCRIPT.union(Flags::WRITE).union(Flags::DENYOOM),
+        docs: Docs {
+            summary: "Creates or replaces a compute function.",
+            complexity: "O(N) where N is the length of the script.",
+            arguments: &[FUNCTION, Argument::new("script", "string")],
+            ..DOCS
+        },
+        ..FUNCTION_PART
+    },
+];
+
 /// The `ITEM.` commands.
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec {
@@ -92,6 +184,28 @@ pub static COMMANDS: &[CommandSpec] = &[
         ..ITEM
     },
     CommandSpec {
+        name: "item.call",
+        handler: Handler::Script(compute::call),
+        flags: CALL.flags.union(Flags::MAY_REPLICATE),
+        key_specs: &[KeySpec::range(UPDATED.union(KeyFlags::ACCESS), 2, 0, 1)],
+        docs: Docs {
+            summary: "Calls a compute function, and rolls back if it fails.",
+            ..CALL.docs
+        },
+        ..CALL
+    },
+    CommandSpec {
+        name: "item.call_ro",
+        handler: Handler::Script(compute::call_ro),
+        flags: CALL.flags.union(Flags::READONLY),
+        key_specs: &[KeySpec::range(READ, 2, 0, 1)],
+        docs: Docs {
+            summary: "Calls a compute function that only reads.",
+            ..CALL.docs
+        },
+        ..CALL
+    },
+    CommandSpec {
         name: "item.del",
         arity: -3,
         handler: Handler::Data(write::delete),
@@ -104,6 +218,17 @@ pub static COMMANDS: &[CommandSpec] = &[
             ..DOCS
         },
         ..ITEM
+    },
+    CommandSpec {
+        name: "item.function",
+        arity: -2,
+        subcommands: FUNCTION_SUBCOMMANDS,
+        docs: Docs {
+            summary: "Commands about compute functions.",
+            complexity: "Depends on subcommand.",
+            ..DOCS
+        },
+        ..CommandSpec::NEW
     },
     CommandSpec {
         name: "item.get",

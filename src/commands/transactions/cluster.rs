@@ -45,7 +45,10 @@ const MALFORMED: CommandError = CommandError::line("ERR malformed transaction");
 /// Returns whether a command reads or changes users, libraries or settings.
 fn is_about_agreed(spec: &CommandSpec) -> bool {
     let family = spec.name.split('|').next();
-    matches!(family, Some("acl" | "config" | "function"))
+    matches!(
+        family,
+        Some("acl" | "config" | "function" | "item.function")
+    )
 }
 
 fn is_one_keyspace(node: &Node, database: DatabaseId) -> bool {

@@ -273,6 +273,11 @@ impl<'u> Unit<'u> {
         self.transaction.is_stuck()
     }
 
+    /// Returns whether the unit may take its time on this thread.
+    pub(crate) fn haste(&self) -> &Haste {
+        &self.haste
+    }
+
     /// Returns the server.
     pub fn node(&self) -> &'u Arc<Node> {
         self.node

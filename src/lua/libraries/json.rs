@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use mlua::{Lua, MultiValue, Table, Value};
+use coterie_protocol::text::DoubleFormat;
+use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
 use super::super::watch::Budget;
 use super::numbers::{format_general, number};
@@ -21,6 +22,8 @@ struct Settings {
     encode_invalid: Invalid,
     decode_invalid: bool,
     marks_arrays: bool,
+    /// Whether to write as cjson does: with rounded numbers and escaped slashes.
+    is_cjson: bool,
 }
 
 /// How to encode numbers that JSON cannot represent.
@@ -42,10 +45,11 @@ const DEFAULTS: Settings = Settings {
     encode_invalid: Invalid::Refused,
     decode_invalid: true,
     marks_arrays: false,
+    is_cjson: true,
 };
 
 /// Field of a metatable that has its table encoded as an array, even if that is empty.
-const ARRAY_MARK: &str = "__is_cjson_array";
+pub const ARRAY_MARK: &str = "__is_cjson_array";
 
 type Shared = Rc<Cell<Settings>>;
 
@@ -91,6 +95,24 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     })?;
     define_settings(lua, &library, &settings)?;
     Ok(library)
+}
+
+/// Encodes a value for a compute function, whatever settings scripts have given `cjson`.
+pub(in crate::lua) fn to_json(lua: &Lua, value: &Value) -> Result<LuaString, Failure> {
+    let mut encoder = Encoder {
+        settings: Settings {
+            is_cjson: false,
+            sparse_convert: true,
+            // The parser of items reads no more levels.
+            encode_depth: 127,
+            ..DEFAULTS
+        },
+        budget: Budget::of_string(lua),
+        out: Vec::new(),
+    };
+    encoder.value(value, 0)?;
+    let text = str::from_utf8(&encoder.out).map_err(|_| refused("string", "must be UTF-8"))?;
+    Ok(lua.create_string(text)?)
 }
 
 fn define_settings(lua: &Lua, library: &Table, settings: &Shared) -> mlua::Result<()> {
@@ -208,7 +230,10 @@ impl Encoder {
 
     fn number(&mut self, number: f64) -> Result<(), Failure> {
         if number.is_finite() {
-            format_general(number, self.settings.precision, &mut self.out);
+            match self.settings.is_cjson {
+                true => format_general(number, self.settings.precision, &mut self.out),
+                false => DoubleFormat::Shortest.write(number, &mut self.out),
+            }
             return Ok(());
         }
         match self.settings.encode_invalid {
@@ -229,7 +254,7 @@ impl Encoder {
                 match byte {
                     b'"' => self.out.extend(b"\\\""),
                     b'\\' => self.out.extend(b"\\\\"),
-                    b'/' => self.out.extend(b"\\/"),
+                    b'/' if self.settings.is_cjson => self.out.extend(b"\\/"),
                     8 => self.out.extend(b"\\b"),
                     9 => self.out.extend(b"\\t"),
                     10 => self.out.extend(b"\\n"),

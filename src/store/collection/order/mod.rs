@@ -117,6 +117,13 @@ impl OrderIndex {
         self.0.partition_point(|it| it.is_before(table, name))
     }
 
+    fn end_of(&self, table: &Table<Entry>, range: &FieldRange) -> usize {
+        range
+            .end
+            .as_ref()
+            .map_or(self.0.len(), |end| self.rank(table, end))
+    }
+
     fn read<'a>(
         &self,
         table: &'a Table<Entry>,
@@ -125,7 +132,7 @@ impl OrderIndex {
     ) -> Vec<Field<'a>> {
         let length = self.0.len();
         let handles: Vec<Handle> = if range.is_reversed {
-            let end = range.end.as_ref().map_or(length, |it| self.rank(table, it));
+            let end = self.end_of(table, range);
             self.0.range(0..end).rev().take(count).copied().collect()
         } else {
             let start = self.rank(table, &range.start);
@@ -228,6 +235,19 @@ impl<'a> HashView<'a> {
     pub(crate) fn missing_index_bytes(self) -> Option<usize> {
         let is_missing = self.0.object()?.order.is_none() && self.len() > UNINDEXED_MAX;
         is_missing.then(|| self.len() * BUILDING_BYTES)
+    }
+
+    /// Returns an upper bound of the number of fields in a range, which is exact if there is an index.
+    pub(crate) fn count_at_most(self, range: &FieldRange) -> usize {
+        let indexed = self
+            .0
+            .object()
+            .and_then(|it| it.order.as_ref().zip(it.hash_table()));
+        indexed.map_or(self.len(), |(order, table)| {
+            order
+                .end_of(table, range)
+                .saturating_sub(order.rank(table, &range.start))
+        })
     }
 
     /// Returns the first `count` fields of a range.
