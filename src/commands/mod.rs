@@ -51,7 +51,7 @@ mod wait;
 pub(crate) use acl::configured_users;
 pub use acl::{known_commands, load_at_start as load_users};
 pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
-pub(crate) use cluster::{Slots, cluster_info};
+pub(crate) use cluster::{Slots, cluster_info, readiness::obstacles};
 pub(crate) use coterie::write_topology;
 pub use functions::{
     hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,

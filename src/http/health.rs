@@ -6,9 +6,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::Site;
-use crate::commands::Slots;
+use crate::commands::obstacles;
 use crate::node::cluster_view::ClusterView;
-use crate::node::{Node, Phase};
 
 /// `/health/live`: the process runs. What makes it not ready is no reason for a restart.
 pub async fn live() -> &'static str {
@@ -23,37 +22,4 @@ pub async fn ready(State(site): State<Arc<Site>>) -> (StatusCode, String) {
     }
     let text = format!("not ready\n{}\n", obstacles.join("\n"));
     (StatusCode::SERVICE_UNAVAILABLE, text)
-}
-
-/// Returns what keeps the node from serving its clients, as sentences.
-pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
-    if *node.phase().borrow() != Phase::Running {
-        return vec!["The node is stopping.".to_owned()];
-    }
-    if node.is_removed() {
-        return vec!["The node was removed from its cluster.".to_owned()];
-    }
-    let mut found = Vec::new();
-    if node.scripts.is_busy() {
-        found.push("A script has exceeded its time limit.".to_owned());
-    }
-    if node.following.is_loading() {
-        found.push("The full sync from the source has not finished.".to_owned());
-    }
-    if let Some(failure) = &view.log_failure {
-        found.push(format!("The write-ahead log is not writable: {failure}."));
-    }
-    if node.has_stale_topology()
-        && let Some(failure) = node.topology_failure()
-    {
-        found.push(format!("The node's topology is stale: {failure}."));
-    }
-    let (slots, all) = (Slots::count(view), view.topology.placements.len());
-    if slots.failed > 0 {
-        found.push(format!(
-            "Too few replicas answer: of {all} partitions, {} can't be read and {} can't be written.",
-            slots.unreadable, slots.unwritable
-        ));
-    }
-    found
 }

@@ -7,7 +7,6 @@ pub(crate) mod health;
 mod listener;
 mod metrics;
 mod page;
-mod partitions;
 mod refusal;
 mod visitor;
 

@@ -5,6 +5,7 @@ mod keys;
 mod layout;
 mod nodes;
 mod ranges;
+pub(super) mod readiness;
 mod refusal;
 mod slot_stats;
 mod summary;

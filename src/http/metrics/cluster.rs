@@ -2,12 +2,11 @@
 
 use super::exposition::{Exposition, Kind};
 use crate::cluster::topology::Wait;
-use crate::commands::Slots;
+use crate::commands::{Slots, obstacles};
 use crate::config::Layout;
-use crate::http::health::obstacles;
-use crate::http::partitions::{Lead, leads};
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, LayoutState, LayoutStatus, Liveness, PeerView};
+use crate::node::leads::{Lead, leads};
 
 /// Name and help of a gauge of each other member, and how to read it.
 type Row = (&'static str, &'static str, fn(&PeerView) -> Option<u64>);

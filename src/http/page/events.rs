@@ -10,11 +10,11 @@ use serde::Serialize;
 use super::nodes::Statuses;
 use crate::cluster::topology::MemberState;
 use crate::http::Site;
-use crate::http::partitions::leads;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, Liveness};
+use crate::node::leads::leads;
 
 /// A change, and when it was noticed.
 #[derive(Clone, Serialize)]

@@ -16,6 +16,7 @@ use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::Node;
 use crate::node::cluster_view::log_failure;
+use crate::node::key_count::count_keys;
 use crate::node::memory::total_system_bytes;
 
 /// The status of the members that have answered.
@@ -69,21 +70,6 @@ impl Report for Status {
             log_failure: log_failure(node.engine.log()),
         }
     }
-}
-
-fn count_keys(node: &Node) -> Option<usize> {
-    let (store, mut keys) = (node.engine.store(), 0);
-    for id in store.ids() {
-        let mut partition = store.lock_briefly(id)?;
-        for half in partition.halves() {
-            partition.show(half);
-            let keyspaces = partition
-                .databases()
-                .filter_map(|it| partition.keyspace(it));
-            keys += keyspaces.map(|keyspace| keyspace.len()).sum::<usize>();
-        }
-    }
-    Some(keys)
 }
 
 /// Returns the figures of the latest sample, by node id.
