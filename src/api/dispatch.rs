@@ -7,7 +7,7 @@ use hyper::Version;
 use hyper::body::Body as _;
 use hyper::header::{CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 
-use super::{ApiError, Body, Connection, Request, Response, cors, upstash};
+use super::{ApiError, Body, Connection, Request, Response, cors, rest, upstash};
 
 /// Answers a request.
 pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
@@ -46,6 +46,9 @@ pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
 async fn route(connection: &Arc<Connection>, request: Request) -> Result<Response, ApiError> {
     if let Some(response) = cors::preflight(&request) {
         return Ok(response);
+    }
+    if rest::serves(request.uri().path()) {
+        return rest::answer(connection, request).await;
     }
     upstash::answer(connection, request).await
 }

@@ -47,7 +47,10 @@ impl ErrorKind {
         {
             b"NOAUTH" | b"WRONGPASS" => ErrorKind::Unauthenticated,
             b"NOPERM" | b"DENIED" => ErrorKind::Forbidden,
-            b"WRONGTYPE" => ErrorKind::Conflict,
+            b"NOFUNCTION" => ErrorKind::NotFound,
+            b"WRONGTYPE" | b"TOOMANYSIBLINGS" => ErrorKind::Conflict,
+            b"CONDITION" => ErrorKind::Precondition,
+            b"COMPUTE" => ErrorKind::Unprocessable,
             b"CLUSTERDOWN" | b"NOREPLICAS" | b"TRYAGAIN" | b"BUSY" | b"LOADING" | b"READONLY" => {
                 ErrorKind::Unavailable
             }

@@ -9,9 +9,11 @@ mod cors;
 pub(crate) mod credentials;
 mod dispatch;
 mod error;
+mod operations;
 mod port;
 mod query;
 mod response;
+mod rest;
 mod upstash;
 mod wire;
 

@@ -1,1 +1,3 @@
 //! Tests of the API port.
+
+mod rest;

@@ -1,0 +1,53 @@
+//! Keys, items, functions and statistics over HTTP and JSON, as `openapi.json` describes them.
+
+mod batch;
+mod call;
+mod conditions;
+mod functions;
+mod input;
+mod items;
+mod keys;
+mod output;
+mod route;
+mod statistics;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use crate::api::{ApiError, Connection, Request, Response, response};
+use call::Call;
+pub use route::serves;
+use route::{Endpoint, Route};
+
+const OPENAPI: &str = include_str!("openapi.json");
+
+/// Answers a request for a path that this module [`serves`].
+pub async fn answer(connection: &Arc<Connection>, request: Request) -> Result<Response, ApiError> {
+    let (head, body) = request.into_parts();
+    let route = Route::of(&head.method, &head.uri)?;
+    let endpoint = route.endpoint;
+    let call = || Call::authenticate(connection, &head, route);
+    // Boxes keep this future as small as plain keys need it.
+    match endpoint {
+        Endpoint::GetKey => keys::get(call()?).await,
+        Endpoint::PutKey => keys::put(call()?, body).await,
+        Endpoint::DeleteKey => Box::pin(keys::delete(call()?)).await,
+        Endpoint::GetItem => Box::pin(items::get(call()?)).await,
+        Endpoint::PostItem => Box::pin(items::post(call()?, body)).await,
+        Endpoint::PutItem => Box::pin(items::put(call()?, body)).await,
+        Endpoint::DeleteItem => Box::pin(items::delete(call()?)).await,
+        Endpoint::Range => Box::pin(items::range(call()?)).await,
+        Endpoint::Batch => Box::pin(batch::post(call()?, body)).await,
+        Endpoint::ReadingCall => Box::pin(functions::read(call()?)).await,
+        Endpoint::WritingCall => Box::pin(functions::write(call()?, body)).await,
+        Endpoint::Functions => Box::pin(functions::list(call()?)).await,
+        Endpoint::PostFunction => Box::pin(functions::post(call()?, body)).await,
+        Endpoint::GetFunction => Box::pin(functions::get(call()?)).await,
+        Endpoint::DeleteFunction => Box::pin(functions::delete(call()?)).await,
+        Endpoint::ClusterStatistics => Box::pin(statistics::cluster(call()?)).await,
+        Endpoint::AdminStatistics => Box::pin(statistics::admin(call()?)).await,
+        Endpoint::Health => Ok(statistics::health(connection)),
+        Endpoint::Description => Ok(response::typed("application/json", OPENAPI)),
+    }
+}
