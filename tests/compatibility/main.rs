@@ -6,6 +6,7 @@ mod bench;
 mod browser;
 mod clients;
 mod cluster_setup;
+mod http_api;
 mod messages;
 mod moving;
 mod operations;

@@ -79,7 +79,7 @@ pub fn ruby_script(name: &str) -> Command {
 }
 
 /// Returns the path of a Python interpreter that has the packages.
-fn python() -> PathBuf {
+pub fn python() -> PathBuf {
     let requirements = scripts().join("python/requirements.txt");
     let pins = fs::read_to_string(&requirements).expect("requirements.txt");
     let directory = install_once("python", &pins, |directory| {
