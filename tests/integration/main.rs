@@ -8,6 +8,7 @@ mod embedded_cluster;
 mod front_ends;
 mod http;
 mod introspection;
+mod items;
 mod limits;
 mod local_cluster;
 mod native;

@@ -119,8 +119,9 @@ impl<'a> Operation<'a> {
             }
             _ => return Ok(()),
         };
-        let line = format!("CONDITION {} {cause}. Nothing was done.", self.subject());
-        Err(CommandError::Line(line.into()))
+        Err(CommandError::Line(
+            format!("CONDITION {} {cause}. Nothing was done.", self.subject()).into(),
+        ))
     }
 
     /// Names the item at the start of an error.

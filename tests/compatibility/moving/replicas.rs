@@ -89,7 +89,12 @@ fn replicas_of_each_kind_get_every_change_of_a_node() {
             "CONFIG SET maxmemory-policy allkeys-random maxmemory 1",
             "CONFIG SET maxmemory 0",
         ],
-        &[],
+        &[
+            "ITEM.BATCH 2 cart order PUT a 1 NX PUT a 2 EX 9000",
+            "ITEM.FUNCTION SET copy \"put_item('b', next_item().data)\"",
+            "ITEM.CALL copy cart",
+            "ITEM.DEL cart a",
+        ],
     ];
     for step in steps {
         (replicas.iter_mut()).for_each(|it| it.wait_until_like(client));
