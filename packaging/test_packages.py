@@ -119,7 +119,7 @@ class Containers(Processes):
     """Each node gets ports of this machine in place of its name, and a folder in place of its volume."""
 
     def start_all(self, nodes: list[tuple[list[str], Environment]]) -> list[tuple[Environment, subprocess.Popen[bytes]]]:
-        free = iter(free_ports(2 * len(nodes)))
+        free = iter(free_ports(3 * len(nodes)))
         ports = {command[1]: next(free) for command, _ in nodes}
         started = []
         for number, (command, given) in enumerate(nodes):
@@ -130,8 +130,7 @@ class Containers(Processes):
                 "COTERIE_PORT": ports[command[1]],
                 "COTERIE_DIR": str(self.folder / str(number)),
             }
-            if "COTERIE_HTTP_PORT" in given:
-                local["COTERIE_HTTP_PORT"] = next(free)
+            local |= {name: next(free) for name in ("COTERIE_HTTP_PORT", "COTERIE_API_PORT") if name in given}
             members = [f"127.0.0.1:{ports[name]}" for name in command[1:]]
             started.append((given | local, self.start([command[0], *members], given | local)))
         return started

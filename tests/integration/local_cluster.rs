@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use coterie_harness::api::Api;
 use coterie_harness::{Cluster, DEADLINE, Program, free_port};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
@@ -13,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 struct Local {
     child: Child,
     port: u16,
+    api: Api,
     /// Output until now.
     text: String,
     processes: Vec<Pid>,
@@ -21,8 +23,10 @@ struct Local {
 impl Local {
     /// Starts a local cluster, and waits until it reports that the cluster is ready.
     fn start(directory: &Path, port: u16, nodes: &str) -> Local {
+        let api = Api::at(free_port());
         let mut child = Cluster::ctl_command()
             .args(["local", "--nodes", nodes, "--port", &port.to_string()])
+            .args(["--api-port", &api.port.to_string()])
             .arg("--directory")
             .arg(directory)
             .arg("--server")
@@ -47,6 +51,7 @@ impl Local {
         Local {
             child,
             port,
+            api,
             text,
             processes,
         }
@@ -113,6 +118,7 @@ fn a_local_cluster_starts_stops_and_goes_on_with_its_data() {
     assert!(local.text.contains(&format!("redis-cli -c -p {port}\n")));
     assert_eq!(local.processes.len(), 1);
     assert_eq!(local.call("SET k v"), "+OK\r\n");
+    assert_eq!(local.api.get("/get/k").ok()["result"], "v");
 
     let status = ctl(port, &["cluster", "status"]);
     assert!(status.status.success(), "{}", text(&status));
@@ -190,6 +196,7 @@ fn what_goes_wrong_is_said() {
     let port = free_port();
     let unable = Cluster::ctl_command()
         .args(["local", "--nodes", "1", "--port", &port.to_string()])
+        .args(["--api-port", "0"])
         .arg("--directory")
         .arg(directory.path())
         .args(["--server", "/bin/false"])

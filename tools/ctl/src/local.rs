@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
@@ -28,6 +28,8 @@ const START: Duration = Duration::from_secs(60);
 const STOP: Duration = Duration::from_secs(15);
 /// Number of log lines shown when a node does not start.
 const TAIL: usize = 20;
+/// API port of the first node, if it is free.
+const API_PORT: u16 = 8080;
 
 /// Runs a cluster of several processes on this machine, until Ctrl-C.
 #[derive(Args)]
@@ -38,6 +40,9 @@ pub struct Arguments {
     /// Port of the first node; the others use the ports after it, and internal ports are 10000 higher
     #[arg(long, default_value_t = 7001, value_parser = clap::value_parser!(u16).range(1..=55_000))]
     port: u16,
+    /// Port of the first node for HTTP and gRPC; the others use the ports after it; 0 for none [default: 8080, or the next free ports]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(0..=65_000))]
+    api_port: Option<u16>,
     /// Directory for data and logs; the data of an earlier run is used again
     #[arg(long, default_value = "local-cluster")]
     directory: PathBuf,
@@ -93,6 +98,10 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
         server,
         directory: arguments.directory.clone(),
         first_port: arguments.port,
+        first_api_port: arguments
+            .api_port
+            .or_else(|| free_api_ports(arguments))
+            .filter(|port| *port != 0),
         nodes: Vec::new(),
     };
     cluster.start(arguments.nodes, &stop)?;
@@ -111,6 +120,18 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
     Ok(ExitCode::SUCCESS)
 }
 
+/// Returns the first of enough consecutive free ports. Many programs use 8080, and so may another local cluster.
+fn free_api_ports(arguments: &Arguments) -> Option<u16> {
+    let client_ports = arguments.port..arguments.port + arguments.nodes;
+    let is_taken = |port: u16| {
+        let is_used = |host: &str| {
+            TcpListener::bind((host, port)).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
+        };
+        client_ports.contains(&port) || is_used("127.0.0.1") || is_used("::1")
+    };
+    (API_PORT..API_PORT + 1000).find(|&first| !(first..first + arguments.nodes).any(is_taken))
+}
+
 fn beside_this_program() -> io::Result<PathBuf> {
     Ok(std::env::current_exe()?.with_file_name("coterie"))
 }
@@ -127,6 +148,7 @@ struct Cluster {
     server: PathBuf,
     directory: PathBuf,
     first_port: u16,
+    first_api_port: Option<u16>,
     nodes: Vec<Node>,
 }
 
@@ -199,6 +221,12 @@ impl Cluster {
         command
             .arg("--dir")
             .arg(self.directory.join(port.to_string()));
+        if let Some(first) = self.first_api_port {
+            command.args([
+                "--api-port",
+                &(first + (port - self.first_port)).to_string(),
+            ]);
+        }
         if port != self.first_port {
             let first = format!("127.0.0.1:{}", self.first_port);
             command.args(["--join", &first]);
@@ -268,6 +296,13 @@ impl Cluster {
         )?;
         writeln!(output, "  redis-cli -p {first}")?;
         writeln!(output, "  redis-cli -c -p {first}")?;
+        if let Some(port) = self.first_api_port {
+            writeln!(
+                output,
+                "They serve HTTP and gRPC on the ports from {port} on:"
+            )?;
+            writeln!(output, "  curl localhost:{port}/api/v1/cluster/health")?;
+        }
         writeln!(
             output,
             "Watch it, or see what happens when a process is killed:"
