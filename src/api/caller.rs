@@ -272,3 +272,45 @@ impl Drop for Execution {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio_util::sync::CancellationToken;
+    use tokio_util::task::TaskTracker;
+
+    use super::*;
+    use crate::commands::known_commands;
+    use crate::config::Config;
+    use crate::node::ports::PortKind;
+    use crate::server::admission::{Arrival, Registered};
+
+    #[test]
+    fn protected_mode_refuses_other_machines_while_there_is_no_password() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = Node::made_up(directory.path(), Config::default(), known_commands());
+        let refusal = |peer: &str| {
+            let ends = (peer.parse().unwrap(), "192.0.2.1:80".parse().unwrap());
+            let registered = Registered::new(
+                node.clone(),
+                Arrival::over_tcp(1, ends, PortKind::PLAIN, -1),
+            );
+            let (stopping, tracked) = (CancellationToken::new(), TaskTracker::new().token());
+            let connection = Arc::new(Connection::new(
+                node.clone(),
+                registered.unwrap(),
+                stopping,
+                tracked,
+            ));
+            let caller = Caller::authenticate(
+                &connection,
+                &HeaderMap::new(),
+                &Uri::from_static("http://[::1]/"),
+            );
+            caller.err().map(|error| error.kind)
+        };
+        assert_eq!(refusal("127.0.0.1:1"), None);
+        assert_eq!(refusal("192.0.2.2:1"), Some(ErrorKind::Forbidden));
+        node.acl.set_default_password(b"hidden");
+        assert_eq!(refusal("192.0.2.2:1"), Some(ErrorKind::Unauthenticated));
+    }
+}

@@ -29,7 +29,7 @@ use crate::server::{Server, StartError};
 /// Largest head of a request.
 const HEAD_BYTES_MAX: u32 = 64 * 1024;
 /// Time for the requests in progress to end when their connection is to be closed.
-const DRAIN_WITHIN: Duration = Duration::from_secs(2);
+const DRAIN_WITHIN: Duration = Duration::from_secs(5);
 
 /// State that the connections of the API port share.
 pub(crate) struct ApiPort {

@@ -13,3 +13,4 @@ mod programs;
 mod sentinel;
 mod tls;
 mod tools;
+mod upstash;

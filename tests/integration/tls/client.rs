@@ -63,6 +63,18 @@ impl Client {
         Client::with(self.config.clone(), port)
     }
 
+    /// Returns the protocol that the server chooses by ALPN, on another connection.
+    pub fn negotiate(&self, port: u16, offered: &[&str]) -> Vec<u8> {
+        let mut config = ClientConfig::clone(&self.config);
+        config.alpn_protocols = offered.iter().map(|it| it.as_bytes().to_vec()).collect();
+        let mut stream = Client::with(Arc::new(config), port).stream;
+        stream
+            .conn
+            .complete_io(&mut stream.sock)
+            .expect("a handshake");
+        stream.conn.alpn_protocol().unwrap_or_default().to_vec()
+    }
+
     fn with(config: Arc<ClientConfig>, port: u16) -> Client {
         let host = Ipv4Addr::LOCALHOST;
         let session = ClientConnection::new(config.clone(), host.into()).expect("a session");

@@ -48,3 +48,22 @@ fn plain_http_is_no_way_around_certificates() {
     assert!(client.run("CONFIG SET tls-auth-clients optional").is_ok());
     assert!(plain(port).contains("redis_up 1"));
 }
+
+#[test]
+fn the_api_port_has_tls_on_request_and_where_it_is_the_only_way_in() {
+    let authority = Authority::new("ours");
+    let identity = authority.issue("node");
+    let (asked, implied) = (free_port(), free_port());
+    let _first = identity.serve(&[("tls-api", "yes"), ("api-port", &asked.to_string())]);
+    let _second = without_plain_port(&identity, &format!("--api-port {implied}"));
+    for port in [asked, implied] {
+        let mut client = Client::new(port, &identity);
+        assert!(answer(&mut client.stream).contains("no command at /metrics"));
+        assert_eq!(client.negotiate(port, &["h2", "http/1.1"]), b"h2");
+        assert_eq!(
+            answer(&mut Client::open(port, &identity.authority, None).stream),
+            ""
+        );
+        assert!(!plain(port).contains("HTTP"));
+    }
+}
