@@ -29,7 +29,7 @@ pub fn options(cluster: &Cluster, nodes: &[usize]) -> Options {
     patient(seeds.collect())
 }
 
-fn patient(seeds: Vec<String>) -> Options {
+pub fn patient(seeds: Vec<String>) -> Options {
     // Longer than any pause of a busy machine, which must not count as the failure of a node.
     Options::new(seeds)
         .deadline(DEADLINE)
