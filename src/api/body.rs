@@ -92,7 +92,8 @@ fn is_compressed(headers: &HeaderMap) -> Result<bool, ApiError> {
     }
 }
 
-async fn decompress(
+/// Decompresses gzip into at most `limit` bytes.
+pub async fn decompress(
     connection: &Arc<Connection>,
     compressed: Bytes,
     limit: u64,

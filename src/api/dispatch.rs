@@ -7,7 +7,7 @@ use hyper::Version;
 use hyper::body::Body as _;
 use hyper::header::{CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 
-use super::{ApiError, Body, Connection, Request, Response, cors, rest, upstash};
+use super::{ApiError, Body, Connection, Request, Response, cors, grpc, rest, upstash};
 
 /// Answers a request.
 pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
@@ -46,6 +46,9 @@ pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
 async fn route(connection: &Arc<Connection>, request: Request) -> Result<Response, ApiError> {
     if let Some(response) = cors::preflight(&request) {
         return Ok(response);
+    }
+    if grpc::serves(&request) {
+        return Box::pin(grpc::answer(connection, request)).await;
     }
     if rest::serves(request.uri().path()) {
         return rest::answer(connection, request).await;

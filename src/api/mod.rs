@@ -9,6 +9,7 @@ mod cors;
 pub(crate) mod credentials;
 mod dispatch;
 mod error;
+mod grpc;
 mod operations;
 mod port;
 mod query;
