@@ -5,6 +5,7 @@
 //! `python/` and `node/`. `tests/run` installs Sidekiq.
 
 mod failover;
+mod grpc;
 mod libraries;
 mod maintenance;
 mod openssl;

@@ -39,8 +39,8 @@ pub fn install_once(name: &str, pins: &str, install: impl FnOnce(&Path)) -> Path
     directory
 }
 
-/// Returns the path of a server: what `variable` names, or else that of a package from conda-forge.
-pub(crate) fn from_conda(variable: &str, program: &str, version: &str) -> String {
+/// Returns the path of a program: what `variable` names, or else that of a package from conda-forge.
+pub fn from_conda(variable: &str, program: &str, version: &str) -> String {
     std::env::var(variable).unwrap_or_else(|_| {
         let directory = install_once(program, version, |directory| {
             let mut create = Command::new("micromamba");

@@ -4,4 +4,5 @@ mod rest;
 
 mod access;
 mod connections;
+mod grpc;
 mod upstash;
