@@ -157,3 +157,30 @@ fn a_cluster_with_an_older_node_stays_sharded_until_its_operator_changes_that() 
     wait_for(&first, "INFO cluster", "cluster_layout:single");
     assert_refuses(&second);
 }
+
+#[test]
+fn siblings_wait_for_the_last_upgrade_and_then_keep_older_nodes_out() {
+    const TURN_ON: &str = "COTERIE.POLICY SET 0 consistency available conflicts siblings";
+    let options = Options::new(Program::Subject).flag("partitions", "4");
+    let first = Server::start(options.clone().flag("layout", "sharded"));
+    first.connect().expect_ok("SET key before");
+    let refusal = first.connect().run(TURN_ON);
+    assert!(
+        refusal.is_error("ERR This server is standalone"),
+        "{refusal}"
+    );
+    let mut older = options.flag("join", &format!("127.0.0.1:{}", first.port()));
+    older.executable = Some(server_in("COTERIE_TEST_OLDER"));
+    let mut second = Server::start(older.clone());
+    wait_for(&first, "CLUSTER INFO", "cluster_size:2");
+    let refusal = first.connect().run(TURN_ON);
+    assert!(refusal.is_error("ERR Node"), "{refusal}");
+
+    upgrade(&mut second);
+    wait_until("the link to the upgraded node", || {
+        first.connect().run(TURN_ON).integer().is_some()
+    });
+    wait_for(&second, "SIBLINGS.GET key", "before");
+    let log = Server::try_start(older).err().expect("a refusal");
+    assert!(log.contains("upgrade it first"), "{log}");
+}

@@ -17,6 +17,7 @@ mod once;
 mod partitions;
 mod recovery;
 mod registers;
+mod siblings;
 mod sketches;
 mod stale_topology;
 mod superseded;

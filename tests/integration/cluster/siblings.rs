@@ -20,6 +20,7 @@ fn connect(cluster: &Cluster, node: usize) -> Connection {
 fn flat(reply: &Reply) -> String {
     match reply {
         Reply::Array(items) => Vec::from_iter(items.iter().map(flat)).join(" "),
+        Reply::Error(line) => String::from_utf8_lossy(line).into_owned(),
         scalar => scalar.text(),
     }
 }
