@@ -22,7 +22,7 @@ pub(super) fn help() -> String {
          variables (COTERIE_TCP_BACKLOG for --tcp-backlog), these flags, and CONFIG SET.\n\
          Files and flags of redis-server are accepted too. Those without an effect are listed in the log.\n\n\
          \x20 --config FILE\n\
-         \x20       The file to read, TOML, YAML or a redis.conf; also as the first argument, or in COTERIE_CONFIG.\n\
+         \x20       A TOML, YAML or redis.conf file to read; also as the first argument, or in COTERIE_CONFIG.\n\
          \x20       As first or last argument, - reads the standard input after it.\n\
          \x20 --include FILE\n\
          \x20       An additional file, applied at its position among the flags.\n\

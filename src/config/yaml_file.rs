@@ -203,7 +203,17 @@ fn bytes_of(item: &Item, text: &str) -> Range<usize> {
             .map_or(text.len(), |it| it.0)
     };
     let start = offset(item.start.index());
-    start..text[..offset(item.end)].trim_end().len().max(start)
+    let whole = &text[start..offset(item.end).max(start)];
+    // The parser counts a comment after a closing quote or bracket as part of the value.
+    let mut prefixes = whole
+        .match_indices('#')
+        .map(|(at, _)| whole[..at].trim_end());
+    let is_complete = |prefix: &&str| {
+        prefix.ends_with(['"', '\'', ']'])
+            && !whole[prefix.len()..].contains('\n')
+            && Parser::new_from_str(prefix).all(|event| event.is_ok())
+    };
+    start..start + prefixes.find(is_complete).unwrap_or(whole.trim_end()).len()
 }
 
 /// Writes a setting. The strings and arrays of JSON are valid YAML.

@@ -3,7 +3,7 @@
 //! Its thread never locks a partition, so it answers while a script holds one. What needs data runs on a second thread.
 
 mod data_thread;
-pub(crate) mod health;
+mod health;
 mod listener;
 mod metrics;
 mod page;
