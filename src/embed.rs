@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 pub use builder::Builder;
 pub use database::Database;
 
-use crate::http::health::obstacles;
+use crate::commands::obstacles;
 use crate::node;
 use crate::node::cluster_view::{ClusterView, LayoutState, LayoutStatus};
 use crate::running::Running;
