@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use hyper::Version;
 use hyper::body::Body as _;
 use hyper::header::{CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use hyper::{Method, Version};
 
 use super::{ApiError, Body, Connection, Request, Response, cors, grpc, rest, upstash};
 
 /// Answers a request.
 pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
     let is_http1 = request.version() < Version::HTTP_2;
+    let is_head = request.method() == Method::HEAD;
     let has_body = !request.body().is_end_stream();
     connection.awaits_head.store(false, Relaxed);
     let (answered, origin) = match cors::check(&connection.node, &request) {
@@ -25,6 +26,10 @@ pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
             .store(has_body && answered.is_err(), Relaxed);
     }
     let mut response = answered.unwrap_or_else(ApiError::into_response);
+    if is_head && !is_http1 {
+        // hyper does this only for HTTP/1.1.
+        *response.body_mut() = Body::Whole(bytes::Bytes::new());
+    }
     if let Some(origin) = origin {
         cors::allow(response.headers_mut(), origin);
     }
