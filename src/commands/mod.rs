@@ -57,6 +57,7 @@ pub use functions::{
     hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
 };
 pub use sentinel::announce_masters;
+pub(crate) use strings::digest_digits;
 
 #[doc(hidden)]
 pub use crate::compat::executor::commands::*;

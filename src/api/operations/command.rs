@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use coterie_protocol::{OwnedRequest, frame};
 
 use super::Etag;
@@ -37,15 +37,8 @@ impl Value {
 
     /// Returns the content of a bulk string, or the digits of an integer.
     pub fn bytes(self) -> Result<Bytes, ApiError> {
-        let Value(mut bytes) = self;
-        bytes.truncate(bytes.len().saturating_sub(2));
-        let head = match bytes.first() {
-            Some(b':') => 0,
-            Some(b'$') => memchr::memchr(b'\n', &bytes).ok_or_else(unexpected)?,
-            _ => return Err(unexpected()),
-        };
-        bytes.advance(head + 1);
-        Ok(bytes)
+        let token = frame::next_token(&mut &self.0[..]).filter(|it| matches!(it.kind, b'$' | b':'));
+        Ok(self.0.slice_ref(token.ok_or_else(unexpected)?.content))
     }
 
     pub fn parse<T: FromStr>(self) -> Result<T, ApiError> {

@@ -6,6 +6,7 @@ use coterie_protocol::OwnedRequest;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::command::{push_number, push_option};
+use crate::commands::digest_digits;
 
 /// The digest of a value, as `DIGEST` returns it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,7 +26,7 @@ impl Etag {
     }
 
     pub fn digits(self) -> [u8; 16] {
-        std::array::from_fn(|at| b"0123456789abcdef"[(self.0 >> (60 - 4 * at)) as usize & 15])
+        digest_digits(self.0)
     }
 }
 

@@ -60,9 +60,13 @@ impl Comparison {
 /// Returns the XXH3 hash of a value in hexadecimal digits.
 pub fn digest_of(value: &[u8], haste: &Haste) -> Result<[u8; DIGEST_DIGITS], CommandError> {
     haste.allow_bytes(value.len())?;
-    let hash = xxh3_64(value);
+    Ok(digest_digits(xxh3_64(value)))
+}
+
+/// Returns a digest in hexadecimal.
+pub fn digest_digits(hash: u64) -> [u8; DIGEST_DIGITS] {
     let digit = |at: usize| b"0123456789abcdef"[(hash >> (60 - 4 * at)) as usize & 15];
-    Ok(std::array::from_fn(digit))
+    std::array::from_fn(digit)
 }
 
 /// `DIGEST`: returns the XXH3 hash of a string.

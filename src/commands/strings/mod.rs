@@ -11,6 +11,7 @@ mod set;
 mod siblings;
 mod table;
 
+pub(crate) use compare::digest_digits;
 pub(super) use compare::digest_of;
 pub use conditional_table::COMMANDS as CONDITIONAL_COMMANDS;
 pub(super) use lcs::compare_replies;
