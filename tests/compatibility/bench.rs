@@ -190,6 +190,44 @@ fn tls_and_the_scenarios_are_measured() {
 }
 
 #[test]
+fn the_api_and_an_embedded_node_are_measured() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = bench(
+        dir.path(),
+        &["--markdown", "--seconds", "0.02", "--keys", "2000"],
+    );
+    for flag in [
+        "log-segment-size=4mb",
+        "failure-timeout-ms=20000",
+        "write-timeout-ms=10000",
+        "partitions=16",
+    ] {
+        command.arg(format!("--coterie-arg=--{flag}"));
+    }
+    let cases = [
+        ("api-http-get", "HTTP GET"),
+        ("api-http-set", "HTTP PUT"),
+        ("api-grpc-get", "gRPC Get"),
+        ("api-grpc-set-x3", "gRPC Put"),
+        ("api-page", "2000 items"),
+        ("api-compute", "sum"),
+        ("embedded", "Coterie, ephemeral"),
+    ];
+    let output = command
+        .args(cases.map(|(case, _)| format!("--case={case}")))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    let markdown = String::from_utf8(output.stdout).unwrap();
+    for (_, label) in cases {
+        let is_measured =
+            |row: &Vec<&str>| row[1] == label && number(row[2]) > 0.0 && number(row[3]) > 0.0;
+        assert!(rows(&markdown).iter().any(is_measured), "{markdown}");
+    }
+    assert!(is_empty(dir.path()));
+}
+
+#[test]
 fn the_timeline_is_drawn_with_the_killed_node_apart() {
     let dir = tempfile::tempdir().unwrap();
     let pictures = tempfile::tempdir().unwrap();
