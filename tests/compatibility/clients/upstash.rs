@@ -9,8 +9,17 @@ use coterie_harness::{Link, Setup, api, repository, wait_until};
 use super::packages::{node_script, python_script, run_script};
 
 #[test]
-fn clients_and_rate_limiters_work_at_every_node() {
-    let (cluster, apis) = api::cluster(Setup::new(3, Link::Loopback).sharded());
+fn clients_and_rate_limiters_work_with_one_leader() {
+    use_every_node("single");
+}
+
+#[test]
+fn clients_and_rate_limiters_work_with_several_leaders() {
+    use_every_node("sharded");
+}
+
+fn use_every_node(layout: &str) {
+    let (cluster, apis) = api::cluster(Setup::new(3, Link::Loopback).flag("layout", layout));
     cluster
         .client(0)
         .expect_ok("ACL SETUSER app on >secret ~* &* +@all");
@@ -22,7 +31,7 @@ fn clients_and_rate_limiters_work_at_every_node() {
         script
             .arg("app:secret")
             .args(apis.iter().map(api::Api::url));
-        run_script(script.env("no_proxy", "*"), |_| false);
+        run_script(script.env("no_proxy", "*").env("LAYOUT", layout), |_| false);
     }
 }
 

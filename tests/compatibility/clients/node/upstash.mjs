@@ -54,6 +54,10 @@ for (const [index, limiter] of limiters.entries()) {
     assert.equal(results.filter((it) => it.success).length, 4);
     assert.equal((await limits[1].getRemaining(user)).remaining, 0);
   }
+  if (process.env.LAYOUT === "sharded") {
+    await assert.rejects(limits[2].resetUsedTokens("ada"), /layout/);
+    continue;
+  }
   await limits[2].resetUsedTokens("ada");
   assert.deepEqual([(await limits[0].limit("ada")).success, (await limits[0].limit("bob")).success], [true, false]);
 }
