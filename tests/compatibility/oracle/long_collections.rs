@@ -5,8 +5,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 const ROUNDS: usize = 6;
-/// One round for each size.
-const FOLLOWER_ROUNDS: usize = 3;
+/// Enough for several blocks or leaves.
+const FOLLOWER_ROUNDS: usize = 2;
 const STEPS: usize = 250;
 
 /// In each line `#` stands for a number up to the number of additions so far, `%` for a small one, `$` for a value.

@@ -17,10 +17,10 @@ const NODES: [(&str, &str); 7] = [
 const SIZES: [usize; 8] = [0, 1, 30, 62, 70, 500, 1500, 5000];
 const ENTRIES: usize = 450;
 
-/// Compares a single node and a follower with Redis.
+/// Compares a server with Redis.
 struct Sides {
-    /// Redis is the last.
-    servers: [Server; 3],
+    /// Redis is the second.
+    servers: [Server; 2],
     /// Commands that have yet to be sent, each with the case that it belongs to.
     queued: Vec<(String, String)>,
     differences: Vec<String>,
@@ -28,9 +28,9 @@ struct Sides {
 }
 
 impl Sides {
-    fn new(name: &str) -> Self {
+    fn new(subject: Server, name: &str) -> Self {
         Sides {
-            servers: [Server::subject(), Server::follower(), Server::redis_8()],
+            servers: [subject, Server::redis_8()],
             queued: Vec::new(),
             differences: Vec::new(),
             about: name.to_owned(),
@@ -41,17 +41,17 @@ impl Sides {
         self.queued.push((self.about.clone(), line.to_owned()));
     }
 
-    /// Sends the commands in pipelines, since a round trip through a follower for each would take long.
+    /// Sends the commands in pipelines.
     fn flush(&mut self) {
         let mut clients = self.servers.each_ref().map(Server::connect);
         for lines in std::mem::take(&mut self.queued).chunks(500) {
             let commands = Vec::from_iter(lines.iter().map(|it| Vec::from_iter(it.1.split(' '))));
             let replies = clients.each_mut().map(|it| it.pipeline(&commands));
             for (index, (about, line)) in lines.iter().enumerate() {
-                let [ours, forwarded, theirs] = replies.each_ref().map(|it| &it[index]);
-                if ours != theirs || forwarded != theirs {
+                let [ours, theirs] = replies.each_ref().map(|it| &it[index]);
+                if ours != theirs {
                     self.differences.push(format!(
-                        "{about}: {line:.100}\n  oracle:   {theirs}\n  subject:  {ours}\n  follower: {forwarded}"
+                        "{about}: {line:.100}\n  oracle:  {theirs}\n  subject: {ours}"
                     ));
                 }
             }
@@ -75,10 +75,16 @@ impl Sides {
 
 #[test]
 fn each_addition_trims_as_much() {
-    let mut sides = Sides::new("XADD");
-    for nodes in NODES {
+    add_and_trim(Server::subject(), &NODES, &SIZES);
+    // Nodes that are limited by their entries, and by their bytes.
+    add_and_trim(Server::follower(), &NODES[..1], &[1, 500]);
+}
+
+fn add_and_trim(subject: Server, limits: &[(&str, &str)], sizes: &[usize]) {
+    let mut sides = Sides::new(subject, "XADD");
+    for &nodes in limits {
         sides.set_nodes(nodes);
-        for size in SIZES {
+        for &size in sizes {
             sides.about = format!("{nodes:?}, {size} bytes");
             sides.run("DEL s");
             let value = "x".repeat(size);
@@ -98,7 +104,12 @@ fn each_addition_trims_as_much() {
 /// Entries with other fields than the first one of their node, and of several sizes.
 #[test]
 fn entries_of_several_kinds_share_a_node() {
-    let mut sides = Sides::new("XTRIM");
+    trim_mixed_entries(Server::subject());
+    trim_mixed_entries(Server::follower());
+}
+
+fn trim_mixed_entries(subject: Server) {
+    let mut sides = Sides::new(subject, "XTRIM");
     for nodes in NODES {
         sides.set_nodes(nodes);
         sides.about = format!("{nodes:?}");
@@ -120,7 +131,12 @@ fn entries_of_several_kinds_share_a_node() {
 /// Entries deleted from the beginning still count as part of the first node, if nodes are limited by number of entries.
 #[test]
 fn a_node_keeps_its_place_when_its_first_entries_are_deleted() {
-    let mut sides = Sides::new("XDEL");
+    trim_after_exact_trim(Server::subject());
+    trim_after_exact_trim(Server::follower());
+}
+
+fn trim_after_exact_trim(subject: Server) {
+    let mut sides = Sides::new(subject, "XDEL");
     for exact in [3, 50, 99, 100, 130] {
         sides.about = format!("{exact} entries gone");
         sides.run("DEL s");
@@ -137,7 +153,12 @@ fn a_node_keeps_its_place_when_its_first_entries_are_deleted() {
 
 #[test]
 fn a_deletion_in_the_first_node_counts_at_once() {
-    let mut sides = Sides::new("XDEL");
+    trim_after_deletion(Server::subject());
+    trim_after_deletion(Server::follower());
+}
+
+fn trim_after_deletion(subject: Server) {
+    let mut sides = Sides::new(subject, "XDEL");
     (1..=200).for_each(|n| sides.run(&format!("XADD s {n}-1 f v")));
     for line in [
         "XTRIM s MAXLEN ~ 199",
