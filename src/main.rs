@@ -60,6 +60,8 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
     let prepared = restart::prepare(config)?;
     // Before the first client is served: a signal must not end the process with a write that the log has not synced.
     let node = prepared.node().clone();
+    // Freeing the dataset key by key would only delay the exit.
+    std::mem::forget(node.clone());
     node.set_log_control(log_control.clone());
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -161,11 +161,12 @@ impl Prepared {
             http_listeners,
             cluster,
         } = self;
-        let mut server = Server::without_ports(&node)?;
-        // First, so that a node which answers `PING` has its API port too.
-        let api = ApiPort::open(&node, &mut server)?;
-        server.open_resp_ports(&node)?;
-        let http = Http::start(&node, http_listeners)?;
+        let (server, api, http) = open_ports(&node, http_listeners).inspect_err(|_| {
+            // Otherwise it would remain a member, and keep its directory, as long as the program runs.
+            if let Some(cluster) = &cluster {
+                let _ = cluster::wait(cluster.stop());
+            }
+        })?;
         let mut running = Running {
             node,
             server,
@@ -262,6 +263,27 @@ impl Running {
         match self.node.failure() {
             Some(reason) => Err(std::io::Error::other(reason)),
             None => Ok(()),
+        }
+    }
+}
+
+/// Opens all ports for clients, or none.
+fn open_ports(
+    node: &Arc<Node>,
+    http_listeners: Vec<std::net::TcpListener>,
+) -> Result<(Server, Arc<ApiPort>, Option<Http>), NodeError> {
+    let mut server = Server::without_ports(node)?;
+    let open = || -> Result<_, NodeError> {
+        // First, so that a node which answers `PING` has its API port too.
+        let api = ApiPort::open(node, &mut server)?;
+        server.open_resp_ports(node)?;
+        Ok((api, Http::start(node, http_listeners)?))
+    };
+    match open() {
+        Ok((api, http)) => Ok((server, api, http)),
+        Err(error) => {
+            let _ = cluster::wait(server.stop());
+            Err(error)
         }
     }
 }

@@ -215,7 +215,7 @@ pub(super) async fn receive(shared: Arc<Shared>, socket: Arc<tokio::net::UdpSock
             let counter = &shared.counts.datagram_bytes_received;
             counter.fetch_add(length as u64, Relaxed);
             let payload = Bytes::copy_from_slice(&bytes[HEADER..]);
-            shared.handler.datagram(sender, from, payload);
+            shared.handler().datagram(sender, from, payload);
         }
     }
 }

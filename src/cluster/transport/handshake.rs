@@ -359,7 +359,7 @@ fn examine(shared: &Shared, who: &Introduction, sent_ms: u64, side: Side) -> Res
     };
     if who.cluster != ours && !stranger {
         if who.cluster.succeeds(ours) {
-            shared.handler.met_successor(who.node, who.cluster);
+            shared.handler().met_successor(who.node, who.cluster);
         }
         return Err(Refusal::new(
             Reason::Cluster,

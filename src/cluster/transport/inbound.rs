@@ -21,7 +21,7 @@ use super::output::Output;
 use super::session::{UNASKED, ticks};
 use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::{Counts, Traffic};
-use super::{CallId, Options, Shared};
+use super::{CallId, Handler, Options, Shared};
 use crate::clock;
 use crate::seams::TcpStream;
 
@@ -214,7 +214,7 @@ impl Inbound {
                 self.pong(shared, UNASKED);
             }
         };
-        let mut turn = Turn::begin();
+        let (handler, mut turn) = (shared.handler(), Turn::begin());
         loop {
             // Backpressure: nothing more is read from a dialler that does not read its replies.
             if !self.output.is_writable() {
@@ -231,7 +231,9 @@ impl Inbound {
             if self.traffic.received() != received {
                 turn.resume();
             }
-            if let Err(ended) = next.and_then(|(frame, body)| self.handle(shared, frame, body)) {
+            if let Err(ended) =
+                next.and_then(|(frame, body)| self.handle(shared, &*handler, frame, body))
+            {
                 return ended;
             }
             if turn.is_over() {
@@ -244,7 +246,13 @@ impl Inbound {
         }
     }
 
-    fn handle(self: &Arc<Self>, shared: &Shared, frame: Frame, body: Bytes) -> Result<(), Ended> {
+    fn handle(
+        self: &Arc<Self>,
+        shared: &Shared,
+        handler: &dyn Handler,
+        frame: Frame,
+        body: Bytes,
+    ) -> Result<(), Ended> {
         let refuse = |reason, detail| Err(Ended::Refusing(Refusal::new(reason, detail)));
         match (frame.kind, Service::new(frame.service)) {
             (Kind::Call | Kind::Send, Some(service)) => {
@@ -262,7 +270,7 @@ impl Inbound {
                     shared.activity.keep_awake();
                 }
                 let call = (frame.kind == Kind::Call).then_some(frame.call);
-                shared.handler.received(self, service, call, body);
+                handler.received(self, service, call, body);
                 Ok(())
             }
             (Kind::Ping, _) => {
@@ -454,7 +462,7 @@ async fn serve(shared: &Arc<Shared>, stream: TcpStream, address: SocketAddr, mut
     let traffic = Traffic::within(&shared.traffic);
     let opened = handshake::accept(shared, stream, address, &traffic, async |peer| {
         if peer.who.is_client() {
-            if !shared.handler.takes_clients() {
+            if !shared.handler().takes_clients() {
                 return Err(Ended::Here);
             }
             permits.for_client()?;

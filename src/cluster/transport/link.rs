@@ -344,14 +344,14 @@ impl Link {
                 if link.removed.load(Relaxed) {
                     return Ended::Here;
                 }
-                shared.handler.link_changed(link.peer, true);
+                shared.handler().link_changed(link.peer, true);
                 session.run(&shared, opened, &link.traffic).await
             }
         });
         let ended = running
             .await
             .unwrap_or_else(|panic| Ended::Io(std::io::Error::other(panic)));
-        shared.handler.link_changed(self.peer, false);
+        shared.handler().link_changed(self.peer, false);
         ended
     }
 

@@ -113,7 +113,8 @@ pub(crate) struct Shared {
     life: u64,
     started: tokio::time::Instant,
     cluster: RwLock<ClusterId>,
-    handler: Arc<dyn Handler>,
+    /// `None` once the transport has stopped, since the handler may own the transport.
+    handler: RwLock<Option<Arc<dyn Handler>>>,
     links: RwLock<HashMap<NodeId, Arc<Link>>, { place::TABLE }>,
     inbound: Registry,
     datagrams: Datagrams,
@@ -139,7 +140,7 @@ impl Shared {
             life: rand::random(),
             started: tokio::time::Instant::now(),
             cluster: RwLock::new(options.cluster),
-            handler,
+            handler: RwLock::new(Some(handler)),
             links: RwLock::default(),
             inbound: Registry::default(),
             datagrams,
@@ -151,6 +152,11 @@ impl Shared {
             activity: Arc::default(),
             options,
         })
+    }
+
+    fn handler(&self) -> Arc<dyn Handler> {
+        let handler = self.handler.read().clone();
+        handler.expect("the handler outlives the transport's tasks")
     }
 
     fn broken_after(&self) -> Duration {
@@ -204,7 +210,7 @@ impl Shared {
         if self.is_news(Refused::Connection(address.ip(), refusal.reason)) {
             tracing::warn!(%address, reason = ?refusal.reason, "another node refused this node's connection: {refusal}");
         }
-        self.handler.refused(address, refusal);
+        self.handler().refused(address, refusal);
     }
 
     /// Closes all connections for new frames. Frames that are queued already can still be sent.
@@ -454,7 +460,7 @@ impl Transport {
     }
 
     /// Sends the queued frames (within a quarter of a second), closes all connections and ends the thread. Pending
-    /// calls end with [`CallError::Broken`]. Tasks that were spawned on the runtime are dropped.
+    /// calls end with [`CallError::Broken`]. Tasks that were spawned on the runtime are dropped, and then the handler.
     pub async fn stop(&self) {
         self.stop.cancel();
         self.stopped.cancelled().await;
@@ -490,6 +496,7 @@ fn run(runtime: Runtime, shared: &Shared, stop: &CancellationToken, stopped: Can
     });
     drop(runtime);
     shared.datagrams.close();
+    let _handler = shared.handler.write().take();
 }
 
 /// Opens sockets for TCP and UDP at each of these addresses. Port 0 stands for the port of the first address.

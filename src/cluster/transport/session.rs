@@ -17,7 +17,7 @@ use super::handshake::{Opened, PeerIdentity, check_clock};
 use super::output::Output;
 use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::Traffic;
-use super::{CallId, Options, Shared};
+use super::{CallId, Handler, Options, Shared};
 
 /// An idle link, on which nothing was sent and no reply is awaited, pings only once in this many ticks.
 const IDLE_TICKS: u32 = 5;
@@ -147,11 +147,12 @@ impl LinkSession {
     }
 
     async fn read(&self, shared: &Shared, reader: &mut FrameReader, traffic: &Traffic) -> Ended {
+        let handler = shared.handler();
         let coming = |missing| self.arriving.store(missing, Relaxed);
         loop {
             let next = reader.next_telling(traffic, &self.silence, coming);
             let handled = match next.await {
-                Ok((frame, body)) => self.handle(shared, frame, body),
+                Ok((frame, body)) => self.handle(shared, &*handler, frame, body),
                 Err(ended) => Err(ended),
             };
             if let Err(ended) = handled {
@@ -160,7 +161,13 @@ impl LinkSession {
         }
     }
 
-    fn handle(&self, shared: &Shared, frame: Frame, body: Bytes) -> Result<(), Ended> {
+    fn handle(
+        &self,
+        shared: &Shared,
+        handler: &dyn Handler,
+        frame: Frame,
+        body: Bytes,
+    ) -> Result<(), Ended> {
         match (frame.kind, Service::new(frame.service)) {
             (Kind::Reply, _) => {
                 let caller = self.calls.lock().remove(&frame.call);
@@ -170,7 +177,7 @@ impl LinkSession {
                 }
             }
             (Kind::Push, Some(service)) => {
-                shared.handler.pushed(self.peer.who.node, service, body);
+                handler.pushed(self.peer.who.node, service, body);
             }
             (Kind::Pong, _) => self.pong(shared, frame.call, &body)?,
             (Kind::Refuse, _) => return Err(Ended::Refused(Refusal::decode(&body))),

@@ -34,7 +34,7 @@ pub(super) async fn follow(upkeep: Upkeep) {
     let mut watch = upkeep.topology.watch();
     loop {
         let common = watch.borrow_and_update().common.clone();
-        put_in_force(&upkeep.cluster.node, common).await;
+        put_in_force(&upkeep.cluster.node(), common).await;
         if watch.changed().await.is_err() {
             return;
         }
@@ -47,7 +47,7 @@ pub(super) async fn begin(upkeep: Upkeep) {
     upkeep.replication.joined().await;
     loop {
         // Commands that found it not begun have ended after the pause.
-        let was_begun = cluster.node.agreed.is_begun();
+        let was_begun = cluster.node().agreed.is_begun();
         sleep(PAUSE).await;
         if cluster.share().await && was_begun {
             return;
@@ -65,8 +65,9 @@ pub(super) async fn answer(cluster: &ClusterNode, body: &[u8]) {
             sleep(PAUSE).await;
         }
     };
+    let node = cluster.node();
     tokio::select! {
-        _late = timeout(IN_FORCE_WITHIN, cluster.node.agreed.reached(revision)) => {}
+        _late = timeout(IN_FORCE_WITHIN, node.agreed.reached(revision)) => {}
         // The caller's client would wait in vain.
         () = unwritable => {}
     }
@@ -76,11 +77,11 @@ impl ClusterNode {
     /// Proposes what commands have changed on this node alone, if all members understand amendments. The first
     /// amendment is made even if it is empty: it records that they do. Returns whether nothing is left to propose.
     pub(super) async fn share(&self) -> bool {
-        let common = self.node.agreed.in_force();
+        let common = self.node().agreed.in_force();
         if !common.is_begun() && !self.all_understand() {
             return false;
         }
-        let unshared = agreement::unshared(&self.node, &common);
+        let unshared = agreement::unshared(&self.node(), &common);
         let (amendment, is_all) = as_many_as_fit(&common, unshared);
         if common.is_begun() && amendment.entries.is_empty() {
             if !is_all {
@@ -110,7 +111,8 @@ impl ClusterNode {
         let latest = self.topology.latest().await;
         let latest =
             latest.ok_or_else(|| nothing_done("No majority of the voting nodes can be reached"))?;
-        let reached = self.node.agreed.reached(latest.common.revision);
+        let node = self.node();
+        let reached = node.agreed.reached(latest.common.revision);
         let reached = timeout(IN_FORCE_WITHIN, reached).await;
         reached.map_err(|_| nothing_done("This node is behind the others"))
     }
@@ -147,7 +149,7 @@ impl ClusterNode {
             // The call fails at once without a connection, and when that to a silent node is given up.
             calls.spawn(async move { link.call(Service::Common, &revision.to_le_bytes()).await });
         }
-        self.node.agreed.reached(revision).await;
+        self.node().agreed.reached(revision).await;
         while calls.join_next().await.is_some() {}
     }
 }

@@ -23,8 +23,8 @@ use crate::node::cluster_view::own_id;
 use crate::server::forwarded::Executors;
 use crate::server::native::NativeClients;
 
-/// Message handler of the transport, which starts before the other components. Node and transport end together, so the
-/// references between them need not be weak.
+/// Message handler of the transport, which starts before the other components. It keeps the node alive until the
+/// transport has stopped.
 pub(super) struct Dispatch {
     pub(super) node: Arc<Node>,
     /// Members that have called while this node was starting, and their addresses.

@@ -23,7 +23,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(5);
 /// that it has removed, which may be before that node has heard of it.
 pub(super) async fn keep_introduced(upkeep: Upkeep) {
     introduce(&upkeep).await;
-    while !upkeep.cluster.node.is_removed() {
+    while !upkeep.cluster.node().is_removed() {
         tokio::time::sleep(ASK_AGAIN).await;
         let current = upkeep.topology.current();
         let own = current.members.get(&upkeep.cluster.own);
@@ -68,7 +68,7 @@ async fn introduce(upkeep: &Upkeep) {
                 return;
             }
             Err(ProposeError::Refused(Refusal::UnknownMember(_))) => {
-                return removal::note(&cluster.node, topology).await;
+                return removal::note(&cluster.node(), topology).await;
             }
             // This machine was another member before and lost its disk. That member keeps its addresses until it is
             // removed.

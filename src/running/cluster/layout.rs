@@ -27,7 +27,7 @@ pub(super) async fn store_after_upgrade(upkeep: Upkeep) {
 impl ClusterNode {
     /// Returns the layout to store; `None` if there is one already, or a member may not support it.
     fn first_layout(&self) -> Option<Layout> {
-        let (topology, config) = (self.topology.current(), self.node.config.load());
+        let (topology, config) = (self.topology.current(), self.node().config.load());
         if topology.uses_layouts() || self.replication.without_layouts(&topology).is_some() {
             return None;
         }
@@ -43,14 +43,14 @@ impl ClusterNode {
             return Ok(());
         }
         let unstored = || JoinError::Unavailable("its layout could not be stored".to_owned());
-        if !self.node.agreed.is_begun() {
+        if !self.node().agreed.is_begun() {
             return Err(unstored());
         }
         let draft = |_: &Node| {
             let entries = self.first_layout().map(layout::entries);
             Ok((entries.unwrap_or_default(), ()))
         };
-        let stored = agree_for_node(&self.node, draft).await;
+        let stored = agree_for_node(&self.node(), draft).await;
         stored.map_err(|_| unstored())
     }
 

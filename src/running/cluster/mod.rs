@@ -19,7 +19,7 @@ mod start;
 mod upkeep;
 mod view;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use coterie_protocol::NodeId;
@@ -41,7 +41,8 @@ const DELIVERY_WAIT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct ClusterNode {
     own: NodeId,
-    node: Arc<Node>,
+    /// Weak, since the node owns its place.
+    node: Weak<Node>,
     /// Description of this node for the topology.
     description: Description,
     transport: Arc<Transport>,
@@ -51,6 +52,11 @@ pub struct ClusterNode {
 }
 
 impl ClusterNode {
+    /// Returns the node. A caller holds it, or runs on the transport, whose handler does.
+    fn node(&self) -> Arc<Node> {
+        self.node.upgrade().expect("the node outlives its tasks")
+    }
+
     /// Returns whether a node seems alive to this one.
     fn is_live(&self, id: NodeId) -> bool {
         match self.membership.state(id) {
@@ -62,8 +68,8 @@ impl ClusterNode {
 
     /// Prepares the other nodes to take over, while this one still serves its clients. A node that has failed does not wait.
     pub(crate) async fn prepare_stop(&self) {
-        if self.node.failure().is_none() {
-            let seconds = self.node.config.load().shutdown_timeout;
+        if self.node().failure().is_none() {
+            let seconds = self.node().config.load().shutdown_timeout;
             self.replication
                 .prepare_stop(Duration::from_secs(seconds.into()))
                 .await;
@@ -76,7 +82,7 @@ impl ClusterNode {
         let replication = self.replication.clone();
         let handover = async move { replication.hand_over_all().await };
         let _ = self.transport.runtime().spawn(handover).await;
-        let _ = tokio::time::timeout(DELIVERY_WAIT, self.node.messages_received()).await;
+        let _ = tokio::time::timeout(DELIVERY_WAIT, self.node().messages_received()).await;
         self.membership.leave();
         let topology = self.topology.clone();
         // Its tasks belong to the transport's runtime.

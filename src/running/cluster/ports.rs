@@ -23,7 +23,7 @@ pub(super) async fn announce(upkeep: Upkeep) {
     let mut confirmed = BTreeMap::new();
     let mut timer = upkeep.cluster.transport.activity().ticks(INTERVAL);
     loop {
-        let ports = ClientPorts::of(&upkeep.cluster.node.config.load());
+        let ports = ClientPorts::of(&upkeep.cluster.node().config.load());
         for link in upkeep.cluster.transport.links() {
             if let Some(since) = link.status().connected_since
                 && confirmed.get(&link.peer()) != Some(&(since, ports))

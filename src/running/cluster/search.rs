@@ -47,9 +47,9 @@ pub(super) async fn search(upkeep: Upkeep) {
                 take_in(transport, &answer);
             }
         }
-        let config = upkeep.cluster.node.config.load_full();
+        let config = upkeep.cluster.node().config.load_full();
         if let Some(name) = config.join.get(turn % config.join.len().max(1)) {
-            ask(transport, name, &upkeep.cluster.node).await;
+            ask(transport, name, &upkeep.cluster.node()).await;
         }
     }
 }

@@ -72,7 +72,7 @@ fn check(secrets: Secrets) -> Result<Secrets, String> {
 
 /// Puts changed secrets in force. A node that started without one listens on loopback only, and stays so.
 pub(super) async fn renew(upkeep: Upkeep) {
-    let (node, transport) = (&upkeep.cluster.node, &upkeep.cluster.transport);
+    let (node, transport) = (&upkeep.cluster.node(), &upkeep.cluster.transport);
     if transport.secrets().first.is_empty() {
         return;
     }

@@ -229,9 +229,11 @@ fn start_on(
         crate::store::arena::join();
         let _ = send.send(begin.run().await);
     });
-    receive
-        .recv()
-        .map_err(|_| std::io::Error::other("the thread 'cluster' ended"))?
+    let ended = |_| Err(std::io::Error::other("the thread 'cluster' ended").into());
+    receive.recv().unwrap_or_else(ended).inspect_err(|_| {
+        // Releases the port and the node, so that the program can try again.
+        let _ = wait(transport.stop());
+    })
 }
 
 /// Blocks until a future is ready that needs no particular runtime.
@@ -408,7 +410,7 @@ impl Begin {
         );
         let cluster = Arc::new(ClusterNode {
             own: self.own,
-            node: node.clone(),
+            node: Arc::downgrade(node),
             description: self.description.clone(),
             transport: self.transport.clone(),
             topology: topology.clone(),

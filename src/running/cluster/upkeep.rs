@@ -44,10 +44,10 @@ impl Upkeep {
         });
         self.keep("log-index", |it| ordered::index_log(it.replication));
         self.keep("log-retention", |it| {
-            background::retain_log(it.cluster.node.clone(), it.replication)
+            background::retain_log(it.cluster.node(), it.replication)
         });
         self.keep("transactions", |it| {
-            distributed::resolve_abandoned(it.cluster.node.clone(), it.replication)
+            distributed::resolve_abandoned(it.cluster.node(), it.replication)
         });
         self.keep("actor", renew_actor);
         self.keep("introduction", introduction::keep_introduced);
@@ -55,7 +55,7 @@ impl Upkeep {
         self.keep("search", search::search);
         self.keep("secrets", secrets::renew);
         self.keep("life", keep_life);
-        self.keep("messages", |it| messages::deliver(it.cluster.node.clone()));
+        self.keep("messages", |it| messages::deliver(it.cluster.node()));
         self.keep("detours", steer_messages);
     }
 
@@ -94,7 +94,7 @@ async fn follow(upkeep: Upkeep) {
     loop {
         let current = watch.borrow_and_update().clone();
         if current.is_founded() && !current.members.contains_key(&cluster.own) {
-            removal::note(&cluster.node, &topology).await;
+            removal::note(&cluster.node(), &topology).await;
         }
         membership.set_members(current.members.keys().copied());
         set_topology(&replication, current).await;
@@ -109,7 +109,7 @@ async fn follow(upkeep: Upkeep) {
 async fn watch_consensus(upkeep: Upkeep) {
     let reason = upkeep.topology.failure().await;
     let reason = format!("the topology's Raft instance has stopped on this node: {reason}");
-    upkeep.cluster.node.fail(reason);
+    upkeep.cluster.node().fail(reason);
 }
 
 /// Wakes waiting replies when this node's log has advanced.
@@ -126,7 +126,7 @@ async fn follow_log(upkeep: Upkeep) {
 
 /// Routes published messages around cut links.
 async fn steer_messages(upkeep: Upkeep) {
-    let (node, replication) = (&upkeep.cluster.node, &upkeep.replication);
+    let (node, replication) = (&upkeep.cluster.node(), &upkeep.replication);
     replication.joined().await;
     let mut ticks = replication.transport.activity().ticks(STEERED_EVERY);
     loop {
@@ -144,7 +144,7 @@ async fn keep_life(upkeep: Upkeep) {
         if upkeep.topology.current().members.len() == 1 {
             continue;
         }
-        time_ms = time_ms.max(upkeep.cluster.node.now_ms());
+        time_ms = time_ms.max(upkeep.cluster.node().now_ms());
         let life = Life {
             time_ms,
             // Higher than at the start if other nodes have considered this node dead.

@@ -39,8 +39,8 @@ impl cluster_view::Cluster for ClusterNode {
             own: self.own,
             peers,
             leader: status.leader,
-            has_quorum: status.has_quorum && !self.node.has_stale_topology(),
-            log_failure: cluster_view::log_failure(self.node.engine.log()),
+            has_quorum: status.has_quorum && !self.node().has_stale_topology(),
+            log_failure: cluster_view::log_failure(self.node().engine.log()),
             messages_sent: counters.datagrams_sent,
             messages_received: counters.datagrams_received,
             topology,
@@ -63,7 +63,7 @@ impl cluster_view::Cluster for ClusterNode {
             format!("it is at epoch {own}, and other nodes are at {latest}")
         };
         let failure = self.topology.write_failure();
-        failure.or_else(|| self.node.has_stale_topology().then(lag))
+        failure.or_else(|| self.node().has_stale_topology().then(lag))
     }
 
     fn propose(
@@ -134,7 +134,7 @@ impl cluster_view::Cluster for ClusterNode {
         // Replicas acknowledge writes as durable as this node's own settings ask for. Only with `always` is it known
         // that these are on disk.
         let knows =
-            safety == Safety::Stored || self.node.engine.log().durability() == Durability::Always;
+            safety == Safety::Stored || self.node().engine.log().durability() == Durability::Always;
         Box::pin(async move {
             let deadline = deadline.unwrap_or_else(|| Instant::now() + FOREVER);
             if !knows {
@@ -171,7 +171,7 @@ impl ClusterNode {
             return;
         };
         let description = &self.description;
-        if self.node.is_removed() {
+        if self.node().is_removed() {
             Arc::make_mut(topology).members.remove(&self.own);
         } else if !known.describes(description) {
             let mut own = known.clone();
@@ -188,7 +188,7 @@ impl ClusterNode {
             };
         };
         let status = link.status();
-        let now_ms = self.node.now_ms();
+        let now_ms = self.node().now_ms();
         let ago = |since: std::time::Duration| now_ms.saturating_sub(since.as_millis() as u64);
         let connected = link.is_up();
         let peer = self.replication.peers.find(id);
@@ -208,7 +208,7 @@ impl ClusterNode {
             },
             connected,
             answers: is_heard && !is_stale,
-            behind_bytes: followed.map(|offset| self.node.engine.log_bytes_since(offset)),
+            behind_bytes: followed.map(|offset| self.node().engine.log_bytes_since(offset)),
             connected_ms: status
                 .connected_since
                 .map_or(0, |since| ago(since.elapsed())),

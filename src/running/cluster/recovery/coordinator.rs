@@ -65,7 +65,7 @@ impl ClusterNode {
         if let Err(error) = self.ask_others(&plan.topology, &commit).await {
             tracing::warn!(%error, "a survivor has yet to commit the recovery");
         }
-        self.node.restart();
+        self.node().restart();
         Ok(plan)
     }
 

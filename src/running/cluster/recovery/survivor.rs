@@ -55,7 +55,7 @@ impl ClusterNode {
         let is_commit = matches!(request, Request::Commit(_));
         let response = self.take_step(request).await;
         if is_commit && response.is_ok() {
-            self.node.restart();
+            self.node().restart();
         }
         encode(&response)
     }
@@ -67,7 +67,7 @@ impl ClusterNode {
             match request {
                 Request::Report => cluster.check_restart()?,
                 Request::Prepare(plan) => {
-                    check_plan(&plan, &cluster.node)?;
+                    check_plan(&plan, &cluster.node())?;
                     plan.prepare(&cluster.directory())?;
                 }
                 Request::Commit(successor) => {
@@ -89,17 +89,17 @@ impl ClusterNode {
         successor: ClusterId,
     ) {
         // A node that this cluster has given up itself has no say, however often it was recovered on its own.
-        if self.node.is_removed() || !self.topology.current().members.contains_key(&peer) {
+        if self.node().is_removed() || !self.topology.current().members.contains_key(&peer) {
             return;
         }
         let directory = self.directory();
         let committed = spawn_blocking(move || RecoveryPlan::commit(&directory, successor)).await;
         // If the commit or the restart is not possible now, the next handshake leads here again.
         match committed.unwrap_or_else(|error| Err(error.into())) {
-            Ok(true) => _ = self.node.restart(),
+            Ok(true) => _ = self.node().restart(),
             Ok(false) => {
                 tracing::error!(%peer, %successor, "the cluster was recovered without this node");
-                removal::note(&self.node, &self.topology).await;
+                removal::note(&self.node(), &self.topology).await;
             }
             Err(error) => {
                 tracing::error!(%error, "can't commit the plan of the cluster's recovery")
@@ -108,15 +108,15 @@ impl ClusterNode {
     }
 
     fn directory(&self) -> PathBuf {
-        topology_directory(&self.node.config.load())
+        topology_directory(&self.node().config.load())
     }
 
     fn check_restart(&self) -> io::Result<()> {
-        let obstacle = if self.node.is_removed() {
+        let obstacle = if self.node().is_removed() {
             "it was removed from the cluster".to_owned()
-        } else if let Some(failure) = log_failure(self.node.engine.log()) {
+        } else if let Some(failure) = log_failure(self.node().engine.log()) {
             format!("its write-ahead log is not writable ({failure})")
-        } else if let Some(obstacle) = self.node.restart_obstacle() {
+        } else if let Some(obstacle) = self.node().restart_obstacle() {
             format!("it would not start again ({obstacle})")
         } else {
             return Ok(());
@@ -125,7 +125,7 @@ impl ClusterNode {
     }
 
     fn report(&self) -> Report {
-        let (engine, links) = (&self.node.engine, self.transport.links());
+        let (engine, links) = (&self.replication.engine, self.transport.links());
         let copies = engine.store().ids().map(|id| engine.copy_of(id));
         let partial = engine.is_partial().then(|| engine.group_standing());
         Report {
