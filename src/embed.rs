@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::DatabaseId;
+use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 
 pub use builder::Builder;
@@ -47,6 +48,7 @@ pub struct Node {
     /// `None` once the node is stopping.
     running: Option<Running>,
     temporary: Option<Temporary>,
+    stopped: Arc<SetOnce<()>>,
 }
 
 /// Error of [`Node::wait_until_ready`].
@@ -66,7 +68,11 @@ impl Node {
 
     /// Returns the database with this number. If the number is not below the setting `databases`, every command fails.
     pub fn database(&self, number: u16) -> Database {
-        Database::new(self.shared.clone(), DatabaseId(number))
+        Database::new(
+            self.shared.clone(),
+            self.stopped.clone(),
+            DatabaseId(number),
+        )
     }
 
     /// Waits until the cluster has at least so many members, its partitions have their replicas and leaders, and all data
@@ -106,16 +112,23 @@ impl Node {
         }
     }
 
-    /// Closes all connections, syncs the write-ahead log, and releases the data directory.
+    /// Closes all connections, syncs the write-ahead log, and releases the data directory and the ports. Calls of a
+    /// [`Database`] fail from then on, and the data is freed with the last handle. Once begun, the stop goes on even if
+    /// this future is dropped.
     ///
     /// # Errors
     /// The log could not be synced, or the node had failed.
     pub async fn stop(mut self) -> std::io::Result<()> {
-        // A long command goes on when its caller stops waiting.
-        self.shared.long_commands.drain().await;
-        self.shared.stop(false);
-        let running = self.running.take().expect("a node stops only once");
-        running.until_stopped().await
+        let stopping = tokio::spawn(async move {
+            // A long command goes on when its caller stops waiting.
+            self.shared.long_commands.drain().await;
+            self.shared.stop(false);
+            let running = self.running.take().expect("a node stops only once");
+            let result = running.until_stopped().await;
+            drop(self);
+            result
+        });
+        stopping.await?
     }
 }
 
@@ -128,8 +141,13 @@ impl Drop for Node {
         {
             tracing::warn!(%error, "an ephemeral node did not shut down gracefully");
         }
+        if self.running.is_none() {
+            let _ = self.stopped.set(());
+        }
     }
 }
 
+#[cfg(test)]
+mod lifecycle_tests;
 #[cfg(test)]
 mod tests;

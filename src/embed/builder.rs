@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::Node;
 use super::temporary::Temporary;
@@ -148,6 +149,7 @@ impl Builder {
             shared: running.node().clone(),
             running: Some(running),
             temporary,
+            stopped: Arc::default(),
         })
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::api::{Batch, CallError, Commands, Level};
 use coterie_protocol::{DatabaseId, Frame};
+use tokio::sync::SetOnce;
 
 use crate::executor::session::{Consistency, Origin, Session};
 use crate::executor::{Pipeline, execute};
@@ -12,6 +13,9 @@ use crate::node::Node;
 
 /// Largest scratch space that an idle session keeps, in bytes.
 const IDLE_BYTES_MAX: usize = 16 << 10;
+
+const STOPPED: &str = "ERR The node has stopped";
+const INTERRUPTED: &str = "ERR The node has stopped during the call, which may have taken effect";
 
 /// A database of a node in this process; [`Commands`] has its methods. It is cheap to clone, and tasks can share it.
 ///
@@ -36,6 +40,7 @@ const IDLE_BYTES_MAX: usize = 16 << 10;
 /// ```
 pub struct Database {
     node: Arc<Node>,
+    stopped: Arc<SetOnce<()>>,
     number: DatabaseId,
     consistency: Consistency,
     /// The session of an earlier call, since a new one costs more than a short command.
@@ -46,15 +51,16 @@ impl Clone for Database {
     fn clone(&self) -> Self {
         Database {
             consistency: self.consistency,
-            ..Database::new(self.node.clone(), self.number)
+            ..Database::new(self.node.clone(), self.stopped.clone(), self.number)
         }
     }
 }
 
 impl Database {
-    pub(super) fn new(node: Arc<Node>, number: DatabaseId) -> Self {
+    pub(super) fn new(node: Arc<Node>, stopped: Arc<SetOnce<()>>, number: DatabaseId) -> Self {
         Database {
             node,
+            stopped,
             number,
             consistency: Consistency::default(),
             idle: Mutex::default(),
@@ -97,11 +103,25 @@ impl Commands for Database {
     }
 
     async fn batch(&self, batch: Batch) -> Vec<Result<Frame, CallError>> {
-        let pipeline = Pipeline::new(batch.into_requests());
+        let requests = batch.into_requests();
+        let count = requests.len();
+        let fail = |text: &str| {
+            (0..count)
+                .map(|_| Err(CallError::Command(text.into())))
+                .collect()
+        };
         // Most commands never wait, and a loop of them must not starve the node's expiry and checkpoints.
         tokio::task::coop::consume_budget().await;
+        if self.stopped.initialized() {
+            return fail(STOPPED);
+        }
         let mut session = self.take_session();
-        let replies = execute(&self.node, &mut session, pipeline).await;
+        let replies = tokio::select! {
+            biased;
+            replies = execute(&self.node, &mut session, Pipeline::new(requests)) => replies,
+            // Nothing else would end a blocking command.
+            _ = self.stopped.wait() => return fail(INTERRUPTED),
+        };
         self.keep_session(session);
         replies
             .iter()
