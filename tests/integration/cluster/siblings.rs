@@ -6,7 +6,7 @@ use coterie_harness::pages::{blocks, text};
 use coterie_harness::{Cluster, Connection, Link, Reply, Setup, repository};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::backup::tool::Backup;
+use crate::backup::tool::{Backup, server};
 
 /// Connects to database 1, with writes that reach every node before their reply.
 fn connect(cluster: &Cluster, node: usize) -> Connection {
@@ -198,7 +198,10 @@ fn concurrent_values_are_kept_while_the_policy_says_so() {
     let backup = Backup::new();
     backup.run("backup", cluster.address(0).port());
     drop(cluster);
-    play(&mut backup.restored("restore").connect(), COLLAPSED);
+    let standalone = server();
+    let output = backup.output("restore", standalone.port());
+    assert_eq!(output.status.code(), Some(3), "no refusal: {output:?}");
+    play(&mut standalone.connect(), COLLAPSED);
     let restored = Cluster::start(setup);
     backup.run("restore", restored.address(0).port());
     restored.wait_until_replicas_agree(2);

@@ -10,12 +10,12 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     (
         "redis8/server_basics",
         "~unordered COMMAND LIST FILTERBY ACLCAT string",
-        "Valkey's DELIFEQ is listed too",
+        "Valkey's DELIFEQ and the commands on siblings are listed too",
     ),
     (
         "redis8/server_basics",
         "~unordered COMMAND LIST FILTERBY aclcat STRING",
-        "Valkey's DELIFEQ is listed too",
+        "Valkey's DELIFEQ and the commands on siblings are listed too",
     ),
     (
         "redis8/server_basics",
