@@ -46,6 +46,8 @@ fn the_commands_of_the_guide_print_what_it_shows() {
 #[test]
 fn schemathesis_finds_no_departure_from_the_description() {
     let (_server, api) = api::server(&[]);
+    let echo = r#"{"name":"echo","script":"return {ARGV, next_item()}"}"#;
+    api.post("/functions", echo).ok();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut schemathesis = Command::new(python().with_file_name("schemathesis"));
     schemathesis
