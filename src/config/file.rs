@@ -28,11 +28,11 @@ pub(super) enum Form {
 impl Form {
     /// Detects the format from the first setting. A file without settings counts as TOML, unless its name says YAML.
     pub(super) fn of(path: &Path, text: &str) -> Form {
+        let is_yaml = path
+            .extension()
+            .is_some_and(|it| it == "yaml" || it == "yml");
         let mut lines = text.lines().map(str::trim);
         let Some(line) = lines.find(|line| !line.is_empty() && !line.starts_with('#')) else {
-            let is_yaml = path
-                .extension()
-                .is_some_and(|it| it == "yaml" || it == "yml");
             return if is_yaml { Form::Yaml } else { Form::Toml };
         };
         let (name, rest) = line.split_at(line.find([' ', '\t', '=']).unwrap_or(line.len()));
@@ -41,6 +41,8 @@ impl Form {
             Form::Toml
         } else if name.ends_with(':')
             || rest.starts_with(": ")
+            // In a redis.conf, the colon would be the value.
+            || rest == ":" && is_yaml
             || name.starts_with(['{', '%'])
             || name == "---"
         {

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::config::file::Form;
 
 const FILE: &str = "\
 ---
@@ -40,6 +41,13 @@ fn yaml_means_the_same_as_a_redis_conf() {
     }
     assert_eq!(from_file("{\"port\": 1}").unwrap().port, 1);
     assert_eq!(from_file("---\n"), Ok(Config::default()));
+}
+
+#[test]
+fn the_file_s_name_decides_what_a_lone_colon_means() {
+    let form = |name: &str| Form::of(Path::new(name), "bind :\n  - 127.0.0.1\n");
+    assert!(matches!(form("coterie.yml"), Form::Yaml));
+    assert!(matches!(form("redis.conf"), Form::RedisConf));
 }
 
 #[test]
