@@ -5,6 +5,7 @@ use std::fs::read;
 use std::time::Duration;
 
 use coterie_client::{Client, Commands, Database, Error, Level, Options, Tls};
+use coterie_harness::process::without_plain_port;
 use coterie_harness::{
     Authority, Cluster, Connection, DEADLINE, Link, Server, Setup, free_port, wait_until,
 };
@@ -16,7 +17,7 @@ use coterie_protocol::internal::{Kind, PREAMBLE, Scan, Service, frame};
 use coterie_protocol::{DatabaseId, OwnedRequest, Partitions, Slot};
 use tokio::runtime::Runtime;
 
-fn at(port: u16) -> Options {
+pub fn at(port: u16) -> Options {
     crate::native::patient(vec![format!("127.0.0.1:{port}")])
 }
 
@@ -168,7 +169,9 @@ fn the_limits_of_redis_clients_apply() {
 #[test]
 fn certificates_are_checked_on_both_sides() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    let ((_server, port), runtime) = (ours.issue("node").serve(&[]), Runtime::new().unwrap());
+    // This server has no cluster port.
+    let server = without_plain_port(&ours.issue("node"), "");
+    let (port, runtime) = (server.port, Runtime::new().unwrap());
     let trusting =
         |authority: &Authority| Tls::new(read(authority.path("ca.crt")).unwrap()).unwrap();
     assert_refused(&runtime, alice(port), "needs TLS");

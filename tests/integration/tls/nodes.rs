@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use coterie_client::{Commands, Tls};
 use coterie_harness::process::{Process, without_plain_port};
 use coterie_harness::{
     Authority, Cluster, Detection, Identity, Link, Setup, free_port, wait_until,
@@ -131,4 +132,18 @@ fn nodes_without_a_plain_port_find_each_other_and_redirect_to_tls() {
         replies.any(|reply| reply.is_error("MOVED") && reply.to_string().contains(&there))
     });
     assert!(Client::new(second.port, &identity).is_served());
+
+    let own = authority.issue_with("application", |it| {
+        it.extended_key_usages = vec![ClientAuth]
+    });
+    let [ca, certificate, key] =
+        [own.authority, own.certificate, own.key].map(|it| fs::read(it).unwrap());
+    let tls = Tls::new(ca).unwrap().identity(certificate, key).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let native = coterie_client::Client::connect(crate::native_users::at(first.port).tls(tls));
+        assert_eq!(
+            native.await.unwrap().database(0).get("k").await.unwrap(),
+            None
+        );
+    });
 }
