@@ -140,12 +140,8 @@ impl Caller {
 
     /// Gives a session the caller's user and settings.
     pub fn prepare(&self, session: &mut Session) {
-        if !session
-            .origin
-            .user
-            .as_ref()
-            .is_some_and(|it| Arc::ptr_eq(it, &self.account))
-        {
+        let user = session.origin.user.as_ref();
+        if !(session.authenticated && user.is_some_and(|it| Arc::ptr_eq(it, &self.account))) {
             session.log_in(&self.account);
         }
         session.set_resp(self.resp);
@@ -189,6 +185,7 @@ impl Caller {
         let connection = self.connection.clone();
         let bytes = requests.iter().map(OwnedRequest::allocated_bytes).sum();
         let held = (connection.begin_request()?, connection.charge(bytes));
+        connection.client().traffic.commands.add(requests.len());
         let mut session = connection.take_session();
         self.prepare(&mut session);
         let work = async move {

@@ -53,7 +53,7 @@ impl Connection {
         stopping: CancellationToken,
         tracked: TaskTrackerToken,
     ) -> Self {
-        let session = Box::new(Session::new(registered.client.clone(), false));
+        let session = Box::new(registered.session());
         Connection {
             node,
             stopping,

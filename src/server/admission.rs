@@ -93,7 +93,7 @@ impl Registered {
     }
 
     /// Returns a session of the default user.
-    fn session(&self) -> Session {
+    pub fn session(&self) -> Session {
         let mut session = Session::new(self.client.clone(), false);
         session.begin_as(self.node.acl.default_account());
         session

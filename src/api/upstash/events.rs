@@ -7,16 +7,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::frame::next_token;
+use coterie_protocol::internal::delivery::Fence;
 use futures_util::stream;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::connection::{InProgress, SMALL_BYTES};
 use crate::api::{ApiError, Body, Caller, ErrorKind, Response};
+use crate::cluster::replication::peers::NodeSet;
 use crate::executor::execute_one;
 use crate::executor::session::Session;
+use crate::node::clients::Client;
 use crate::server::admission::Registered;
 
 /// Silence after which a comment is sent, since proxies and Node.js give up on a silent response.
@@ -36,18 +40,27 @@ pub async fn subscribe(caller: &Caller, request: &OwnedRequest) -> Result<Respon
     let registered = registered.ok_or_else(|| {
         ApiError::new(ErrorKind::Unavailable, "ERR max number of clients reached")
     })?;
-    let mut subscriber = Box::new(Subscriber {
-        session: Session::new(registered.client.clone(), false),
+    let mut subscriber = Subscriber {
+        session: registered.session(),
         stopping: connection.stopping.clone(),
         _held: (registered, connection.begin_request()?),
-    });
+    };
     caller.prepare(&mut subscriber.session);
     let reply = Box::pin(execute_one(node, &mut subscriber.session, request)).await;
     ApiError::check(&reply.bytes)?;
     subscriber.session.publish(node.now_ms());
-    let events = stream::unfold(subscriber, |mut subscriber| async move {
-        let events = subscriber.next().await?;
-        Some((Ok::<_, Infallible>(Frame::data(events)), subscriber))
+    if node.others().is_some() {
+        // Once it is confirmed, the subscription must hold for publishers on all nodes.
+        node.share_subscribers(None);
+        Box::pin(node.fence(Fence::Sent, NodeSet::MAX)).await;
+    }
+    let (sender, mut receiver) = mpsc::channel(1);
+    // hyper doesn't poll the body of a client that has stopped reading, which must lose its subscription all the same.
+    // The response ends with the task, however that ends.
+    tokio::spawn(subscriber.serve(sender));
+    let events = stream::poll_fn(move |context| {
+        let events = receiver.poll_recv(context);
+        events.map(|it| it.map(|bytes| Ok::<_, Infallible>(Frame::data(bytes))))
     });
     let mut response = Response::new(Body::Stream(tonic::body::Body::new(StreamBody::new(
         events,
@@ -59,20 +72,28 @@ pub async fn subscribe(caller: &Caller, request: &OwnedRequest) -> Result<Respon
 }
 
 impl Subscriber {
-    /// Returns the next events; `None` once the server ends the subscription.
-    async fn next(&mut self) -> Option<Bytes> {
+    /// Sends events until the client or the server ends the subscription.
+    async fn serve(self, sender: mpsc::Sender<Bytes>) {
         let client = &self.session.origin.client;
+        let sending = async { while sender.send(next_events(client).await).await.is_ok() {} };
         tokio::select! {
             biased;
-            () = client.killed() => return None,
-            () = self.stopping.cancelled() => return None,
-            () = poll_fn(|context| client.outbox.poll_busy(context)) => {}
-            () = tokio::time::sleep(HEARTBEAT) => return Some(Bytes::from_static(b":\n\n")),
+            () = client.killed() => {}
+            () = self.stopping.cancelled() => {}
+            () = sender.closed() => {}
+            () = sending => {}
         }
-        let mut messages = Vec::new();
-        client.outbox.take(&mut messages, SMALL_BYTES);
-        Some(to_events(&messages).into())
     }
+}
+
+async fn next_events(client: &Client) -> Bytes {
+    let arrival = poll_fn(|context| client.outbox.poll_busy(context));
+    if tokio::time::timeout(HEARTBEAT, arrival).await.is_err() {
+        return Bytes::from_static(b":\n\n");
+    }
+    let mut messages = Vec::new();
+    client.outbox.take(&mut messages, SMALL_BYTES);
+    to_events(&messages).into()
 }
 
 /// Writes each message as `data: message,channel,text`.

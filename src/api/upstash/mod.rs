@@ -97,7 +97,7 @@ async fn answer_path(
         ));
     }
     if matches!(command.spec.name, "subscribe" | "psubscribe") {
-        return events::subscribe(caller, &request).await;
+        return Box::pin(events::subscribe(caller, &request)).await;
     }
     // Over plain HTTP, nothing tells the request for an image on another site's page from that of a program.
     if head.method.is_safe() && !has_token && !is_harmless(command.spec.flags) {

@@ -123,4 +123,11 @@ fn subscriptions_are_event_streams() {
     wait_until("nobody listens", || {
         client.run("PUBLISH news x").integer() == Some(0)
     });
+
+    let (mut stalled, large) = (api.connect(), "x".repeat(500_000));
+    client.expect_ok("CONFIG SET client-output-buffer-limit \"pubsub 4mb 0 0\"");
+    stalled.post(&api, "/subscribe/news", "");
+    wait_until("a client that doesn't read is dropped", || {
+        client.call(&["PUBLISH", "news", &large]).integer() == Some(0)
+    });
 }
