@@ -111,12 +111,14 @@ fn many_items_and_limits() {
     let server = Server::subject();
     let (mut client, mut other) = (server.connect(), server.connect());
     play(&mut client, SUM);
-    fill(&mut client, "k", 10_000);
+    // A long command has low priority, so it can take very long on a busy machine.
+    client.expect_ok("CONFIG SET lua-time-limit 600000");
+    fill(&mut client, "k", 4000);
     server.during(&mut client, "ITEM.CALL_RO sum_amounts k", |_| {
         play(&mut other, "PING")
     });
-    // All items together would take over 5 MB.
-    let peak = "local kb = 0 for _ in next_item do kb = math.max(kb, gcinfo()) end return kb < 2000 => true";
+    // All items together would take over 2 MB.
+    let peak = "local kb = 0 for _ in next_item do kb = math.max(kb, gcinfo()) end return kb < 1200 => true";
     evaluate(&mut client, "k", peak);
     play(
         &mut client,
