@@ -67,8 +67,10 @@ async fn route(
             .accept_compressed(Gzip)
             .max_decoding_message_size(PUBLIC_MESSAGE_MAX)
             .call(message::time_limited(connection, request)),
-        reflection::V1 => reflection::v1(message::time_limited(connection, request)),
-        reflection::V1_ALPHA => reflection::v1_alpha(message::time_limited(connection, request)),
+        reflection::V1 => reflection::SERVE_V1(message::time_limited(connection, request)),
+        reflection::V1_ALPHA => {
+            reflection::SERVE_V1_ALPHA(message::time_limited(connection, request))
+        }
         _ => {
             return Err(Status::unimplemented(
                 "No such service. Reflection lists the services.",

@@ -1,6 +1,7 @@
-//! Server reflection, in both versions that clients use.
+//! Server reflection, in both versions that clients use. All calls share the decoded descriptors.
 
 use std::convert::Infallible;
+use std::sync::LazyLock;
 
 use hyper::{Request, Response};
 use tonic::body::Body;
@@ -14,25 +15,24 @@ use super::PUBLIC_MESSAGE_MAX;
 pub const V1: &str = pb::v1::server_reflection_server::SERVICE_NAME;
 pub const V1_ALPHA: &str = pb::v1alpha::server_reflection_server::SERVICE_NAME;
 
-pub fn v1(request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
-    let server = services()
-        .build_v1()
-        .expect("generated descriptors are valid");
-    server
-        .accept_compressed(Gzip)
-        .max_decoding_message_size(PUBLIC_MESSAGE_MAX)
-        .call(request)
-}
+/// The types of tonic's servers can't be named.
+type Server = Box<dyn Fn(Request<Body>) -> BoxFuture<Response<Body>, Infallible> + Send + Sync>;
 
-pub fn v1_alpha(request: Request<Body>) -> BoxFuture<Response<Body>, Infallible> {
-    let server = services()
-        .build_v1alpha()
-        .expect("generated descriptors are valid");
-    server
+pub static SERVE_V1: LazyLock<Server> = LazyLock::new(|| -> Server {
+    let server = services().build_v1().expect("valid descriptors");
+    let server = server
         .accept_compressed(Gzip)
-        .max_decoding_message_size(PUBLIC_MESSAGE_MAX)
-        .call(request)
-}
+        .max_decoding_message_size(PUBLIC_MESSAGE_MAX);
+    Box::new(move |request: Request<Body>| server.clone().call(request))
+});
+
+pub static SERVE_V1_ALPHA: LazyLock<Server> = LazyLock::new(|| -> Server {
+    let server = services().build_v1alpha().expect("valid descriptors");
+    let server = server
+        .accept_compressed(Gzip)
+        .max_decoding_message_size(PUBLIC_MESSAGE_MAX);
+    Box::new(move |request: Request<Body>| server.clone().call(request))
+});
 
 fn services() -> Builder<'static> {
     Builder::configure()
