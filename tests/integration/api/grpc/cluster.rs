@@ -1,7 +1,7 @@
 //! Three nodes: forwarding, metadata, siblings, and the statuses and health during failures.
 
 use coterie_grpc::{self as pb, message};
-use coterie_harness::{Cluster, DEADLINE, Link, Setup, api};
+use coterie_harness::{Cluster, DEADLINE, Detection, Link, Setup, api};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 use tonic_health::pb::health_check_response::ServingStatus::{self, NotServing, Serving};
@@ -125,7 +125,9 @@ async fn failures(cluster: &mut Cluster, channels: &[Channel]) {
 
     cluster
         .client(leader)
-        .expect_ok("CONFIG SET write-timeout-ms 500");
+        .expect_ok("CONFIG SET write-timeout-ms 1000");
+    cluster.set_detection(Detection::Moderate);
+    ok(client.put(put("k", "before")).await);
     cluster.stop(frozen);
     fails(
         client.put(put("k", "unknown")).await,
