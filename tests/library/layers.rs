@@ -54,7 +54,8 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("commands::execute", &["compat"]),
     ("store::rdb", &["compat"]),
 ];
-const STREAMING: &[&str] = &["executor", "server", "compat"];
+/// The layers that drive requests as a connection does; the simulation plays connections.
+const STREAMING: &[&str] = &["executor", "server", "compat", "simulation"];
 
 /// Returns the paths that follow `crate::`: one, or those of a list in braces.
 fn paths(code: &str) -> Vec<String> {
