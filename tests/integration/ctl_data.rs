@@ -3,14 +3,20 @@
 use std::process::{Command, Output};
 
 use coterie_harness::pages::{blocks, text};
-use coterie_harness::{Authority, Cluster, Link, Server, Setup, built, repository};
+use coterie_harness::{Authority, Cluster, Link, Server, Setup, built, repository, wait_until};
+
+/// Runs the program with time limits that a busy machine does not reach, unless the arguments have their own.
+const PATIENT: &str = r#"ctl() {
+    case "$*" in *--timeout*) ;; *) set -- "$@" --timeout 60 ;; esac
+    case "$*" in *--retry-for*) ;; *) set -- "$@" --retry-for 60 ;; esac
+    "$0" "$@"
+}"#;
 
 /// Runs a shell command in which `coterie-ctl` connects to these addresses.
 fn shell(addresses: &str, line: &str) -> Output {
+    let script = format!("{PATIENT}; {}", line.replace("coterie-ctl", "ctl"));
     let mut command = Command::new("sh");
-    command
-        .args(["-c", &line.replace("coterie-ctl", "\"$0\"")])
-        .arg(built("coterie-ctl"));
+    command.args(["-c", &script]).arg(built("coterie-ctl"));
     command
         .env("COTERIE_CTL_ADDRESS", addresses)
         .output()
@@ -84,7 +90,7 @@ fn users_tls_bytes_and_errors() {
         (ctl("get a") + "-wrong", 1, "WRONGPASS"),
         (ctl("set a 1 --ttl 0"), 2, "number of seconds"),
         (ctl(r"del --escaped 'a\'"), 1, "backslash"),
-        ("coterie-ctl get a".to_owned(), 1, "needs TLS"),
+        ("coterie-ctl get a --retry-for 0".to_owned(), 1, "needs TLS"),
     ] {
         assert_fails(&address, &line, code, words);
     }
@@ -101,23 +107,31 @@ fn failed_nodes_are_passed_over_but_no_write_is_repeated() {
     admin.pipeline(&Vec::from_iter(sets));
     assert_eq!(printed(&second, "coterie-ctl list").lines().count(), 2500);
 
+    assert_eq!(printed(&third, "coterie-ctl del 1 2 none"), "2\n");
+
+    // A read, which is repeated if the other node misses the short limit too.
     cluster.stop((leader + 1) % 3);
     assert_eq!(
-        printed(&format!("{second},{third}"), "coterie-ctl del 1 2 none"),
-        "2\n"
+        printed(
+            &format!("{second},{third}"),
+            "coterie-ctl get 0 --timeout 1"
+        ),
+        "old"
     );
     cluster.cont((leader + 1) % 3);
 
     admin.expect_ok("CLIENT PAUSE 600000 WRITE");
-    assert_fails(
-        &all,
-        "coterie-ctl set 0 new",
-        5,
-        &format!("not repeated: {first}"),
-    );
-    cluster.kill(leader);
-    assert_eq!(printed(&all, "coterie-ctl get 0 --retry-for 60"), "old");
-    assert_eq!(printed(&all, "coterie-ctl set 0 new --timeout 60"), "OK\n");
+    let unknown = format!("not repeated: {first}");
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_fails(&all, "coterie-ctl set 0 new", 5, &unknown));
+        wait_until("the leader holds the write", || {
+            let clients = admin.run("CLIENT LIST").text();
+            clients.lines().any(|it| !it.contains(" multi-mem=0 "))
+        });
+        cluster.kill(leader);
+    });
+    assert_eq!(printed(&all, "coterie-ctl get 0"), "old");
+    assert_eq!(printed(&all, "coterie-ctl set 0 new"), "OK\n");
     assert_fails(
         &first,
         "coterie-ctl del 0 --retry-for 0",
