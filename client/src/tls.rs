@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use coterie_protocol::tls::{client_builder, provider};
+use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
@@ -14,9 +15,13 @@ use tokio_rustls::client::TlsStream;
 
 /// TLS settings for [`Options::tls`](crate::Options::tls).
 #[derive(Clone)]
-pub struct Tls(Arc<ClientConfig>);
+pub struct Tls {
+    config: Arc<ClientConfig>,
+    roots: Arc<RootCertStore>,
+    name: Option<ServerName<'static>>,
+}
 
-/// Reason why a certificate or key can't be used.
+/// Reason why a certificate, key or name can't be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
@@ -29,11 +34,14 @@ pub enum TlsError {
     /// A certificate or key is invalid or unsupported, or they do not belong together.
     #[error("the certificate or key can't be used: {0}")]
     Unusable(String),
+    /// The server name is not valid.
+    #[error("expected a host name or an IP address, without a port")]
+    InvalidName,
 }
 
 impl Tls {
     /// Trusts the CA certificates in this PEM text. Nodes are reached by address, so their host names are not verified:
-    /// use a private CA.
+    /// use a private CA, or set [`server_name`](Self::server_name).
     ///
     /// # Errors
     /// The text has no valid certificates.
@@ -42,8 +50,28 @@ impl Tls {
         for certificate in certificates(authorities.as_ref())? {
             roots.add(certificate).map_err(unusable)?;
         }
-        let builder = client_builder(roots).map_err(unusable)?;
-        Ok(Tls(builder.with_no_client_auth().into()))
+        let builder = client_builder(roots.clone()).map_err(unusable)?;
+        Ok(Tls {
+            config: builder.with_no_client_auth().into(),
+            roots: roots.into(),
+            name: None,
+        })
+    }
+
+    /// Requires the certificate of every node to be valid for this name, which need not resolve to the node.
+    ///
+    /// # Errors
+    /// It is neither a host name nor an IP address.
+    pub fn server_name(mut self, name: &str) -> Result<Tls, TlsError> {
+        let name = ServerName::try_from(name.to_owned()).map_err(|_| TlsError::InvalidName)?;
+        let verifier = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), provider())
+            .build()
+            .map_err(unusable)?;
+        Arc::make_mut(&mut self.config)
+            .dangerous()
+            .set_certificate_verifier(verifier);
+        self.name = Some(name);
+        Ok(self)
     }
 
     /// Presents a client certificate, as `tls-auth-clients yes` requires. Both arguments are PEM text.
@@ -58,14 +86,17 @@ impl Tls {
         let chain = certificates(certificate.as_ref())?;
         let key = PrivateKeyDer::from_pem_slice(key.as_ref()).map_err(|_| TlsError::NoKey)?;
         let own = CertifiedKey::from_der(chain, key, &provider()).map_err(unusable)?;
-        Arc::make_mut(&mut self.0).client_auth_cert_resolver =
+        Arc::make_mut(&mut self.config).client_auth_cert_resolver =
             Arc::new(SingleCertAndKey::from(own));
         Ok(self)
     }
 
     pub(crate) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let name = stream.peer_addr()?.ip().into();
-        TlsConnector::from(self.0.clone())
+        let name = match &self.name {
+            Some(name) => name.clone(),
+            None => stream.peer_addr()?.ip().into(),
+        };
+        TlsConnector::from(self.config.clone())
             .connect(name, stream)
             .await
     }
@@ -84,6 +115,6 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         .ok_or(TlsError::NoCertificate)
 }
 
-fn unusable(error: rustls::Error) -> TlsError {
+fn unusable(error: impl fmt::Display) -> TlsError {
     TlsError::Unusable(error.to_string())
 }

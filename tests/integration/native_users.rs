@@ -186,7 +186,14 @@ fn certificates_are_checked_on_both_sides() {
     let with_key =
         |key: &str| trusting(&ours).identity(read(&own.certificate).unwrap(), read(key).unwrap());
     assert!(Tls::new("ca.crt").is_err() && with_key(&ours.path("node.key")).is_err());
-    let options = at(port).tls(with_key(&own.key).unwrap());
+    let named = |name: &str| with_key(&own.key).unwrap().server_name(name);
+    assert!(named("localhost:6379").is_err());
+    assert_refused(
+        &runtime,
+        at(port).tls(named("other.example").unwrap()),
+        "not valid for name",
+    );
+    let options = at(port).tls(named("localhost").unwrap());
     let database = runtime
         .block_on(Client::connect(options))
         .unwrap()
