@@ -6,7 +6,15 @@ local error, setmetatable, type, unpack, min = error, setmetatable, type, unpack
 
 -- Pages double in size, so a function that stops early has parsed few items in vain.
 local FIRST_PAGE, LARGEST_PAGE = 8, 128
-local inherited = { __index = _G }
+
+-- A missing global is no error here, unlike in scripts: `item = next_item()` removes `item` at the end of the range.
+local inherited = {
+    __index = function(globals, name)
+        local value = rawget(_G, name)
+        globals[name] = value
+        return value
+    end,
+}
 
 local function check_range_key(range_key)
     if type(range_key) ~= 'string' then

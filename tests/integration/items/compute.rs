@@ -37,7 +37,8 @@ const RESULTS: &str = r#"
     local i = get_item('') return {i.message, i.data == nil, get_item('no') == nil} => ["JSON payload",true,true]
     redis.setresp(3) return {get_item('no') == nil, coroutine.wrap(next_item)().data.amount} => [true,100]
     total = 1 => null
-    return total => -COMPUTE
+    return total => null
+    item = next_item() while item do n = (n or 0) + 1 item = next_item() end return n => 2
     return 0 / 0 => -COMPUTE Cannot serialise number
     return '\255' => -COMPUTE Cannot serialise string
     local t = {} t[1] = t return t => -COMPUTE Cannot serialise, excessive nesting
