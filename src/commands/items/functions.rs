@@ -70,6 +70,11 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
             "The script of a compute function has at most {SCRIPT_BYTES_MAX} bytes"
         )));
     }
+    if script.starts_with(b"#!") {
+        return Err(CommandError::line(
+            "ERR A compute function takes no '#!' line. To forbid writes, call it with ITEM.CALL_RO or an HTTP GET",
+        ));
+    }
     with_interpreter(|it| it.compile_uncached(script).map(drop))?.map_err(CommandError::Bytes)?;
     let library = Arc::new(compile_library(
         library_code(name, script).as_bytes(),

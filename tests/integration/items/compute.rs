@@ -85,6 +85,7 @@ fn results_and_writes() {
         &mut client,
         "ITEM.CALL odd k => 1
          ITEM.FUNCTION SET f 'end, function() return 1' => -ERR Error compiling
+         ITEM.FUNCTION SET f '#!lua flags=no-writes' => -ERR A compute function takes no
          ITEM.FUNCTION SET 'a b' 'return 1' => -ERR The name
          ITEM.FUNCTION SET ODD 'return 1' => -ERR Another function
          ITEM.FUNCTION DEL odd => OK
