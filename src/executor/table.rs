@@ -13,7 +13,15 @@ use crate::store::Entry;
 
 type Comparison =
     fn(&Node, Request<'_>, [Vec<u8>; 2], RespVersion) -> Result<Deferred, CommandError>;
-type BatchSplitter = fn(Request<'_>, u64) -> Result<[Vec<OwnedRequest>; 2], CommandError>;
+type BatchSplitter = fn(Request<'_>, u64) -> Result<SplitBatch, CommandError>;
+
+/// `ITEM.BATCH` as two commands for each of its keys.
+pub(crate) struct SplitBatch {
+    pub checks: Vec<OwnedRequest>,
+    pub changes: Vec<OwnedRequest>,
+    /// The indexes of the changes, in the order in which they must be made.
+    pub order: Vec<usize>,
+}
 
 /// What the executor is told of the commands, which are in a layer above it.
 pub(crate) struct Registry {

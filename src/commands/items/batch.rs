@@ -8,6 +8,7 @@ use super::operation::{Action, Expiry, Operation};
 use super::write::Plan;
 use crate::commands::strings::digest_of;
 use crate::executor::spec::Positions;
+use crate::executor::table::SplitBatch;
 use crate::executor::{Call, CommandError, CommandResult};
 
 const OPERATIONS_MAX: usize = 1000;
@@ -49,6 +50,14 @@ fn parse(request: Request<'_>, now_ms: u64) -> Result<Vec<Operation<'_>>, Comman
     words.expect_end().map(|()| operations)
 }
 
+/// Returns the order in which to apply the operations. Deletions come last, since a key that is empty for a moment
+/// loses its expiry.
+fn order_of(operations: &[Operation<'_>], now_ms: u64) -> Vec<usize> {
+    let mut order = Vec::from_iter(0..operations.len());
+    order.sort_by_key(|&at| operations[at].new_value(now_ms).is_none());
+    order
+}
+
 /// `ITEM.BATCH`: returns the ETag for each `PUT`, and for the other operations whether the item existed.
 pub fn batch(call: &mut Call<'_, '_>) -> CommandResult {
     let operations = parse(call.request, call.transaction.now_ms())?;
@@ -66,14 +75,17 @@ pub fn batch(call: &mut Call<'_, '_>) -> CommandResult {
         plans.push(plan);
     }
     call.reserve(&Vec::from_iter(plans.iter().filter_map(|it| it.effect)), 0)?;
-    plans.iter().for_each(|plan| plan.apply(call));
+    for at in order_of(&operations, call.transaction.now_ms()) {
+        plans[at].apply(call);
+    }
     Ok(())
 }
 
 /// Splits a batch for a distributed transaction: into a check of each operation, and each without its conditions.
-pub fn split(request: Request<'_>, now_ms: u64) -> Result<[Vec<OwnedRequest>; 2], CommandError> {
+pub(crate) fn split(request: Request<'_>, now_ms: u64) -> Result<SplitBatch, CommandError> {
     let (mut checks, mut changes) = (Vec::new(), Vec::new());
-    for operation in parse(request, now_ms)? {
+    let operations = parse(request, now_ms)?;
+    for operation in &operations {
         let single = |verb: &[u8]| {
             OwnedRequest::new(&[
                 request.name(),
@@ -101,5 +113,9 @@ pub fn split(request: Request<'_>, now_ms: u64) -> Result<[Vec<OwnedRequest>; 2]
         }
         changes.push(change);
     }
-    Ok([checks, changes])
+    Ok(SplitBatch {
+        checks,
+        changes,
+        order: order_of(&operations, now_ms),
+    })
 }

@@ -103,6 +103,15 @@ impl<'a> Operation<'a> {
         }
     }
 
+    /// Returns the value to store, unless it has expired already.
+    pub fn new_value(&self, now_ms: u64) -> Option<&'a [u8]> {
+        match (self.action, self.expiry) {
+            (_, Some(Expiry::At(at, _))) if at <= now_ms => None,
+            (Action::Put(value), _) => Some(value),
+            _ => None,
+        }
+    }
+
     /// Checks the conditions against the item's value and its key's version.
     pub fn check(&self, value: Option<&[u8]>, version: u64, haste: &Haste) -> CommandResult {
         let wanted = &self.conditions;

@@ -32,14 +32,11 @@ impl<'a> Plan<'a> {
             Some(Expiry::Keep) => (old.and_then(|it| it.expire_at), false),
             None => (None, false),
         };
-        let has_passed = sets_expiry && expire_at <= Some(now_ms);
-        let effect = match operation.action {
-            Action::Check => None,
-            Action::Put(value) if !has_passed => {
-                Some(element_effect(kind, key, (element, value, expire_at)))
-            }
+        let effect = match (operation.action, operation.new_value(now_ms)) {
+            (Action::Check, _) => None,
+            (_, Some(value)) => Some(element_effect(kind, key, (element, value, expire_at))),
             // Where replicas merge, another one may have the item already.
-            Action::Put(_) | Action::Delete => {
+            (_, None) => {
                 (old.is_some() || merges).then_some(Effect::ElementDelete { kind, key, element })
             }
         };

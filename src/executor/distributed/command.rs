@@ -314,23 +314,28 @@ impl Attempt {
     /// Checks all conditions of `ITEM.BATCH` where their keys are, and then makes the changes there.
     async fn change_items(&mut self, statement: &Statement) -> Result<Output, Abort> {
         let (split, mut joined) = (table::Registry::installed().split_batch, Output::default());
-        let [checks, changes] = match split(statement.request.request(), self.courier.node.now_ms())
-        {
+        let batch = match split(statement.request.request(), self.courier.node.now_ms()) {
             Ok(parts) => parts,
             Err(refusal) => {
                 joined.reply = error(statement.resp, &refusal.to_line());
                 return Ok(joined);
             }
         };
-        let checked = self.step(statement.run_each(&checks), false).await?;
+        let checked = self.step(statement.run_each(&batch.checks), false).await?;
         if let Some(failed) = checked
             .into_iter()
             .find(|it| error_line(&it.reply).is_some())
         {
             return Ok(failed);
         }
-        ReplyWriter::new(&mut joined.reply, statement.resp).array(changes.len());
-        for output in self.step(statement.run_each(&changes), false).await? {
+        let keys = Vec::from_iter(statement.keys());
+        let change = |at: usize| statement.run(batch.changes[at].request(), Changes::new());
+        let changes = Vec::from_iter(batch.order.iter().map(|&at| (keys[at], change(at))));
+        let outputs = self.step(changes, false).await?;
+        let mut outputs = Vec::from_iter(batch.order.into_iter().zip(outputs));
+        outputs.sort_by_key(|(at, _)| *at);
+        ReplyWriter::new(&mut joined.reply, statement.resp).array(outputs.len());
+        for (_, output) in outputs {
             if let Some(line) = error_line(&output.reply) {
                 // The other changes are staged, so the whole transaction has to end.
                 return Err(CommandError::Stopped(line.to_vec()).into());

@@ -58,6 +58,10 @@ pub fn batches(client: &mut Connection, tag: &str) {
          EXEC
          ITEM.RANGE @a => [nil [[x 1 # # nil]]]
          ITEM.RANGE @b => [nil [[PUT 3 # # 9000000000000]]]
+         EXPIREAT @a 9000000000
+         ITEM.BATCH 4 @a @b @c @a DEL x CHECK PUT CHECK x PUT y 1 => [1 1 0 #]
+         ITEM.BATCH 2 @a @a PUT y 1 PXAT 1 PUT x 1
+         EXPIRETIME @a => 9000000000
          EVAL 'return redis.call(unpack(ARGV))' 1 @a ITEM.BATCH 2 @a @b DEL x DEL PUT => [1 1]
          DEL @a @b @c @d => 1"
     );
