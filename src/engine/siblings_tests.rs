@@ -245,3 +245,24 @@ fn replacing_a_string_from_before_the_policy_spares_concurrent_writes() {
         assert_eq!(case.read(1).1.len(), 1 + usize::from(writes));
     }
 }
+
+#[test]
+fn a_write_to_an_expired_key_spares_a_concurrent_one_that_cleared_the_expiry() {
+    let (nodes, key) = ([1, 2, 3].map(node), &b"k"[..]);
+    let mut case = Case::new(&nodes, key, START_MS);
+    let replace = |case: &Case<'_>, at, seen: &[Stamp], new: Option<(&[u8], Option<u64>)>| {
+        let mut payload = Vec::new();
+        let mut transaction = case.begin(at, &mut payload);
+        transaction.replace_siblings(DATABASE, &Replacement { key, seen, new });
+        transaction.commit();
+    };
+    replace(&case, 0, &[], Some((&b"v0"[..], Some(START_MS + 1000))));
+    case.receive(1, 0);
+    let seen = case.read(1).0;
+    replace(&case, 1, &seen, Some((&b"v1"[..], None)));
+    case.now_ms += 2000;
+    replace(&case, 0, &seen, None);
+    replace(&case, 0, &[], Some((&b"v2"[..], None)));
+    case.receive(1, 0);
+    assert_eq!(case.read(1).1, BTreeSet::from([*b"v1", *b"v2"]));
+}

@@ -98,7 +98,8 @@ impl Partition {
     /// horizon: the other replica has collected the key already, this one has not.
     pub fn forget_settled(&mut self, database: DatabaseId, key: &[u8], horizon: Version) {
         let known = self.known(database, key);
-        let is_settled = known.is_some_and(|(entry, _)| latest_of(entry) <= horizon);
+        let is_settled =
+            known.is_some_and(|(entry, _)| latest_of(entry).max(entry.version()) <= horizon);
         let hash = self.hash(key);
         if is_settled
             && let Some((entry, is_live)) = self.take(database, key, hash)

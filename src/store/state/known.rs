@@ -109,14 +109,16 @@ pub(in crate::store) fn sums_of(entry: Option<&Entry>, is_live: bool, context: C
     known.sums(context)
 }
 
-/// Version of the latest change to a key that is known.
+/// Version of the latest change to a key that is known. The deletion of a sibling does not count, since it says nothing
+/// about the other values written before it.
 pub(in crate::store) fn latest_of(entry: &Entry) -> Version {
     let metadata = entry.metadata();
     let expiry = metadata.and_then(|metadata| metadata.expiry);
     let kind = metadata.and_then(|metadata| metadata.kind);
     let history = entry.collection().and_then(|all| all.history.as_ref());
+    let has_siblings = history.is_some_and(|history| history.may_have_siblings);
     let stamps = [
-        Some(entry.stamp()),
+        (!has_siblings).then(|| entry.stamp()),
         metadata.map(|metadata| metadata.mark),
         metadata.map(|metadata| metadata.register.highest()),
         expiry.map(|(stamp, _)| stamp),
