@@ -177,12 +177,7 @@ impl Engine {
                 !settings.policy.volatile_only() || entry.expire_at().is_some()
             });
             if may_go && transaction.is_led() && !transaction.is_key_locked(&candidate.key) {
-                transaction.apply(
-                    candidate.database,
-                    &Effect::Delete {
-                        key: &candidate.key,
-                    },
-                );
+                transaction.delete_whole(candidate.database, &candidate.key);
                 transaction.notify(
                     candidate.database,
                     EventClasses::EVICTED,

@@ -8,7 +8,8 @@ use proptest::prelude::*;
 
 use super::recovery_tests::{moment, wait_for_room};
 use super::replicated_world::{Node, START_MS};
-use super::{Replacement, Scope, Transaction};
+use super::{EvictionPolicy, EvictionSettings, Replacement, Scope, Transaction};
+use crate::config::MaxmemoryPolicy;
 use crate::store::Databases;
 use crate::store::effect::{Effect, StringEncoding};
 
@@ -265,4 +266,24 @@ fn a_write_to_an_expired_key_spares_a_concurrent_one_that_cleared_the_expiry() {
     replace(&case, 0, &[], Some((&b"v2"[..], None)));
     case.receive(1, 0);
     assert_eq!(case.read(1).1, BTreeSet::from([*b"v1", *b"v2"]));
+}
+
+#[test]
+fn an_eviction_leaves_no_tombstone_for_each_value() {
+    let nodes = [node(1)];
+    let (engine, mut case) = (&nodes[0].engine, Case::new(&nodes, b"k", START_MS));
+    (0..20).for_each(|_| case.change(0, Some(0), true));
+    assert_eq!(case.read(0).1.len(), 20);
+    let settings = EvictionSettings {
+        limit_bytes: 0,
+        policy: EvictionPolicy::of(MaxmemoryPolicy::AllkeysRandom),
+        samples: 5,
+    };
+    assert_eq!(engine.evict(&settings, moment(START_MS)), Ok(1));
+    let (store, mut state) = (engine.store(), Vec::new());
+    let id = store.partition_of(b"k");
+    store
+        .lock_merging(id)
+        .encode_state(DATABASE, b"k", &mut state);
+    assert!((1..100).contains(&state.len()), "{}", state.len());
 }

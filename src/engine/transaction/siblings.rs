@@ -57,6 +57,18 @@ impl Transaction<'_> {
         stamp
     }
 
+    /// Deletes a key with all earlier values, seen or not. That leaves one small tombstone, where superseding them would leave
+    /// a hash with one for each.
+    pub(in crate::engine) fn delete_whole(&mut self, database: DatabaseId, key: &[u8]) {
+        let delete = Effect::Delete { key };
+        if !self.keeps_siblings(database) {
+            return self.apply(database, &delete);
+        }
+        let index = self.guard(key);
+        self.begin_change(index, database, key);
+        self.merge(index, database, &delete, self.actor());
+    }
+
     /// Merges a `Put` or `Delete`. If the database keeps siblings, it supersedes only the values that this replica has.
     pub(super) fn overwrite(
         &mut self,
