@@ -174,7 +174,10 @@ impl<'c> Case<'c> {
             let new = value.map(|value| (value, None));
             transaction.replace_siblings(DATABASE, &Replacement { key, seen, new });
         } else {
+            let siblings = transaction.overwriting_bytes(DATABASE, key);
             transaction.apply(DATABASE, &plain(key, value));
+            let own = Effect::encoded_bytes_max(key.len(), size_of::<Dot>());
+            assert!(transaction.changed_bytes() <= own + siblings);
         }
         transaction.commit();
     }

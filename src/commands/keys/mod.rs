@@ -249,8 +249,10 @@ fn copy_value(
     let effects: Vec<Effect<'_>> = effects
         .collect::<Result<_, _>>()
         .map_err(CommandError::err)?;
-    call.reserve(&effects, Effect::encoded_bytes_max(from.len(), 0))?;
     let deletion = Effect::encoded_bytes_max(from.len(), 0);
+    let siblings = call.transaction.overwriting_bytes(call.database, from)
+        + call.transaction.overwriting_bytes(database, to);
+    call.reserve(&effects, deletion + siblings)?;
     call.transaction.expect_bytes(encoded.len() + deletion);
     call.transaction.apply_all(database, &effects);
     Ok(())

@@ -41,6 +41,14 @@ impl Transaction<'_> {
         (values + 2) * Effect::encoded_bytes_max(key.len(), 0)
     }
 
+    /// The same for all values of a key; 0 unless its database keeps siblings.
+    pub(crate) fn overwriting_bytes(&self, database: DatabaseId, key: &[u8]) -> usize {
+        match self.keeps_siblings(database) {
+            true => Self::superseding_bytes(key, self.sibling_stamps(database, key).len()),
+            false => 0,
+        }
+    }
+
     /// Applies a replacement to a string or a missing key. Returns the stamp of the new value.
     pub(crate) fn replace_siblings(
         &mut self,

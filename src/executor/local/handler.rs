@@ -91,8 +91,7 @@ fn reserve_for_siblings(
 ) -> Result<(), CommandError> {
     let mut bytes = record_bytes(request);
     for key in spec.keys.of(request) {
-        let values = transaction.sibling_stamps(database, key).len();
-        bytes += Transaction::superseding_bytes(key, values);
+        bytes += transaction.overwriting_bytes(database, key);
     }
     let reserved = transaction.reserve(bytes);
     reserved.map_err(|error| CommandError::NoRoom(error, bytes))
