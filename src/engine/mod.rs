@@ -136,6 +136,8 @@ pub struct Engine {
     peers_read_bulk: AtomicBool,
     /// See [`Engine::set_sibling_databases`].
     sibling_databases: ArcSwap<Databases>,
+    /// Whether there are any, which is cheaper for each write to ask.
+    has_sibling_databases: AtomicBool,
     /// See [`Engine::hold_time`].
     time_limit_ms: AtomicU64,
     watch: Watch,
@@ -170,12 +172,15 @@ impl Engine {
 
     /// Sets the databases that keep concurrent values of a string as siblings.
     pub(crate) fn set_sibling_databases(&self, databases: Databases) {
+        let has_any = databases.iter().next().is_some();
         self.sibling_databases.store(Arc::new(databases));
+        self.has_sibling_databases.store(has_any, Ordering::Release);
     }
 
     /// Returns whether a database is one of those.
     pub(crate) fn keeps_siblings(&self, database: DatabaseId) -> bool {
-        self.sibling_databases.load().contains(database)
+        self.has_sibling_databases.load(Ordering::Acquire)
+            && self.sibling_databases.load().contains(database)
     }
 
     /// Keeps the time of transactions and of expiry from passing a limit, in Unix milliseconds; `None` frees it.

@@ -173,6 +173,7 @@ pub(super) fn open(
         prior_votes: Default::default(),
         everywhere: Default::default(),
         sibling_databases: Default::default(),
+        has_sibling_databases: Default::default(),
         peers_read_bulk: Default::default(),
         time_limit_ms: u64::MAX.into(),
         reclaimer: Reclaimer::start()?,
