@@ -33,6 +33,12 @@ struct Subscriber {
     _held: (Registered, InProgress),
 }
 
+/// Returns whether a path is one of the protocol's two routes for event streams.
+pub fn serves(path: &str) -> bool {
+    let route = path.split('/').nth(1).unwrap_or_default();
+    route.eq_ignore_ascii_case("subscribe") || route.eq_ignore_ascii_case("psubscribe")
+}
+
 /// Subscribes for as long as the client reads the response.
 pub async fn subscribe(caller: &Caller, request: &OwnedRequest) -> Result<Response, ApiError> {
     let (node, connection) = (caller.node(), caller.connection());

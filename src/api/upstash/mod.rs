@@ -96,7 +96,7 @@ async fn answer_path(
             message,
         ));
     }
-    if matches!(command.spec.name, "subscribe" | "psubscribe") {
+    if events::serves(head.uri.path()) {
         return Box::pin(events::subscribe(caller, &request)).await;
     }
     // Over plain HTTP, nothing tells the request for an image on another site's page from that of a program.
