@@ -112,9 +112,9 @@ impl Node {
         }
     }
 
-    /// Closes all connections, syncs the write-ahead log, and releases the data directory and the ports. Calls of a
-    /// [`Database`] fail from then on, and the data is freed with the last handle. Once begun, the stop goes on even if
-    /// this future is dropped.
+    /// Closes all connections, syncs the write-ahead log, and releases the data directory and the ports. Writes and blocked
+    /// calls of a [`Database`] fail from then on, and the data is freed with the last handle. Once begun, the stop goes on
+    /// even if this future is dropped.
     ///
     /// # Errors
     /// The log could not be synced, or the node had failed.

@@ -14,7 +14,6 @@ use crate::node::Node;
 /// Largest scratch space that an idle session keeps, in bytes.
 const IDLE_BYTES_MAX: usize = 16 << 10;
 
-const STOPPED: &str = "ERR The node has stopped";
 const INTERRUPTED: &str = "ERR The node has stopped during the call, which may have taken effect";
 
 /// A database of a node in this process; [`Commands`] has its methods. It is cheap to clone, and tasks can share it.
@@ -105,22 +104,14 @@ impl Commands for Database {
     async fn batch(&self, batch: Batch) -> Vec<Result<Frame, CallError>> {
         let requests = batch.into_requests();
         let count = requests.len();
-        let fail = |text: &str| {
-            (0..count)
-                .map(|_| Err(CallError::Command(text.into())))
-                .collect()
-        };
         // Most commands never wait, and a loop of them must not starve the node's expiry and checkpoints.
         tokio::task::coop::consume_budget().await;
-        if self.stopped.initialized() {
-            return fail(STOPPED);
-        }
         let mut session = self.take_session();
         let replies = tokio::select! {
             biased;
             replies = execute(&self.node, &mut session, Pipeline::new(requests)) => replies,
             // Nothing else would end a blocking command.
-            _ = self.stopped.wait() => return fail(INTERRUPTED),
+            _ = self.stopped.wait() => return vec![Err(CallError::Command(INTERRUPTED.into())); count],
         };
         self.keep_session(session);
         replies

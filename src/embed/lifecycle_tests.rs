@@ -83,7 +83,7 @@ async fn the_members_of_a_cluster_are_freed() {
 }
 
 #[tokio::test]
-async fn calls_fail_after_a_stop_even_if_nobody_waits_for_it() {
+async fn writes_and_waits_fail_after_a_stop_even_if_nobody_waits_for_it() {
     let node = builder(free_address()).ephemeral().start().unwrap();
     let (database, shared) = (node.database(0), Arc::downgrade(&node.shared));
     let begin_stop = async {
@@ -97,8 +97,8 @@ async fn calls_fail_after_a_stop_even_if_nobody_waits_for_it() {
     let (reply, ()) = tokio::join!(blocked, begin_stop);
     let error = reply.unwrap().unwrap_err().to_string();
     assert!(error.contains("stopped during the call"), "{error}");
-    let error = database.get("k").await.unwrap_err();
-    assert_eq!(error.to_string(), "ERR The node has stopped");
+    database.set("k", "v").await.unwrap_err();
+    assert_eq!(database.get("k").await, Ok(None));
     let is_closed = shared.upgrade().unwrap().engine.log().room(0).is_err();
     assert!(is_closed);
 }
