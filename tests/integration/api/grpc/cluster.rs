@@ -123,11 +123,11 @@ async fn failures(cluster: &mut Cluster, channels: &[Channel]) {
     fails(client.put(write).await, Code::Unavailable, "NOREPLICAS");
     assert_eq!(ok(client.get(get("k")).await).value, "v");
 
+    cluster.set_detection(Detection::Moderate);
+    ok(client.put(put("k", "before")).await);
     cluster
         .client(leader)
         .expect_ok("CONFIG SET write-timeout-ms 1000");
-    cluster.set_detection(Detection::Moderate);
-    ok(client.put(put("k", "before")).await);
     cluster.stop(frozen);
     fails(
         client.put(put("k", "unknown")).await,

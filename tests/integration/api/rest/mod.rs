@@ -90,14 +90,14 @@ fn through_a_follower() {
 /// A write that may have happened gets another status than one that has not.
 fn outages(cluster: &mut Cluster, api: &Api, [second, third]: [usize; 2]) {
     cluster.set_detection(Detection::Moderate);
-    cluster
-        .client(second)
-        .expect_ok("CONFIG SET write-timeout-ms 1000");
     let put = |value: &str| {
         api.with("Content-Type", RAW)
             .put("/api/v1/kv/risky?write=all", value)
     };
     put("before").ok();
+    cluster
+        .client(cluster.only_leader())
+        .expect_ok("CONFIG SET write-timeout-ms 1000");
     cluster.stop(third);
     put("unknown").expect_error(504, "NOQUORUM");
 
