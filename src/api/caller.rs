@@ -177,7 +177,11 @@ impl Caller {
         Ok(Reply::new(last.to_vec()))
     }
 
-    fn begin(&self, mut requests: Vec<OwnedRequest>, mode: Mode) -> Result<Execution, ApiError> {
+    fn begin(
+        &self,
+        mut requests: Vec<OwnedRequest>,
+        mode: Mode,
+    ) -> Result<Execution<'_>, ApiError> {
         let mut may_block = false;
         for request in &requests {
             may_block |= self.admit(request, mode)?.contains(Flags::BLOCKING);
@@ -209,6 +213,7 @@ impl Caller {
             replies
         };
         Ok(Execution {
+            connection: &self.connection,
             work: Some(Box::pin(work)),
             may_block: may_block && mode == Mode::Pipeline,
         })
@@ -235,14 +240,15 @@ impl Caller {
     }
 }
 
-/// Commands that come to their end although hyper drops the request of a client that has left.
-struct Execution {
+/// Commands that come to their end although hyper drops the request of a client that has left, unless it is killed.
+struct Execution<'c> {
+    connection: &'c Connection,
     work: Option<Pin<Box<dyn Future<Output = Replies> + Send>>>,
     /// Such work is dropped with its session instead, so that nothing is popped for a client that has left.
     may_block: bool,
 }
 
-impl Future for Execution {
+impl Future for Execution<'_> {
     type Output = Replies;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Replies> {
@@ -259,13 +265,20 @@ impl Future for Execution {
     }
 }
 
-impl Drop for Execution {
+impl Drop for Execution<'_> {
     fn drop(&mut self) {
         if let Some(work) = self.work.take()
             && !self.may_block
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(work);
+            let client = self.connection.client().clone();
+            runtime.spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = client.killed() => {}
+                    _ = work => {}
+                }
+            });
         }
     }
 }

@@ -358,6 +358,8 @@ impl Client {
         while !self.is_killed() {
             self.wake.notified().await;
         }
+        // Wakes the next of the tasks that a connection to the API port may have.
+        self.wake.notify_one();
     }
 }
 

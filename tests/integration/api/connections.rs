@@ -125,6 +125,21 @@ fn a_request_is_completed_after_its_client_has_left_unless_it_waits_for_data() {
         client.run("EXISTS n").integer() == Some(1)
     });
 
+    let (mut http, misses) = (api.connect(), client.info("keyspace_misses"));
+    client.expect_ok("CLIENT PAUSE 600000 WRITE");
+    http.send(&api.encode(
+        "POST",
+        "/pipeline",
+        br#"[["GET","killed"],["INCR","killed"]]"#,
+    ));
+    wait_until("the next pipeline has begun", || {
+        client.info("keyspace_misses") > misses
+    });
+    http.hang_up();
+    assert_eq!(http.read_to_end(), b"");
+    client.run("CLIENT KILL TYPE normal");
+    client.expect_ok("CLIENT UNPAUSE");
+
     let mut http = api.connect();
     http.send(&api.encode("POST", "/blpop/jobs/0", b""));
     wait_until("it blocks", || client.info("total_blocking_keys") == 1);
@@ -132,6 +147,7 @@ fn a_request_is_completed_after_its_client_has_left_unless_it_waits_for_data() {
     wait_until("both have left", || client.info("connected_clients") == 1);
     client.run("RPUSH jobs a");
     assert_eq!(client.run("LLEN jobs").integer(), Some(1));
+    assert_eq!(client.run("EXISTS killed").integer(), Some(0));
 }
 
 #[test]
