@@ -14,7 +14,6 @@ pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
     let is_http1 = request.version() < Version::HTTP_2;
     let is_head = request.method() == Method::HEAD;
     let has_body = !request.body().is_end_stream();
-    connection.awaits_head.store(false, Relaxed);
     let (answered, origin) = match cors::check(&connection.node, &request) {
         Ok(origin) => (route(&connection, request).await, origin),
         Err(error) => (Err(error), None),

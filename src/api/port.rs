@@ -114,6 +114,8 @@ async fn serve(stream: Box<dyn Stream>, connection: Arc<Connection>) {
     let (builder, client) = (builder(connection.request_timeout()), connection.client());
     let shared = connection.clone();
     let service = service_fn(move |request| {
+        // hyper reads again before it polls the answer, and `Wire` must not start a timer then.
+        shared.awaits_head.store(false, Relaxed);
         dispatch::answer(shared.clone(), request).map(Ok::<_, Infallible>)
     });
     let wire = TokioIo::new(Wire::new(stream, connection.clone()));
