@@ -8,6 +8,7 @@ use hyper::header::{CACHE_CONTROL, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Method, Version};
 
 use super::{ApiError, Body, Connection, Request, Response, cors, grpc, rest, upstash};
+use crate::server::turns::{after_others, is_alone};
 
 /// Answers a request.
 pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
@@ -18,12 +19,7 @@ pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
         Ok(origin) => (route(&connection, request).await, origin),
         Err(error) => (Err(error), None),
     };
-    if is_http1 {
-        connection.awaits_head.store(true, Relaxed);
-        connection
-            .has_refused_body
-            .store(has_body && answered.is_err(), Relaxed);
-    }
+    let has_refused_body = has_body && answered.is_err();
     let mut response = answered.unwrap_or_else(ApiError::into_response);
     if is_head && !is_http1 {
         // hyper does this only for HTTP/1.1.
@@ -43,6 +39,14 @@ pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {
             X_CONTENT_TYPE_OPTIONS,
             const { HeaderValue::from_static("nosniff") },
         );
+    }
+    if is_http1 {
+        // Responses that leave together wake a client with several connections once. In HTTP/2, another task sends them.
+        if !has_refused_body && !is_alone(connection.client().id) {
+            after_others().await;
+        }
+        connection.awaits_head.store(true, Relaxed);
+        connection.has_refused_body.store(has_refused_body, Relaxed);
     }
     response
 }

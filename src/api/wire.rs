@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::{ApiError, Connection};
+use crate::server::turns;
 
 /// Time for which the rest of a refused body is discarded.
 const LINGER: Duration = Duration::from_secs(2);
@@ -75,6 +76,7 @@ impl Wire {
         statistics.reads.fetch_add(1, Relaxed);
         let client = self.connection.client();
         client.traffic.input_bytes.add(bytes);
+        turns::note_read(client.id);
         if self.head == Head::NotBegun {
             self.head = Head::Begun;
         }

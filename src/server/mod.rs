@@ -11,7 +11,7 @@ mod output;
 mod ring;
 mod rounds;
 mod socket;
-mod turns;
+pub(crate) mod turns;
 mod window;
 pub(crate) mod workers;
 
