@@ -20,6 +20,7 @@ use crate::executor::session::{Consistency, Session};
 use crate::executor::{CommandError, Flags, Pipeline, execute, table};
 use crate::node::Node;
 use crate::server::admission::{PROTECTED, is_denied};
+use crate::server::turns::share_wakeups;
 
 const FOREIGN_HOST: &str = "Without a password, the API answers only at an IP address, as localhost, or by the \
     'cluster-announce-hostname'. Use one of these, or set a password.";
@@ -182,9 +183,11 @@ impl Caller {
         mut requests: Vec<OwnedRequest>,
         mode: Mode,
     ) -> Result<Execution<'_>, ApiError> {
-        let mut may_block = false;
+        let (mut may_block, mut shares_wakeups) = (false, true);
         for request in &requests {
-            may_block |= self.admit(request, mode)?.contains(Flags::BLOCKING);
+            let flags = self.admit(request, mode)?;
+            may_block |= flags.contains(Flags::BLOCKING);
+            shares_wakeups &= flags.intersects(Flags::WRITE | Flags::READONLY);
         }
         let connection = self.connection.clone();
         let bytes = requests.iter().map(OwnedRequest::allocated_bytes).sum();
@@ -216,6 +219,7 @@ impl Caller {
             connection: &self.connection,
             work: Some(Box::pin(work)),
             may_block: may_block && mode == Mode::Pipeline,
+            shares_wakeups,
         })
     }
 
@@ -246,6 +250,8 @@ struct Execution<'c> {
     work: Option<Pin<Box<dyn Future<Output = Replies> + Send>>>,
     /// Such work is dropped with its session instead, so that nothing is popped for a client that has left.
     may_block: bool,
+    /// Set until the first poll of reads and writes. Other commands may call nodes whose links no shared wakeup covers.
+    shares_wakeups: bool,
 }
 
 impl Future for Execution<'_> {
@@ -257,7 +263,12 @@ impl Future for Execution<'_> {
             .work
             .take()
             .expect("a future is not polled after its end");
-        let polled = work.as_mut().poll(context);
+        let connection = self.connection;
+        let (node, client) = (&connection.node, connection.client().id);
+        let polled = match std::mem::take(&mut self.shares_wakeups) {
+            true => share_wakeups(node, client, || work.as_mut().poll(context)),
+            false => work.as_mut().poll(context),
+        };
         if polled.is_pending() {
             self.work = Some(work);
         }

@@ -2,10 +2,11 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 
 use crate::node::Node;
-use crate::wakeups::set_promised;
+use crate::wakeups::{set_promised, without_wakeups};
 
 /// Number of reads in a row after which a client counts as the only active one of its thread.
 const ALONE_AFTER: u32 = 8;
@@ -38,6 +39,28 @@ pub async fn after_others() {
         Poll::Pending
     })
     .await;
+}
+
+/// Polls a client's commands on a worker. If they have to wait, the thread's other requests go first, so that their
+/// records and calls share the sync and the packet.
+pub fn share_wakeups<T>(node: &Arc<Node>, client: u64, poll: impl FnOnce() -> Poll<T>) -> Poll<T> {
+    let (polled, owes_wakeup) = without_wakeups(poll);
+    if !owes_wakeup {
+        return polled;
+    }
+    if polled.is_ready() {
+        drop(Wakeup::take_on(node));
+    } else if !set_promised(true) {
+        // Others rely on the promise, and the caller may not be polled while its client doesn't read.
+        let node = node.clone();
+        tokio::spawn(async move {
+            let _wakeup = Wakeup(&node);
+            if !is_alone(client) {
+                tokio::task::yield_now().await;
+            }
+        });
+    }
+    polled
 }
 
 /// Makes up for wakeups that were held back when it is dropped, so that a connection that is killed does, too.
