@@ -23,9 +23,37 @@ pub fn decode(bytes: &[u8]) -> Result<Option<(Frame, usize)>, RedisProtocolError
             (Frame::SimpleError { data, attributes }, length)
         }),
         Some(b'$' | b'*') if bytes[1..].starts_with(b"-1\r\n") => Some((Frame::Null, 5)),
-        _ => return decode_resp3(bytes),
+        _ => match decode_scalar(bytes) {
+            None => return decode_resp3(bytes),
+            scalar => scalar,
+        },
     };
     Ok(frame)
+}
+
+/// Fast path of [`decode`] for a complete string, integer or null; `None` for anything else.
+#[inline]
+fn decode_scalar(bytes: &[u8]) -> Option<(Frame, usize)> {
+    let mut rest = bytes;
+    let token = next_token(&mut rest)?;
+    let attributes = None;
+    let frame = match token.kind {
+        b'$' if token.number >= 0 => {
+            let data = token.content.to_vec();
+            Frame::BlobString { data, attributes }
+        }
+        b'+' => {
+            let data = token.content.to_vec();
+            Frame::SimpleString { data, attributes }
+        }
+        b':' => {
+            let data = parse_i64(token.content)?;
+            Frame::Number { data, attributes }
+        }
+        b'_' => Frame::Null,
+        _ => return None,
+    };
+    Some((frame, bytes.len() - rest.len()))
 }
 
 /// Returns the length of the reply at the start of `bytes`, of any type and in RESP2 or RESP3; `None` if it is
@@ -159,6 +187,20 @@ mod tests {
         assert!(matches!(frame, Frame::SimpleError { data, .. } if data == "ERR '\u{fffd}'"));
         assert_eq!(length, 10);
         assert!(decode(b"-ERR").unwrap().is_none());
+    }
+
+    #[test]
+    fn the_fast_path_agrees_with_the_general_decoder() {
+        for reply in ["+OK", ":0", ":-12", "_", "$0\r\n", "$4\r\na\r\nb"] {
+            let bytes = format!("{reply}\r\n:1\r\n").into_bytes();
+            assert_eq!(decode_scalar(&bytes), decode_resp3(&bytes).unwrap());
+            for cut in 0..reply.len() + 2 {
+                assert_eq!(decode_scalar(&bytes[..cut]), None, "{reply} {cut}");
+            }
+        }
+        for other in [":x\r\n", "$-2\r\n", "$?\r\n", "*0\r\n"] {
+            assert_eq!(decode_scalar(other.as_bytes()), None, "{other}");
+        }
     }
 
     /// Writes one reply of every type, and returns their number.
