@@ -22,6 +22,7 @@ use super::spec::Flags;
 use super::statistics::Pending;
 use super::{CommandError, CommandResult, commit, table};
 use crate::cluster::replication::Operation;
+use crate::cluster::topology::BoxFuture;
 use crate::config::Config;
 use crate::node::Node;
 use crate::node::long_commands::Needs;
@@ -100,6 +101,22 @@ pub(crate) async fn execute(
     session: &mut Session,
     pipeline: Pipeline<'_>,
 ) -> Replies {
+    let mut replies = Replies::default();
+    if let Some(rest) = begin(node, session, pipeline, &mut replies) {
+        rest.await;
+    }
+    replies
+}
+
+/// Does as much of [`execute`] as needs no wait, overwriting `replies`. Returns the rest, which must be awaited before
+/// they are read. That future is large, and building it would cost a short command much of its time.
+#[must_use]
+pub(crate) fn begin<'a>(
+    node: &'a Arc<Node>,
+    session: &'a mut Session,
+    pipeline: Pipeline<'a>,
+    replies: &'a mut Replies,
+) -> Option<BoxFuture<'a, ()>> {
     let Pipeline {
         requests,
         caller,
@@ -113,27 +130,28 @@ pub(crate) async fn execute(
     };
     let earlier = std::mem::replace(&mut session.haste, haste);
     session.outstanding.awaited_wakeups = 0;
+    replies.bytes.clear();
+    replies.ends.clear();
     let mut execution = Execution {
         session,
         requests,
         caller,
         turn,
         held,
-        replies: Replies::default(),
+        replies,
         committed: 0,
+        first: None,
     };
-    while !execution.is_done() {
-        let deferred = retry(node, &mut execution, Thread::Current).await;
-        if deferred.is_some() || execution.is_done() {
-            execution.turn = None;
-        }
-        execution.commit(node).await;
-        if let Some(pending) = deferred {
-            execution.complete(node, pending).await;
-        }
+    let outcome = execution.attempt_here(node);
+    if execution.is_done() && commit::try_settle(node, &mut execution.session.outstanding) {
+        execution.session.haste = earlier;
+        return None;
     }
-    execution.session.haste = earlier;
-    execution.replies
+    execution.first = Some(outcome);
+    Some(Box::pin(async move {
+        execution.finish(node).await;
+        execution.session.haste = earlier;
+    }))
 }
 
 /// Executes one request, which may change the session (`SELECT`, `MULTI`).
@@ -158,24 +176,23 @@ struct Execution<'s, 'r> {
     caller: Caller<'r>,
     turn: Option<oneshot::Sender<()>>,
     held: Option<Held>,
-    replies: Replies,
+    replies: &'s mut Replies,
     /// Number of replies that are final.
     committed: usize,
+    /// The outcome of the attempt that [`begin`] has made, until the retry loop takes it.
+    first: Option<Outcome>,
 }
 
 impl Retry for Execution<'_, '_> {
     type Done = Option<Pending>;
 
     async fn attempt(&mut self, node: &Arc<Node>, thread: &Thread) -> Result<Self::Done, Delay> {
-        let outcome = match (thread, &self.caller) {
-            (Thread::Offloaded(needs), _) => Box::pin(self.offload_next(node, needs.clone())).await,
-            (Thread::Current, &Caller::Replay(config, now_ms)) => {
-                // Its counters are dropped, since no client has sent it.
-                let mut batch = Batch::begin(node);
-                (batch.config, batch.moment.now_ms) = (config.clone(), now_ms);
-                self.attempt_batch(node, &mut batch)
+        let outcome = match (self.first.take(), thread) {
+            (Some(outcome), _) => outcome,
+            (None, Thread::Current) => self.attempt_here(node),
+            (None, Thread::Offloaded(needs)) => {
+                Box::pin(self.offload_next(node, needs.clone())).await
             }
-            (Thread::Current, _) => Batch::with(node, |batch| self.attempt_batch(node, batch)),
         };
         batching::send_all(node, &mut self.session.outstanding);
         outcome.into_result()
@@ -211,6 +228,31 @@ impl Execution<'_, '_> {
     /// Returns what is left for further replies, since all are in memory together.
     fn budget(&self, config: &Config) -> Budget {
         Budget::new(reply_limit::of_server(config).saturating_sub(self.replies.bytes.len()))
+    }
+
+    /// Goes on after the first attempt until all replies are final.
+    async fn finish(&mut self, node: &Arc<Node>) {
+        while self.first.is_some() || !self.is_done() {
+            let deferred = retry(node, &mut *self, Thread::Current).await;
+            if deferred.is_some() || self.is_done() {
+                self.turn = None;
+            }
+            self.commit(node).await;
+            if let Some(pending) = deferred {
+                self.complete(node, pending).await;
+            }
+        }
+    }
+
+    /// Makes an attempt on this thread, in a new batch.
+    fn attempt_here(&mut self, node: &Arc<Node>) -> Outcome {
+        let Caller::Replay(config, now_ms) = self.caller else {
+            return Batch::with(node, |batch| self.attempt_batch(node, batch));
+        };
+        // Its counters are dropped, since no client has sent it.
+        let mut batch = Batch::begin(node);
+        (batch.config, batch.moment.now_ms) = (config.clone(), now_ms);
+        self.attempt_batch(node, &mut batch)
     }
 
     /// Executes requests until one has to wait.

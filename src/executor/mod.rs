@@ -37,7 +37,7 @@ pub(crate) mod spec;
 pub(crate) mod statistics;
 pub(crate) mod table;
 
-pub(crate) use entry::{Pipeline, execute, execute_one};
+pub(crate) use entry::{Pipeline, begin, execute, execute_one};
 
 // What handlers of commands work with.
 pub use blocking::{Patience, Wait};

@@ -132,6 +132,11 @@ impl Replies {
         ends.map(|(index, end)| Reply::new(&self.bytes[self.start(index)..*end]))
     }
 
+    /// Returns the size of its buffers, used or not.
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes.capacity() + self.ends.capacity() * size_of::<usize>()
+    }
+
     /// Returns all replies, one after the other.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes

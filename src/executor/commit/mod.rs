@@ -45,6 +45,18 @@ pub(crate) async fn settle(node: &Arc<Node>, session: &mut Session, out: &mut Ve
     }
 }
 
+/// Returns whether the replies are final without a wait, and if so forgets their conditions.
+pub(super) fn try_settle(node: &Node, outstanding: &mut Outstanding) -> bool {
+    let is_settled = match outstanding.only_local() {
+        Some(local) => outstanding.led.is_empty() && local.is_reached(node.engine.log()),
+        None => outstanding.is_empty(),
+    };
+    if is_settled {
+        outstanding.clear();
+    }
+    is_settled
+}
+
 /// Waits until the conditions of all replies in `out` are met, and corrects the replies.
 pub async fn wait(outstanding: Outstanding, node: &Arc<Node>, origin: &Origin, out: &mut Vec<u8>) {
     let edits = corrections(outstanding, node, origin, out.len()).await;

@@ -1,11 +1,13 @@
-//! Messages of a single node wait for its disk.
+//! Replies and messages of a single node wait for its disk.
 
 use coterie_protocol::OwnedRequest;
 
 use crate::executor::attempt::attempt;
 use crate::executor::attempt::tests::{durable_node, session};
 use crate::executor::batch::Batch;
+use crate::executor::reply::Replies;
 use crate::executor::session::Session;
+use crate::executor::{Pipeline, begin, execute_one};
 use crate::node::messages::deliver;
 
 #[tokio::test]
@@ -34,5 +36,21 @@ async fn with_always_a_message_follows_the_sync_of_its_write() {
         std::future::poll_fn(|context| outbox.poll_busy(context)).await;
         assert!(node.engine.log().durable() >= writer.last_write.unwrap());
     }
+    node.engine.close().unwrap();
+}
+
+#[tokio::test]
+async fn with_always_a_write_waits_for_its_sync_and_later_reads_for_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = durable_node(directory.path());
+    let (mut session, mut replies) = (session(1), Replies::default());
+    for value in ["long", "v"] {
+        let set = OwnedRequest::new(&["SET", "k", value]);
+        execute_one(&node, &mut session, &set).await;
+        assert!(node.engine.log().durable() >= session.last_write.unwrap());
+        let get = Pipeline::new(vec![OwnedRequest::new(&["GET", "k"])]);
+        assert!(begin(&node, &mut session, get, &mut replies).is_none());
+    }
+    assert_eq!(replies.into_bytes(), b"$1\r\nv\r\n");
     node.engine.close().unwrap();
 }
