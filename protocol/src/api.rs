@@ -41,6 +41,7 @@ impl CallError {
     ///
     /// # Errors
     /// The reply is an error.
+    #[inline]
     pub fn check(reply: Frame) -> Result<Frame, CallError> {
         match reply {
             Frame::SimpleError { data, .. } => Err(CallError::Command(data)),
@@ -146,6 +147,15 @@ pub trait Commands: Clone + Send + Sync {
     /// be executed in between.
     fn batch(&self, batch: Batch) -> impl Future<Output = Vec<Result<Frame, Self::Error>>> + Send;
 
+    /// Executes a batch of one command, for the methods below. An implementation may have a cheaper way.
+    #[doc(hidden)]
+    fn execute_request(
+        &self,
+        request: OwnedRequest,
+    ) -> impl Future<Output = Result<Frame, Self::Error>> + Send {
+        single(self, request)
+    }
+
     /// Executes any command that has exactly one reply: its name and arguments.
     ///
     /// # Panics
@@ -154,7 +164,7 @@ pub trait Commands: Clone + Send + Sync {
         &self,
         arguments: &[impl AsRef<[u8]>],
     ) -> impl Future<Output = Result<Frame, Self::Error>> + Send {
-        single(self, request(arguments))
+        self.execute_request(request(arguments))
     }
 
     /// Executes `SET key value`.
@@ -164,7 +174,7 @@ pub trait Commands: Clone + Send + Sync {
         value: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send {
         let request = request(&[b"SET", key.as_ref(), value.as_ref()]);
-        async { single(self, request).await.map(drop) }
+        async move { self.execute_request(request).await.map(drop) }
     }
 
     /// Executes `GET key`, and returns the value; `None` if the key does not exist.
@@ -173,7 +183,7 @@ pub trait Commands: Clone + Send + Sync {
         key: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<Option<Vec<u8>>, Self::Error>> + Send {
         let request = request(&[b"GET", key.as_ref()]);
-        async { Ok(value(single(self, request).await?)?) }
+        async move { Ok(value(self.execute_request(request).await?)?) }
     }
 
     /// Executes `DEL key`, and returns whether the key existed.
@@ -182,7 +192,7 @@ pub trait Commands: Clone + Send + Sync {
         key: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<bool, Self::Error>> + Send {
         let request = request(&[b"DEL", key.as_ref()]);
-        async { Ok(integer(single(self, request).await?)? > 0) }
+        async move { Ok(integer(self.execute_request(request).await?)? > 0) }
     }
 
     /// Executes `INCRBY key by`, and returns the new value.
@@ -192,7 +202,7 @@ pub trait Commands: Clone + Send + Sync {
         by: i64,
     ) -> impl Future<Output = Result<i64, Self::Error>> + Send {
         let request = request(&[b"INCRBY", key.as_ref(), by.to_string().as_bytes()]);
-        async { Ok(integer(single(self, request).await?)?) }
+        async move { Ok(integer(self.execute_request(request).await?)?) }
     }
 
     /// Executes `HSET key field value`, and returns whether the field is new.
@@ -203,7 +213,7 @@ pub trait Commands: Clone + Send + Sync {
         value: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<bool, Self::Error>> + Send {
         let request = request(&[b"HSET", key.as_ref(), field.as_ref(), value.as_ref()]);
-        async { Ok(integer(single(self, request).await?)? > 0) }
+        async move { Ok(integer(self.execute_request(request).await?)? > 0) }
     }
 
     /// Executes `HGET key field`, and returns the value; `None` if the field does not exist.
@@ -213,7 +223,7 @@ pub trait Commands: Clone + Send + Sync {
         field: impl AsRef<[u8]>,
     ) -> impl Future<Output = Result<Option<Vec<u8>>, Self::Error>> + Send {
         let request = request(&[b"HGET", key.as_ref(), field.as_ref()]);
-        async { Ok(value(single(self, request).await?)?) }
+        async move { Ok(value(self.execute_request(request).await?)?) }
     }
 }
 
@@ -223,6 +233,7 @@ async fn single<D: Commands>(database: &D, request: OwnedRequest) -> Result<Fram
     replies.into_iter().next().unwrap_or(Ok(Frame::Null))
 }
 
+#[inline]
 fn value(reply: Frame) -> Result<Option<Vec<u8>>, CallError> {
     match reply {
         Frame::BlobString { data, .. } => Ok(Some(data)),
@@ -231,6 +242,7 @@ fn value(reply: Frame) -> Result<Option<Vec<u8>>, CallError> {
     }
 }
 
+#[inline]
 fn integer(reply: Frame) -> Result<i64, CallError> {
     match reply {
         Frame::Number { data, .. } => Ok(data),

@@ -3,16 +3,19 @@
 use std::sync::Arc;
 
 use coterie_protocol::api::{Batch, CallError, Commands, Level};
-use coterie_protocol::{DatabaseId, Frame};
+use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
 use tokio::sync::SetOnce;
 
+use crate::executor::reply::Replies;
 use crate::executor::session::{Consistency, Origin, Session};
-use crate::executor::{Pipeline, execute};
+use crate::executor::{Pipeline, begin};
 use crate::lock::Mutex;
 use crate::node::Node;
 
 /// Largest scratch space that an idle session keeps, in bytes.
 const IDLE_BYTES_MAX: usize = 16 << 10;
+/// Largest request that the executor borrows, in bytes. It has to copy such a request to offload it.
+const BORROWED_BYTES_MAX: usize = 16 << 10;
 
 const INTERRUPTED: &str = "ERR The node has stopped during the call, which may have taken effect";
 
@@ -42,8 +45,13 @@ pub struct Database {
     stopped: Arc<SetOnce<()>>,
     number: DatabaseId,
     consistency: Consistency,
-    /// The session of an earlier call, since a new one costs more than a short command.
-    idle: Mutex<Option<Box<Session>>>,
+    /// The state of an earlier call, since a new one costs more than a short command.
+    idle: Mutex<Option<Box<CallState>>>,
+}
+
+struct CallState {
+    session: Session,
+    replies: Replies,
 }
 
 impl Clone for Database {
@@ -66,23 +74,45 @@ impl Database {
         }
     }
 
-    fn take_session(&self) -> Box<Session> {
+    fn take_state(&self) -> Box<CallState> {
         let idle = self.idle.lock().take();
         idle.unwrap_or_else(|| {
-            Box::new(Session::of(Origin {
+            let session = Session::of(Origin {
                 database: self.number,
                 consistency: self.consistency,
                 ..Origin::of_caller(&self.node, "embedded:0")
-            }))
+            });
+            let replies = Replies::default();
+            Box::new(CallState { session, replies })
         })
     }
 
-    /// Keeps a session for the next call, unless that call would inherit state such as an open `MULTI`.
-    fn keep_session(&self, mut session: Box<Session>) {
+    /// Keeps the state for the next call, unless that call would inherit something such as an open `MULTI`.
+    fn keep_state(&self, mut state: Box<CallState>) {
+        if state.replies.allocated_bytes() > IDLE_BYTES_MAX {
+            state.replies = Replies::default();
+        }
+        let session = &mut state.session;
         if session.can_pack() && session.payload.capacity() <= IDLE_BYTES_MAX {
             (session.last_write, session.writes_elsewhere) = (None, false);
-            let _surplus = self.idle.lock().replace(session);
+            let _surplus = self.idle.lock().replace(state);
         }
+    }
+
+    /// Executes a pipeline, and returns the state with its replies.
+    async fn call(&self, pipeline: Pipeline<'_>) -> Result<Box<CallState>, CallError> {
+        // Most commands never wait, and a loop of them must not starve the node's expiry and checkpoints.
+        tokio::task::coop::consume_budget().await;
+        let mut state = self.take_state();
+        if let Some(rest) = begin(&self.node, &mut state.session, pipeline, &mut state.replies) {
+            tokio::select! {
+                biased;
+                () = rest => {}
+                // Nothing else would end a blocking command.
+                _ = self.stopped.wait() => return Err(CallError::Command(INTERRUPTED.into())),
+            }
+        }
+        Ok(state)
     }
 }
 
@@ -104,19 +134,31 @@ impl Commands for Database {
     async fn batch(&self, batch: Batch) -> Vec<Result<Frame, CallError>> {
         let requests = batch.into_requests();
         let count = requests.len();
-        // Most commands never wait, and a loop of them must not starve the node's expiry and checkpoints.
-        tokio::task::coop::consume_budget().await;
-        let mut session = self.take_session();
-        let replies = tokio::select! {
-            biased;
-            replies = execute(&self.node, &mut session, Pipeline::new(requests)) => replies,
-            // Nothing else would end a blocking command.
-            _ = self.stopped.wait() => return vec![Err(CallError::Command(INTERRUPTED.into())); count],
+        let state = match self.call(Pipeline::new(requests)).await {
+            Ok(state) => state,
+            Err(error) => return vec![Err(error); count],
         };
-        self.keep_session(session);
-        replies
+        let results = state
+            .replies
             .iter()
             .map(|it| CallError::check(it.value()))
-            .collect()
+            .collect();
+        self.keep_state(state);
+        results
+    }
+
+    async fn execute_request(&self, request: OwnedRequest) -> Result<Frame, CallError> {
+        let pipeline = match request.allocated_bytes() <= BORROWED_BYTES_MAX {
+            true => Pipeline::new(std::slice::from_ref(&request)),
+            false => Pipeline::new(vec![request]),
+        };
+        let state = self.call(pipeline).await?;
+        let reply = state
+            .replies
+            .iter()
+            .next()
+            .map_or(Frame::Null, |it| it.value());
+        self.keep_state(state);
+        CallError::check(reply)
     }
 }
