@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use coterie_harness::{Connection, Protocol, Reply, Server};
+use coterie_harness::{Connection, Options, Program, Protocol, Reply, Server};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -186,5 +186,11 @@ fn fuzz_transactions_resp3() {
 
 #[test]
 fn fuzz_transactions_through_a_follower() {
-    compare_transactions(Server::follower(), Protocol::Resp3, fewer_cases());
+    // With fewer partitions, one of the watched keys shares its partition with the empty key.
+    let options = Options::new(Program::Subject).flag("partitions", "64");
+    compare_transactions(
+        Server::start(options.follower()),
+        Protocol::Resp3,
+        fewer_cases(),
+    );
 }

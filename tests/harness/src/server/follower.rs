@@ -30,8 +30,10 @@ impl Server {
     /// Starts a cluster of two nodes that call themselves standalone, and returns the one that leads nothing.
     pub(super) fn start_with_leader(mut options: Options) -> Result<Self, String> {
         options.is_follower = false;
-        let partitions =
-            std::env::var("COTERIE_TEST_PARTITIONS").unwrap_or_else(|_| PARTITIONS.to_owned());
+        let partitions = match options.flags.iter().position(|it| it.0 == "partitions") {
+            Some(index) => options.flags.remove(index).1,
+            None => std::env::var("COTERIE_TEST_PARTITIONS").unwrap_or(PARTITIONS.to_owned()),
+        };
         let options = options
             .flag("layout", "single")
             .flag("partitions", &partitions)
