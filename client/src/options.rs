@@ -113,3 +113,17 @@ impl Options {
         self
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::panic::catch_unwind;
+
+    use super::Options;
+
+    #[test]
+    fn options_are_unwind_safe() {
+        let options = Options::new(["node:1"]);
+        let copy = catch_unwind(|| options.clone()).unwrap();
+        catch_unwind(move || drop(copy)).unwrap();
+    }
+}

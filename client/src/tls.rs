@@ -1,5 +1,6 @@
 //! The client's certificates, and its TLS handshake.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::{fmt, io};
 
@@ -20,6 +21,11 @@ pub struct Tls {
     roots: Arc<RootCertStore>,
     name: Option<ServerName<'static>>,
 }
+
+// `Options` was released with these auto traits, which rustls' trait objects lack. Only the session cache changes while
+// it is shared, and that has a lock.
+impl UnwindSafe for Tls {}
+impl RefUnwindSafe for Tls {}
 
 /// Reason why a certificate, key or name can't be used.
 #[derive(Debug, thiserror::Error)]
