@@ -129,11 +129,20 @@ fn recycled_segments_are_left_to_a_checkpoint_that_needs_their_space() {
     let asked = kept.clone();
     log.keep_free(Box::new(move || asked.load(Ordering::SeqCst)));
     let mut number = 0;
+    // A segment that is still being prepared is no reason to stop writing.
+    let has_room = || {
+        let mut room = Ok(());
+        wait_until("there is room or a refusal", || {
+            room = log.room(100);
+            matches!(room, Ok(()) | Err(NoRoom::Failed(_)))
+        });
+        room.is_ok()
+    };
     let mut fill = |segments: u32| {
         let last = log.appended().segment() + segments;
-        while log.appended().segment() < last && log.room(100).is_ok() {
+        while log.appended().segment() < last && has_room() {
             number += 1;
-            acknowledged(&log, append(&log, number, &[0; 100]));
+            acknowledged(&log, log.append(header(number), &[0; 100]));
         }
     };
     fill(4);
