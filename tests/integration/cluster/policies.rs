@@ -268,8 +268,12 @@ fn a_flush_of_everything_clears_databases_of_both_kinds() {
 
 fn flush_both_kinds(layout: &str) {
     let cluster = Cluster::start(Setup::new(2, Link::Loopback).flag("layout", layout));
-    cluster.set_policy("0", "consistency available");
+    // Databases 0 and 2 switch together. A second switch could outlast the waits below, and interrupt a flush.
+    cluster.set_policy("1", "consistency strict");
+    let strict = cluster.client(0).run("COTERIE.POLICY GET 1");
+    cluster.set_policy("DEFAULT", "consistency available");
     cluster.set_policy("2", "replicas 1 sloppy_quorum yes");
+    assert_eq!(cluster.client(0).run("COTERIE.POLICY GET 1"), strict);
     cluster.wait_until_all_lead();
     cluster.wait_until_merging(true);
     for node in 0..2 {
