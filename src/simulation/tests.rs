@@ -141,6 +141,12 @@ fn every_history_has_one_order() {
     sweep(run, seeds(SEEDS));
 }
 
+/// With this seed, a candidate gets a new actor between its request for votes and their arrival.
+#[test]
+fn a_term_of_a_former_actor_does_not_begin() {
+    sweep(run, 471_100_089..471_100_090);
+}
+
 #[test]
 fn transactions_are_strictly_serializable() {
     sweep(run_transactions, seeds(SEEDS / 4));

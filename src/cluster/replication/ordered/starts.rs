@@ -26,6 +26,10 @@ impl Replication {
         if partitions().any(|id| leaders.term(id) > term) {
             return;
         }
+        // The actor may have been renewed meanwhile. Followers would acknowledge its stream without following this term (R5).
+        if self.actor() != Some(term.leader()) {
+            return self.ordered.look();
+        }
         let (before, routes) = (self.engine.log().appended(), self.routes());
         // Known before any other node can have the start.
         partitions().for_each(|id| leaders.begin(id, term, routes.route(id).sets(), before));
