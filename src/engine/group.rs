@@ -57,7 +57,7 @@ impl Engine {
             } else {
                 &[]
             };
-            let start = start_of(guard, term, *after, behind)?;
+            let start = start_of(&self.store, guard, term, *after, behind)?;
             carried += start
                 .past
                 .iter()

@@ -24,7 +24,7 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
 use super::modes::Modes;
 use super::{EFFECTS, Engine};
 use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
-use crate::store::PartitionGuard;
+use crate::store::{PartitionGuard, Store};
 use crate::wal::{LogOffset, Loss, RecordHeader};
 pub use payloads::StartBody;
 pub(super) use payloads::{decode_copy, encode_copy, numbers};
@@ -201,8 +201,9 @@ impl Engine {
     }
 
     /// Begins to lead a partition in a term that a majority has promised, from the position that the own promise told. Returns
-    /// the end of the record with which it starts; `None` if another term was promised since, or the copy has gone. Others lack the
-    /// changes `behind` these offsets: they are told again from the first on from which they are kept.
+    /// the end of the record with which it starts; `None` if another term was promised since, the copy has gone, or the node has
+    /// a new actor. Others lack the changes `behind` these offsets: they are told again from the first on from which they are
+    /// kept.
     pub fn lead(
         &self,
         partition: PartitionId,
@@ -211,7 +212,7 @@ impl Engine {
         behind: &[LogOffset],
     ) -> Option<LogOffset> {
         let mut guard = self.store.lock(partition);
-        let start = start_of(&guard, term, after, behind)?;
+        let start = start_of(&self.store, &guard, term, after, behind)?;
         let mut payload = Vec::new();
         start.encode(&mut payload);
         let end = self.log_ordered(&mut guard, START, &payload);
@@ -366,11 +367,16 @@ pub(super) fn next_header(guard: &mut PartitionGuard<'_>, kind: u8) -> RecordHea
 
 /// Returns the start of a term, for the arguments of [`Engine::lead`].
 pub(super) fn start_of(
+    store: &Store,
     guard: &PartitionGuard<'_>,
     term: Term,
     after: Position,
     behind: &[LogOffset],
 ) -> Option<StartBody> {
+    // Read under the lock: a renewal of the actor is either seen here, or finds the term and ends it.
+    if store.actor().is_some_and(|own| own != term.leader()) {
+        return None;
+    }
     let copy = guard.copy()?;
     let is_whole = !matches!(copy.state(), State::Filling(_)) && copy.position() == after;
     if copy.promised() != term || copy.leads() || !is_whole {

@@ -222,8 +222,14 @@ impl Replication {
         let Some(member) = topology.members.get(&self.peers.own().id) else {
             return;
         };
-        let before = self.actor.swap(member.actor.0, Ordering::AcqRel);
-        let is_renewed = self.is_clustered() && before != member.actor.0;
+        let is_renewed = self.is_clustered() && self.actor() != Some(member.actor);
+        if is_renewed {
+            // Followers acknowledge the new actor's stream without following the terms of the old one (R5). So those end
+            // before that stream can open, and the store's actor keeps further ones from beginning.
+            self.engine.store().set_actor(member.actor);
+            self.give_up_all();
+        }
+        self.actor.store(member.actor.0, Ordering::Release);
         if is_back && topology.members.len() == 1 {
             self.engine.go_alone();
         }
@@ -232,10 +238,6 @@ impl Replication {
             self.engine.set_ordered(is_back);
             // Without these records, all copies count as short.
             self.engine.log().request_sync();
-            if is_renewed {
-                // Terms belong to an actor.
-                self.give_up_all();
-            }
             self.clustered.store(true, Ordering::Release);
             tracing::info!(actor = %member.actor, "this node is now part of a multi-node cluster");
         }

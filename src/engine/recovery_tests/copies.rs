@@ -56,6 +56,20 @@ fn execute_requests(leader: &Engine) {
     expect_requests(leader);
 }
 
+#[test]
+fn a_new_actor_does_not_lead_in_a_term_of_the_old_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = replica(directory.path(), LEADER);
+    let partition = engine.store().partition_of(KEY);
+    let lead = |term| {
+        engine.promise(partition, term).unwrap();
+        engine.store().set_actor(Actor(4));
+        engine.lead(partition, term, Position::ZERO, &[])
+    };
+    assert!(lead(TERM).is_none());
+    assert!(lead(TERM.next(Actor(4))).is_some());
+}
+
 fn expect_requests(engine: &Engine) {
     let partition = engine.store().lock(engine.store().partition_of(KEY));
     assert!(matches!(

@@ -26,10 +26,6 @@ impl Replication {
         if partitions().any(|id| leaders.term(id) > term) {
             return;
         }
-        // The actor may have been renewed meanwhile. Followers would acknowledge its stream without following this term (R5).
-        if self.actor() != Some(term.leader()) {
-            return self.ordered.look();
-        }
         let (before, routes) = (self.engine.log().appended(), self.routes());
         // Known before any other node can have the start.
         partitions().for_each(|id| leaders.begin(id, term, routes.route(id).sets(), before));
@@ -81,6 +77,10 @@ impl Replication {
                     leaders.set_ready(partition);
                     let leading = self.leading(partition);
                     self.ordered.elections.untold.lock().push(leading);
+                }
+                // A new topology makes another thread give partitions up, and it may have done so just now.
+                if !is_led() {
+                    won.iter().for_each(|it| leaders.lost(it.partition));
                 }
                 return self.tell_of_starts().await;
             }
