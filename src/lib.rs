@@ -30,6 +30,7 @@
 #![warn(missing_docs)]
 
 pub mod config;
+pub mod tier;
 
 #[doc(inline)]
 pub use coterie_protocol::Frame;

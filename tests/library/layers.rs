@@ -32,6 +32,7 @@ const LAYERS: &[&str] = &[
     "rdb",
     "store",
     "order",
+    "tier",
     "wal",
     "lasting",
     "wakeups",
