@@ -5,6 +5,7 @@ mod backup;
 mod cluster;
 mod crash;
 mod ctl_data;
+mod disk_tier;
 mod embedded_cluster;
 mod front_ends;
 mod http;

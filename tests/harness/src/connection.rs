@@ -2,8 +2,10 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::cold::Spiller;
 use super::quoting::{encode_command, split_line};
 use super::reply::Reply;
 use super::wait::DEADLINE;
@@ -24,6 +26,8 @@ pub struct Connection {
     stream: TcpStream,
     protocol: Protocol,
     received: Vec<u8>,
+    /// Makes all values cold before each call and each pipeline.
+    pub(crate) spiller: Option<Arc<Spiller>>,
 }
 
 impl Connection {
@@ -48,6 +52,7 @@ impl Connection {
             stream,
             protocol: Protocol::Resp2,
             received: Vec::new(),
+            spiller: None,
         };
         if protocol == Protocol::Resp3 {
             connection.hello(Protocol::Resp3)?;
@@ -157,6 +162,7 @@ impl Connection {
     /// # Errors
     /// The server hung up, or sent nothing for too long.
     pub fn try_call_raw<A: AsRef<[u8]>>(&mut self, args: &[A]) -> io::Result<(Reply, Vec<u8>)> {
+        self.spiller.iter().for_each(|it| it.spill());
         self.send(&encode_command(args))?;
         self.read_raw()
     }
@@ -167,6 +173,7 @@ impl Connection {
             .iter()
             .flat_map(|args| encode_command(args))
             .collect();
+        self.spiller.iter().for_each(|it| it.spill());
         self.send(&bytes).expect("the server takes a pipeline");
         commands.iter().map(|_| self.read()).collect()
     }

@@ -3,6 +3,7 @@
 pub mod api;
 mod authority;
 mod cluster;
+pub mod cold;
 mod connection;
 pub mod install;
 mod internal;

@@ -5,11 +5,13 @@ mod follower;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Resource, Signal, kill_process};
 use tempfile::TempDir;
 
+use super::cold::{self, Spiller};
 use super::connection::{Connection, Protocol};
 use super::install::{from_conda, run};
 use super::ports::free_port;
@@ -69,6 +71,8 @@ pub struct Options {
     pub launcher: Vec<String>,
     /// Whether it gets a second node, which leads all partitions.
     pub is_follower: bool,
+    /// Whether each command finds all values on disk. Flags of the disk tier override this.
+    pub is_cold: bool,
 }
 
 impl Options {
@@ -82,7 +86,18 @@ impl Options {
             dir: None,
             launcher: Vec::new(),
             is_follower: false,
+            is_cold: cold::is_requested(),
         }
+    }
+
+    fn spills(&self) -> bool {
+        self.is_cold
+            && self.program == Program::Subject
+            && self.executable.is_none()
+            && !self
+                .flags
+                .iter()
+                .any(|(name, _)| name.starts_with("disk-tier"))
     }
 
     /// Returns the options with which the subject answers like a reference server.
@@ -134,6 +149,7 @@ pub struct Server {
     /// Holds the log, and the data unless the options name a directory.
     temporary: TempDir,
     leader: Option<Box<Server>>,
+    spiller: Option<Arc<Spiller>>,
 }
 
 impl Server {
@@ -177,6 +193,7 @@ impl Server {
         let port = options.port.unwrap_or_else(free_port);
         let child = spawn(&options, port, temporary.path());
         let mut server = Self {
+            spiller: options.spills().then(|| Spiller::new(port).into()),
             options,
             port,
             child,
@@ -239,8 +256,25 @@ impl Server {
 
     pub fn connect_as(&self, protocol: Protocol) -> Connection {
         match Connection::open(self.port, protocol) {
-            Ok(connection) => connection,
+            Ok(mut connection) => {
+                connection.spiller = self.spiller();
+                connection
+            }
             Err(e) => panic!("can't connect: {e}\n{}", self.log_tail()),
+        }
+    }
+
+    pub(crate) fn spiller(&self) -> Option<Arc<Spiller>> {
+        self.leader().spiller.clone()
+    }
+
+    /// If values are kept cold, checks that commands have read some from disk, and that no worker has waited for that.
+    #[track_caller]
+    pub fn check_cold_reads(&self) {
+        if self.spiller.is_some() {
+            let mut node = self.leader().connect();
+            assert!(cold::reads(&mut node) > 0, "nothing was read from disk");
+            cold::assert_never_blocked(&mut node);
         }
     }
 
@@ -432,6 +466,9 @@ fn spawn(options: &Options, port: u16, temporary: &Path) -> Child {
         }
     } else {
         command.args(["--save", "", "--bind", "127.0.0.1", "--appendfsync", "no"]);
+    }
+    for (name, value) in cold::FLAGS.into_iter().filter(|_| options.spills()) {
+        command.args([&format!("--{name}"), value]);
     }
     for (name, value) in &options.flags {
         command.args([&format!("--{name}"), value]);

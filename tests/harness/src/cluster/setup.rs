@@ -61,6 +61,11 @@ impl Setup {
         if let Ok(layout) = std::env::var("COTERIE_TEST_LAYOUT") {
             flags.push(("layout".to_owned(), layout));
         }
+        if crate::cold::is_requested() {
+            flags.extend(
+                crate::cold::FLAGS.map(|(name, value)| (name.to_owned(), value.to_owned())),
+            );
+        }
         if link == Link::Network {
             flags.push(("cluster-secret".to_owned(), "one for all".to_owned()));
             flags.push(("protected-mode".to_owned(), "no".to_owned()));

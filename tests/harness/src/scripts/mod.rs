@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use crate::cold::Spiller;
 use crate::{Connection, Options, Program, Protocol, Server, repository};
 pub use observation::paired;
 use observation::{agree, observe};
@@ -23,6 +24,17 @@ const FOLDERS: [(&str, Program); 3] = [
     ("redis7", Program::Oracle),
     ("redis8", Program::Redis8),
     ("valkey", Program::Valkey),
+];
+
+/// Scripts about clients and the server. They read few values or none, and would notice a connection that spills.
+const NOT_ABOUT_VALUES: [&str; 7] = [
+    "/acl",
+    "/auth",
+    "/clients",
+    "/cluster",
+    "/connection",
+    "/pubsub",
+    "/server",
 ];
 
 /// A server's response to one step.
@@ -90,7 +102,12 @@ impl Script {
         let recorded: Vec<Observed> = recorded.map(|(_, observed)| observed).collect();
         let (script, server) = (self.only(is_played), Server::start(options));
         let leader = is_follower.then(|| server.leader().connect());
-        let found = script.play(server.port(), protocol, leader);
+        let is_about_values = !NOT_ABOUT_VALUES.iter().any(|it| self.name.contains(it));
+        let spiller = server.spiller().filter(|_| is_about_values);
+        let found = script.play(server.port(), protocol, leader, spiller.as_deref());
+        if is_about_values {
+            server.check_cold_reads();
+        }
         script.compare(program, protocol, &found, &recorded)
     }
 
@@ -107,7 +124,7 @@ impl Script {
         script.compare(
             Program::Subject,
             protocol,
-            &script.play(port, protocol, None),
+            &script.play(port, protocol, None, None),
             &theirs,
         )
     }
@@ -132,10 +149,16 @@ impl Script {
 
     fn play_on_reference(&self, protocol: Protocol) -> Vec<Observed> {
         let server = Server::start(Options::new(self.reference));
-        self.play(server.port(), protocol, None)
+        self.play(server.port(), protocol, None, None)
     }
 
-    fn play(&self, port: u16, protocol: Protocol, leader: Option<Connection>) -> Vec<Observed> {
+    fn play(
+        &self,
+        port: u16,
+        protocol: Protocol,
+        leader: Option<Connection>,
+        spiller: Option<&Spiller>,
+    ) -> Vec<Observed> {
         // A panic of the player names no script.
         println!("{} in {protocol:?}", self.name);
         let (mut player, began) = (Player::new(port, protocol, leader), Instant::now());
@@ -143,6 +166,7 @@ impl Script {
         for step in self.steps.iter().filter(|step| step.is_for(protocol)) {
             std::thread::sleep(Duration::from_millis(step.sleep_ms));
             if step.has_outcome() {
+                spiller.into_iter().for_each(Spiller::spill);
                 let (text, running) = (observe(&step.rule, player.perform(step)), began.elapsed());
                 seen.push(Observed { text, running });
             }
