@@ -48,6 +48,8 @@ pub enum Error {
     ExampleMissing(PathBuf),
     #[error("the example embedded_speed failed: {0}")]
     Example(String),
+    #[error("fio failed: {0}")]
+    Fio(String),
     #[error("making a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     #[error("setting up TLS: {0}")]

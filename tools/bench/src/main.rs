@@ -24,7 +24,7 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Settings, bullmq, embedded},
+    cases::{Settings, bullmq, embedded, tier},
     error::{Context, Result},
     report::combined,
     server::{Launcher, Product},
@@ -100,6 +100,13 @@ struct Args {
     /// Directory in which `npm install bullmq ioredis` was run. Without it, the case bullmq is left out.
     #[arg(long, value_name = "DIR")]
     bullmq: Option<PathBuf>,
+    /// Size of the dataset in the cases tier-*, which run only if --case selects them and need four times as much
+    /// disk space [default: 10240; with --quick 512].
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(16..1 << 30))]
+    tier_mib: Option<u64>,
+    /// The binary of Kvrocks, as a further contender in the cases tier-read-*.
+    #[arg(long, value_name = "PATH")]
+    kvrocks: Option<PathBuf>,
     /// Server to compare with redis-server.
     #[arg(long, value_enum, default_value = "coterie", hide = true)]
     subject: Subject,
@@ -149,7 +156,7 @@ fn run(args: &Args) -> Result<()> {
         _ if args.cases.contains(&case.name) => true,
         bullmq::NAME => args.bullmq.is_some(),
         embedded::NAME => embedded::program(&settings).exists(),
-        _ => true,
+        name => !name.starts_with(tier::PREFIX) || !args.cases.is_empty(),
     });
     let facts = facts(args, &settings)?;
     for (name, value) in &facts {
@@ -194,6 +201,7 @@ fn settings(args: &Args) -> Result<Settings> {
         launcher: Launcher {
             redis: args.redis_server.clone(),
             coterie: args.coterie.clone().map_or_else(beside, Ok)?,
+            kvrocks: args.kvrocks.clone(),
             bench: std::env::current_exe().context("finding this program")?,
             coterie_args: args.coterie_arg.clone(),
             shared_args: Vec::new(),
@@ -212,6 +220,9 @@ fn settings(args: &Args) -> Result<Settings> {
         many_keys: args
             .keys
             .unwrap_or(if args.quick { 50_000 } else { 1_000_000 }),
+        tier_mib: args
+            .tier_mib
+            .unwrap_or(if args.quick { 512 } else { 10_240 }),
         tick: std::time::Duration::from_millis(args.tick),
         timeline_rate: args.timeline_rate,
         picture: args.picture.clone(),
@@ -227,6 +238,9 @@ fn facts(args: &Args, settings: &Settings) -> Result<Vec<(String, String)>> {
     facts.push(("redis-server".into(), launcher.version(Product::Redis)?));
     if settings.subject == Product::Coterie {
         facts.push(("coterie".into(), launcher.version(Product::Coterie)?));
+    }
+    if launcher.kvrocks.is_some() {
+        facts.push(("kvrocks".into(), launcher.version(Product::Kvrocks)?));
     }
     let cpus = match args.no_pin {
         true => "chosen by the kernel".to_owned(),

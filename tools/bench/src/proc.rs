@@ -147,6 +147,13 @@ pub fn resident(pid: u32) -> Memory {
     }
 }
 
+/// Returns the bytes that a process has caused to be written to disks (`/proc/PID/io`).
+pub fn bytes_written(pid: u32) -> u64 {
+    let text = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
+    let field = text.lines().find_map(|it| it.strip_prefix("write_bytes: "));
+    field.and_then(|it| it.parse().ok()).unwrap_or(0)
+}
+
 /// Returns the most resident memory that a process has had, in bytes.
 pub fn peak_resident(pid: u32) -> u64 {
     kilobytes(

@@ -46,6 +46,7 @@ impl Durability {
 pub enum Product {
     Redis,
     Coterie,
+    Kvrocks,
     /// See [`crate::echo`].
     Echo,
 }
@@ -55,6 +56,7 @@ impl Product {
         match self {
             Product::Redis => "Redis",
             Product::Coterie => "Coterie",
+            Product::Kvrocks => "Kvrocks",
             Product::Echo => "bare echo",
         }
     }
@@ -91,6 +93,7 @@ pub enum Role {
 pub struct Launcher {
     pub redis: PathBuf,
     pub coterie: PathBuf,
+    pub kvrocks: Option<PathBuf>,
     /// This program, which is also the bare echo.
     pub bench: PathBuf,
     pub coterie_args: Vec<OsString>,
@@ -243,6 +246,7 @@ impl Launcher {
         let mut command = match contender.product {
             Product::Redis => self.redis_command(contender.durability, role),
             Product::Coterie => self.coterie_command(contender.durability, role),
+            Product::Kvrocks => self.kvrocks_command(),
             Product::Echo => Command::new(&self.bench),
         };
         match contender.product {
@@ -291,6 +295,17 @@ impl Launcher {
         command
     }
 
+    fn kvrocks_command(&self) -> Command {
+        let mut command = Command::new(self.binary(Product::Kvrocks));
+        // A worker waits for each read, so each connection needs its own. Small blocks suit random reads.
+        command.args(["--workers", "64", "--rocksdb.block_size", "4096"]);
+        command.args(["--rocksdb.compression", "no"]);
+        // It would keep gigabytes of its log for replicas.
+        command.args(["--rocksdb.wal_ttl_seconds", "0"]);
+        command.args(["--rocksdb.wal_size_limit_mb", "0"]);
+        command
+    }
+
     fn coterie_command(&self, durability: Durability, role: Role) -> Command {
         let mut command = Command::new(&self.coterie);
         let durability = match durability {
@@ -335,10 +350,11 @@ impl Launcher {
         help.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("--layout"))
     }
 
-    fn binary(&self, product: Product) -> &PathBuf {
+    fn binary(&self, product: Product) -> &Path {
         match product {
             Product::Redis => &self.redis,
             Product::Coterie => &self.coterie,
+            Product::Kvrocks => self.kvrocks.as_deref().unwrap_or(Path::new("kvrocks")),
             Product::Echo => &self.bench,
         }
     }
@@ -346,8 +362,8 @@ impl Launcher {
     fn spawn_error(&self, product: Product, error: io::Error) -> Error {
         let binary = self.binary(product);
         match (error.kind(), product) {
-            (io::ErrorKind::NotFound, Product::Redis) => Error::RedisMissing(binary.clone()),
-            (io::ErrorKind::NotFound, Product::Coterie) => Error::CoterieMissing(binary.clone()),
+            (io::ErrorKind::NotFound, Product::Redis) => Error::RedisMissing(binary.into()),
+            (io::ErrorKind::NotFound, Product::Coterie) => Error::CoterieMissing(binary.into()),
             _ => Error::Io {
                 what: format!("starting {binary:?}"),
                 source: error,

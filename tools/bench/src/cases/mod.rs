@@ -14,6 +14,7 @@ mod restart;
 mod scenarios;
 mod sizes;
 mod stalls;
+pub mod tier;
 mod timeline;
 
 use std::path::PathBuf;
@@ -39,6 +40,8 @@ pub struct Settings {
     pub max_other: Option<f64>,
     /// Number of keys or elements in the cases with one server.
     pub many_keys: u64,
+    /// Size of the dataset in the cases of the disk tier, in MiB.
+    pub tier_mib: u64,
     /// Interval at which the cases with a fixed rate send what is due; zero for each request by itself.
     pub tick: std::time::Duration,
     /// Requests per second in the case timeline.
@@ -185,6 +188,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(timeline::entries());
     cases.extend(failover::entries());
     cases.extend(scenarios::entries());
+    cases.extend(tier::entries());
     cases
 }
 
