@@ -36,6 +36,7 @@ mod record;
 mod recovery;
 mod repair;
 mod reserve;
+mod resident;
 mod retention;
 mod scan;
 #[cfg(test)]
@@ -70,4 +71,4 @@ pub use tail_reader::{TailError, TailReader};
 
 /// The version of the format that this program writes, and the newest that it reads. It stands for the whole
 /// directory, which gets it when it is opened: raise it whenever an older program would misread anything there.
-pub const FORMAT_VERSION: u32 = 6;
+pub const FORMAT_VERSION: u32 = 7;

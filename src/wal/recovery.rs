@@ -21,6 +21,7 @@ use super::error::OpenError;
 use super::files::Files;
 use super::offset::LogOffset;
 use super::record::{Class, Record};
+use super::resident::{FileBytes, Passed};
 use super::scan::{self, Entries, Later, Scan};
 use super::segment::{HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader};
 
@@ -109,7 +110,9 @@ impl SegmentReader {
 
     /// The records, oldest first. Their checksums were verified when the log was opened.
     pub fn records(&self) -> impl Iterator<Item = Record<'_>> {
+        let mut passed = Passed::new(&self.map, self.from as usize);
         Entries::new(self.number, &self.map, self.from, self.scan.end)
+            .inspect(move |entry| passed.reach(entry.record.offset.position() as usize))
             .filter(|entry| entry.class == Class::Caller)
             .map(|entry| entry.record)
     }
@@ -269,6 +272,7 @@ impl Request<'_> {
             }
             header => header,
         };
+        map.release(0..size);
         let from = if number == self.start.segment() {
             self.start.position()
         } else {

@@ -2,6 +2,7 @@
 
 use super::offset::LogOffset;
 use super::record::{self, ALIGNMENT, Class, Invalid, ScannedRecord};
+use super::resident::{FileBytes, Passed};
 
 const PAGE: usize = 4096;
 
@@ -19,14 +20,16 @@ pub(crate) struct Scan {
 }
 
 /// Scans the valid records from `from` on, and verifies each of them completely.
-pub(crate) fn scan(seed: u32, segment: u32, bytes: &[u8], from: u32) -> Scan {
+pub(crate) fn scan(seed: u32, segment: u32, bytes: &impl FileBytes, from: u32) -> Scan {
     let mut scan = Scan {
         records: 0,
         payload_bytes: 0,
         end: from,
         stop: None,
     };
+    let mut passed = Passed::new(bytes, from as usize);
     loop {
+        passed.reach(scan.end as usize);
         match record::parse(seed, segment, bytes, scan.end as usize) {
             Ok(entry) => {
                 scan.end = entry.end;
@@ -63,10 +66,18 @@ pub(crate) struct Later {
 /// Clients choose payloads, so a segment may be full of bytes that look like long records. The
 /// bytes checksummed in vain are limited to 16 times the segment: after that, whatever looks like a
 /// record counts as valid, which errs on the side of refusing to start.
-pub(crate) fn find_later(seed: u32, segment: u32, bytes: &[u8], from: u32, later: &mut Later) {
+pub(crate) fn find_later(
+    seed: u32,
+    segment: u32,
+    bytes: &impl FileBytes,
+    from: u32,
+    later: &mut Later,
+) {
     let mut at = record::padded(from as usize);
     let mut budget = bytes.len().saturating_mul(16);
+    let mut passed = Passed::new(bytes, at);
     while at + record::HEADER_BYTES <= bytes.len() {
+        passed.reach(at);
         if at.is_multiple_of(PAGE) && is_zero(&bytes[at..bytes.len().min(at + PAGE)]) {
             at += PAGE;
             continue;
@@ -103,7 +114,7 @@ fn synced_offset(mark: &ScannedRecord<'_>) -> LogOffset {
 
 /// Returns how many bytes of the invalid record at `from` were written. In a `recycled` file, only
 /// a record that contains its own position counts, as the rest may be from the file's previous use.
-pub(crate) fn remains(segment: u32, bytes: &[u8], from: u32, recycled: bool) -> u32 {
+pub(crate) fn remains(segment: u32, bytes: &impl FileBytes, from: u32, recycled: bool) -> u32 {
     let from = from as usize;
     if from >= bytes.len() {
         return 0;
@@ -118,7 +129,9 @@ pub(crate) fn remains(segment: u32, bytes: &[u8], from: u32, recycled: bool) -> 
         return length.min(bytes.len() - from) as u32;
     }
     let mut end = bytes.len();
+    let mut passed = Passed::new(bytes, end);
     while end > from {
+        passed.reach(end);
         let start = end.saturating_sub(PAGE).max(from);
         if let Some(last) = bytes[start..end].iter().rposition(|&byte| byte != 0) {
             return (start + last + 1 - from) as u32;

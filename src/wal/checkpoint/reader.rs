@@ -12,6 +12,7 @@ use super::{
 };
 use crate::wal::files::{Files, SystemFiles};
 use crate::wal::offset::LogOffset;
+use crate::wal::resident::Passed;
 
 struct Part {
     start: Version,
@@ -162,6 +163,24 @@ impl Checkpoint {
         }
     }
 
+    /// Passes the blocks of a partition to `visit`, and keeps only the latest ones in memory.
+    pub(crate) fn visit<E: From<CheckpointError>>(
+        &self,
+        partition: PartitionId,
+        mut visit: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut passed = None;
+        for block in self.blocks(partition) {
+            let block = block?;
+            visit(block)?;
+            let at = block.as_ptr().addr() - self.map.as_ptr().addr();
+            passed
+                .get_or_insert_with(|| Passed::new(&self.map, at))
+                .reach(at + block.len());
+        }
+        Ok(())
+    }
+
     /// Checks every block. Returns how many there are.
     ///
     /// # Errors
@@ -170,10 +189,10 @@ impl Checkpoint {
     pub fn verify(&self) -> Result<u64, CheckpointError> {
         let mut count = 0;
         for partition in self.partitions() {
-            for block in self.blocks(partition) {
-                block?;
+            self.visit(partition, |_| {
                 count += 1;
-            }
+                Ok::<(), CheckpointError>(())
+            })?;
         }
         Ok(count)
     }
