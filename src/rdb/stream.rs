@@ -69,6 +69,8 @@ pub fn decode(reader: &mut Reader<'_>, version: u8) -> Read<Value> {
     }
     let length = reader.number()?;
     expect(length == 0 || !elements.is_empty())?;
+    // The last part of a long stream has the length of the whole.
+    let length = signed(length).max(elements.len() as u64);
     let mut mark = StreamMark {
         last_id: id(reader)?,
         ..StreamMark::default()
@@ -78,13 +80,13 @@ pub fn decode(reader: &mut Reader<'_>, version: u8) -> Read<Value> {
         mark.max_deleted_id = id(reader)?;
         mark.entries_added = signed(reader.number()?);
     } else {
-        mark.entries_added = elements.len() as u64;
+        mark.entries_added = length;
     }
     expect(mark.last_id >= last)?;
     let name = Attribute::Mark.encode();
     let mut attributes = vec![(name, mark.encode())];
     let first = elements.first().map(|(id, ..)| StreamId::from_bytes(id));
-    let read = |delivered| read_so_far(&mark, elements.len() as u64, first, delivered);
+    let read = |delivered| read_so_far(&mark, length, first, delivered);
     let mut names = BTreeSet::new();
     for _ in 0..reader.count()? {
         let name = reader.string()?;

@@ -47,6 +47,8 @@ const HELP: &[&str] = &[
     "FINGERPRINT <offset>",
     "    Return a hash that stays the same while the WAL has the same records before an offset.",
     "    Reply: a map with the `fingerprint`.",
+    "APPEND <key> <length> <serialized-value>",
+    "    Add a part to a list or stream of this length, which RESTORE has begun.",
     "LOAD <file>",
     "    Store the keys of a small RDB file, given as its contents, replacing existing ones. This",
     "    needs a standalone server and a user without restrictions.",

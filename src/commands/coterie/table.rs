@@ -1,7 +1,8 @@
 //! Table of the commands that Redis does not have.
 
 use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Docs, Flags, Handler, Locks, Secrets,
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
+    Secrets,
 };
 
 const DOCS: Docs = Docs {
@@ -225,6 +226,28 @@ const BACKUP: &[CommandSpec] = &[
         "Returns a checksum of a partition that this node leads.",
         &[PARTITION],
     ),
+    CommandSpec {
+        categories: Categories::KEYSPACE.union(Categories::DANGEROUS),
+        keys: Keys::SECOND,
+        key_specs: &[KeySpec::range(
+            KeyFlags::RW.union(KeyFlags::UPDATE),
+            2,
+            0,
+            1,
+        )],
+        ..command(
+            "coterie.backup|append",
+            5,
+            Handler::Data(crate::commands::dump::append::append),
+            Flags::WRITE.union(Flags::DENYOOM),
+            "Adds a serialized part to a list or stream of this length. A longer or missing key is left alone.",
+            &[
+                Argument::key("key"),
+                Argument::new("length", "integer"),
+                Argument::new("serialized-value", "string"),
+            ],
+        )
+    },
     CommandSpec {
         secrets: Secrets::From(2),
         ..command(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
 
+use super::append::{Continuation, Mismatch};
 use super::kept;
 use crate::commands::keys::Copied;
 use crate::engine::{Moment, Scope, Transaction};
@@ -30,6 +31,8 @@ pub enum NotLoaded {
     NoRoom(NoRoom),
     #[error("the node is part of a cluster")]
     Clustered,
+    #[error(transparent)]
+    Part(#[from] Mismatch),
 }
 
 /// A key with the place where it belongs.
@@ -135,6 +138,9 @@ impl<'n> KeyLoader<'n> {
 /// Adds a key to the database of a transaction.
 fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
     let (expire_at, now_ms) = (key.expires_at_ms, transaction.now_ms());
+    if key.elements_before() > 0 {
+        return put_part(transaction, log, key);
+    }
     if expire_at.is_some_and(|at| at < now_ms) {
         return Ok(Put::Expired);
     }
@@ -153,6 +159,17 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
     };
     let copied = Copied { value, expire_at };
     Ok(apply(transaction, log, key, &copied.effects(&key.name)))
+}
+
+/// Continues a long list or stream.
+fn put_part(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
+    let part = key.value().map_err(NotLoaded::Damaged)?;
+    let database = transaction.moment().database;
+    let entry = transaction.peek(database, &key.name);
+    let more = Continuation::new(entry, key.elements_before(), part, Actor::default())?;
+    Ok(more.map_or(Put::Stored, |more| {
+        apply(transaction, log, key, &more.effects(&key.name))
+    }))
 }
 
 fn apply(

@@ -1,5 +1,6 @@
 //! `DUMP` and `RESTORE`: values in the serialization format of Redis.
 
+pub(super) mod append;
 pub(crate) mod loader;
 mod migrate;
 mod table;
@@ -14,7 +15,7 @@ use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb::{self, DecodeError};
 use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::events::EventClasses;
-use crate::store::{AccessClock, Entry, ListChange, insert_changes, siblings};
+use crate::store::{AccessClock, Entry, ListChange, ListView, insert_changes, siblings};
 
 pub use table::COMMANDS;
 
@@ -169,18 +170,7 @@ pub(super) fn kept(value: rdb::Value, now_ms: u64, actor: Actor) -> Option<Value
             let encoding = StringEncoding::of(&value);
             Value::String(value, encoding)
         }
-        rdb::Value::List(values) => {
-            // Positions do not depend on values, so those need not be copied.
-            let changes = insert_changes(None, 0, &vec![&[][..]; values.len()], actor);
-            let elements = changes.into_iter().zip(values).map(|(change, value)| {
-                let position = match change {
-                    ListChange::Set(position, _) => position.as_bytes().to_vec(),
-                    ListChange::Delete(_) => unreachable!("a new list has nothing to delete"),
-                };
-                (position, value, None)
-            });
-            Value::Collection(Kind::List, elements.collect(), Vec::new())
-        }
+        rdb::Value::List(values) => positioned(None, values, actor)?,
         rdb::Value::Elements {
             kind,
             mut elements,
@@ -203,6 +193,22 @@ pub(super) fn kept(value: rdb::Value, now_ms: u64, actor: Actor) -> Option<Value
             Value::Collection(kind, elements, attributes)
         }
     })
+}
+
+/// Gives values their positions at the end of a list; `None` if its elements would have to move.
+fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) -> Option<Value> {
+    let end = list.map_or(0, |list| list.len());
+    // Positions do not depend on values, so those need not be copied.
+    let changes = insert_changes(list, end, &vec![&[][..]; values.len()], actor);
+    let mut elements = Vec::with_capacity(values.len());
+    let mut values = values.into_iter();
+    for change in changes {
+        let ListChange::Set(position, _) = change else {
+            return None;
+        };
+        elements.push((position.as_bytes().to_vec(), values.next()?, None));
+    }
+    Some(Value::Collection(Kind::List, elements, Vec::new()))
 }
 
 fn refused(error: DecodeError) -> CommandError {

@@ -54,25 +54,36 @@ pub struct Key<'a> {
     pub offset: u64,
     /// Number of keys that the file announces for its database, rightly or not; 0 if it does not.
     pub(crate) announced: u64,
+    /// If this is a part of a long list or stream, the number of elements in the parts before it.
+    pub(crate) preceding: Option<u64>,
     pub(super) kind: u8,
     pub(super) dialect: Dialect,
-    pub(super) encoded: &'a [u8],
+    pub(super) encoded: Cow<'a, [u8]>,
 }
 
 impl<'a> Key<'a> {
+    /// Returns 0, unless this continues a list or stream that is [read in parts](super::FileReader::in_parts). It then
+    /// has to be appended to that many elements, as by `COTERIE.BACKUP APPEND`.
+    pub fn elements_before(&self) -> u64 {
+        self.preceding.unwrap_or(0)
+    }
+
     /// Decodes the value.
     ///
     /// # Errors
     /// The value is malformed or too large.
     pub fn value(&self) -> Result<Value, FileError> {
-        let mut reader = Reader::new(self.encoded, BYTES_MAX);
+        let mut reader = Reader::new(&self.encoded, BYTES_MAX);
         let value = collections::decode_as(&mut reader, self.kind, self.dialect);
         value.map_err(|error| self.error(error.into()))
     }
 
     /// Returns the value if it is an intact string, without a copy where the file has it as it is.
     pub fn string(&self) -> Option<Cow<'a, [u8]>> {
-        let mut reader = Reader::new(self.encoded, BYTES_MAX);
+        let Cow::Borrowed(encoded) = self.encoded else {
+            return None;
+        };
+        let mut reader = Reader::new(encoded, BYTES_MAX);
         (self.kind == kinds::STRING).then(|| reader.string().ok())?
     }
 
@@ -84,14 +95,14 @@ impl<'a> Key<'a> {
         };
         let mut payload = Vec::with_capacity(1 + self.encoded.len() + FOOTER_BYTES);
         payload.push(self.kind);
-        payload.extend_from_slice(self.encoded);
+        payload.extend_from_slice(&self.encoded);
         payload.extend_from_slice(&version.to_le_bytes());
         let checksum = CHECKSUM.checksum(&payload);
         payload.extend_from_slice(&checksum.to_le_bytes());
         payload
     }
 
-    fn error(&self, problem: Problem) -> FileError {
+    pub(super) fn error(&self, problem: Problem) -> FileError {
         FileError {
             offset: self.offset,
             key: Some((self.database, self.name.to_vec())),

@@ -6,8 +6,11 @@
 mod error;
 mod item;
 mod layout;
+mod long;
 mod piece;
 mod walk;
+
+use std::borrow::Cow;
 
 use crc::{Digest, Table};
 
@@ -15,6 +18,7 @@ use super::reader::{Read, Reader};
 use super::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, collections, kinds};
 use item::module_name;
 use layout::opcodes;
+use long::Long;
 use walk::{Stop, Walk};
 
 pub use error::{FileError, Problem};
@@ -52,6 +56,8 @@ pub struct FileReader {
     announced: u64,
     hints: Hints,
     walk: Walk,
+    is_in_parts: bool,
+    long: Option<Long>,
     has_ended: bool,
 }
 
@@ -66,12 +72,23 @@ impl Default for FileReader {
             announced: 0,
             hints: Hints::default(),
             walk: Walk::default(),
+            is_in_parts: false,
+            long: None,
             has_ended: false,
         }
     }
 }
 
 impl FileReader {
+    /// Creates a reader that, if `is_in_parts`, returns a long list or stream as consecutive keys with the same name.
+    /// [`Key::elements_before`] tells them apart.
+    pub fn in_parts(is_in_parts: bool) -> Self {
+        FileReader {
+            is_in_parts,
+            ..FileReader::default()
+        }
+    }
+
     /// Returns the number of bytes that have been used.
     pub fn offset(&self) -> u64 {
         self.offset
@@ -127,6 +144,9 @@ impl FileReader {
     }
 
     fn error(&self, record: &[u8], problem: Problem) -> FileError {
+        if let Some(long) = &self.long {
+            return long.key.error(problem);
+        }
         let mut reader = Reader::new(record, BYTES_MAX);
         let is_key = self.version > 0 && reader.byte().is_ok_and(|first| first <= layout::ARRAY);
         let name = is_key.then(|| reader.string().ok()).flatten();
@@ -147,19 +167,44 @@ impl FileReader {
         let first = *bytes.first().ok_or(Problem::Truncated)?;
         if !self.walk.is_under_way() {
             let parts = layout::of_record(first, self.dialect, self.version >= CHECKSUM_VERSION);
-            self.walk.begin(parts.ok_or(Problem::UnknownType(first))?);
+            let may_pause = self.is_in_parts && long::has_nodes(first);
+            self.walk
+                .begin(parts.ok_or(Problem::UnknownType(first))?, may_pause);
         }
-        let length = self.walk.finish(bytes).map_err(|stop| match stop {
+        let (length, nodes_left) = self.walk.finish(bytes).map_err(|stop| match stop {
             Stop::Short => Problem::Truncated,
             Stop::Malformed => Problem::Malformed,
             Stop::TooLarge => Problem::TooLarge,
         })?;
+        if nodes_left > 0 || self.long.is_some() {
+            return Ok((length, self.part(&bytes[..length], nodes_left)?));
+        }
         let body = &bytes[1..length];
         let item = match first {
             opcodes::END => Some(self.end(body)?),
             _ => self.item(first, Reader::new(body, BYTES_MAX))?,
         };
         Ok((length, item))
+    }
+
+    /// Reads a part of a long list or stream.
+    fn part(&mut self, bytes: &[u8], nodes_left: u64) -> Read<Option<Item<'static>>> {
+        let mut body = Reader::new(bytes, BYTES_MAX);
+        let long = match self.long.take() {
+            Some(long) => long,
+            None => {
+                let hints = std::mem::take(&mut self.hints);
+                let key = self.key_of(hints, body.byte()?, body.string()?, &[]);
+                Long::new(key, body.number()?)
+            }
+        };
+        let long = self.long.insert(long);
+        long.key.offset = self.offset;
+        let part = long.part(body.rest(), nodes_left)?;
+        if nodes_left == 0 {
+            self.long = None;
+        }
+        Ok(part.map(Item::Key))
     }
 
     fn end(&mut self, stored: &[u8]) -> Result<Item<'static>, Problem> {
@@ -226,8 +271,18 @@ impl FileReader {
         if kind != kinds::STRING && is_empty(kind, self.dialect, body.rest()) {
             return Ok(None);
         }
-        Ok(Some(Item::Key(Key {
-            database,
+        Ok(Some(Item::Key(self.key_of(hints, kind, name, body.rest()))))
+    }
+
+    fn key_of<'a>(
+        &self,
+        hints: Hints,
+        kind: u8,
+        name: Cow<'a, [u8]>,
+        encoded: &'a [u8],
+    ) -> Key<'a> {
+        Key {
+            database: self.database,
             name,
             expires_at_ms: hints.expires_at_ms,
             idle_seconds: hints.idle_seconds,
@@ -236,8 +291,9 @@ impl FileReader {
             announced: self.announced,
             kind,
             dialect: self.dialect,
-            encoded: body.rest(),
-        })))
+            preceding: None,
+            encoded: Cow::Borrowed(encoded),
+        }
     }
 }
 

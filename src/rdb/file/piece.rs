@@ -39,7 +39,7 @@ impl Piece {
         }
         self.put(key.kind, &[key.name.len() as u64]);
         self.bytes.extend_from_slice(&key.name);
-        self.bytes.extend_from_slice(key.encoded);
+        self.bytes.extend_from_slice(&key.encoded);
     }
 
     /// Returns the whole file. It has no checksum, as with `rdbchecksum no`.

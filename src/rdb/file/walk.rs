@@ -3,6 +3,10 @@
 use super::layout::{ELEMENT, Part};
 use crate::rdb::BYTES_MAX;
 
+/// A walk that may pause does so after this many nodes or bytes. The number bounds the size of compressed nodes.
+const PAUSE_NODES: u64 = 32;
+const PAUSE_BYTES: usize = 256 << 10;
+
 /// Reason why a walk has not reached the record's end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stop {
@@ -25,6 +29,10 @@ pub struct Walk {
     levels: Vec<Level>,
     /// Length of the parts that have been passed.
     passed: usize,
+    /// Whether it pauses between the nodes of a list or stream.
+    may_pause: bool,
+    /// Number of nodes since the last pause.
+    nodes: u64,
 }
 
 impl Walk {
@@ -33,8 +41,8 @@ impl Walk {
     }
 
     /// Begins a record with these parts behind its first byte.
-    pub fn begin(&mut self, parts: &'static [Part]) {
-        self.passed = 1;
+    pub fn begin(&mut self, parts: &'static [Part], may_pause: bool) {
+        (self.passed, self.may_pause, self.nodes) = (1, may_pause, 0);
         self.enter(parts, 1);
     }
 
@@ -49,13 +57,19 @@ impl Walk {
         }
     }
 
-    /// Returns the length of the record that `bytes` begin with.
-    pub fn finish(&mut self, bytes: &[u8]) -> Result<usize, Stop> {
+    /// Returns the length of the record that `bytes` begin with, and 0. At a pause, it returns the length so far and the
+    /// number of nodes that are left; the next call gets the bytes from there on.
+    pub fn finish(&mut self, bytes: &[u8]) -> Result<(usize, u64), Stop> {
         while let Some(level) = self.levels.last_mut() {
             let Some(&part) = level.parts.get(level.next) else {
-                match level.rounds.checked_sub(1) {
+                let left = level.rounds;
+                match left.checked_sub(1) {
                     Some(rounds) => (level.rounds, level.next) = (rounds, 0),
                     None => drop(self.levels.pop()),
+                }
+                if self.may_pause && self.pauses_after_node(left) {
+                    self.nodes = 0;
+                    return Ok((std::mem::take(&mut self.passed), left));
                 }
                 continue;
             };
@@ -68,7 +82,14 @@ impl Walk {
                 self.enter(parts, times);
             }
         }
-        Ok(self.passed)
+        Ok((self.passed, 0))
+    }
+
+    fn pauses_after_node(&mut self, left: u64) -> bool {
+        // Nodes are the second part of a record, behind the key. A stream's groups come later, and stay together.
+        let is_node = matches!(self.levels[..], [Level { next: 2, .. }, _]);
+        self.nodes += 1;
+        is_node && left > 0 && (self.nodes >= PAUSE_NODES || self.passed >= PAUSE_BYTES)
     }
 }
 

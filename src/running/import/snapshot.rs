@@ -14,7 +14,9 @@ pub(super) const PIECE_BYTES: usize = 256 << 10;
 /// An RDB file that is being read.
 pub struct Snapshot {
     path: PathBuf,
-    reading: Mutex<Reading, { place::TURN }>,
+    is_in_parts: bool,
+    /// Has the first rank, because it is held while the parts of a key are stored.
+    reading: Mutex<Reading, { place::SETTINGS }>,
 }
 
 struct Reading {
@@ -31,14 +33,23 @@ impl Snapshot {
     /// # Errors
     /// It can't be opened.
     pub fn open(path: &Path) -> Result<Snapshot, ImportError> {
+        Snapshot::open_in_parts(path, false)
+    }
+
+    /// Opens a file for a [`FileReader::in_parts`]. Threads get the parts of a key one after another.
+    ///
+    /// # Errors
+    /// It can't be opened.
+    pub fn open_in_parts(path: &Path, is_in_parts: bool) -> Result<Snapshot, ImportError> {
         let reading = Reading {
             file: File::open(path).map_err(ImportError::at(path))?,
-            reader: FileReader::default(),
+            reader: FileReader::in_parts(is_in_parts),
             unused: Vec::new(),
             is_over: false,
         };
         Ok(Snapshot {
             path: path.to_owned(),
+            is_in_parts,
             reading: Mutex::new(reading),
         })
     }
@@ -49,13 +60,14 @@ impl Snapshot {
     /// The file can be read only once.
     pub fn rewind(&self) -> Result<(), ImportError> {
         let mut reading = self.reading.lock();
-        reading.reader = FileReader::default();
+        reading.reader = FileReader::in_parts(self.is_in_parts);
         reading.unused.clear();
         reading.is_over = false;
         reading.file.rewind().map_err(ImportError::at(&self.path))
     }
 
-    /// Returns the number of bytes that have been handed out; in the end, the length of the RDB file.
+    /// Returns the number of bytes that have been handed out; in the end, the length of the RDB file. While a file
+    /// is read in parts, use the offsets of its keys instead.
     pub fn offset(&self) -> u64 {
         self.reading.lock().reader.offset()
     }
@@ -102,14 +114,22 @@ impl Snapshot {
             if used == 0 && read == 0 {
                 return Err(self.damaged(reading.reader.truncated(&bytes)).into());
             }
-            reading.is_over = matches!(items.last(), Some(Item::End));
+            let is_over = matches!(items.last(), Some(Item::End));
             if used == 0 {
-                reading.unused = bytes;
+                (reading.unused, reading.is_over) = (bytes, is_over);
                 continue;
             }
             reading.unused = bytes[used..].to_vec();
-            drop(reading);
-            take(&items)?;
+            let is_part =
+                |item: &Item<'_>| matches!(item, Item::Key(key) if key.preceding.is_some());
+            if self.is_in_parts && items.iter().any(is_part) {
+                take(&items)?;
+                reading.is_over = is_over;
+            } else {
+                reading.is_over = is_over;
+                drop(reading);
+                take(&items)?;
+            }
         }
     }
 }
