@@ -13,6 +13,7 @@
 //! | `grace` | how much longer they may take with a large value or a long command |
 //! | `outflow`, `intake` | the two ends of a log stream |
 //! | `aside` | moves long work off the thread of the links |
+//! | `compression` | compresses copies of data |
 //! | `thrift` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
 //! | `ordered` | partitions with a leader |
@@ -21,6 +22,7 @@
 
 mod aside;
 pub mod barrier;
+mod compression;
 mod copies;
 mod epochs;
 mod following;

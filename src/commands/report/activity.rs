@@ -59,6 +59,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
         count("resync_partial", &resyncs.partial),
         count("resync_full", &resyncs.full),
         count("resync_bytes", &resyncs.bytes),
+        count("resync_saved_bytes", &resyncs.saved_bytes),
         count("resync_diverged_keys", &resyncs.diverged_keys),
         Field::new("expire_cycle_cpu_milliseconds", Value::count(expiry_ms)),
         count("evicted_keys", &statistics.evicted_keys),

@@ -95,7 +95,8 @@ const ROWS: &[Row] = &[
     ("repaired_keys", Counter, "coterie_repaired_keys_total", "Keys repaired from another replica."),
     ("resync_partial", Counter, "coterie_resync_partial_total", "Partition replicas that this node has resynchronized from its WAL."),
     ("resync_full", Counter, "coterie_resync_full_total", "Partition replicas to which this node has sent all keys."),
-    ("resync_bytes", Counter, "coterie_resync_bytes_total", "Bytes sent to resynchronize partition replicas."),
+    ("resync_bytes", Counter, "coterie_resync_bytes_total", "Bytes sent to resynchronize partition replicas, before compression."),
+    ("resync_saved_bytes", Counter, "coterie_resync_saved_bytes_total", "Bytes that compression saved while replicas caught up."),
     ("resync_diverged_keys", Counter, "coterie_resync_diverged_keys_total", "Keys copied in partial resynchronizations."),
 ];
 

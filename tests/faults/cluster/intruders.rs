@@ -300,7 +300,7 @@ fn handshakes_that_do_not_suit_are_refused() {
     let far = 60_000;
     let cases = [
         (
-            NEWEST_VERSION + 1..=9,
+            NEWEST_VERSION + 1..=u16::MAX,
             good.clone(),
             Reason::Version,
             "no common version",

@@ -16,6 +16,7 @@ use super::parts::{self, Added, Parts};
 use super::wire::{self, Batch, Item, News};
 use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::barrier::Local;
+use crate::cluster::replication::compression::expand;
 use crate::cluster::replication::intake::{Intake, Message, Source, Taken, wait_for_room};
 use crate::cluster::replication::wire::Malformed;
 use crate::cluster::transport::{Inbound, Service};
@@ -86,6 +87,7 @@ impl Intake for Follower {
     }
 
     async fn take_in(&mut self, Message { from, body, .. }: &Message) -> Result<(), Malformed> {
+        let body = &expand(body).await?;
         let slices = match self.parts.add(body)? {
             Added::Whole => return self.take_batch(from, body).await,
             Added::Part => {

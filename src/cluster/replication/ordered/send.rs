@@ -20,6 +20,7 @@ use super::resync::Resync;
 use super::wire::{self, About, Item, News};
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::aside::aside;
+use crate::cluster::replication::compression::compress;
 use crate::cluster::replication::intake::QUEUED_BATCHES_MAX;
 use crate::cluster::replication::outflow::{self, Ended, RETRY_AFTER, grown, sendable};
 use crate::cluster::replication::peers::Peer;
@@ -318,7 +319,15 @@ impl Sending<'_> {
     }
 
     async fn send_frame(&mut self, body: &[u8]) -> Result<(), Ended> {
-        outflow::send(&self.link, Service::Changes, body).await?;
+        // The stream to a replica that is in sync stays uncompressed, since commits wait for it.
+        let compressed = match self.sent_before.is_some() || !self.peer.lacks.is_empty() {
+            true => compress(body, self.link.status().version).await,
+            false => None,
+        };
+        let sent = compressed.as_deref().unwrap_or(body);
+        outflow::send(&self.link, Service::Changes, sent).await?;
+        let saved = &self.replication.ordered.resyncs.saved_bytes;
+        saved.fetch_add((body.len() - sent.len()) as u64, Relaxed);
         self.in_flight.push_back(body.len());
         self.in_flight_bytes += body.len();
         self.peer.ordered.set_under_way(self.in_flight_bytes);

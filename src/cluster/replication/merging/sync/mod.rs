@@ -11,9 +11,11 @@ mod rounds;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use coterie_protocol::{NodeId, PartitionId, Version};
 
 use crate::cluster::replication::Replication;
+use crate::cluster::replication::compression::{compress, expand};
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::{CallError, Inbound, Service};
 pub use message::{Answer, Request};
@@ -76,8 +78,10 @@ impl Replication {
     async fn ask_sync(&self, peer: &Peer, request: &Request<'_>) -> Result<Answer, SyncError> {
         let link = peer.link().ok_or(SyncError::Unreachable(peer.id))?;
         let body = postcard::to_stdvec(request)?;
+        let body = compress(&body, link.status().version).await.unwrap_or(body);
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, link.call(Service::Sync, &body));
         let answer = answer.await.map_err(|_| SyncError::TimedOut)??;
+        let answer = expand(&answer).await.map_err(|_| SyncError::Malformed)?;
         Ok(postcard::from_bytes(&answer)?)
     }
 
@@ -140,9 +144,10 @@ impl Replication {
     pub(super) async fn answer_sync(
         self: &Arc<Self>,
         from: &Arc<Inbound>,
-        body: &[u8],
+        body: &Bytes,
     ) -> Result<Vec<u8>, SyncError> {
-        let request: Request<'_> = postcard::from_bytes(body)?;
+        let body = expand(body).await.map_err(|_| SyncError::Malformed)?;
+        let request: Request<'_> = postcard::from_bytes(&body)?;
         let count = self.engine.store().layout().count();
         if request
             .partition()
@@ -194,7 +199,8 @@ impl Replication {
                 Answer::Done
             }
         };
-        Ok(postcard::to_stdvec(&answer)?)
+        let answer = postcard::to_stdvec(&answer)?;
+        Ok(compress(&answer, from.version()).await.unwrap_or(answer))
     }
 
     /// Whether this node has, or will have, a partition.

@@ -42,6 +42,8 @@ pub(crate) struct Counters {
     pub partial: AtomicU64,
     pub full: AtomicU64,
     pub bytes: AtomicU64,
+    /// Bytes that compression has kept off the network.
+    pub saved_bytes: AtomicU64,
     pub diverged_keys: AtomicU64,
 }
 
