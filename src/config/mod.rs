@@ -67,7 +67,7 @@ pub use table::Config;
 pub use values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
     LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimit, OutputBufferLimits, Redirect,
-    Secret, Supervisor,
+    Secret, Spill, Supervisor,
 };
 
 // Types of fields that other modules define.

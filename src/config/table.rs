@@ -8,7 +8,7 @@ use super::parameter::{Alias, Parameter};
 use super::values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Field, Layout,
     LogFormat, LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret,
-    Supervisor,
+    Spill, Supervisor,
 };
 use crate::lua::RedisVersion;
 use crate::store::events::EventClasses;
@@ -407,6 +407,19 @@ parameters! {
         lazyfree_lazy_user_del: bool = "yes", Kind::Bool, Live;
         /// Accepted for compatibility: the memory of flushed databases is always freed in the background.
         lazyfree_lazy_user_flush: bool = "yes", Kind::Bool, Live;
+    }
+    "Disk tier" {
+        /// Move cold values to disk when memory reaches maxmemory, which must be set. Turning this off loads them back
+        /// in the background, and is refused unless they fit.
+        disk_tier: bool = "no", Kind::Bool, Live;
+        /// When values move to disk: as memory runs short (pressure), or as soon as possible and whatever their size
+        /// (always), which is for tests and trials and needs no maxmemory.
+        disk_tier_spill: Spill = "pressure", Kind::Keyword(Spill::WORDS), Live;
+        /// Size of all value files, in bytes, at which the disk counts as full; 0 is no limit. The WAL and checkpoints
+        /// are not included.
+        disk_tier_max_size: u64 = "0", memory(0, LARGEST), Live;
+        /// Bytes per second at which value files are checked for damage, at most once a day; 0 disables the check.
+        disk_tier_scrub_rate: u64 = "4mb", memory(0, LARGEST), Live;
     }
     "Background work" {
         /// How many times per second background tasks run, such as removing expired keys. Values outside the range are

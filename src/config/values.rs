@@ -521,6 +521,15 @@ keywords! {
         Moved = "moved",
     }
 
+    /// When the disk tier moves values to disk.
+    #[non_exhaustive]
+    pub enum Spill {
+        /// When memory runs short.
+        Pressure = "pressure",
+        /// As soon as possible.
+        Always = "always",
+    }
+
     /// Which channels a new user may use.
     pub enum ChannelDefault {
         /// All of them.
