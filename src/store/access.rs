@@ -103,6 +103,14 @@ impl AccessClock {
         counter.saturating_sub(elapsed / lfu.decay_minutes)
     }
 
+    /// Whether the last access was in the last ten seconds or, under an LFU policy, in this minute.
+    pub(super) fn is_recent(&self, access: u32) -> bool {
+        match self.lfu {
+            None => self.idle_seconds(access) <= 10,
+            Some(_) => access >> 8 == self.minutes(),
+        }
+    }
+
     /// Returns the eviction priority of an entry: larger values are evicted first.
     pub fn coldness(&self, access: u32) -> u64 {
         match self.lfu {

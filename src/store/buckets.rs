@@ -86,6 +86,45 @@ impl<T> Buckets<T> {
         }
     }
 
+    /// Returns a byte for each bucket, with a bit for each slot that has an element.
+    pub fn occupancy(&self) -> impl ExactSizeIterator<Item = u8> {
+        let bits = |bucket: &Bucket<T>| {
+            bucket
+                .tagged(0)
+                .fold(u8::MAX >> 1, |bits, free| bits ^ (1 << free))
+        };
+        self.all.iter().map(bits)
+    }
+
+    /// Rebuilds a table from that, and from its elements with their hashes in the order of [`Buckets::iter`].
+    pub fn with_occupancy(
+        occupancy: &[u8],
+        elements: &mut impl Iterator<Item = (u64, T)>,
+    ) -> Option<Self> {
+        let all = occupancy.iter().map(|_| Bucket::EMPTY).collect();
+        let mut table = Buckets { all, length: 0 };
+        for (index, &bits) in occupancy.iter().enumerate() {
+            for slot in (0..SLOTS).filter(|&slot| bits & (1 << slot) != 0) {
+                let (hash, element) = elements.next()?;
+                table.count_passed(hash, index, 1);
+                let bucket = &mut table.all[index];
+                (bucket.head[slot], bucket.slots[slot]) = (tag_of(hash), Some(element));
+                table.length += 1;
+            }
+        }
+        Some(table)
+    }
+
+    /// Counts an element in or out of the buckets between its home and its place.
+    #[inline]
+    fn count_passed(&mut self, hash: u64, index: usize, change: i8) {
+        let mut passed = self.home(hash);
+        while passed != index {
+            self.all[passed].count_passed(change);
+            passed = self.after(passed);
+        }
+    }
+
     /// Returns the number of elements that tables of this total size have room for.
     pub fn capacity_of(bytes: usize) -> usize {
         bytes / size_of::<Bucket<T>>() * IN_FOUR_BUCKETS / 4
@@ -195,11 +234,7 @@ impl<T> Buckets<T> {
     /// Removes the element for which `is_it` holds. It must have exactly this hash.
     pub fn remove(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<T> {
         let ((index, slot), _) = self.find(hash, is_it)?;
-        let mut passed = self.home(hash);
-        while passed != index {
-            self.all[passed].count_passed(-1);
-            passed = self.after(passed);
-        }
+        self.count_passed(hash, index, -1);
         self.length -= 1;
         self.all[index].head[slot] = 0;
         self.all[index].slots[slot].take()

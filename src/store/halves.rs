@@ -74,6 +74,7 @@ impl Halves {
             let (id, seed) = (self.ordered.id(), self.ordered.seed());
             let mut merging = Box::new(Partition::new(id, seed));
             merging.set_replicated(true);
+            merging.cold.shared = self.ordered.cold.shared.clone();
             merging.notes_departed = self.ordered.notes_departed;
             self.merging = Some(merging);
         }

@@ -4,6 +4,7 @@ use coterie_protocol::Version;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access::AccessClock;
+use super::cold::Usage;
 use super::collection::{Collection, SmallMut};
 use super::deadlines::Deadlines;
 use super::effect::Kind;
@@ -45,6 +46,7 @@ pub struct Keyspace {
     /// Hashes with expiring fields, by the earliest expiry of a field.
     lapsing: Deadlines,
     entry_bytes: usize,
+    usage: Usage,
     /// Hash and location of the key that was looked up last. Most commands go on to change that key.
     last_found: (u64, Place),
     seed: u64,
@@ -58,6 +60,7 @@ impl Keyspace {
             volatile: Deadlines::default(),
             lapsing: Deadlines::default(),
             entry_bytes: 0,
+            usage: Usage::default(),
             last_found: Default::default(),
             seed,
         }
@@ -119,6 +122,10 @@ impl Keyspace {
             .inspect(|entry| entry.prefetch());
     }
 
+    pub(super) fn usage(&self) -> &Usage {
+        &self.usage
+    }
+
     pub(super) fn table(&self) -> &Table<Entry> {
         &self.entries
     }
@@ -151,6 +158,7 @@ impl Keyspace {
     /// Adds an entry. Its key must not be present.
     pub fn insert(&mut self, hash: u64, entry: Entry) {
         self.entry_bytes += entry.allocated_bytes();
+        self.usage.count(&entry, 1);
         let times = Times::of(&entry);
         self.entries.insert(hash, entry);
         self.note_times(hash, Times::default(), times);
@@ -170,6 +178,7 @@ impl Keyspace {
 
     fn note_removed(&mut self, hash: u64, entry: &Entry) {
         self.entry_bytes -= entry.allocated_bytes();
+        self.usage.count(entry, -1);
         self.note_times(hash, Times::of(entry), Times::default());
     }
 
@@ -182,7 +191,9 @@ impl Keyspace {
     ) -> Option<R> {
         let entry = self.entries.find_mut(hash, |entry| entry.has_key(key))?;
         let (bytes, before) = (entry.allocated_bytes(), Times::of(entry));
+        self.usage.count(entry, -1);
         let result = change(entry);
+        self.usage.count(entry, 1);
         self.entry_bytes = self.entry_bytes - bytes + entry.allocated_bytes();
         let after = Times::of(entry);
         self.note_times(hash, before, after);
@@ -391,7 +402,7 @@ fn edit_packed(
     kind: Kind,
     change: impl FnOnce(SmallMut<'_>) -> bool,
 ) -> Option<isize> {
-    (entry.small()).filter(|small| small.kind() == kind && small.next_lapse().is_none())?;
+    (entry.own_small()).filter(|small| small.kind() == kind && small.next_lapse().is_none())?;
     let before = entry.packed_allocation();
     change(SmallMut(entry)).then(|| entry.packed_allocation() as isize - before as isize)
 }

@@ -2,6 +2,7 @@
 
 use coterie_protocol::{DatabaseId, Stamp};
 
+use super::cold::{ColdError, Wait};
 use super::digest::{BUCKETS, bucket_of, name_of};
 use super::entry::Entry;
 use super::keyspace::Keyspace;
@@ -25,12 +26,27 @@ impl Partition {
 
     /// Appends the state of a key as stamped effects, to be merged by another replica. Appends nothing if the key is
     /// unknown.
+    ///
+    /// # Panics
+    /// If the value is on disk and can't be read.
     pub fn encode_state(&self, database: DatabaseId, key: &[u8], out: &mut Vec<u8>) {
-        let state = match self.known(database, key) {
-            Some((entry, is_live)) => KeyState::of(entry.duplicate(), is_live),
-            None => KeyState::new(0),
-        };
-        state.encode(database, key, self.context(database), out);
+        self.try_encode_state(database, key, Wait::Block, out)
+            .expect("the value can be read");
+    }
+
+    /// The same, but appends nothing and fails in that case.
+    pub(crate) fn try_encode_state(
+        &self,
+        database: DatabaseId,
+        key: &[u8],
+        wait: Wait,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ColdError> {
+        if let Some((entry, is_live)) = self.known(database, key) {
+            return self.try_encode_entry(database, entry, is_live, wait, out);
+        }
+        KeyState::new(0).encode(database, key, self.context(database), out);
+        Ok(())
     }
 
     /// Returns the digest of a key's whole state, which may be a deletion; 0 if the key is unknown.
@@ -129,6 +145,9 @@ impl Partition {
     }
 
     /// Appends the state of an entry as stamped effects; `is_live` tells whether clients see it.
+    ///
+    /// # Panics
+    /// If the value is on disk and can't be read.
     pub fn encode_entry(
         &self,
         database: DatabaseId,
@@ -136,7 +155,21 @@ impl Partition {
         is_live: bool,
         out: &mut Vec<u8>,
     ) {
-        let state = KeyState::of(entry.duplicate(), is_live);
+        self.try_encode_entry(database, entry, is_live, Wait::Block, out)
+            .expect("the value can be read");
+    }
+
+    /// The same, but appends nothing and fails in that case.
+    pub(crate) fn try_encode_entry(
+        &self,
+        database: DatabaseId,
+        entry: &Entry,
+        is_live: bool,
+        wait: Wait,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ColdError> {
+        let state = KeyState::of(entry.to_resident(self.source(), self.seed, wait)?, is_live);
         state.encode(database, entry.key(), self.context(database), out);
+        Ok(())
     }
 }

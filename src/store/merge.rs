@@ -10,7 +10,7 @@ use super::keyspace::Keyspace;
 use super::partition::{ElementsBefore, Garbage, KeyBefore, Partition};
 use super::replica::Replica;
 use super::state::{KeyState, began_anew, latest_of, next_field_part, next_part};
-use crate::store::effect::{Effect, Kind, Stamped, StringEncoding};
+use crate::store::effect::{Effect, Kind, StringEncoding};
 
 impl Partition {
     /// Whether the partition is replicated.
@@ -74,8 +74,13 @@ impl Partition {
             self.clock.observe(entry.version());
             let (key, access) = (entry.key().to_vec(), entry.access());
             let context = self.context(database);
+            let is_known = self.known(database, &key).is_some();
+            if entry.is_stub() && (is_known || entry.kind() != Kind::String) {
+                self.require_to_merge(&mut entry);
+            }
+            let summary = entry.summary();
             let state = KeyState::adopt(entry, Actor::default(), self.seed);
-            if self.known(database, &key).is_none() {
+            if !is_known {
                 let hash = self.hash(&key);
                 self.put_back(database, &key, hash, state, Sums::default());
                 continue;
@@ -84,11 +89,8 @@ impl Partition {
             let mut effects = Vec::new();
             state.encode(database, &key, context, &mut effects);
             let clock = AccessClock::new(self.clock.last().millis(), None);
-            let effects = Stamped::new(DatabaseId::DEFAULT, Stamp::ZERO, &effects);
-            for (database, effect, stamp) in effects.flatten() {
-                self.merge(database, &effect, stamp, &clock);
-            }
-            self.set_access(database, &key, access);
+            let merged = self.merge_state(&effects, summary, access, &clock);
+            debug_assert!(merged.is_ok());
         }
         self.swaps += 1;
     }
@@ -186,6 +188,7 @@ impl Partition {
         {
             return merged;
         }
+        self.require_for(database, effect);
         let context = self.context(database);
         let hash = self.hash(key);
         let (mut state, before, was_there) = match self.take(database, key, hash) {
@@ -201,9 +204,9 @@ impl Partition {
                 (KeyState::unknown(access.initial(), context), before, false)
             }
         };
-        let was_dropped = state.is_dropped();
+        let lacked_value = state.lacks_value();
         let mut merged = state.merge(effect, stamp, context);
-        let is_same = state.sums(context) == before && state.is_dropped() == was_dropped;
+        let is_same = state.sums(context) == before && state.lacks_value() == lacked_value;
         if merged == Merged::New && is_same {
             merged = Merged::Known;
         }
@@ -228,7 +231,7 @@ impl Partition {
         let hash = self.hash(key);
         let entry = self.keyspace(database)?.find(key, hash)?;
         let is_plain = entry.metadata().is_none() && entry.kind() == Kind::String;
-        if !is_plain || entry.is_costly_to_free() {
+        if !is_plain || entry.is_costly_to_free() || entry.is_damaged() {
             return None;
         }
         if entry.stamp() == stamp {

@@ -8,6 +8,7 @@ pub(crate) mod arena;
 mod blocks;
 mod buckets;
 pub(crate) mod checksum;
+pub(crate) mod cold;
 mod collection;
 pub mod containers;
 #[cfg(test)]
@@ -108,6 +109,7 @@ pub struct Store {
     /// For each partition, the highest term that its copy has promised, and in the highest bit whether this node leads.
     promised: Box<[AtomicU64]>,
     departed: Departed,
+    cold: Arc<cold::Shared>,
 }
 
 /// Read access to partitions. Each is locked for the duration of a call, unless all of them are locked already.
@@ -183,8 +185,14 @@ impl Store {
     /// Creates an empty store. The hash seed determines the order of `SCAN`, so it must not change while there are
     /// keys.
     pub fn new(layout: Partitions, databases: u32, seed: u64) -> Self {
-        let partitions = (0..layout.count())
-            .map(|id| Padded(Mutex::new(Halves::new(PartitionId(id), seed))))
+        let cold = Arc::<cold::Shared>::default();
+        let partitions = layout
+            .iter()
+            .map(|id| {
+                let mut halves = Halves::new(id, seed);
+                halves.get_mut(Half::Ordered).cold.shared = cold.clone();
+                Padded(Mutex::new(halves))
+            })
             .collect();
         Store {
             partitions,
@@ -198,6 +206,7 @@ impl Store {
             merging: AtomicUsize::new(0),
             promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
             departed: Departed::default(),
+            cold,
         }
     }
 
@@ -504,7 +513,7 @@ impl std::ops::DerefMut for PartitionGuard<'_> {
 }
 
 impl PartitionGuard<'_> {
-    /// Widens a narrowed lock, and passes on what has to be told to Redis replicas and to watchers of expired keys.
+    /// Widens a narrowed lock, tells Redis replicas and the watchers of expired keys, and unloads cold values.
     #[cold]
     fn hand_over(&mut self) {
         if let Some(rest) = self.rest {
@@ -514,6 +523,7 @@ impl PartitionGuard<'_> {
             self.drain_tap();
         }
         for half in self.halves.all_mut() {
+            half.unload_all();
             if !half.departed.is_empty() {
                 let keys = std::mem::take(&mut half.departed);
                 let which = if half.is_replicated() {
@@ -529,7 +539,9 @@ impl PartitionGuard<'_> {
 
 impl Drop for PartitionGuard<'_> {
     fn drop(&mut self) {
-        let has_news = |half: &Partition| half.is_tapped() || !half.departed.is_empty();
+        let has_news = |half: &Partition| {
+            half.is_tapped() || !half.departed.is_empty() || !half.cold.loaded.is_empty()
+        };
         if self.rest.is_some() || self.halves.all().any(has_news) {
             self.hand_over();
         }

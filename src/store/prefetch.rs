@@ -204,7 +204,7 @@ impl Store {
     #[inline(never)]
     fn prefetch_strings(&self, targets: &[Target]) {
         self.step(targets, [0, 64, 128, 192], |keys, same, burst| {
-            let entry = probable_entry(keys, same);
+            let entry = probable_entry(keys, same).filter(|it| !it.is_cold());
             burst.0.extend(entry.map(|entry| entry.value().as_ptr()));
         });
     }
@@ -215,7 +215,7 @@ impl Store {
             let Some(entry) = probable_entry(keys, same) else {
                 return;
             };
-            if let Some(collection) = entry.collection() {
+            if let Some(collection) = entry.own_collection() {
                 has_tables = true;
                 let buckets = elements(same).filter_map(|hash| collection.bucket_address(hash));
                 buckets.for_each(|address| burst.add(address));
@@ -230,7 +230,8 @@ impl Store {
             return;
         }
         self.step(targets, ENTRY_LINES, |keys, same, burst| {
-            let Some(collection) = probable_entry(keys, same).and_then(Entry::collection) else {
+            let Some(collection) = probable_entry(keys, same).and_then(Entry::own_collection)
+            else {
                 return;
             };
             let tables = [collection.hash_table(), collection.saved_elements()];

@@ -64,7 +64,7 @@ impl Entry {
     /// Returns the newest value of a string that is stored as siblings.
     #[inline]
     pub(super) fn newest_sibling(&self) -> Option<&[u8]> {
-        self.collection()?.newest_sibling()
+        self.own_collection()?.newest_sibling()
     }
 
     /// Whether it is a string that is stored as siblings, be it only one.
@@ -90,7 +90,7 @@ impl Entry {
             let stamp = written.map_or(self.stamp(), |(stamp, _)| stamp);
             return vec![(stamp, self.value())];
         }
-        let collection = self.collection().filter(|_| self.has_siblings());
+        let collection = self.own_collection().filter(|_| self.has_siblings());
         let fields = collection.into_iter().flat_map(Collection::iter);
         let mut all: Vec<_> = fields
             .filter_map(|(field, value)| Some((stamp_of(field)?, value)))

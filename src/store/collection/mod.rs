@@ -9,6 +9,7 @@ mod expiry;
 mod form;
 mod groups;
 mod history;
+mod layout;
 mod lent;
 mod list;
 mod order;

@@ -115,6 +115,13 @@ impl Slice {
 }
 
 impl Collection {
+    /// Whether a reader has begun and not ended.
+    pub(super) fn is_being_read(&self) -> bool {
+        self.reading
+            .as_ref()
+            .is_some_and(|it| it.reader.strong_count() > 0)
+    }
+
     /// Starts a snapshot of this moment, which [`Collection::read`] and [`Reader::read_blocks`] then return in slices.
     pub fn begin_reading(&mut self, reader: &mut Reader) {
         if let Some(blocks) = self.blocks() {

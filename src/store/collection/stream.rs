@@ -280,8 +280,14 @@ fn of_entry(entry: &Entry) -> (StreamId, Fields<'_>) {
 impl Entry {
     /// Returns the version of the last change that aborts a `WATCH`. As in Redis, a poll by a stream's consumer does not.
     pub(crate) fn watched_version(&self) -> Version {
-        let groups = self.stream().and_then(StreamView::index);
-        match groups.map(|it| it.only_polled) {
+        let only_polled = match self.is_stub() {
+            true => self.boxed_stub().and_then(|stub| stub.only_polled),
+            false => self
+                .stream()
+                .and_then(StreamView::index)
+                .map(|it| it.only_polled),
+        };
+        match only_polled {
             // A rollback may have taken the stream back to any earlier version.
             Some((first, last)) if (first..=last).contains(&self.version()) => first,
             _ => self.version(),
@@ -301,10 +307,17 @@ impl Entry {
             return;
         };
         stream.set_attribute(name, value);
-        if let Some(watched) = watched
-            && let Some(groups) = &mut stream.attributes_mut().groups
-        {
-            groups.only_polled = (watched, next);
+        if let Some(watched) = watched {
+            stream.set_only_polled((watched, next));
+        }
+    }
+}
+
+impl Collection {
+    /// Sets the versions of a stream between which only consumers were seen.
+    pub fn set_only_polled(&mut self, versions: (Version, Version)) {
+        if let Some(groups) = &mut self.attributes_mut().groups {
+            groups.only_polled = versions;
         }
     }
 }

@@ -3,7 +3,7 @@
 use coterie_protocol::Stamp;
 
 use super::buffer::Buffer;
-use super::raw::{ACTOR, BOXED, Boxed, ENCODING_MASK, EXPIRES, FLAGS_AT};
+use super::raw::{ACTOR, Boxed, EXPIRES, FLAGS_AT, STUB};
 use super::{Entry, INLINE_VALUE_BYTES_MAX, Parts, Tail};
 use crate::store::effect::StringEncoding;
 
@@ -176,13 +176,13 @@ impl Entry {
                 None if self.is_boxed_collection() => {
                     Tail::Collection(Box::from_raw(self.collection_pointer()))
                 }
-                None => return None,
+                None => Tail::Stub(Box::from_raw(self.stub_pointer()?)),
             }
         };
         // The bytes of the pointer become an inline value, so that the computed size still matches the
         // allocation.
         let value_length_at = self.fields().value_length_at;
-        let flags = self.flags() & !(BOXED | ENCODING_MASK) | StringEncoding::Raw as u8;
+        let flags = self.flags() & !STUB | StringEncoding::Raw as u8;
         self.write(FLAGS_AT, &[flags]);
         self.write(value_length_at, &(size_of::<usize>() as u16).to_ne_bytes());
         Some(tail)

@@ -129,7 +129,7 @@ impl Entry {
     /// Time at which the first field of a hash expires, Unix milliseconds; `None` if none does.
     #[inline]
     pub(crate) fn next_lapse(&self) -> Option<u64> {
-        match self.form()? {
+        match self.own_form()? {
             Form::Small(small) => small.next_lapse(),
             Form::Object(collection) => collection.next_lapse(),
         }
@@ -142,13 +142,13 @@ impl Entry {
 
     /// Whether the value is a hash of which all fields have expired.
     pub fn is_lapsed(&self, now_ms: u64) -> bool {
-        if let Some(small) = self.small() {
+        if let Some(small) = self.own_small() {
             return self.has_lapsed(now_ms)
                 && small
                     .records()
                     .all(|field| field.expire_at().is_some_and(|at| at < now_ms));
         }
-        let collection = self.collection();
+        let collection = self.own_collection();
         collection.is_some_and(|collection| collection.is_lapsed(now_ms))
     }
 
@@ -236,13 +236,20 @@ impl Entry {
 
     /// Whether the value is a collection that takes more memory than this, and should be encoded in slices.
     pub fn is_collection_above(&self, bytes: usize) -> bool {
-        self.collection()
+        self.own_collection()
             .is_some_and(|collection| collection.allocated_bytes() > bytes)
     }
 
     /// Type of the value.
+    #[inline]
     pub fn kind(&self) -> Kind {
-        self.form().map_or(Kind::String, Form::kind)
+        if !self.is_object() {
+            return Kind::String;
+        }
+        match self.own_form() {
+            Some(form) => form.kind(),
+            None => self.summary().map_or(Kind::String, |it| it.kind),
+        }
     }
 
     /// The hash, if it is one.
@@ -277,8 +284,9 @@ impl Entry {
 
     /// Address of the value, for `DEBUG OBJECT`.
     pub fn address(&self) -> *const u8 {
-        match self.collection() {
+        match self.own_collection() {
             Some(collection) => std::ptr::from_ref(collection).cast(),
+            None if self.is_stub() => self.start(),
             None if self.is_packed() => self.inline().as_ptr(),
             None => self.value().as_ptr(),
         }
@@ -320,7 +328,7 @@ impl Entry {
     /// The elements that [`Entry::for_each_element`] visits. Prefer that: this needs a copy of a list or stream, and keeps
     /// one of each packed number for good.
     pub fn elements_until(&self) -> impl Iterator<Item = (&[u8], &[u8], Option<u64>)> {
-        let list = self.list().filter(|_| self.is_packed());
+        let list = self.list().filter(|_| self.small().is_some());
         let list = list.map_or_else(Vec::new, |list| list.positioned(0..list.len()).collect());
         let list = list
             .into_iter()
@@ -335,21 +343,47 @@ impl Entry {
 
     /// Attributes of a stream with their values, named as in effects; empty for other types.
     pub fn attributes(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let collection = self.collection().into_iter();
-        collection.flat_map(Collection::iter_attributes)
+        let stream = self.form_of(Kind::Stream).and_then(Form::object);
+        stream.into_iter().flat_map(Collection::iter_attributes)
     }
 
     #[inline(always)]
     fn form_of(&self, kind: Kind) -> Option<Form<'_>> {
-        match self.collection() {
+        match self.own_collection() {
             Some(large) => (large.kind() == kind).then_some(Form::Object(large)),
-            None => self.small().filter(|it| it.kind() == kind).map(Form::Small),
+            None => match self.own_small() {
+                Some(small) => (small.kind() == kind).then_some(Form::Small(small)),
+                None if self.summary()?.kind == kind => self.loaded_form(),
+                None => None,
+            },
         }
     }
 
-    /// The collection, packed or not; `None` for a string.
+    /// The collection, packed or not; `None` for a string or a stub.
+    #[inline]
+    pub(super) fn own_form(&self) -> Option<Form<'_>> {
+        let small = self.own_small().map(Form::Small);
+        small.or_else(|| self.own_collection().map(Form::Object))
+    }
+
+    /// The same, but also of a stub, which must be loaded.
+    #[inline]
     fn form(&self) -> Option<Form<'_>> {
-        let small = self.small().map(Form::Small);
-        small.or_else(|| self.collection().map(Form::Object))
+        match self.own_form() {
+            None if self.is_stub() => self.loaded_form(),
+            own => own,
+        }
+    }
+
+    /// That collection, unless it is packed.
+    #[inline]
+    pub(in crate::store) fn collection(&self) -> Option<&Collection> {
+        self.form()?.object()
+    }
+
+    /// That collection, if it is packed.
+    #[inline]
+    pub(in crate::store) fn small(&self) -> Option<Small<'_>> {
+        self.form()?.small()
     }
 }

@@ -19,6 +19,8 @@
 //!
 //! A small collection is not a separate object: with the flag `PACKED` it is stored inline like a string.
 //!
+//! With the flags `STUB`, the value is cold. In its place are 16 bytes that locate it, or a pointer to more (`cold/stub.rs`).
+//!
 //! A 16-byte key with a 32-byte value takes 63 bytes: one 64-byte size class. A separate pointer for key
 //! and value, or fixed fields for what most keys don't have, would cost a third more memory (measured:
 //! 94 against 131 bytes a key), which is why this module is one of the few with `unsafe`. Everything
@@ -30,6 +32,7 @@ mod elements;
 mod outline;
 mod raw;
 mod saved;
+mod stub;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -190,7 +193,13 @@ impl Entry {
         let fields = Fields::new(flags, parts.key.len());
         let tail = tail.placed_after(fields.value_at());
         let (flags, length) = (flags | tail.flags(parts.encoding), tail.length());
+        let summary;
         let (inline, pointer) = match tail {
+            Tail::Summary(bytes) => {
+                summary = bytes;
+                (&summary[..], None)
+            }
+            Tail::Stub(stub) => (&[][..], Some(Box::into_raw(stub) as usize)),
             Tail::Inline(value) | Tail::Packed(value) => (value, None),
             Tail::Exact(bytes) => (&[][..], Some(Box::into_raw(bytes).cast::<u8>() as usize)),
             Tail::Buffer(buffer) => (&[][..], Some(Box::into_raw(buffer) as usize)),
@@ -250,16 +259,16 @@ impl Entry {
         let metadata = self
             .metadata()
             .map(|metadata| Box::new(metadata.duplicate()));
-        let tail = match self.collection() {
+        let tail = match self.own_collection() {
             Some(collection) => Tail::Collection(Box::new(collection.duplicate())),
-            None if self.is_packed() => self.inline_tail(),
+            None if self.is_object() => self.inline_tail(),
             None => Tail::of(self.value()),
         };
         Self::build(&self.parts(), tail, metadata)
     }
 
-    /// The collection that the entry points to; `None` for strings and packed collections.
-    pub(super) fn collection(&self) -> Option<&Collection> {
+    /// The collection that the entry points to; `None` for strings, packed collections and stubs.
+    pub(super) fn own_collection(&self) -> Option<&Collection> {
         // SAFETY: the flags say that a live collection's pointer stands here; only `take_tail` gives it away.
         self.is_boxed_collection()
             .then(|| unsafe { &*self.collection_pointer() })
@@ -272,8 +281,8 @@ impl Entry {
             .then(|| unsafe { &mut *self.collection_pointer() })
     }
 
-    /// The packed collection, if there is one.
-    pub(super) fn small(&self) -> Option<Small<'_>> {
+    /// The packed collection, if it is in the entry itself.
+    pub(super) fn own_small(&self) -> Option<Small<'_>> {
         self.is_packed().then(|| Small::of(self.inline()))
     }
 
@@ -285,10 +294,12 @@ impl Entry {
         self.slice(fields.value_at(), self.inline_length(&fields))
     }
 
-    /// The inline value as a [`Tail`].
+    /// The inline value or the stub as a [`Tail`].
     fn inline_tail(&self) -> Tail<'_> {
         if self.is_packed() {
             Tail::Packed(self.inline())
+        } else if let Some(stub) = self.stub() {
+            Tail::of_stub(stub)
         } else {
             Tail::Inline(self.value())
         }
@@ -321,10 +332,16 @@ impl Entry {
     }
 
     /// The value of a string, or the newest of its siblings; empty for a collection.
+    ///
+    /// # Panics
+    /// If the string is on disk or compressed, and has not been loaded.
     #[inline]
     pub fn value(&self) -> &[u8] {
         if self.is_object() {
             std::hint::cold_path();
+            if self.is_stub() {
+                return self.loaded_text();
+            }
             return self.newest_sibling().unwrap_or_default();
         }
         match self.boxed() {
@@ -427,7 +444,8 @@ impl Entry {
 
     /// Encoding of a string, as `OBJECT ENCODING` reports it.
     pub fn encoding(&self) -> StringEncoding {
-        StringEncoding::from_u8(self.flags() & ENCODING_MASK).unwrap_or(StringEncoding::Raw)
+        StringEncoding::from_u8(self.flags() & ENCODING_MASK)
+            .unwrap_or_else(|| self.summary().map_or(StringEncoding::Raw, |it| it.encoding))
     }
 
     /// When the key expires, Unix milliseconds; `None` for never.
@@ -455,8 +473,11 @@ impl Entry {
                 size_class(size_of::<Buffer>()) + size_class(unsafe { &*buffer }.capacity())
             }
         };
-        if let Some(collection) = self.collection() {
-            bytes += collection.allocated_bytes();
+        if self.is_object() {
+            bytes += match self.own_collection() {
+                Some(collection) => collection.allocated_bytes(),
+                None => self.boxed_stub().map_or(0, |stub| stub.allocated_bytes()),
+            };
         }
         if let Some(metadata) = self.metadata() {
             bytes += metadata.allocated_bytes();
@@ -466,8 +487,9 @@ impl Entry {
 
     /// Whether freeing the entry takes so long that it should not be done under the partition's lock.
     pub(super) fn is_costly_to_free(&self) -> bool {
-        match self.collection() {
+        match self.own_collection() {
             Some(collection) => collection.allocations() > FREE_ELEMENTS_MAX,
+            None if self.is_stub() => self.allocated_bytes() > FREE_BYTES_MAX,
             None => self.value().len() > FREE_BYTES_MAX,
         }
     }

@@ -6,6 +6,7 @@ use std::ptr::NonNull;
 
 use super::Entry;
 use super::buffer::Buffer;
+use crate::store::cold::Stub;
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;
 use crate::store::metadata::Metadata;
@@ -21,6 +22,8 @@ pub(super) const ACTOR: u8 = 1 << 5;
 pub(super) const METADATA: u8 = 1 << 6;
 /// With the encoding `OBJECT`: the collection is packed inline.
 pub(super) const PACKED: u8 = 1 << 7;
+/// All of these mark a stub. It counts as an object, so that the paths of strings need no test of their own.
+pub(super) const STUB: u8 = OBJECT | PACKED | BOXED;
 
 /// With the encoding of a string: the entry has the short header of an element without a stamp.
 pub(super) const BARE: u8 = PACKED;
@@ -96,14 +99,28 @@ impl Entry {
         usize::from_ne_bytes(self.read(self.fields().metadata_at)) as *mut Metadata
     }
 
-    /// Whether the value is a collection.
+    /// Whether the value is a collection or a stub.
     pub(super) fn is_object(&self) -> bool {
         self.flags() & ENCODING_MASK == OBJECT
     }
 
     /// Whether the value is a collection that is packed inline.
     pub(in crate::store) fn is_packed(&self) -> bool {
-        self.flags() & (ENCODING_MASK | PACKED) == OBJECT | PACKED
+        self.flags() & STUB == OBJECT | PACKED
+    }
+
+    /// Whether a stub stands in for the value, which may be loaded.
+    #[inline(always)]
+    pub(crate) fn is_stub(&self) -> bool {
+        self.flags() & STUB == STUB
+    }
+
+    /// Returns where a stub is that is not inline.
+    #[inline]
+    pub(super) fn stub_pointer(&self) -> Option<*mut Stub> {
+        let fields = self.is_stub().then(|| self.fields())?;
+        let is_pointer = self.inline_length(&fields) == size_of::<usize>();
+        is_pointer.then(|| usize::from_ne_bytes(self.read(fields.value_at())) as *mut Stub)
     }
 
     /// Whether the entry has no room for a version and access bits.
@@ -161,7 +178,7 @@ impl Entry {
     /// Returns where a string is that is not inline.
     #[inline]
     pub(super) fn boxed(&self) -> Option<Boxed> {
-        if self.flags() & BOXED == 0 {
+        if self.flags() & (BOXED | PACKED) != BOXED {
             return None;
         }
         let fields = self.fields();
@@ -183,7 +200,7 @@ impl Entry {
     /// Size of the allocation, in bytes.
     pub(super) fn size(&self) -> usize {
         let fields = self.fields();
-        let tail = if self.flags() & BOXED != 0 || self.is_boxed_collection() {
+        let tail = if self.flags() & (BOXED | PACKED) == BOXED || self.is_boxed_collection() {
             size_of::<usize>()
         } else {
             self.inline_length(&fields)
@@ -285,7 +302,7 @@ impl Drop for Entry {
 /// Size of the allocation for an entry of this length. A packed collection has its whole size class, to grow in place.
 #[inline]
 pub(super) fn allocation_bytes(flags: u8, length: usize) -> usize {
-    if flags & (ENCODING_MASK | PACKED) == OBJECT | PACKED {
+    if flags & STUB == OBJECT | PACKED {
         size_class(length)
     } else {
         length

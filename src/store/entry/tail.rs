@@ -2,7 +2,8 @@
 
 use super::INLINE_VALUE_BYTES_MAX;
 use super::buffer::Buffer;
-use super::raw::{BOXED, OBJECT, PACKED};
+use super::raw::{BOXED, OBJECT, PACKED, STUB};
+use crate::store::cold::{Stub, Summary};
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;
 use crate::store::size_class::size_class;
@@ -18,6 +19,9 @@ pub(super) enum Tail<'a> {
     Exact(Box<[u8]>),
     Buffer(Box<Buffer>),
     Collection(Box<Collection>),
+    /// A stub that is nothing but its summary.
+    Summary([u8; Summary::BYTES]),
+    Stub(Box<Stub>),
 }
 
 impl Tail<'_> {
@@ -34,6 +38,13 @@ impl Tail<'_> {
         match u16::try_from(text.len()) {
             Ok(1..) if text.len() == text.capacity() => Tail::Exact(text.into()),
             _ => Tail::Buffer(Box::new(Buffer::Growable(text))),
+        }
+    }
+
+    pub fn of_stub(stub: Stub) -> Self {
+        match stub.fits_inline() {
+            true => Tail::Summary(stub.summary.to_bytes()),
+            false => Tail::Stub(Box::new(stub)),
         }
     }
 
@@ -58,6 +69,7 @@ impl Tail<'_> {
             Tail::Exact(_) | Tail::Buffer(_) => encoding as u8 | BOXED,
             Tail::Packed(_) => OBJECT | PACKED,
             Tail::Collection(_) => OBJECT,
+            Tail::Summary(_) | Tail::Stub(_) => STUB,
         }
     }
 
@@ -71,6 +83,8 @@ impl Tail<'_> {
                 bytes.len() as u16
             }
             Tail::Buffer(_) | Tail::Collection(_) => 0,
+            Tail::Summary(bytes) => bytes.len() as u16,
+            Tail::Stub(_) => size_of::<usize>() as u16,
         }
     }
 }

@@ -62,6 +62,7 @@ impl Partition {
                 });
             }
             Effect::Splice { key, offset, bytes } => {
+                self.require(database, key, Kind::String);
                 self.update(database, key, version, |entry| {
                     entry.splice(offset as usize, bytes)
                 });
@@ -292,6 +293,7 @@ impl Partition {
         (version, access): (Version, &AccessClock),
         mut add: impl FnMut(&mut Entry),
     ) {
+        self.require(database, key, kind);
         let (hash, seed) = (self.hash(key), self.seed);
         let parts = Parts {
             key,
@@ -311,7 +313,9 @@ impl Partition {
                     discard(garbage, std::mem::replace(entry, make()));
                     entry.set_access(access);
                 }
-                add(entry);
+                if !entry.is_damaged() {
+                    add(entry);
+                }
                 entry.set_version(version);
                 Keyspace::touch(entry, access);
             });
@@ -338,6 +342,7 @@ impl Partition {
         version: Version,
         take: impl FnOnce(&mut Entry),
     ) {
+        self.require(database, key, kind);
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
             let is_empty = keyspace.update(key, hash, |entry| {
@@ -345,6 +350,9 @@ impl Partition {
                     return false;
                 }
                 entry.set_version(version);
+                if entry.is_damaged() {
+                    return false;
+                }
                 take(entry);
                 entry.is_empty_collection()
             });

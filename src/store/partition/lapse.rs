@@ -106,7 +106,7 @@ impl Partition {
     /// Whether a field is absent only because it expired. `HINCRBY` must delete such a field before it counts.
     pub fn is_field_lapsed(&self, database: DatabaseId, key: &[u8], field: &[u8]) -> bool {
         let known = self.known(database, key);
-        let collection = known.and_then(|(entry, _)| entry.collection());
+        let collection = known.and_then(|(entry, _)| entry.own_collection());
         collection.is_some_and(|collection| collection.remembers_lapsed(field))
     }
 }

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access::AccessClock;
+use super::cold::{Cold, Wait};
 use super::collection::Collection;
 use super::departed::{Departure, Expiry};
 use super::entry::Entry;
@@ -77,6 +78,7 @@ pub struct Partition {
     pub(super) replica: Option<Box<Replica>>,
     /// Tells the changes to Redis replicas; `None` if there are none.
     pub(super) tap: Option<Box<Tap>>,
+    pub(super) cold: Cold,
     /// State of an ordered partition.
     ordered: Option<Ordered>,
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
@@ -118,6 +120,7 @@ impl Partition {
             garbage: Vec::new(),
             replica: None,
             tap: None,
+            cold: Cold::default(),
             ordered: None,
             follows: false,
             gone: None,
@@ -147,6 +150,7 @@ impl Partition {
         *self = Partition {
             clock,
             joined: self.joined,
+            cold: std::mem::take(&mut self.cold),
             ..Partition::new(self.id, seed)
         };
     }
@@ -412,6 +416,9 @@ impl Partition {
 
     /// Builds the order index of a hash.
     pub(crate) fn index_order(&mut self, database: DatabaseId, key: &[u8]) {
+        if self.promote(database, key, Wait::No).is_err() {
+            return;
+        }
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
             keyspace.update(key, hash, |it| {

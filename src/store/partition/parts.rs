@@ -13,6 +13,7 @@ impl Partition {
             notes_departed: self.notes_departed,
             gone: self.gone.as_ref().map(|_| Vec::new()),
             births: self.births.clone(),
+            cold: self.cold.split_off(),
             ordered: self.ordered.as_ref().map(Ordered::read_only),
             ..Partition::new(self.id, self.seed)
         };
@@ -50,6 +51,7 @@ impl Partition {
         }
         self.clock.observe(part.version());
         self.is_time_untold |= part.is_time_untold;
+        self.cold.join(&mut part.cold);
         self.expired += part.expired;
         self.expired_fields += part.expired_fields;
         self.departed.append(&mut part.departed);

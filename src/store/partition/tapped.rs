@@ -26,6 +26,7 @@ impl Partition {
         {
             self.remove_expired(database, key, version);
         }
+        self.require_for(database, effect);
         self.tell(database, effect);
     }
 
@@ -39,8 +40,10 @@ impl Partition {
     ) -> usize {
         let count = |partition: &Partition| {
             let entry = partition.find(database, key, 0);
-            (entry.filter(|entry| entry.kind() == kind)).map_or(0, Entry::element_count)
+            (entry.filter(|entry| entry.kind() == kind && !entry.is_damaged()))
+                .map_or(0, Entry::element_count)
         };
+        self.require(database, key, kind);
         let before = count(self);
         for effect in effects {
             self.apply(database, effect, version, access);

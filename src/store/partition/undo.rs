@@ -161,21 +161,31 @@ impl Partition {
         let Some(key) = effect.key() else {
             return Aside(Before::Key(KeyBefore::default(), None));
         };
-        let hash = self.hash(key);
-        let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         // The change will also remove expired fields, and possibly the key with them.
         let now_ms = self.time_of(version);
+        if self.may_have_stubs()
+            && effect.needs_value()
+            && self
+                .find_stub(database, key)
+                .is_some_and(|it| !it.is_expired(now_ms))
+        {
+            self.require_for(database, effect);
+        }
+        let hash = self.hash(key);
+        let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         // After an expiry in the past, the next lookup removes the key.
         let ends = matches!(*effect, Effect::ExpireAt { at: Some(at), .. } if at < now_ms);
         let found_unexpired =
             found.filter(|entry| !ends && !entry.is_expired(now_ms) && !entry.has_lapsed(now_ms));
-        if let Some(before) = found_unexpired.and_then(|entry| ElementsBefore::of(entry, effect)) {
+        // A stub is cheap to copy.
+        let resident = found_unexpired.filter(|entry| !entry.is_stub());
+        if let Some(before) = resident.and_then(|entry| ElementsBefore::of(entry, effect)) {
             return Aside(Before::Elements(Box::new(before)));
         }
-        if let Some(before) = found_unexpired.and_then(|entry| SavedElements::of(entry, effect)) {
+        if let Some(before) = resident.and_then(|entry| SavedElements::of(entry, effect)) {
             return Aside(Before::Packed(Box::new(before)));
         }
-        let found_plain = found_unexpired.filter(|_| !self.is_replicated());
+        let found_plain = resident.filter(|_| !self.is_replicated());
         if let Some(before) = found_plain.and_then(|entry| SavedText::of(entry, effect)) {
             return Aside(Before::Text(Box::new(before)));
         }

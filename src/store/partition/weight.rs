@@ -10,6 +10,8 @@ use crate::store::effect::{Effect, Kind};
 /// This many members are removed, or bytes padded, in a few milliseconds at most.
 const MEMBERS_MAX: usize = 16 * 1024;
 const PADDING_MAX: u64 = 1 << 20;
+/// No member of a large sorted set takes less memory.
+const MEMBER_BYTES_MIN: usize = 32;
 
 impl Effect<'_> {
     /// Returns whether [`Partition::takes_long`] may be true of it.
@@ -36,7 +38,10 @@ impl Partition {
         match *effect {
             Effect::Splice { offset, .. } => {
                 let string = entry.filter(|entry| entry.kind() == Kind::String);
-                offset > PADDING_MAX + string.map_or(0, |entry| entry.value().len() as u64)
+                offset > PADDING_MAX + string.map_or(0, |entry| entry.value_bytes() as u64)
+            }
+            Effect::RangeDelete { .. } if entry.is_some_and(Entry::is_cold) => {
+                entry.map_or(0, Entry::value_bytes) > MEMBERS_MAX * MEMBER_BYTES_MIN
             }
             Effect::RangeDelete { .. } => (entry.and_then(Entry::collection))
                 .zip(Bounds::of(effect))

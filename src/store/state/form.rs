@@ -3,6 +3,7 @@
 use coterie_protocol::{Actor, Stamp};
 
 use super::{Context, KeyState};
+use crate::store::cold::Stub;
 use crate::store::effect::{Kind, StringEncoding};
 use crate::store::entry::{Entry, Parts};
 use crate::store::metadata::Metadata;
@@ -11,6 +12,8 @@ use crate::store::register::{Content, NOBODY, Register};
 impl KeyState {
     /// Unpacks an entry; `is_live` is whether it is among those that are visible to clients.
     pub fn of(mut entry: Entry, is_live: bool) -> Self {
+        debug_assert!(!entry.is_stub() || entry.kind() == Kind::String);
+        let stub = entry.take_stub().map(Box::new);
         let mut state = KeyState::new(entry.access());
         let stamp = entry.stamp();
         state.highest = stamp;
@@ -51,6 +54,7 @@ impl KeyState {
             }
             None => state.mark = stamp,
         }
+        state.stub = stub.map(|stub| (state.register.stamp(), stub));
         state
     }
 
@@ -73,15 +77,26 @@ impl KeyState {
                 if let Some((last, _)) = &mut state.register.last {
                     *last = stamp;
                 }
+                if let Some((written, _)) = &mut state.stub {
+                    *written = stamp;
+                }
             }
         }
         state
+    }
+
+    /// Removes the stub, and returns it unless its text has been replaced, deleted or dropped.
+    fn take_stub(&mut self) -> Option<Box<Stub>> {
+        let (written, stub) = self.stub.take()?;
+        matches!(self.register.last, Some((stamp, Content::Text(..))) if stamp == written)
+            .then_some(stub)
     }
 
     /// Packs the state into an entry, and returns whether it is visible to clients. `None` if there is nothing
     /// to store.
     pub fn into_entry(mut self, key: &[u8], context: Context) -> Option<(Entry, bool)> {
         let mark = self.mark(context);
+        let stub = self.take_stub();
         let (shown, register) = std::mem::take(&mut self.register).show(mark);
         let shows_collection = self.shows_collection();
         debug_assert!(!shows_collection || shown.is_none());
@@ -112,7 +127,7 @@ impl KeyState {
         };
         if has_plain_text && self.collection.is_none() {
             (parts.version, parts.actor) = (written.version, written.actor);
-            return Some((Entry::with_text(&parts, text, None), true));
+            return Some((with_stub(Entry::with_text(&parts, text, None), stub), true));
         }
         let mut metadata = Box::new(Metadata {
             mark: self.mark,
@@ -143,7 +158,10 @@ impl KeyState {
             }
             shadow => {
                 metadata.shadow = shadow;
-                Some((Entry::with_text(&parts, text, Some(metadata)), is_live))
+                Some((
+                    with_stub(Entry::with_text(&parts, text, Some(metadata)), stub),
+                    is_live,
+                ))
             }
         }
     }
@@ -163,6 +181,7 @@ impl KeyState {
     /// Packs the state into an entry for a database that is not replicated, which keeps only what clients see.
     pub fn into_plain(mut self, key: &[u8], context: Context) -> Option<Entry> {
         let mark = self.mark(context);
+        let stub = self.take_stub();
         let (mut shown, _) = std::mem::take(&mut self.register).show(mark);
         if let Some(newest) = self.collection.as_ref().and_then(|it| it.newest_sibling()) {
             shown = Some((newest.to_vec(), StringEncoding::of(newest)));
@@ -183,7 +202,14 @@ impl KeyState {
                 collection.end_history();
                 Some(Entry::with_packed(&parts, collection))
             }
-            _ => Some(Entry::with_text(&parts, text, None)),
+            _ => Some(with_stub(Entry::with_text(&parts, text, None), stub)),
         }
     }
+}
+
+fn with_stub(mut entry: Entry, stub: Option<Box<Stub>>) -> Entry {
+    if let Some(stub) = stub {
+        entry.set_stub(*stub);
+    }
+    entry
 }

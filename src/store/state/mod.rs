@@ -19,6 +19,7 @@ pub(super) use self::known::{
 };
 use super::Merged;
 use super::access::AccessClock;
+use super::cold::Stub;
 use super::collection::Collection;
 use super::digest::Sums;
 use super::metadata::Expiry;
@@ -31,6 +32,8 @@ pub(super) struct KeyState {
     mark: Stamp,
     kind: Option<(Stamp, Kind)>,
     register: Register,
+    /// Stands for the text of the write with this stamp, which is empty in the register.
+    stub: Option<(Stamp, Box<Stub>)>,
     expiry: Option<Expiry>,
     collection: Option<Box<Collection>>,
     /// Highest stamp of a change that took effect.
@@ -77,6 +80,7 @@ impl KeyState {
             mark: Stamp::ZERO,
             kind: None,
             register: Register::default(),
+            stub: None,
             expiry: None,
             collection: None,
             highest: Stamp::ZERO,
@@ -113,9 +117,13 @@ impl KeyState {
         collection.is_some_and(|collection| !collection.is_empty())
     }
 
-    /// Whether the value was dropped because the key expired.
-    pub fn is_dropped(&self) -> bool {
+    /// Whether the value was dropped because the key expired, or is damaged.
+    pub fn lacks_value(&self) -> bool {
         matches!(self.register.last, Some((_, Content::Dropped { .. })))
+            || self
+                .stub
+                .as_ref()
+                .is_some_and(|(_, stub)| stub.is_damaged())
     }
 
     /// Merges an effect on this key. The result does not depend on the order of changes.
@@ -127,6 +135,14 @@ impl KeyState {
                 expire_at,
                 ..
             } => {
+                // Another replica's copy of the same write repairs it.
+                if self
+                    .stub
+                    .take_if(|(written, stub)| *written == stamp && stub.is_damaged())
+                    .is_some()
+                {
+                    self.register.last = None;
+                }
                 let content = Content::Text(value.to_vec(), encoding);
                 self.write(stamp, content, expire_at, context)
             }

@@ -6,6 +6,7 @@
 //! position a cursor that stays valid while the table grows, shrinks and changes: whatever is there during a
 //! whole walk is visited exactly once.
 
+mod layout;
 mod positions;
 #[cfg(test)]
 mod tests;
