@@ -82,6 +82,7 @@ mod api;
 mod compat;
 mod embed;
 mod executor;
+mod histogram;
 mod lasting;
 mod lock;
 mod order;

@@ -38,6 +38,7 @@ const LAYERS: &[&str] = &[
     "wakeups",
     "lock",
     "clock",
+    "histogram",
     "text",
     "seams",
 ];
