@@ -41,6 +41,7 @@ pub use config::{Config, Durability};
 pub use embed::{Builder, Database, Node, NotReady};
 #[doc(inline)]
 pub use running::NodeError;
+pub use tier::ValueStore;
 
 // Internals that are public for the server binary, the tools, and programs that use a released version.
 #[doc(hidden)]

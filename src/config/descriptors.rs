@@ -9,6 +9,10 @@ use crate::config::Config;
 const RESERVED: u64 = 64;
 /// Descriptors that each thread that serves clients needs for its event loop and its `io_uring`.
 const EACH_THREAD: u64 = 5;
+/// Lowest number of value files that stay open, which is part of [`RESERVED`].
+const VALUE_FILES_MIN: u64 = 16;
+/// Highest number, which is enough for 4 TiB.
+const VALUE_FILES_MAX: u64 = 16 << 10;
 /// Highest number of connections to each address of the HTTP port.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 
@@ -38,6 +42,8 @@ pub fn allow_clients(config: &Config) -> Result<(), TooFew> {
     let needed = u64::from(config.maxclients) + reserved;
     let limit = raise(needed);
     if limit >= needed {
+        // The additional clients must not take the descriptors of the disk tier.
+        value_files(config);
         return Ok(());
     }
     let clients = limit.saturating_sub(reserved);
@@ -46,6 +52,15 @@ pub fn allow_clients(config: &Config) -> Result<(), TooFew> {
         needed,
         limit,
     })
+}
+
+/// Returns how many value files may stay open beside all clients, and raises the soft limit for them.
+pub(crate) fn value_files(config: &Config) -> usize {
+    // Workers and forwarded threads each have a ring for these files.
+    let others = u64::from(config.maxclients) + reserved(config) + 2 * config.thread_count() as u64;
+    let hard_limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+    let spare = raise(hard_limit.min(others + VALUE_FILES_MAX)).saturating_sub(others);
+    spare.clamp(VALUE_FILES_MIN, VALUE_FILES_MAX) as usize
 }
 
 /// Raises the limit to `needed`, and returns the limit in force afterwards; less than `needed` if more is not allowed.

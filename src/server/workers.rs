@@ -130,6 +130,7 @@ impl Worker {
             };
             if started.send(Ok(runtime.handle().clone())).is_ok() {
                 prepare();
+                crate::tier::allow_ring();
                 crate::store::arena::join();
                 // Also ends when the sender is dropped.
                 let _ = runtime.block_on(stopped);

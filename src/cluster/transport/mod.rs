@@ -475,6 +475,7 @@ impl Drop for Transport {
 
 /// Main function of the thread `cluster`.
 fn run(runtime: Runtime, shared: &Shared, stop: &CancellationToken, stopped: CancellationToken) {
+    crate::tier::allow_ring();
     let _stopped = stopped.drop_guard();
     runtime.block_on(async {
         stop.cancelled().await;

@@ -1,0 +1,147 @@
+//! Reads and writes a file with direct I/O, or else drops its pages from the cache afterwards.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+
+use rustix::fs::{Advice, AtFlags, OFlags, StatxFlags, fadvise, fcntl_setfl, statx};
+
+use crate::tier::value_store::BLOCK_BYTES;
+
+/// Reads queue behind each write, and its bytes are copied for alignment.
+const WRITE_BYTES_MAX: usize = 512 << 10;
+
+pub struct OpenFile {
+    pub file: File,
+    pub is_direct: bool,
+    alignment: usize,
+}
+
+/// Returns the smallest alignment for direct I/O, if that is possible with the blocks of value files.
+fn direct_alignment(file: &File) -> Option<usize> {
+    let alignment = match statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) {
+        Ok(status) if status.stx_mask & StatxFlags::DIOALIGN.bits() != 0 => {
+            status.stx_dio_offset_align.max(status.stx_dio_mem_align) as usize
+        }
+        // Kernels before 6.1 don't tell.
+        _ => BLOCK_BYTES,
+    };
+    (1..=BLOCK_BYTES).contains(&alignment).then_some(alignment)
+}
+
+impl OpenFile {
+    pub fn new(file: File, wants_direct_io: bool) -> OpenFile {
+        if wants_direct_io
+            && let Some(alignment) = direct_alignment(&file)
+            && fcntl_setfl(&file, OFlags::DIRECT).is_ok()
+        {
+            return OpenFile {
+                file,
+                is_direct: true,
+                alignment,
+            };
+        }
+        // Pages that were read ahead would stay in the cache.
+        let _ = fadvise(&file, 0, None, Advice::Random);
+        OpenFile {
+            file,
+            is_direct: false,
+            alignment: rustix::param::page_size(),
+        }
+    }
+
+    /// Returns a buffer for the aligned blocks around a range of the file.
+    pub fn buffer(&self, offset: u64, length: usize) -> Buffer {
+        let before = offset as usize % self.alignment;
+        let blocks = (before + length).next_multiple_of(self.alignment);
+        let memory = vec![0u8; blocks + self.alignment];
+        let start = memory.as_ptr().addr().wrapping_neg() % self.alignment;
+        Buffer {
+            memory,
+            blocks: start..start + blocks,
+            offset: offset - before as u64,
+            wanted: before..before + length,
+        }
+    }
+
+    pub fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        let mut buffer = self.buffer(offset, length);
+        let (start, mut filled) = (buffer.offset, 0);
+        while filled < buffer.wanted.end {
+            match self
+                .file
+                .read_at(&mut buffer.blocks()[filled..], start + filled as u64)
+            {
+                Ok(0) => break,
+                Ok(bytes) => filled += bytes,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+            // Only the end of the file is not aligned, and a direct read from there would be refused.
+            if self.is_direct && !filled.is_multiple_of(self.alignment) {
+                break;
+            }
+        }
+        if !self.is_direct {
+            self.uncache(start, buffer.blocks.len());
+        }
+        buffer.finish(filled)
+    }
+
+    pub fn write(&self, mut offset: u64, bytes: &[u8]) -> io::Result<()> {
+        if !self.is_direct {
+            self.file.write_all_at(bytes, offset)?;
+            // Dirty pages can't be dropped, and a failure of their writeback would show when the values have left memory.
+            self.file.sync_data()?;
+            self.uncache(offset, bytes.len());
+            return Ok(());
+        }
+        let mut buffer = self.buffer(0, bytes.len().min(WRITE_BYTES_MAX));
+        for chunk in bytes.chunks(WRITE_BYTES_MAX) {
+            let aligned = &mut buffer.blocks()[..chunk.len()];
+            aligned.copy_from_slice(chunk);
+            self.file.write_all_at(aligned, offset)?;
+            offset += chunk.len() as u64;
+        }
+        Ok(())
+    }
+
+    fn uncache(&self, offset: u64, length: usize) {
+        // It is only advice.
+        let _ = fadvise(
+            &self.file,
+            offset,
+            NonZeroU64::new(length as u64),
+            Advice::DontNeed,
+        );
+    }
+}
+
+/// Aligned memory for whole blocks of a file.
+pub struct Buffer {
+    memory: Vec<u8>,
+    /// The aligned part of `memory`.
+    blocks: Range<usize>,
+    /// The position of the blocks in the file.
+    pub offset: u64,
+    /// The part of the blocks that was asked for.
+    wanted: Range<usize>,
+}
+
+impl Buffer {
+    pub fn blocks(&mut self) -> &mut [u8] {
+        &mut self.memory[self.blocks.clone()]
+    }
+
+    /// Returns the wanted bytes, after `filled` bytes of the blocks have been read.
+    pub fn finish(mut self, filled: usize) -> io::Result<Vec<u8>> {
+        if filled < self.wanted.end {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        self.memory.truncate(self.blocks.start + self.wanted.end);
+        self.memory.drain(..self.blocks.start + self.wanted.start);
+        Ok(self.memory)
+    }
+}

@@ -1,0 +1,59 @@
+//! Threads for reads that block, and for the decompression of large values.
+
+use std::io;
+
+use tokio::runtime::{Builder, Runtime};
+
+/// A value up to this size is read, checked and decompressed in a time that a worker can spare.
+pub(super) const INLINE_BYTES_MAX: usize = 128 << 10;
+
+/// Threads start on demand. A buffer exists only while a thread reads into it, so their number bounds the bytes in flight.
+///
+/// The callers' own pools would not do: they are far larger, can be full of commands that wait for these reads, and
+/// don't exist on background threads.
+pub(super) struct Pools {
+    small: Pool,
+    large: Pool,
+}
+
+impl Pools {
+    pub fn new() -> io::Result<Pools> {
+        Ok(Pools {
+            small: Pool::new(32)?,
+            large: Pool::new(4)?,
+        })
+    }
+
+    /// Returns the runtime whose `spawn_blocking` is for values of this size.
+    pub fn for_size(&self, bytes: usize) -> &Runtime {
+        let pool = if bytes <= INLINE_BYTES_MAX {
+            &self.small
+        } else {
+            &self.large
+        };
+        pool.0
+            .as_ref()
+            .expect("a pool has its runtime until it is dropped")
+    }
+}
+
+struct Pool(Option<Runtime>);
+
+impl Pool {
+    fn new(threads: usize) -> io::Result<Pool> {
+        let runtime = Builder::new_current_thread()
+            .max_blocking_threads(threads)
+            .thread_name("tier-read")
+            .build()?;
+        Ok(Pool(Some(runtime)))
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        // The last owner may be a task, or one of these threads, and neither may wait.
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
