@@ -54,12 +54,22 @@ pub fn allow_clients(config: &Config) -> Result<(), TooFew> {
     })
 }
 
+/// Returns whether the node serves clients. A process that only embeds a node keeps its limit.
+pub(crate) fn may_raise(config: &Config) -> bool {
+    config.client_port() != 0 || config.api_port != 0 || config.unixsocket.is_some()
+}
+
 /// Returns how many value files may stay open beside all clients, and raises the soft limit for them.
 pub(crate) fn value_files(config: &Config) -> usize {
     // Workers and forwarded threads each have a ring for these files.
     let others = u64::from(config.maxclients) + reserved(config) + 2 * config.thread_count() as u64;
-    let hard_limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-    let spare = raise(hard_limit.min(others + VALUE_FILES_MAX)).saturating_sub(others);
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let spare = match may_raise(config) {
+        true => {
+            raise(maximum.unwrap_or(u64::MAX).min(others + VALUE_FILES_MAX)).saturating_sub(others)
+        }
+        false => current.unwrap_or(u64::MAX) / 4,
+    };
     spare.clamp(VALUE_FILES_MIN, VALUE_FILES_MAX) as usize
 }
 

@@ -93,8 +93,7 @@ impl Prepared {
     fn with(configured: Configured, unsaved: &Unsaved) -> Result<Prepared, NodeError> {
         let known = commands::known_commands();
         let mut config = unsaved.settings_over(&configured.config);
-        // A process that only embeds a node keeps its limit of open files.
-        if config.client_port() != 0 || config.api_port != 0 || config.unixsocket.is_some() {
+        if descriptors::may_raise(&config) {
             descriptors::fit_clients(&mut config);
         }
         tell_ineffective(&configured.config);
