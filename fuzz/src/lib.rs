@@ -9,6 +9,7 @@ mod messages;
 mod node;
 mod resp;
 mod settings;
+mod values;
 
 use std::path::Path;
 use std::{fs, io};
@@ -20,6 +21,7 @@ pub use internal::{DATAGRAMS, FRAMES};
 pub use messages::MESSAGES;
 pub use resp::{REPLIES, REQUESTS};
 pub use settings::{ACL, CONFIG};
+pub use values::VALUES;
 
 /// A parser with its checks.
 pub struct Target {

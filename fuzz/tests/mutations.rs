@@ -102,4 +102,5 @@ tests! {
     fuzz_replies: REPLIES,
     fuzz_requests: REQUESTS,
     fuzz_scripts: SCRIPTS,
+    fuzz_values: VALUES,
 }

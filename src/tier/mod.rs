@@ -8,6 +8,8 @@ pub(crate) mod compression;
 pub mod conformance;
 mod dictionary;
 mod files;
+#[doc(hidden)]
+pub mod fuzzing;
 mod local;
 #[cfg(test)]
 mod memory;
@@ -16,6 +18,8 @@ mod read;
 mod record;
 mod scan;
 mod statistics;
+#[cfg(test)]
+mod tests;
 mod value_store;
 mod writer;
 

@@ -1,0 +1,83 @@
+//! Compression of small values.
+
+use super::*;
+use crate::tier::dictionary::SAMPLE_BYTES;
+
+fn orders(ids: std::ops::Range<usize>) -> Vec<Vec<u8>> {
+    let order = |id: usize| {
+        let (customer, cents) = (id * 7919 % 100_003, id * 31 % 9973);
+        format!(
+            "order={id}&customer={customer}&cents={cents}&currency=EUR&status=awaiting-payment\
+             &shipping=express&warehouse=north&gift-wrapping=false&channel=mobile-application"
+        )
+    };
+    ids.map(|id| order(id).into_bytes()).collect()
+}
+
+#[tokio::test]
+async fn a_dictionary_is_trained_and_stays_with_its_files() {
+    let (store, tier, mut writer) = in_memory();
+    let before = append(&mut writer, &orders(0..SAMPLE_BYTES / 140));
+    assert_eq!(tier.statistics().dictionaries, 1);
+    let values = orders(50_000..50_020);
+    let addresses = append(&mut writer, &values);
+    assert!(
+        addresses[0].size * 3 < before[0].size * 2,
+        "{:?} {:?}",
+        addresses[0],
+        before[0]
+    );
+    let file = addresses[0].file;
+    let restarted = || Tier::open(store.clone()).unwrap();
+    let relocate = |tier: Arc<Tier>| {
+        tier.writer(FILE_BYTES_MAX)
+            .relocate(&scan(&tier, file).0)
+            .unwrap()
+    };
+    let with_same_dictionary = relocate(tier);
+    let without_dictionary = relocate(restarted());
+
+    store.damage(file, 100);
+    let tier = restarted();
+    for (&address, value) in addresses.iter().zip(&values) {
+        assert_eq!(tier.load(address).await.unwrap().to_vec(), *value);
+    }
+    assert_eq!(tier.statistics().pool_reads, 1);
+    store.damage(file, (32 << 10) + 100);
+    assert!(matches!(
+        restarted().read(addresses[0]),
+        Err(ReadError::Damaged(_))
+    ));
+    assert!(matches!(
+        relocate(restarted())[0],
+        Err(ReadError::Damaged(_))
+    ));
+    store.fail_reads_at(file, 100);
+    assert!(matches!(
+        restarted().read(addresses[0]),
+        Err(ReadError::Io(..))
+    ));
+
+    store.remove(file).unwrap();
+    for moved in [with_same_dictionary, without_dictionary] {
+        assert_reads(
+            &restarted(),
+            &Vec::from_iter(moved.into_iter().flatten()),
+            &values,
+        );
+    }
+}
+
+#[test]
+fn incompressible_values_pause_compression_until_others_come() {
+    let (_, tier, mut writer) = in_memory();
+    append(&mut writer, &noise(1100, 1000));
+    let statistics = tier.statistics();
+    assert_eq!(
+        (statistics.dictionaries, statistics.compressed_bytes),
+        (0, 1_100_000)
+    );
+    let addresses = append(&mut writer, &vec![vec![7; 1000]; 100]);
+    let plain = addresses.iter().filter(|it| it.size > 1000).count();
+    assert!((1..13).contains(&plain), "{plain}");
+}

@@ -1,0 +1,92 @@
+//! Local files, with and without direct I/O and `io_uring`.
+
+use std::fs;
+
+use futures_util::FutureExt;
+
+use super::*;
+use crate::tier::{LocalFiles, allow_ring};
+use crate::wal::{Files, SystemFiles};
+
+/// Runs on a thread of its own, since a thread has one ring for life.
+fn on_worker(work: impl Future<Output = ()> + Send + 'static) {
+    let thread = std::thread::spawn(|| {
+        allow_ring();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        runtime.unwrap().block_on(work);
+    });
+    thread.join().unwrap();
+}
+
+#[test]
+fn small_values_need_no_other_thread_where_there_is_a_ring() {
+    on_worker(async {
+        let directory = tempfile::tempdir().unwrap();
+        let has_ring =
+            SystemFiles.has_direct_io(directory.path()) && io_uring::IoUring::new(1).is_ok();
+        let store = Arc::new(LocalFiles::new(directory.path().into(), 4));
+        let tier = Tier::open(store.clone()).unwrap();
+        let values = [noise(300, 700), noise(1, 200_000), vec![vec![7; 200_000]]].concat();
+        let addresses = append(&mut tier.writer(FILE_BYTES_MAX), &values);
+        for (direct_io, io_uring) in [(true, true), (true, false), (false, true)] {
+            store.configure(direct_io, io_uring);
+            tier.read(addresses[0]).unwrap();
+            let before = tier.statistics().pool_reads;
+            let loaded = tier.load_all(&addresses).await.into_iter();
+            assert!(Vec::from_iter(loaded.map(|it| it.unwrap().to_vec())) == values);
+            let expected = if has_ring && direct_io && io_uring {
+                2
+            } else {
+                302
+            };
+            assert_eq!(tier.statistics().pool_reads - before, expected);
+        }
+    });
+}
+
+#[test]
+fn reads_can_be_cancelled_in_flight_and_outlive_their_thread() {
+    on_worker(async {
+        let directory = tempfile::tempdir().unwrap();
+        let tier = Tier::open(Arc::new(LocalFiles::new(directory.path().into(), 4))).unwrap();
+        let values = noise(64, 9000);
+        let addresses = append(&mut tier.writer(FILE_BYTES_MAX), &values);
+        for (&address, value) in addresses.iter().zip(&values).take(10) {
+            assert!(tier.load(address).await.unwrap().to_vec() == *value);
+            let mut cancelled = Box::pin(tier.load_all(&addresses));
+            (&mut cancelled).now_or_never();
+            tokio::task::yield_now().await;
+        }
+    });
+}
+
+#[test]
+fn descriptors_are_bounded_and_truncated_files_are_damaged() {
+    on_worker(async {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().canonicalize().unwrap();
+        let open_files = || {
+            let links = fs::read_dir("/proc/self/fd").unwrap().flatten();
+            links
+                .filter(|it| fs::read_link(it.path()).is_ok_and(|it| it.starts_with(&path)))
+                .count()
+        };
+        fs::write(path.join("7.values"), "not ours").unwrap();
+        let tier = Tier::open(Arc::new(LocalFiles::new(path.clone(), 4))).unwrap();
+        let addresses = append(&mut tier.writer(4096), &noise(20, 3000));
+        assert!(addresses.iter().all(|&it| tier.read(it).is_ok()));
+        assert_eq!((tier.files().len(), open_files()), (20, 4));
+        let last = fs::File::options()
+            .write(true)
+            .open(path.join("0000000020.values"));
+        last.unwrap().set_len(1000).unwrap();
+        assert!(matches!(
+            tier.load(addresses[19]).await,
+            Err(ReadError::Damaged(_))
+        ));
+        assert!(addresses.iter().all(|it| tier.remove(it.file).unwrap()));
+        assert_eq!(open_files(), 0);
+    });
+}
