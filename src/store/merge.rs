@@ -75,7 +75,9 @@ impl Partition {
             let (key, access) = (entry.key().to_vec(), entry.access());
             let context = self.context(database);
             let is_known = self.known(database, &key).is_some();
-            if entry.is_stub() && (is_known || entry.kind() != Kind::String) {
+            if entry.has_cold_shelves()
+                || entry.is_stub() && (is_known || entry.kind() != Kind::String)
+            {
                 self.require_to_merge(&mut entry);
             }
             let summary = entry.summary();

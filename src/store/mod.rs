@@ -57,6 +57,7 @@ pub use crate::compat::store::*;
 use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
 pub use blocks::Fields;
+pub(crate) use blocks::{Blocks, ColdShelf, ShelfCopy, Shelves};
 pub use checksum::Checksum;
 pub use collection::{
     Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
@@ -64,6 +65,7 @@ pub use collection::{
     SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
 };
 pub(crate) use collection::{Field, FieldRange, Weighed};
+pub(crate) use collection::{Part, Shelved};
 pub use databases::Databases;
 pub(crate) use departed::Expiry;
 pub use departed::{Departed, Departure};

@@ -5,27 +5,37 @@
 //! | [`BlockView`] | reads some hundred elements from borrowed bytes; documents their layout |
 //! | [`Block`] | owns such bytes, and changes them |
 //! | [`Blocks`] | any number of blocks, with access by name and by index |
+//! | [`ColdShelf`] | some dozen of those blocks, on disk |
 //!
 //! The *name* of an element is its position in a list or its ID in a stream, as a number of the same order.
 
 mod block;
+mod cold;
 mod edit;
 mod fields;
 mod inline;
 mod integers;
 mod items;
+mod shelf;
 mod shelves;
+mod snapshot;
+mod source;
+mod spilling;
 #[cfg(test)]
 mod tests;
 mod varint;
 mod view;
 
 pub use block::Block;
+pub(crate) use cold::ColdShelf;
 pub use edit::EndEdit;
 pub use fields::Fields;
 pub use integers::{coded, decoded};
 pub use items::{Item, Items};
 pub use shelves::Blocks;
+pub(crate) use snapshot::Shelves;
+pub(crate) use source::ShelfSource;
+pub(crate) use spilling::ShelfCopy;
 pub use view::{BlockView, LEN_MAX};
 
 use super::effect::Kind;

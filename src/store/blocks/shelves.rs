@@ -3,10 +3,13 @@
 //! Names are found by binary search, indices by adding up lengths from the nearer end: at ten million elements at most
 //! some 500 numbers. A clone shares the shelves until one side changes them, so it serves as a snapshot for a
 //! checkpoint or a rollback.
+//!
+//! Any shelf may be [on disk](super::ColdShelf). Only what looks between its ends reads it, and a change makes it resident.
 
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::shelf::{Contents, Shelf};
 use super::{Block, BlockView, Item, Items, name_of};
 use crate::store::containers::{buffer_bytes, give_back, reserve_to_class};
 use crate::store::effect::Kind;
@@ -14,39 +17,18 @@ use crate::store::effect::Kind;
 /// Limits of a shelf of several blocks. They bound the copy that the first change after a clone makes.
 const SHELF_BLOCKS_MAX: usize = if cfg!(test) { 4 } else { 64 };
 const SHELF_BYTES_MAX: usize = if cfg!(test) { 4096 } else { 512 << 10 };
-/// Memory of an `Arc` with a vector, in bytes.
-const ARC_BYTES: usize = 48;
 
 /// The elements of a list or stream, in order of their names.
 #[derive(Clone)]
 pub struct Blocks {
     /// No shelf is empty, and no block.
-    shelves: Vec<Shelf>,
+    pub(super) shelves: Vec<Shelf>,
     len: usize,
     /// Memory of the shelves' contents.
     bytes: usize,
+    /// Memory that the cold shelves would take.
+    cold_bytes: usize,
     kind: Kind,
-}
-
-#[derive(Clone)]
-struct Shelf {
-    blocks: Arc<Vec<Block>>,
-    /// Number of elements.
-    len: usize,
-    bytes: usize,
-}
-
-impl Shelf {
-    fn of(mut blocks: Vec<Block>) -> Self {
-        // A copy of the vector has no spare capacity, and must take as much memory.
-        blocks.shrink_to_fit();
-        let bytes: usize = blocks.iter().map(Block::allocated_bytes).sum();
-        Shelf {
-            len: blocks.iter().map(Block::len).sum(),
-            bytes: bytes + buffer_bytes(&blocks) + ARC_BYTES,
-            blocks: Arc::new(blocks),
-        }
-    }
 }
 
 /// The last of some parts that begins at or before a name, or else the first.
@@ -115,16 +97,20 @@ fn tidy(blocks: &mut Vec<Block>) {
 impl Blocks {
     /// An empty list or stream.
     pub fn new(kind: Kind) -> Self {
+        Blocks::of(kind, Vec::new())
+    }
+
+    pub(super) fn of(kind: Kind, shelves: Vec<Shelf>) -> Self {
         Blocks {
-            shelves: Vec::new(),
-            len: 0,
-            bytes: 0,
+            len: shelves.iter().map(|shelf| shelf.len).sum(),
+            bytes: shelves.iter().map(|shelf| shelf.bytes).sum(),
+            cold_bytes: shelves.iter().map(Shelf::cold_bytes).sum(),
+            shelves,
             kind,
         }
     }
 
     /// Whether these are the elements of a list or of a stream.
-    #[cfg(test)]
     pub fn kind(&self) -> Kind {
         self.kind
     }
@@ -139,11 +125,22 @@ impl Blocks {
         self.bytes + buffer_bytes(&self.shelves)
     }
 
+    /// Memory that the cold shelves would take, in bytes.
+    pub fn cold_bytes(&self) -> usize {
+        self.cold_bytes
+    }
+
+    /// Whether any shelf is on disk.
+    #[inline]
+    pub fn has_cold(&self) -> bool {
+        self.cold_bytes > 0
+    }
+
     /// All blocks, in order.
     pub fn views(&self) -> impl Iterator<Item = BlockView<'_>> {
         self.shelves
             .iter()
-            .flat_map(|shelf| shelf.blocks.iter().map(Block::view))
+            .flat_map(|shelf| shelf.blocks().iter().map(Block::view))
     }
 
     /// The block with the element at an index, and the index within it.
@@ -153,10 +150,10 @@ impl Blocks {
             return None;
         }
         if index == 0 {
-            return Some((self.shelves[0].blocks[0].view(), 0));
+            return Some((self.shelves[0].blocks()[0].view(), 0));
         }
         let (shelf, index) = part_at(&self.shelves, self.len, index, |shelf| shelf.len)?;
-        let (block, index) = part_at(&shelf.blocks, shelf.len, index, Block::len)?;
+        let (block, index) = part_at(shelf.blocks(), shelf.len, index, Block::len)?;
         Some((block.view(), index))
     }
 
@@ -164,9 +161,18 @@ impl Blocks {
     #[inline]
     pub fn end(&self, is_front: bool) -> Option<u128> {
         Some(match is_front {
-            true => self.shelves.first()?.blocks.first()?.first,
-            false => self.shelves.last()?.blocks.last()?.last,
+            true => self.shelves.first()?.first(),
+            false => self.shelves.last()?.last(),
         })
+    }
+
+    /// The name of the element at an index. Those at the ends need no cold shelf.
+    #[inline]
+    pub fn name_at(&self, index: usize) -> Option<u128> {
+        match index == 0 || index == self.len.wrapping_sub(1) {
+            true => self.end(index == 0),
+            false => self.get(index).map(|item| item.name),
+        }
     }
 
     /// The element at an index.
@@ -183,38 +189,60 @@ impl Blocks {
         })
     }
 
-    /// Numbers of the shelf and of its block in which a name belongs; `None` if there are no elements.
+    /// Number of the shelf with the element at an index, and the index within it.
+    pub(super) fn shelf_at(&self, index: usize) -> Option<(usize, usize)> {
+        let (shelf, within) = part_at(&self.shelves, self.len, index, |shelf| shelf.len)?;
+        (within < shelf.len).then(|| (self.shelf_with(shelf.first()), within))
+    }
+
+    /// Number of the shelf in which a name belongs.
+    #[inline(always)]
+    pub(super) fn shelf_with(&self, name: u128) -> usize {
+        part_with(&self.shelves, name, Shelf::first)
+    }
+
+    /// Numbers of the shelf and of its block in which a name belongs; `None` if there are no elements, or if the name is
+    /// beside a cold shelf.
     #[inline(always)]
     fn place_of(&self, name: u128) -> Option<(usize, usize)> {
-        let shelf = part_with(&self.shelves, name, |shelf| shelf.blocks[0].first);
-        let blocks = &self.shelves.get(shelf)?.blocks;
-        Some((shelf, part_with(blocks, name, |block| block.first)))
+        let number = self.shelf_with(name);
+        let shelf = self.shelves.get(number)?;
+        if shelf.cold().is_some() && !shelf.overlaps(name, name) {
+            return None;
+        }
+        Some((number, part_with(shelf.blocks(), name, |block| block.first)))
     }
 
     /// The element with a name.
     pub fn find(&self, name: u128) -> Option<Item<'_>> {
         let (shelf, at) = self.place_of(name)?;
-        let block = self.shelves[shelf].blocks[at].view();
+        let block = self.shelves[shelf].blocks()[at].view();
         let found = block.seek(name).filter(|found| found.name == name)?;
         Some(block.item(&found))
     }
 
     /// Number of elements with a lower name.
     pub fn count_below(&self, name: u128) -> usize {
-        let Some((shelf, at)) = self.place_of(name) else {
-            return 0;
+        let number = self.shelf_with(name);
+        let before = len_before(&self.shelves, self.len, number, |shelf| shelf.len);
+        let Some(shelf) = self.shelves.get(number).filter(|it| it.first() < name) else {
+            return before;
         };
-        let Shelf { blocks, len, .. } = &self.shelves[shelf];
+        if shelf.last() < name {
+            return before + shelf.len;
+        }
+        let blocks = shelf.blocks();
+        let at = part_with(blocks, name, |block| block.first);
         let block = blocks[at].view();
-        len_before(&self.shelves, self.len, shelf, |shelf| shelf.len)
-            + len_before(blocks, *len, at, Block::len)
+        before
+            + len_before(blocks, shelf.len, at, Block::len)
             + block.seek(name).map_or(block.len, |found| found.index)
     }
 
     /// Sets an element to a value as effects have it.
     pub fn set(&mut self, name: u128, value: &[u8]) {
         if let Some((shelf, at)) = self.place_of(name) {
-            let block = &self.shelves[shelf].blocks[at];
+            let block = &self.shelves[shelf].blocks()[at];
             if block.has_room(value.len()) || (block.first..=block.last).contains(&name) {
                 return self.change_block(shelf, at, |block| block.set(name, value));
             }
@@ -245,10 +273,15 @@ impl Blocks {
                 blocks.insert(at, block);
             }),
             None => {
+                let number = self.shelf_with(block.first);
+                let is_behind = self
+                    .shelves
+                    .get(number)
+                    .is_some_and(|it| it.last() < block.first);
                 // The format allows larger blocks than this version makes.
                 let mut blocks = vec![block];
                 tidy(&mut blocks);
-                self.insert_shelves(0, blocks);
+                self.insert_shelves(number + usize::from(is_behind), blocks);
             }
         }
     }
@@ -263,25 +296,34 @@ impl Blocks {
     /// Removes the elements from one name to another, both included. Returns the whole shelves among them, which may
     /// take long to free.
     pub fn remove_range(&mut self, first: u128, last: u128) -> Blocks {
-        let (from, to) = match (self.place_of(first), self.place_of(last)) {
-            (Some(from), Some(to)) if first <= last => (from, to),
-            _ => return Blocks::new(self.kind),
-        };
-        let cut = self.take_shelves((from.0 + 1).min(to.0)..to.0);
-        if from == to {
-            self.change_block(from.0, from.1, |block| block.remove(first, last));
-            return cut;
+        if first > last || self.shelves.is_empty() {
+            return Blocks::new(self.kind);
         }
-        for shelf in (from.0..=to.0.min(from.0 + 1)).rev() {
-            self.change_shelf(shelf, |blocks| {
-                blocks.retain(|block| block.first < first || last < block.last);
-                let touched = blocks
-                    .iter_mut()
-                    .filter(|block| block.first <= last && first <= block.last);
-                touched.for_each(|block| block.remove(first, last));
-            });
+        let (from, to) = (self.shelf_with(first), self.shelf_with(last));
+        let cut = self.take_shelves((from + 1).min(to)..to);
+        for number in (from..=to.min(from + 1)).rev() {
+            if self.shelves[number].is_within(first, last) {
+                self.take_shelves(number..number + 1);
+            } else if self.shelves[number].overlaps(first, last) {
+                self.remove_from(number, first, last);
+            }
         }
         cut
+    }
+
+    fn remove_from(&mut self, shelf: usize, first: u128, last: u128) {
+        let blocks = self.shelves[shelf].blocks();
+        let [from, to] = [first, last].map(|name| part_with(blocks, name, |block| block.first));
+        if from == to {
+            return self.change_block(shelf, from, |block| block.remove(first, last));
+        }
+        self.change_shelf(shelf, |blocks| {
+            blocks.retain(|block| block.first < first || last < block.last);
+            let touched = blocks
+                .iter_mut()
+                .filter(|block| block.first <= last && first <= block.last);
+            touched.for_each(|block| block.remove(first, last));
+        });
     }
 
     /// Drops the first shelf if it has at most this many elements. Returns the number of dropped elements.
@@ -291,24 +333,40 @@ impl Blocks {
     }
 
     fn take_shelves(&mut self, numbers: Range<usize>) -> Blocks {
-        let shelves: Vec<Shelf> = self.shelves.drain(numbers).collect();
+        let taken = Blocks::of(self.kind, self.shelves.drain(numbers).collect());
         give_back(&mut self.shelves);
-        let len = shelves.iter().map(|shelf| shelf.len).sum();
-        let bytes = shelves.iter().map(|shelf| shelf.bytes).sum();
-        self.len -= len;
-        self.bytes -= bytes;
-        Blocks {
-            shelves,
-            len,
-            bytes,
-            kind: self.kind,
-        }
+        self.len -= taken.len;
+        self.bytes -= taken.bytes;
+        self.cold_bytes -= taken.cold_bytes;
+        taken
+    }
+
+    pub(super) fn insert_shelf(&mut self, number: usize, shelf: Shelf) {
+        self.len += shelf.len;
+        self.bytes += shelf.bytes;
+        self.cold_bytes += shelf.cold_bytes();
+        reserve_to_class(&mut self.shelves, 1);
+        self.shelves.insert(number, shelf);
+    }
+
+    pub(super) fn replace_shelf(&mut self, number: usize, new: Shelf) {
+        let shelf = &mut self.shelves[number];
+        self.len = self.len + new.len - shelf.len;
+        self.bytes = self.bytes + new.bytes - shelf.bytes;
+        self.cold_bytes = self.cold_bytes + new.cold_bytes() - shelf.cold_bytes();
+        *shelf = new;
     }
 
     #[inline]
     fn change_block(&mut self, number: usize, at: usize, change: impl FnOnce(&mut Block)) {
+        if self.shelves[number].cold().is_some() {
+            self.promote(number);
+        }
         let shelf = &mut self.shelves[number];
-        let blocks = Arc::make_mut(&mut shelf.blocks);
+        let Contents::Resident(blocks) = &mut shelf.contents else {
+            unreachable!("the shelf was promoted");
+        };
+        let blocks = Arc::make_mut(blocks);
         let size = |block: &Block| (block.len(), block.allocated_bytes());
         let old = size(&blocks[at]);
         change(&mut blocks[at]);
@@ -329,18 +387,17 @@ impl Blocks {
     /// Changes the blocks of a shelf in any way that keeps their order.
     #[inline(never)]
     fn change_shelf(&mut self, number: usize, change: impl FnOnce(&mut Vec<Block>)) {
-        let shelf = &mut self.shelves[number];
-        let mut blocks = std::mem::take(Arc::make_mut(&mut shelf.blocks));
+        let mut blocks = match &mut self.shelves[number].contents {
+            Contents::Resident(blocks) => std::mem::take(Arc::make_mut(blocks)),
+            Contents::Cold(cold) => cold.blocks().to_vec(),
+        };
         change(&mut blocks);
         tidy(&mut blocks);
         if blocks.is_empty() || overflow(&blocks) {
             self.take_shelves(number..number + 1);
             return self.insert_shelves(number, blocks);
         }
-        let new = Shelf::of(blocks);
-        self.len = self.len + new.len - shelf.len;
-        self.bytes = self.bytes + new.bytes - shelf.bytes;
-        *shelf = new;
+        self.replace_shelf(number, Shelf::of(blocks));
     }
 
     /// Inserts as many shelves as these blocks need.
@@ -349,30 +406,27 @@ impl Blocks {
             self.insert_shelves(number, blocks.split_off(blocks.len() / 2));
         }
         if !blocks.is_empty() {
-            let shelf = Shelf::of(blocks);
-            self.len += shelf.len;
-            self.bytes += shelf.bytes;
-            reserve_to_class(&mut self.shelves, 1);
-            self.shelves.insert(number, shelf);
+            self.insert_shelf(number, Shelf::of(blocks));
         }
     }
 
     /// Panics if a count or a limit is wrong.
     #[cfg(test)]
     pub(super) fn check(&self) {
-        for shelf in &self.shelves {
-            let counted = Shelf::of(shelf.blocks.to_vec());
+        for shelf in self.shelves.iter().filter(|it| it.cold().is_none()) {
+            let counted = Shelf::of(shelf.blocks().to_vec());
             assert_eq!((shelf.len, shelf.bytes), (counted.len, counted.bytes));
-            assert!((1..=SHELF_BLOCKS_MAX).contains(&shelf.blocks.len()));
+            assert!((1..=SHELF_BLOCKS_MAX).contains(&shelf.blocks().len()));
             assert!(
                 shelf
-                    .blocks
+                    .blocks()
                     .iter()
                     .all(|block| block.len() > 0 && !block.is_oversized())
             );
         }
         let counted = self.clone().take_shelves(0..self.shelves.len());
         assert_eq!((self.len, self.bytes), (counted.len, counted.bytes));
+        assert_eq!(self.cold_bytes, counted.cold_bytes);
     }
 }
 

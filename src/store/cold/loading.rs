@@ -33,7 +33,7 @@ impl Effect<'_> {
     }
 
     /// Returns the type of value that it changes in part. A key of another type is replaced or left alone.
-    fn edited_kind(&self) -> Option<Kind> {
+    pub(super) fn edited_kind(&self) -> Option<Kind> {
         match *self {
             Effect::Splice { .. } | Effect::Count { .. } | Effect::Sketch { .. } => {
                 Some(Kind::String)
@@ -93,7 +93,12 @@ impl Partition {
     /// Returns the address that applying or merging an effect would read.
     pub(crate) fn missing_for(&self, database: DatabaseId, effect: &Effect<'_>) -> Option<Address> {
         let kind = effect.edited_kind()?;
-        let entry = self.find_stub(database, effect.key()?)?;
+        let Some(entry) = self.find_stub(database, effect.key()?) else {
+            return self
+                .cold_shelves_for(database, effect)
+                .first()
+                .map(|it| it.address());
+        };
         entry.missing().filter(|_| entry.kind() == kind)
     }
 
@@ -168,6 +173,7 @@ impl Partition {
             && let Some((kind, key)) = effect.edited_kind().zip(effect.key())
         {
             self.require(database, key, kind);
+            self.require_shelves(database, effect);
         }
     }
 
@@ -185,6 +191,15 @@ impl Partition {
 
     /// The same for an entry on its way to the merging half. Only strings are stubs there, so a damaged one becomes a string.
     pub(in crate::store) fn require_to_merge(&self, entry: &mut Entry) {
+        if entry.has_cold_shelves() {
+            if entry
+                .cold_shelves()
+                .any(|it| it.load(Wait::Required).is_err())
+            {
+                entry.set_stub(super::shelves::damaged(Kind::String));
+            }
+            return;
+        }
         match entry.read_value(self.source(), self.seed, Wait::Required) {
             Ok(value) => entry.promote(value),
             Err(_) => entry.edit_stub(|stub| {

@@ -5,6 +5,7 @@
 
 mod checkpoint;
 mod loading;
+mod shelves;
 mod spilling;
 mod stub;
 mod usage;
@@ -23,6 +24,7 @@ pub(super) use self::stub::{Stub, Summary};
 pub(crate) use self::usage::ColdTotals;
 pub(super) use self::usage::Usage;
 pub(super) use self::value::Value;
+use super::blocks::ShelfSource;
 use super::{Partition, Store};
 use crate::tier::Address;
 
@@ -52,12 +54,16 @@ pub(crate) enum ColdError {
 pub(crate) trait ColdSource: Send + Sync {
     /// Returns the bytes of the [`ValueCopy`] that was written at an address.
     fn read(&self, address: Address, key: &[u8], wait: Wait) -> Result<Bytes, ColdError>;
+
+    /// Begins to read a value that is likely to be needed soon.
+    fn read_ahead(&self, _address: Address) {}
 }
 
 /// State that all partitions of a store share.
 #[derive(Default)]
 pub(super) struct Shared {
     source: OnceLock<Arc<dyn ColdSource>>,
+    shelves: OnceLock<Arc<ShelfSource>>,
     may_have_stubs: AtomicBool,
 }
 
@@ -92,7 +98,10 @@ impl Cold {
 impl Store {
     /// Sets the source of values on disk, unless there is one.
     pub(crate) fn set_cold_source(&self, source: Arc<dyn ColdSource>) {
-        self.cold.source.get_or_init(|| source);
+        let source = self.cold.source.get_or_init(|| source);
+        self.cold
+            .shelves
+            .get_or_init(|| ShelfSource::new(source.clone()));
         self.cold.may_have_stubs.store(true, Ordering::Relaxed);
     }
 

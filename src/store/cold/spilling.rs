@@ -119,9 +119,10 @@ impl Partition {
 impl PartitionGuard<'_> {
     /// Whether a record is the value of its key in any database.
     pub(crate) fn refers_to(&self, key: &[u8], address: Address) -> bool {
-        self.halves
-            .all()
-            .any(|half| half.database_with(key, address).is_some())
+        self.halves.all().any(|half| {
+            half.database_with(key, address).is_some()
+                || half.shelf_stored_at(key, address).is_some()
+        })
     }
 
     fn owner_of(&mut self, key: &[u8], address: Address) -> Option<(DatabaseId, &mut Partition)> {
@@ -133,7 +134,10 @@ impl PartitionGuard<'_> {
     /// Points a stub to a copy of its record. Returns whether there is such a stub.
     pub(crate) fn relocate(&mut self, key: &[u8], from: Address, to: Address) -> bool {
         let Some((database, half)) = self.owner_of(key, from) else {
-            return false;
+            return self
+                .halves
+                .all_mut()
+                .any(|half| half.relocate_shelf(key, from, to));
         };
         half.convert(database, key, |entry| {
             entry.edit_stub(|stub| stub.summary.address = Some(to))
@@ -144,7 +148,10 @@ impl PartitionGuard<'_> {
     /// Gives up a record that is unreadable for good. Returns whether that has left a key damaged: the value may still be in memory.
     pub(crate) fn mark_damaged(&mut self, key: &[u8], address: Address) -> bool {
         let Some((database, half)) = self.owner_of(key, address) else {
-            return false;
+            return self
+                .halves
+                .all_mut()
+                .any(|half| half.mark_shelf_damaged(key, address));
         };
         let is_lost = half.promote(database, key, Wait::No).is_err();
         if is_lost {

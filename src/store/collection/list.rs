@@ -115,7 +115,10 @@ impl<'a> ListView<'a> {
     /// Position of the element at an index.
     #[inline]
     pub fn position_at(self, index: usize) -> Option<Position> {
-        self.stored_at(index).map(|(position, _)| position)
+        match self.0.object().and_then(|list| list.blocks()) {
+            Some(blocks) => blocks.name_at(index).map(Position::of_name),
+            None => self.stored_at(index).map(|(position, _)| position),
+        }
     }
 
     /// Position and value of the element at an index. `ElementSet` (`LSET`) and `ElementDelete` refer to the position.

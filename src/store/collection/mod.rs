@@ -16,6 +16,7 @@ mod order;
 mod producers;
 mod ranges;
 mod reading;
+mod shelved;
 mod small;
 mod stream;
 mod telling;
@@ -46,6 +47,7 @@ pub(crate) use order::{Field, FieldRange};
 pub use producers::{Idempotence, Producers, Receipts};
 pub(super) use ranges::Bounds;
 pub use reading::{Reader, Slice};
+pub(crate) use shelved::{Part, Shelved};
 pub(super) use small::{SavedElements, Small, SmallMut, can_be_small, packed};
 pub use stream::{
     Attribute, ConsumerState, GroupState, PendingState, StreamId, StreamMark, StreamView,
@@ -173,6 +175,14 @@ impl Collection {
     #[inline]
     pub fn blocks(&self) -> Option<&Blocks> {
         match &self.elements {
+            Elements::Blocks(blocks) => Some(blocks),
+            _ => None,
+        }
+    }
+
+    /// The same, to change how they are kept.
+    pub fn blocks_mut(&mut self) -> Option<&mut Blocks> {
+        match &mut self.elements {
             Elements::Blocks(blocks) => Some(blocks),
             _ => None,
         }

@@ -48,7 +48,11 @@ impl StreamId {
         }
     }
 
-    fn name(self) -> u128 {
+    fn of_name(name: u128) -> Self {
+        StreamId::new((name >> 64) as u64, name as u64)
+    }
+
+    pub(super) fn name(self) -> u128 {
         u128::from(self.ms) << 64 | u128::from(self.sequence)
     }
 
@@ -266,8 +270,7 @@ pub fn decode_fields(encoded: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
 }
 
 fn of_item(item: Item<'_>) -> (StreamId, Fields<'_>) {
-    let id = StreamId::new((item.name >> 64) as u64, item.name as u64);
-    (id, item.fields())
+    (StreamId::of_name(item.name), item.fields())
 }
 
 fn of_entry(entry: &Entry) -> (StreamId, Fields<'_>) {
@@ -354,14 +357,24 @@ impl<'a> StreamView<'a> {
         mark
     }
 
-    fn written_mark(self) -> StreamMark {
+    pub(super) fn written_mark(self) -> StreamMark {
         let attributes = self.0.attributes.as_ref();
         let value = attributes.and_then(|attributes| attributes.get(MARK));
         value.and_then(StreamMark::decode).unwrap_or_default()
     }
 
-    fn top_id(self) -> StreamId {
-        self.last_entry().map_or(StreamId::MIN, |(id, _)| id)
+    /// ID of the entry at an index. Those at the ends need no cold shelf.
+    #[inline]
+    pub(crate) fn id_at(self, index: usize) -> Option<StreamId> {
+        match self.0.blocks() {
+            Some(blocks) => blocks.name_at(index).map(StreamId::of_name),
+            None => self.entry(index).map(|(id, _)| id),
+        }
+    }
+
+    /// ID of the last entry; [`StreamId::MIN`] if there is none.
+    pub(crate) fn top_id(self) -> StreamId {
+        self.id_at(self.len().saturating_sub(1)).unwrap_or_default()
     }
 
     /// Highest ID that the stream has ever had.

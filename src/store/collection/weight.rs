@@ -12,7 +12,9 @@ impl Weighed for Form<'_> {
     fn element_bytes(self) -> usize {
         let bytes = match self {
             Form::Small(small) => small.bytes(),
-            Form::Object(collection) => collection.content_bytes(),
+            Form::Object(collection) => {
+                collection.content_bytes() + collection.blocks().map_or(0, |it| it.cold_bytes())
+            }
         };
         bytes / self.len().max(1)
     }

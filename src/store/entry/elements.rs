@@ -226,6 +226,11 @@ impl Entry {
                 element_effect(kind, key, (element, value, at)).encode(out);
             }),
         }
+        self.encode_attributes_and_expiry(key, out);
+    }
+
+    /// Appends the effects of [`Entry::encode_as`] that follow the elements.
+    pub(crate) fn encode_attributes_and_expiry(&self, key: &[u8], out: &mut Vec<u8>) {
         for (name, value) in self.attributes() {
             Effect::AttributeSet { key, name, value }.encode(out);
         }
@@ -236,8 +241,9 @@ impl Entry {
 
     /// Whether the value is a collection that takes more memory than this, and should be encoded in slices.
     pub fn is_collection_above(&self, bytes: usize) -> bool {
-        self.own_collection()
-            .is_some_and(|collection| collection.allocated_bytes() > bytes)
+        self.own_collection().is_some_and(|collection| {
+            collection.allocated_bytes() > bytes || self.has_cold_shelves()
+        })
     }
 
     /// Type of the value.

@@ -87,6 +87,10 @@ impl Entry {
             (Kind::Stream, _, Some((name, value))) => {
                 Effect::AttributeSet { key, name, value }.encode(out)
             }
+            (Kind::Stream, ..) if self.has_cold_shelves() => self
+                .stream()
+                .iter()
+                .for_each(|it| add(&it.top_id().to_bytes(), &[])),
             (Kind::List | Kind::Stream, ..) => self.encode_as(key, true, out),
         }
         if let at @ Some(_) = self.expire_at() {

@@ -72,10 +72,12 @@ impl Partition {
             | Effect::FieldUntil { key, .. }
             | Effect::AttributeSet { key, .. } => {
                 self.remove_expired(database, key, version);
+                self.require_shelves(database, effect);
                 self.add(database, effect, (version, access));
             }
             Effect::ElementDelete { kind, key, element } => {
                 self.remove_expired(database, key, version);
+                self.require_shelves(database, effect);
                 let remove = |collection: &mut Collection| collection.remove(element);
                 let from_packed = |mut small: SmallMut<'_>| small.remove_one_of_several(element);
                 let remove = (remove, from_packed);
@@ -143,6 +145,11 @@ impl Partition {
         self.remove_expired(database, key, last);
         if self.is_tapped() {
             return self.set_one_by_one((database, key, kind), effects, (last, access));
+        }
+        if self.may_have_stubs() {
+            effects
+                .iter()
+                .for_each(|effect| self.require_shelves(database, effect));
         }
         let pairs = effects.iter().filter_map(|effect| match effect {
             Effect::ElementSet { element, value, .. } => Some((*element, *value)),
@@ -232,6 +239,7 @@ impl Partition {
         version: Version,
     ) {
         self.remove_expired(database, key, version);
+        self.require_shelves(database, effect);
         let mut cut = None;
         self.take_from(database, key, kind, version, |entry| {
             cut = Bounds::of(effect).and_then(|bounds| entry.remove_range(bounds));

@@ -136,7 +136,10 @@ fn registers_in_range(
 ) -> Option<Vec<(Vec<u8>, Register)>> {
     let indices = Bounds::of(effect).map_or(0..0, |bounds| collection.indices(bounds));
     let attributes = collection.attributes().map_or(0, Collection::len);
-    let is_cloned = collection.blocks().is_some() && indices.len() > CLONE_ELEMENTS + attributes;
+    let is_cloned = collection.blocks().is_some_and(|blocks| {
+        indices.len() > CLONE_ELEMENTS + attributes
+            || blocks.cold_at(indices.clone()).any(|it| !it.is_loaded())
+    });
     (!is_cloned).then(|| collection.registers_at(indices))
 }
 
@@ -171,6 +174,7 @@ impl Partition {
         {
             self.require_for(database, effect);
         }
+        self.require_shelves(database, effect);
         let hash = self.hash(key);
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         // After an expiry in the past, the next lookup removes the key.

@@ -79,6 +79,9 @@ pub(super) fn tell(out: &mut About<'_>, list: Option<ListView<'_>>, effect: &Eff
 
 /// Returns the indices of the elements from one position to another.
 fn indices(list: ListView<'_>, first: &[u8], last: &[u8]) -> Range<usize> {
+    if let Some(indices) = list.cold_indices(first, last) {
+        return indices;
+    }
     let count_while = |holds: &dyn Fn(&[u8]) -> bool| {
         let is_before = |index| (list.position_at(index)).is_some_and(|it| holds(it.as_bytes()));
         count_before(list.len(), is_before)
@@ -89,10 +92,12 @@ fn indices(list: ListView<'_>, first: &[u8], last: &[u8]) -> Range<usize> {
 /// Replaces the element at a place, or inserts one if the place is empty.
 fn set(out: &mut About<'_>, list: ListView<'_>, place: Range<usize>, value: &[u8]) {
     let index = place.start;
+    if index == 0 && place.is_empty() {
+        return out.join("LPUSH", &[value]);
+    }
     match list.value_at(index) {
         Some(_) if !place.is_empty() => out.say("LSET", &[&digits(index), value]),
         None => out.join("RPUSH", &[value]),
-        Some(_) if index == 0 => out.join("LPUSH", &[value]),
         Some((_, next)) => {
             out.say("LSET", &[&digits(index), &PLACEHOLDER]);
             out.say("LINSERT", &[b"BEFORE", &PLACEHOLDER, value]);
