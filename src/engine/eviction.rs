@@ -10,7 +10,8 @@ use crate::lock::{Mutex, place};
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::{Beside, Engine, Moment, Scope};
-use crate::config::MaxmemoryPolicy;
+use crate::config::{Config, MaxmemoryPolicy};
+use crate::store::access::LfuSettings;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{Half, Keyspace, Partition, PartitionGuard};
@@ -39,6 +40,17 @@ impl EvictionPolicy {
             self.0,
             MaxmemoryPolicy::AllkeysLfu | MaxmemoryPolicy::VolatileLfu
         )
+    }
+
+    /// Returns the settings of LFU counters; `None` if the policy does not use them.
+    pub(crate) fn lfu_settings(config: &Config) -> Option<LfuSettings> {
+        let settings = LfuSettings {
+            log_factor: config.lfu_log_factor,
+            decay_minutes: config.lfu_decay_time,
+        };
+        Self::of(config.maxmemory_policy)
+            .uses_frequency()
+            .then_some(settings)
     }
 
     /// Returns whether any key may be evicted.

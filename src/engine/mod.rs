@@ -1,5 +1,5 @@
 //! Executes transactions: locks partitions, applies effects, appends their record to the log. Also maintains state and
-//! log: recovery, checkpoints, expiry, eviction.
+//! log: recovery, checkpoints, expiry, eviction, the disk tier.
 
 mod backlog;
 pub mod backup;
@@ -34,6 +34,7 @@ pub(crate) mod sections;
 #[cfg(test)]
 mod siblings_tests;
 mod space;
+pub(crate) mod tiering;
 mod transaction;
 mod waited_keys;
 mod watch;
@@ -51,6 +52,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 use crate::store::access::LfuSettings;
 use crate::store::{AccessClock, Databases, Store, View};
 use crate::wal::{self, Log, LogOffset};
+use tiering::{TierOptions, Tiering};
 
 pub(crate) use backlog::TakesLong;
 pub use checkpoint::{CheckpointClaim, CheckpointError, CheckpointStatus, Checkpoints};
@@ -123,6 +125,7 @@ pub struct Engine {
     log: Arc<Log>,
     reclaimer: reclaimer::Reclaimer,
     eviction: eviction::Pool,
+    tiering: Arc<Tiering>,
     checkpoints: Checkpoints,
     marks: replicated::Marks,
     waited_keys: Arc<WaitedKeys>,
@@ -157,7 +160,16 @@ impl Engine {
         options: EngineOptions,
         lfu: Option<LfuSettings>,
     ) -> Result<(Engine, RecoverySummary), RecoveryError> {
-        recovery::open(options, lfu)
+        Self::open_tiered(options, lfu, TierOptions::default())
+    }
+
+    /// As [`Engine::open_counting`], with a disk tier.
+    pub(crate) fn open_tiered(
+        options: EngineOptions,
+        lfu: Option<LfuSettings>,
+        tier: TierOptions,
+    ) -> Result<(Engine, RecoverySummary), RecoveryError> {
+        recovery::open(options, lfu, tier)
     }
 
     /// Sets how uses are counted for keys that other nodes write, so that they match those written here.
@@ -240,7 +252,14 @@ impl Engine {
 
     /// Syncs and closes the log. Nothing may change afterwards.
     pub fn close(&self) -> std::io::Result<()> {
+        self.tiering.close();
         self.log.close()
+    }
+
+    /// The disk tier.
+    #[inline]
+    pub(crate) fn tiering(&self) -> &Arc<Tiering> {
+        &self.tiering
     }
 
     /// The data.

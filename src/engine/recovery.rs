@@ -23,6 +23,7 @@ use super::replicated::{Marks, split_received};
 use super::resync::{REPLAYED, REWOUND};
 use super::sections::{self, Section};
 use super::space::Expected;
+use super::tiering::{TierOptions, Tiering};
 use super::{
     COORDINATED, EFFECTS, Engine, EngineOptions, FORGET, FORMAT, LAYOUT, MANY, RECEIVED, Watch,
 };
@@ -118,6 +119,7 @@ pub struct RecoverySummary {
 pub(super) fn open(
     mut options: EngineOptions,
     lfu: Option<LfuSettings>,
+    tier: TierOptions,
 ) -> Result<(Engine, RecoverySummary), RecoveryError> {
     options.log.directory = options.directory.clone();
     let start = checkpoint_start(&options.directory)?;
@@ -127,6 +129,7 @@ pub(super) fn open(
     let checkpoint = Checkpoint::open_latest(&options.directory)?;
     let seed = options.seed.unwrap_or(log.id() as u64);
     let store = Store::new(options.partitions, options.databases, seed);
+    let tiering = Tiering::open(&options.directory, &store, tier)?;
     if let Some(checkpoint) = &checkpoint {
         check_layout(options.partitions, checkpoint.metadata())?;
     } else if recovery.record_count() == 0 {
@@ -151,6 +154,7 @@ pub(super) fn open(
         &recovery,
         options.threads.max(1),
     )?;
+    tiering.end_recovery()?;
     check_databases(&store, store.databases())?;
     let summary = RecoverySummary {
         checkpoint_entries,
@@ -178,6 +182,7 @@ pub(super) fn open(
         time_limit_ms: u64::MAX.into(),
         reclaimer: Reclaimer::start()?,
         eviction: Pool::new(options.partitions.count()),
+        tiering,
         checkpoints,
         marks,
         watch: Watch::default(),

@@ -10,7 +10,7 @@ use crate::store::Account;
 /// Added to each estimate, in bytes: covers the index, the writer's buffers, and data of almost no size.
 const LEAST: u64 = 2 << 20;
 /// Number of segments by which the log must be able to grow besides a checkpoint. If it can't, a checkpoint starts.
-const SEGMENTS_AHEAD: u64 = 4;
+pub(super) const SEGMENTS_AHEAD: u64 = 4;
 
 /// Estimate of the disk space that checkpoints need.
 pub(super) struct Expected {
@@ -49,9 +49,14 @@ impl Expected {
         }
     }
 
+    /// Returns the estimated size of the next checkpoint.
+    pub(super) fn size(&self) -> u64 {
+        self.last.lock().next(self.memory.bytes() as u64)
+    }
+
     /// Returns the bytes that the next checkpoint needs, or that the running one still needs.
     pub(super) fn bytes(&self) -> u64 {
-        let bytes = self.last.lock().next(self.memory.bytes() as u64);
+        let bytes = self.size();
         let written = self.written.load(Ordering::Relaxed);
         // More than what is left to write, since data may grow meanwhile.
         bytes.saturating_sub(written) + bytes / 8 + LEAST

@@ -49,6 +49,7 @@ use crate::cluster::replication::Replication;
 use crate::config::logging::LogControl;
 use crate::config::{Config, Durability, MaxmemoryPolicy, RewriteError};
 pub use crate::engine::long_commands;
+use crate::engine::tiering::TierSettings;
 use crate::engine::{Engine, EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 use crate::lua::functions::Functions;
 use crate::lua::scripts::Scripts;
@@ -222,6 +223,7 @@ impl Node {
             .collect();
         config.redis_version.show_to_scripts();
         engine.log().allow_direct_io(config.direct_io);
+        engine.tiering().set_clock(&clock);
         let node = Arc::new(Node {
             distributed: distributed::Distributed::new(engine.store().layout().count()),
             blocked: BlockedClients::new(engine.waited_keys().clone()),
@@ -364,11 +366,11 @@ impl Node {
         }
     }
 
-    /// Returns the memory limit of the data and the eviction policy; `None` without `maxmemory`. The limit is
-    /// `maxmemory` minus the latest measurement of memory that is not data.
+    /// Returns the memory limit of the data and the eviction policy; `None` without `maxmemory`, and while the disk tier
+    /// keeps it. The limit is `maxmemory` minus the latest measurement of memory that is not data.
     pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
         let overhead = self.overhead_bytes.load(Ordering::Relaxed);
-        (config.maxmemory > 0).then(|| EvictionSettings {
+        (config.maxmemory > 0 && !self.engine.tiering().keeps_limit()).then(|| EvictionSettings {
             limit_bytes: config.maxmemory.saturating_sub(overhead),
             // The source decides which keys there are.
             policy: EvictionPolicy::of(match self.following.is_on() {
@@ -489,7 +491,13 @@ impl Node {
             let password = config.requirepass.expose().as_bytes();
             self.acl.set_default_password(password);
         }
+        // In this order, no key is evicted because of a limit that is meant for the tier.
+        let (tiering, settings) = (self.engine.tiering(), TierSettings::of(&config));
+        if settings.is_on {
+            tiering.configure(settings);
+        }
         self.config.store(Arc::new(config));
+        tiering.configure(settings);
         self.refresh_watch();
     }
 
@@ -514,6 +522,11 @@ impl Node {
     pub fn overhead(&self, allocated_bytes: usize) -> u64 {
         let data = self.engine.store().allocated_bytes();
         allocated_bytes.saturating_sub(data + self.leaving_bytes()) as u64
+    }
+
+    /// Returns how many bytes of `maxmemory` are not available for data.
+    pub(crate) fn lasting_overhead(&self) -> u64 {
+        self.overhead_bytes.load(Ordering::Relaxed)
     }
 
     /// Sets how many bytes of `maxmemory` are not available for data.
@@ -632,11 +645,5 @@ impl Node {
 
 /// Returns the settings of LFU counters; `None` if the eviction policy does not use them.
 pub fn uses_counted(config: &Config) -> Option<LfuSettings> {
-    let settings = LfuSettings {
-        log_factor: config.lfu_log_factor,
-        decay_minutes: config.lfu_decay_time,
-    };
-    EvictionPolicy::of(config.maxmemory_policy)
-        .uses_frequency()
-        .then_some(settings)
+    EvictionPolicy::lfu_settings(config)
 }

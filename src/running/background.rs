@@ -289,6 +289,7 @@ pub async fn checkpoint(node: Arc<Node>) {
         tokio::select! {
             _ = ticks.tick() => {}
             () = node.engine.log().wait_until_short() => {}
+            () = node.engine.tiering().checkpoint_wanted() => {}
         }
         let last = node.engine.checkpoints().status();
         if last.last_error.is_some() {
@@ -313,9 +314,10 @@ fn is_checkpoint_due(node: &Node) -> bool {
     let by_age = config.checkpoint_interval > 0
         && grown > 0
         && age_ms >= u64::from(config.checkpoint_interval) * 1000;
+    let by_tier = node.engine.tiering().wants_checkpoint();
     // Checked last, because it asks the file system.
     let by_space = || config.checkpoint_log_size > 0 && node.engine.is_short_of_space();
-    !status.running && (by_size || by_age || scheduled || by_space())
+    !status.running && (by_size || by_age || by_tier || scheduled || by_space())
 }
 
 /// Returns whether the log has grown enough for a checkpoint. From the default limit on, it must also be as large as the last

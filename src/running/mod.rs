@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 pub mod import;
 mod preflight;
 pub mod restart;
+mod tiering;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,6 +18,7 @@ use crate::clock::{Clock, Steady};
 use crate::commands::config::unsaved::Unsaved;
 pub use crate::config::log_durability;
 use crate::config::{Config, descriptors, redis_files};
+use crate::engine::tiering::{TierOptions, TierRefusal};
 use crate::engine::{Engine, EngineOptions, EvictionPolicy, RecoveryError};
 use crate::executor::blocking;
 use crate::http::{self, Http, HttpError};
@@ -54,7 +56,8 @@ pub enum NodeError {
     /// Its data directory could not be recovered.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// Its libraries of functions, or the file that says whom it follows, could not be loaded.
+    /// Its libraries of functions, or the file that says whom it follows, could not be loaded, or its disk tier could not
+    /// be set up.
     #[error(transparent)]
     Functions(#[from] std::io::Error),
     /// The files of Redis beside its new data directory could not be loaded.
@@ -100,12 +103,15 @@ impl Prepared {
         // Before the recovery, which may take long.
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
-        if EvictionPolicy::of(config.maxmemory_policy).evicts() {
+        if EvictionPolicy::of(config.maxmemory_policy).evicts() || config.disk_tier {
             crate::store::arena::share_if_small(config.maxmemory);
         }
+        let tier = TierOptions::of(&config);
+        tier.settings.check().map_err(refused)?;
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) =
-            Engine::open_counting(engine_options(&config)?, uses_counted(&config))?;
+            Engine::open_tiered(engine_options(&config)?, uses_counted(&config), tier)?;
+        engine.check_fit(&config, 0).map_err(refused)?;
         tracing::info!(
             entries = summary.checkpoint_entries,
             records = summary.records,
@@ -129,6 +135,7 @@ impl Prepared {
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
         commands::open_functions(&node)?;
+        tiering::start(&node)?;
         if let Some(first_start) = first_start {
             first_start.finish(&node)?;
         }
@@ -296,6 +303,10 @@ fn configured(config: Config) -> Result<Configured, NodeError> {
     }
     let users = commands::configured_users(&config).map_err(NodeError::Users)?;
     Ok(Configured { config, users })
+}
+
+fn refused(refusal: TierRefusal) -> NodeError {
+    std::io::Error::new(std::io::ErrorKind::InvalidInput, refusal).into()
 }
 
 /// Tells of a repair before this start, and drops its note: all copies know by now that they are short (R11).

@@ -11,6 +11,7 @@ use crate::commands::config::unsaved::Unsaved;
 use crate::config::doors::{self, Door};
 use crate::config::logging::{self, LoggingError};
 use crate::config::{Config, ConfigError};
+use crate::engine::tiering::{TierRefusal, TierSettings};
 use crate::engine::{RecoveryError, check_databases};
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, internal_port};
@@ -34,6 +35,8 @@ pub(super) enum Obstacle {
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     #[error(transparent)]
+    Tier(#[from] TierRefusal),
+    #[error(transparent)]
     Program(io::Error),
     #[error("{0} is a pipe, which can't be read a second time")]
     Pipe(PathBuf),
@@ -53,6 +56,8 @@ pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
     let files = reread(&now)?;
     let next = Unsaved::of(node, Some(&files)).settings_over(&files.config);
     check_data(node, &now, &next)?;
+    TierSettings::of(&next).check()?;
+    node.engine.check_fit(&next, 0)?;
     if next.uses_tls() {
         Certificates::open(&next)?;
     }

@@ -101,6 +101,11 @@ impl PartitionGuard<'_> {
         }
     }
 
+    /// Returns whether all keys of the partition are behind this lock.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.halves.part == Part::Whole
+    }
+
     /// Makes the partition whole again.
     #[cold]
     pub(super) fn widen(&mut self, lock: &Rest) {

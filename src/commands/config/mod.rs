@@ -7,6 +7,7 @@ pub(crate) mod unsaved;
 use super::help;
 use super::report::totals::Totals;
 use crate::config::{Config, descriptors};
+use crate::engine::tiering::{TierRefusal, TierSettings};
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::statistics::Baseline;
 use coterie_protocol::ReplyWriter;
@@ -41,6 +42,7 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     let arguments: Vec<&[u8]> = call.request.iter().skip(2).collect();
     let (pairs, _) = arguments.as_chunks::<2>();
     let pairs: Vec<(&[u8], &[u8])> = pairs.iter().map(|[name, value]| (*name, *value)).collect();
+    check_tier_off(call, &pairs)?;
     // Even the path in force has the files read again, as in Redis.
     let mut names = pairs.iter().map(|(name, _)| name.to_ascii_lowercase());
     let tls_setting = names.find(|name| name.starts_with(b"tls-"));
@@ -76,9 +78,32 @@ fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
     Ok(None)
 }
 
+/// Checks that all data fits in memory if these settings turn the disk tier off.
+fn check_tier_off(call: &mut Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> CommandResult {
+    let current = call.node.config.load_full();
+    let next = current.set(pairs).map_err(CommandError::err)?;
+    if !current.disk_tier || next.disk_tier {
+        return Ok(());
+    }
+    if call.transaction.is_some() {
+        return Err(refused_tier(TierRefusal::InTransaction));
+    }
+    // The check waits for the lock of each partition.
+    call.session.haste.allow_files()?;
+    let overhead = call.node.lasting_overhead();
+    (call.node.engine.check_fit(&next, overhead)).map_err(refused_tier)
+}
+
+fn refused_tier(refusal: TierRefusal) -> CommandError {
+    CommandError::err(format_args!(
+        "CONFIG SET failed (possibly related to argument 'disk-tier') - {refusal}"
+    ))
+}
+
 /// Returns the settings with new values, if the process can work with them.
 fn changed(current: &Config, pairs: &[(&[u8], &[u8])]) -> Result<Config, CommandError> {
     let config = current.set(pairs).map_err(CommandError::err)?;
+    TierSettings::of(&config).check().map_err(refused_tier)?;
     if config.maxclients != current.maxclients {
         descriptors::allow_clients(&config).map_err(|few| {
             CommandError::err(format_args!(

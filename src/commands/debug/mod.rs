@@ -79,6 +79,7 @@ fn debug(call: &mut Control<'_, '_>) -> Outcome {
         (b"clock-offset", 3) => clock_offset(call),
         (b"breakpoint", 2) => breakpoint(call),
         (b"breakpoint", 3) => transaction_breakpoint(call),
+        (b"spill", 2 | 3) => spill(call),
         (b"log", 3) => log(call),
         // `POPULATE` runs transactions of its own, one after the other.
         (b"populate", 3..=5) if call.transaction.is_some() => Err(CommandError::line(
@@ -272,6 +273,27 @@ fn reload(call: &mut Control<'_, '_>) -> Outcome {
     }))
 }
 
+/// `DEBUG SPILL`: moves all values or one to disk. In a transaction, that happens after its end.
+fn spill(call: &mut Control<'_, '_>) -> Outcome {
+    let (engine, origin) = (call.node.engine.clone(), &call.session.origin);
+    if !engine.tiering().is_on() {
+        return Err(CommandError::line("ERR DEBUG SPILL needs disk-tier yes"));
+    }
+    let (database, resp) = (origin.database, origin.resp);
+    let key = call.request.get(2).map(<[u8]>::to_vec);
+    let work = move || match key {
+        Some(key) => engine.spill_key(database, &key),
+        None => engine.spill_all(),
+    };
+    Ok(Box::pin(async move {
+        match tokio::task::spawn_blocking(work).await {
+            Ok(Ok(())) => ok(resp).await,
+            Ok(Err(error)) => error_reply(resp, &format!("values can't be moved to disk: {error}")),
+            Err(error) => error_reply(resp, &error.to_string()),
+        }
+    }))
+}
+
 fn error_reply(resp: RespVersion, text: &str) -> Vec<u8> {
     let mut out = Vec::new();
     ReplyWriter::new(&mut out, resp).error_display(format_args!("ERR {text}"));
@@ -324,6 +346,8 @@ fn write_help(reply: &mut ReplyWriter<'_>) {
             "    Turn the removal of expired keys that nobody asks for off or on.",
             "SLEEP <seconds>",
             "    Let this connection wait; others go on.",
+            "SPILL [<key>]",
+            "    Move all values, or one, to the disk tier.",
         ],
     );
 }

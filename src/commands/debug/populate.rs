@@ -59,6 +59,7 @@ async fn make(node: &Node, order: &Order) -> Result<(), CommandError> {
     let mut payload = Vec::new();
     let mut number = 0;
     while number < order.count {
+        node.engine.wait_for_memory().await;
         match make_one(node, order, number, &mut payload) {
             Ok(offset) => {
                 last = last.max(offset);

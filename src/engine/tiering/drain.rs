@@ -1,0 +1,62 @@
+//! Loads all cold values back into memory after the tier was turned off.
+
+use super::sweep::{Found, Lock, Sweep};
+use crate::engine::Engine;
+use crate::store::cold::Wait;
+use crate::tier::Address;
+
+/// Bytes of values that are read at once.
+const BATCH_BYTES: usize = 2 << 20;
+
+#[derive(Default)]
+pub(super) struct Drain {
+    sweep: Sweep,
+    /// Stubs that were found, with the size of their values.
+    found: Vec<(Found, (Address, usize))>,
+}
+
+impl Engine {
+    /// Loads some values. Returns `false` at the end of each sweep, and while the tier is on or memory is full.
+    pub(super) fn drain_some(&self, drain: &mut Drain) -> bool {
+        let (tiering, store) = (&self.tiering, &self.store);
+        let settings = tiering.settings();
+        if settings.is_on || (1..=tiering.pressure.used()).contains(&settings.memory_bytes) {
+            return false;
+        }
+        if drain.found.is_empty() {
+            let has_stubs = |id| {
+                let mut partition = store.lock(id);
+                let has_any = partition.halves().any(|half| {
+                    partition.show(half);
+                    partition.cold_totals().stored_bytes > 0
+                });
+                has_any.then_some(partition)
+            };
+            let lock: Lock<'_, '_> = &has_stubs;
+            while drain.found.is_empty() {
+                let has_more = drain.sweep.next((store, lock), &mut drain.found, |entry| {
+                    Some((entry.cold_address()?, entry.value_bytes()))
+                });
+                if !has_more {
+                    drain.sweep = Sweep::default();
+                    return false;
+                }
+            }
+        }
+        let (mut keys, mut addresses, mut bytes) = (Vec::new(), Vec::new(), 0);
+        while bytes < BATCH_BYTES
+            && let Some((key, (address, size))) = drain.found.pop()
+        {
+            keys.push(key);
+            addresses.push(address);
+            bytes += size;
+        }
+        let _loaded = tiering.preload_blocking(&addresses);
+        for found in keys {
+            let mut partition = store.lock_for(found.partition, found.database);
+            // Damage is reported by the read, and anything else is tried again in the next sweep.
+            let _ = partition.promote(found.database, &found.key, Wait::Block);
+        }
+        true
+    }
+}
