@@ -8,6 +8,10 @@ mod loading;
 mod shelves;
 mod spilling;
 mod stub;
+#[cfg(test)]
+pub(super) mod testing;
+#[cfg(test)]
+mod tests;
 mod usage;
 mod value;
 

@@ -2,6 +2,7 @@
 //! repeatedly, and by way of other replicas.
 
 mod cases;
+mod cold;
 mod uses;
 
 use std::collections::BTreeMap;
