@@ -7,8 +7,8 @@ use super::parameter::Change::{AtStart, ClusterWide, Live, Settled};
 use super::parameter::{Alias, Parameter};
 use super::values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Field, Layout,
-    LogFormat, LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret,
-    Spill, Supervisor,
+    LogFormat, LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimits, Redirect, Secret, Spill,
+    Supervisor,
 };
 use crate::lua::RedisVersion;
 use crate::store::events::EventClasses;
@@ -393,6 +393,9 @@ parameters! {
         maxmemory_policy: MaxmemoryPolicy = "noeviction", Kind::Keyword(MaxmemoryPolicy::WORDS), Live;
         /// Number of keys sampled for each eviction. Larger values are more accurate and slower.
         maxmemory_samples: u32 = "5", integer(1, i32::MAX as i64), Live;
+        /// Size in bytes above which values in memory are compressed with Zstandard, in the background. With 0, none
+        /// are, and those that were are expanded.
+        compress_values_above: u64 = "0", memory(0, LARGEST), Live;
         /// How slowly a key's LFU counter grows. Larger values need more accesses.
         lfu_log_factor: u32 = "10", natural(), Live;
         /// Minutes without access after which a key's LFU counter is decremented; 0 disables the decay.

@@ -4,6 +4,7 @@
 mod backlog;
 pub mod backup;
 mod checkpoint;
+pub(crate) mod compression;
 mod eviction;
 mod expiry;
 pub mod explain;

@@ -2,6 +2,7 @@
 
 mod background;
 pub(crate) mod cluster;
+mod compression;
 pub mod import;
 mod preflight;
 pub mod restart;
@@ -197,6 +198,7 @@ impl Prepared {
         running.keep("sample", background::sample);
         if crate::seams::has_threads() {
             running.keep("sample-resources", background::sample_resources);
+            running.keep("compress-values", compression::compress_values);
         }
         running.keep("serve-waiting", blocking::serve_always);
         running.keep("announce-masters", commands::announce_masters);

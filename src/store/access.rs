@@ -104,7 +104,7 @@ impl AccessClock {
     }
 
     /// Whether the last access was in the last ten seconds or, under an LFU policy, in this minute.
-    pub(super) fn is_recent(&self, access: u32) -> bool {
+    pub(crate) fn is_recent(&self, access: u32) -> bool {
         match self.lfu {
             None => self.idle_seconds(access) <= 10,
             Some(_) => access >> 8 == self.minutes(),

@@ -80,7 +80,7 @@ impl Partition {
             {
                 self.require_to_merge(&mut entry);
             }
-            let summary = entry.summary();
+            let stub = entry.stub();
             let state = KeyState::adopt(entry, Actor::default(), self.seed);
             if !is_known {
                 let hash = self.hash(&key);
@@ -91,7 +91,7 @@ impl Partition {
             let mut effects = Vec::new();
             state.encode(database, &key, context, &mut effects);
             let clock = AccessClock::new(self.clock.last().millis(), None);
-            let merged = self.merge_state(&effects, summary, access, &clock);
+            let merged = self.merge_state(&effects, stub, access, &clock);
             debug_assert!(merged.is_ok());
         }
         self.swaps += 1;

@@ -1,5 +1,7 @@
-//! Stubs in checkpoints: the summary, then the effects that create the key as an empty string.
+//! Stubs in checkpoints: the summary, the length and frame of a value without an address, and the effects that create the
+//! key as an empty string.
 
+use bytes::{Buf, BufMut, Bytes};
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use super::{Stub, Summary};
@@ -12,14 +14,15 @@ use crate::tier::Address;
 const MALFORMED: MalformedEffect = MalformedEffect { at: 0 };
 
 impl Partition {
-    /// Appends a stub whose value is on disk or damaged, without its version and access bits.
+    /// Appends a stub, without its version and access bits.
     pub(crate) fn encode_stub(&self, database: DatabaseId, entry: &Entry, out: &mut Vec<u8>) {
-        let summary = entry.summary().filter(|_| entry.compressed().is_none());
-        out.extend(
-            summary
-                .expect("a value in memory is written itself")
-                .to_bytes(),
-        );
+        let summary = entry.summary().expect("the entry is a stub");
+        out.extend(summary.to_bytes());
+        if summary.address.is_none() {
+            let frame = entry.compressed().unwrap_or_default();
+            out.put_u32_le(frame.len() as u32);
+            out.extend(frame);
+        }
         let key = entry.key();
         if self.is_replicated() {
             return KeyState::of(entry.duplicate(), true).encode(
@@ -39,7 +42,7 @@ impl Partition {
         .encode(out);
     }
 
-    /// Restores what [`Partition::encode_stub`] has written. Returns the address, unless the value is damaged.
+    /// Restores what [`Partition::encode_stub`] has written. Returns the address, if the value is on disk.
     pub(crate) fn restore_stub(
         &mut self,
         database: DatabaseId,
@@ -48,11 +51,11 @@ impl Partition {
         access: u32,
         clock: &AccessClock,
     ) -> Result<Option<Address>, MalformedEffect> {
-        let (summary, effects) = bytes.split_first_chunk().ok_or(MALFORMED)?;
-        let summary = Summary::from_bytes(*summary).ok_or(MALFORMED)?;
+        let (stub, effects) = split_stub(bytes).ok_or(MALFORMED)?;
+        let address = stub.summary.address;
         if self.is_replicated() {
-            self.merge_state(effects, Some(summary), access, clock)?;
-            return Ok(summary.address);
+            self.merge_state(effects, Some(stub), access, clock)?;
+            return Ok(address);
         }
         let Some(Ok((
             _,
@@ -82,32 +85,46 @@ impl Partition {
             if let Some(old) = keyspace.remove(key, hash) {
                 discard(garbage, old);
             }
-            keyspace.insert(hash, Entry::with_summary(&parts, summary));
+            keyspace.insert(hash, Entry::with_stub(&parts, stub));
         });
         self.clock.observe(version);
-        Ok(summary.address)
+        Ok(address)
     }
 
     /// Merges the encoded state of one key. If it was a stub, the value of its `Put` stands for that.
     pub(in crate::store) fn merge_state(
         &mut self,
         effects: &[u8],
-        summary: Option<Summary>,
+        stub: Option<Stub>,
         access: u32,
         clock: &AccessClock,
     ) -> Result<(), MalformedEffect> {
-        if summary.is_some_and(|it| it.kind != Kind::String) {
+        if stub
+            .as_ref()
+            .is_some_and(|it| it.summary.kind != Kind::String)
+        {
             return Err(MALFORMED);
         }
         for read in Stamped::new(DatabaseId::DEFAULT, Stamp::ZERO, effects).of(Half::Merging) {
             let (database, effect, stamp) = read?;
             let key = effect.key().ok_or(MALFORMED)?;
             let merged = self.merge(database, &effect, stamp, clock);
-            if let (Some(summary), Effect::Put { .. }, Merged::New) = (summary, effect, merged) {
-                self.replace_by_stub(database, key, Stub::of(summary));
+            if let (Some(stub), Effect::Put { .. }, Merged::New) = (&stub, effect, merged) {
+                self.replace_by_stub(database, key, stub.clone());
             }
             self.set_access(database, key, access);
         }
         Ok(())
     }
+}
+
+fn split_stub(bytes: &[u8]) -> Option<(Stub, &[u8])> {
+    let (summary, mut rest) = bytes.split_first_chunk()?;
+    let mut stub = Stub::of(Summary::from_bytes(*summary)?);
+    if stub.summary.address.is_none() {
+        let length = rest.try_get_u32_le().ok()? as usize;
+        let frame = rest.split_off(..length)?;
+        stub.compressed = (length > 0).then(|| Bytes::copy_from_slice(frame));
+    }
+    Some((stub, rest))
 }

@@ -10,8 +10,8 @@ use crate::tier::Address;
 
 impl Entry {
     /// Allocates a stub; the value of the parts is ignored.
-    pub(in crate::store) fn with_summary(parts: &Parts<'_>, summary: Summary) -> Self {
-        Self::build(parts, Tail::Summary(summary.to_bytes()), None)
+    pub(in crate::store) fn with_stub(parts: &Parts<'_>, stub: Stub) -> Self {
+        Self::build(parts, Tail::of_stub(stub), None)
     }
 
     /// The stub, if it is not inline.
