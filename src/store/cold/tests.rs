@@ -165,7 +165,10 @@ fn a_change_of_a_lost_value_leaves_it_damaged_until_it_is_overwritten() {
     ] {
         let (mut partition, disk) = spilled(first);
         disk.lose_all();
+        let at = Some(9000);
+        apply(&mut partition, Effect::ExpireAt { key: KEY, at });
         apply(&mut partition, second);
+        assert_eq!(entry(&partition).expire_at().is_none(), second == removal);
         assert_eq!(entry(&partition).version(), partition.version());
         let mut partition = recovered(&partition);
         apply(&mut partition, second);

@@ -359,6 +359,8 @@ impl Partition {
                 }
                 entry.set_version(version);
                 if entry.is_damaged() {
+                    // This may have been the last element, and the key may be created again without an expiry.
+                    entry.set_expire_at(None);
                     return false;
                 }
                 take(entry);
