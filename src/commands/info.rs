@@ -5,8 +5,9 @@ use crate::executor::spec::{Argument, Categories, CommandSpec, Docs, Flags, Hand
 use crate::executor::{CommandResult, Control};
 use crate::node::error_codes::with_original_bytes;
 
-/// Title of a section that is no [`Topic`], because other crates may match on all of those.
+/// Titles of sections that are no [`Topic`], because other crates may match on all of those.
 const HOT_KEYS: &str = "Hotkeys";
+const TIER: &str = "Tier";
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
@@ -53,6 +54,12 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
     for topic in Topic::ALL {
         if asked(topic.title(), topic.is_default()) {
             sections.push(report::gather_for(kind, call.node, call.view(), topic));
+        }
+        if topic == Topic::Persistence && asked(TIER, true) {
+            sections.push(Section {
+                title: TIER,
+                fields: report::tier::tier(call.node, call.view()),
+            });
         }
         if topic == Topic::Cpu && asked(HOT_KEYS, true) {
             sections.push(Section {

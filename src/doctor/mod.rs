@@ -9,6 +9,7 @@ pub mod info;
 mod node;
 mod resources;
 pub mod text;
+mod tier;
 pub mod topology;
 
 use std::cmp::Reverse;

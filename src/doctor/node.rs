@@ -3,9 +3,9 @@
 use super::facts::Facts;
 use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
-use super::resources;
 use super::text::{escaped, short, size};
 use super::topology::{Member, Topology};
+use super::{resources, tier};
 
 /// Days before the end of a certificate from which on that is reported.
 const RENEWAL_DAYS: u64 = 14;
@@ -22,6 +22,11 @@ const CHECKS: &[Check] = &[
     resources::machine_memory,
     resources::disk,
     resources::connections,
+    tier::damage,
+    tier::room,
+    tier::memory,
+    tier::latency,
+    tier::hit_rate,
     pause,
     certificate,
     password,

@@ -12,7 +12,7 @@ const EVICTED_WITHIN_MS: usize = 1000;
 /// Free disk space that suffices for a node with less data than this.
 const HEADROOM_BYTES: usize = 1 << 30;
 
-fn is_near(used: usize, limit: usize) -> bool {
+pub fn is_near(used: usize, limit: usize) -> bool {
     limit > 0 && used.saturating_mul(100) >= limit.saturating_mul(NEAR_PERCENT)
 }
 
@@ -21,7 +21,7 @@ pub fn memory(name: &str, facts: &Facts) -> Option<Finding> {
         ["used_memory", "maxmemory", "used_memory_overhead"].map(|it| facts.server.number(it));
     let is_stuck = facts.server.number("current_eviction_exceeded_time") >= EVICTED_WITHIN_MS;
     let (severity, outlook) = match facts.server.text("maxmemory_policy") {
-        _ if !is_near(used, limit) => return None,
+        _ if !is_near(used, limit) || super::tier::makes_room(facts) => return None,
         "noeviction" if used > limit => (Failure, "refuses writes that need more"),
         "noeviction" => (Warning, "will refuse writes at the limit"),
         _ if used > limit && is_stuck => (Failure, "eviction does not free enough"),
@@ -77,6 +77,7 @@ pub fn disk(name: &str, facts: &Facts) -> Option<Finding> {
         "used_memory_dataset",
     ]
     .map(|it| facts.server.number(it));
+    let data = data.saturating_add(facts.server.number("disk_tier_disk_bytes"));
     // On a large disk, the last tenth can last for years.
     let wanted = (total / 10).min(data.max(HEADROOM_BYTES));
     let is_full = facts.server.text("aof_last_write_status") == "err";

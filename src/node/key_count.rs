@@ -1,19 +1,38 @@
 //! The number of keys that a node stores.
 
 use super::Node;
+use crate::store::Partition;
+use crate::store::cold::ColdTotals;
 
 /// Counts the keys of all databases, with those of replicas; `None` if a partition stays locked. It may block briefly.
 pub fn count_keys(node: &Node) -> Option<usize> {
-    let (store, mut keys) = (node.engine.store(), 0);
+    let mut keys = 0;
+    visit_halves(node, |partition| {
+        let keyspaces = partition
+            .databases()
+            .filter_map(|it| partition.keyspace(it));
+        keys += keyspaces.map(|keyspace| keyspace.len()).sum::<usize>();
+    })?;
+    Some(keys)
+}
+
+/// The same for those with cold values.
+pub fn count_cold(node: &Node) -> Option<ColdTotals> {
+    let mut totals = ColdTotals::default();
+    if node.engine.store().may_have_stubs() {
+        visit_halves(node, |partition| totals.add(partition.cold_totals()))?;
+    }
+    Some(totals)
+}
+
+fn visit_halves(node: &Node, mut visit: impl FnMut(&Partition)) -> Option<()> {
+    let store = node.engine.store();
     for id in store.ids() {
         let mut partition = store.lock_briefly(id)?;
         for half in partition.halves() {
             partition.show(half);
-            let keyspaces = partition
-                .databases()
-                .filter_map(|it| partition.keyspace(it));
-            keys += keyspaces.map(|keyspace| keyspace.len()).sum::<usize>();
+            visit(&partition);
         }
     }
-    Some(keys)
+    Some(())
 }

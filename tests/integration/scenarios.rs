@@ -68,6 +68,27 @@ fn the_cache_evicts_cold_keys_and_refuses_no_write() {
 }
 
 #[test]
+fn large_data_exceeds_memory_and_survives_a_crash() {
+    let mut cluster = start_one(scenario("large", 1).flag("maxmemory", "32mb"));
+    let value = |key: usize| format!("{key:08}").repeat(8 << 10);
+    let mut client = cluster.client(0);
+    for key in 0..1000 {
+        let reply = client.call(&["SET", &key.to_string(), &value(key)]);
+        assert!(reply.is_ok(), "key {key}: {reply}");
+    }
+    cluster.kill(0);
+    cluster.restart(0);
+    let mut client = cluster.client(0);
+    assert!(client.info("disk_tier_keys") > 400);
+    for key in 0..1000 {
+        assert!(
+            client.run(&format!("GET {key}")).text() == value(key),
+            "key {key}"
+        );
+    }
+}
+
+#[test]
 fn sessions_outlive_a_node_and_end_in_time() {
     let mut cluster = Cluster::start(scenario("sessions", 3));
     for session in 0..50 {

@@ -101,6 +101,7 @@ groups:
       - alert: CoterieMemoryNearLimit
         expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
           and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}
+          unless on (job, instance) coterie_disk_tier_enabled == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -114,3 +115,36 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will soon refuse connections."
           description: "Raise maxclients, or find the source in CLIENT LIST."
+
+      - alert: CoterieDamagedValues
+        expr: coterie_disk_tier_damaged_keys > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} keys have damaged values on {{ $labels.instance }}."
+          description: "Check its disk. Without another replica, overwrite or delete the keys, or restore a backup."
+
+      - alert: CoterieDiskTierFull
+        expr: coterie_disk_tier_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has no room for more values on disk."
+          description: "Enlarge the disk, raise disk-tier-max-size or delete keys. Until then, maxmemory-policy applies."
+
+      - alert: CoterieDiskTierMemoryFull
+        expr: coterie_disk_tier_memory_full == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The memory of {{ $labels.instance }} is full of data that can't move to disk."
+          description: "Raise maxmemory, add nodes or delete keys. Until then, maxmemory-policy applies."
+
+      - alert: CoterieDiskTierSlow
+        expr: rate(coterie_disk_tier_read_duration_seconds_sum[5m])
+          / rate(coterie_disk_tier_read_duration_seconds_count[5m]) > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Reads of cold values are slow on {{ $labels.instance }}."
+          description: "Check the health of its disk, and what else uses it."

@@ -10,6 +10,7 @@ mod persistence;
 mod process;
 mod scripts;
 mod server;
+pub(crate) mod tier;
 pub mod totals;
 mod value;
 

@@ -26,11 +26,15 @@ const OF_DATABASES: [(&str, f64, &str, &str); 3] = [
 /// Empty databases are reported up to this number, as a dashboard shows no data where a series is missing.
 const EMPTY_DATABASES_MAX: u32 = 16;
 
-/// Returns the fields that [`write()`] needs. Waits for partitions that are locked.
+/// Returns the fields that [`write()`] and the disk tier's metrics need. Waits for partitions that are locked.
 pub fn count(node: &Arc<Node>) -> Vec<Field> {
     let fields = |topic| report::gather(node, node, topic).fields;
     let topics = [Topic::Stats, Topic::Keyspace];
-    topics.into_iter().flat_map(fields).collect()
+    topics
+        .into_iter()
+        .flat_map(fields)
+        .chain(report::tier::tier(node, node))
+        .collect()
 }
 
 /// Writes the metrics; without samples if the keys could not be counted.

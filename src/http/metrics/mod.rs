@@ -7,6 +7,7 @@ mod fields;
 mod keys;
 mod server;
 mod storage;
+mod tier;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,7 @@ pub async fn metrics(State(site): State<Arc<Site>>, visitor: Visitor) -> Result<
     keys::write(node, counted.as_deref(), &mut out);
     commands::write(node, &mut out);
     storage::write(node, &mut out);
+    tier::write(node, counted.as_deref(), &mut out);
     cluster::write(node, &mut out);
     let headers = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
     Ok((headers, out.into_text()).into_response())

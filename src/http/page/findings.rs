@@ -9,7 +9,7 @@ use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion, frame};
 use serde_json::Value;
 
 use super::survey::{Report, survey};
-use crate::commands::report::{Topic, without_data};
+use crate::commands::report::{Topic, tier, without_data};
 use crate::commands::{cluster_info, write_topology};
 use crate::doctor::info::Info;
 use crate::doctor::topology::Topology;
@@ -20,6 +20,7 @@ use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
+use crate::node::key_count::count_cold;
 
 /// Returns the findings, the worst first. They tell of settings and of the default user.
 pub async fn findings(
@@ -52,10 +53,12 @@ impl Report for Facts {
 
     fn gather(node: &Node) -> Self {
         use Topic::{Clients, Memory, Persistence, Replication, Server, Stats};
-        let fields = without_data(
+        let mut fields = without_data(
             node,
             &[Server, Clients, Memory, Persistence, Stats, Replication],
         );
+        fields.extend(tier::of_files(node));
+        fields.extend(count_cold(node).into_iter().flat_map(tier::of_keys));
         let fields = fields
             .iter()
             .map(|it| (format!("{}{}", it.name, it.label), it.value.to_string()));

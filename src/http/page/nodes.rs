@@ -16,7 +16,7 @@ use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::Node;
 use crate::node::cluster_view::log_failure;
-use crate::node::key_count::count_keys;
+use crate::node::key_count::{count_cold, count_keys};
 use crate::node::memory::total_system_bytes;
 
 /// The status of the members that have answered.
@@ -46,6 +46,34 @@ pub struct Figures {
     /// With those of replicas; `None` while a partition stays locked.
     keys: Option<usize>,
     clients: usize,
+    /// `None` if the node has none, or while a partition stays locked.
+    disk_tier: Option<DiskTier>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct DiskTier {
+    keys: u64,
+    disk_bytes: u64,
+    compression_ratio: f64,
+    hit_rate: f64,
+    read_p99_microseconds: u64,
+}
+
+impl DiskTier {
+    fn of(node: &Node) -> Option<Self> {
+        let tier = node.engine.tiering().statistics();
+        if !tier.is_on && tier.files.files == 0 {
+            return None;
+        }
+        count_cold(node).map(|totals| DiskTier {
+            keys: totals.keys,
+            disk_bytes: tier.files.file_bytes,
+            compression_ratio: totals.compression_ratio(),
+            hit_rate: totals.hit_rate(),
+            read_p99_microseconds: tier.files.read_micros_at(0.99),
+        })
+    }
 }
 
 impl Report for Status {
@@ -64,6 +92,7 @@ impl Report for Status {
                 disk_total_bytes: resources.disk_total,
                 keys: count_keys(node),
                 clients: node.clients.len(),
+                disk_tier: DiskTier::of(node),
             },
             load: Reading::take(node),
             run_id: node.run_id.clone(),

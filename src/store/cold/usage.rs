@@ -30,6 +30,16 @@ pub(crate) struct ColdTotals {
 }
 
 impl ColdTotals {
+    /// Share of hits; 1 before the first read.
+    pub fn hit_rate(&self) -> f64 {
+        1.0 - self.misses as f64 / (self.hits + self.misses).max(1) as f64
+    }
+
+    /// How many times as large the values on disk are in memory; 1 if there are none.
+    pub fn compression_ratio(&self) -> f64 {
+        self.value_bytes.max(1) as f64 / self.stored_bytes.max(1) as f64
+    }
+
     pub fn add(&mut self, other: ColdTotals) {
         self.keys += other.keys;
         self.stored_bytes += other.stored_bytes;

@@ -1,5 +1,8 @@
 //! The disk tier: servers whose values are on disk.
 
+mod in_memory;
+mod monitoring;
+
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 

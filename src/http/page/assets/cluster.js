@@ -1,6 +1,6 @@
 // Shows the verdict on the cluster, its nodes, its partitions, their moves, and recent events.
 
-import { byId, counted, element, fill, size, table } from "./elements.js";
+import { byId, counted, duration, element, fill, size, table } from "./elements.js";
 
 /**
  * Nodes are referred to by their index in `nodes`.
@@ -12,7 +12,9 @@ import { byId, counted, element, fill, size, table } from "./elements.js";
  * @typedef {{epoch: number, hasQuorum: boolean, obstacles: string[], nodes: Member[], partitions: Partition[],
  *   moves: Move[], layout: Layout, following: {isUp: boolean, text: string} | null}} Cluster
  * @typedef {{version: string, memoryBytes: number, memoryLimitBytes: number, diskFreeBytes: number,
- *   diskTotalBytes: number, keys: number | null, clients: number}} Figures
+ *   diskTotalBytes: number, keys: number | null, clients: number, diskTier: DiskTier | null}} Figures
+ * @typedef {{keys: number, diskBytes: number, compressionRatio: number, hitRate: number,
+ *   readP99Microseconds: number}} DiskTier
  * @typedef {{severity: "failure" | "warning" | "note", problem: string, advice: string}} Finding
  */
 
@@ -124,6 +126,14 @@ function card({ partitions }, node, index) {
   );
 }
 
+/** @param {DiskTier} tier */
+const rowsOf = (tier) => ({
+  "On disk": `${tier.keys.toLocaleString()} values, ${size(tier.diskBytes)}`,
+  Compression: `${tier.compressionRatio.toFixed(1)} to 1`,
+  "Hit rate": `${(100 * tier.hitRate).toFixed(1)}%`,
+  "Read p99": duration(1000 * tier.readP99Microseconds),
+});
+
 /** @param {Figures | undefined} figures */
 function listOf(figures) {
   if (!figures) return element("p", "quiet", "It has reported no metrics.");
@@ -132,6 +142,7 @@ function listOf(figures) {
     Memory: `${size(figures.memoryBytes)} of ${size(figures.memoryLimitBytes)}`,
     Disk: diskTotalBytes > 0 ? `${size(diskFreeBytes)} free of ${size(diskTotalBytes)}` : "unknown",
     Keys: figures.keys?.toLocaleString() ?? "not counted",
+    ...(figures.diskTier && rowsOf(figures.diskTier)),
     Clients: figures.clients.toLocaleString(),
     Version: figures.version,
   });

@@ -121,7 +121,15 @@ fn what_fails_now_or_soon_is_found() {
     let container = "total_system_memory:9000 cgroup_memory_limit:1000";
     let cache = "maxmemory:1000 used_memory:1001 maxmemory_policy:allkeys-lru";
     let tls = "tls_server_cert_expires_in_seconds:9000000";
+    let tiered = "maxmemory:1000 used_memory:1001 maxmemory_policy:noeviction disk_tier_enabled:1 disk_tier_reads:10000";
     for (usual, changed, start, words) in [
+        (tiered, "disk_tier_damaged_keys:2 disk_tier_damaged_reads:2", "failure tier-damaged", "2 of its keys"),
+        (tiered, "disk_tier_read_errors:3", "warning tier-errors", "3 of its reads"),
+        (tiered, "disk_tier_max_size:100 disk_tier_disk_bytes:95", "warning tier-full", "95 B"),
+        (tiered, "disk_tier_read_p99_usec:30000", "warning tier-slow", "30 ms"),
+        (tiered, "disk_tier_hits:10000 disk_tier_misses:30000", "note tier-hit-rate", "25%"),
+        (cache, "disk_tier_full:1", "warning tier-full", "no room"),
+        (cache, "disk_tier_memory_full:1", "warning tier-memory", "can't move"),
         (replica, "master_lag_ms:-1", "note replica", "refuses writes"),
         (replica, "master_lag_ms:31000", "warning source-lag", "31 s"),
         (replica, "master_sync_in_progress:1", "failure source-sync", "full sync"),
@@ -137,7 +145,8 @@ fn what_fails_now_or_soon_is_found() {
     ] {
         expect_only(&findings(&topology(), &format!("{usual} {changed}")), start, words);
     }
-    for healthy in [container, cache, tls, "disk_total_bytes:900000000000 disk_headroom_bytes:2000000000"] {
+    assert!(findings(&topology(), &format!("{tiered} disk_tier_full:1"))[0].starts_with("failure memory"));
+    for healthy in [tiered, container, cache, tls, "disk_total_bytes:900000000000 disk_headroom_bytes:2000000000"] {
         assert_eq!(findings(&topology(), healthy), [""; 0]);
     }
 }
