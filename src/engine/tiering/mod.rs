@@ -14,6 +14,8 @@ mod settings;
 mod source;
 mod spill;
 mod sweep;
+#[cfg(test)]
+mod tests;
 mod waker;
 
 use std::io;

@@ -5,12 +5,19 @@ use std::path::Path;
 
 use coterie_harness::{Options, Program, Server, encode_command, wait_until};
 
-const MOUNT: &str = r#"mount -t tmpfs -o size=48m none "$DATA" && head -c 24m /dev/zero > "$DATA/ballast" && exec "$@""#;
+const MOUNT: &str = r#"mount -t tmpfs -o size="$SIZE" none "$DATA" && head -c 24m /dev/zero > "$DATA/ballast" && exec "$@""#;
 
 /// Starts a server on a small file system that only its process sees. A file in it takes half of the room.
 fn on_small_disk(options: Options, directory: &Path) -> Server {
+    on_disk_of("48m", options, directory)
+}
+
+fn on_disk_of(size: &str, options: Options, directory: &Path) -> Server {
+    let size = format!("SIZE={size}");
     let data = format!("DATA={}", directory.display());
-    let launcher = ["unshare", "-m", "env", &data, "sh", "-c", MOUNT, "sh"];
+    let launcher = [
+        "unshare", "-m", "env", &data, &size, "sh", "-c", MOUNT, "sh",
+    ];
     Server::start(options.dir(directory).launcher(&launcher))
 }
 
@@ -191,5 +198,46 @@ fn writes_over_the_same_keys_go_on_for_ever() {
         });
         assert_eq!(client.run("DBSIZE").integer(), Some(keys));
         assert!(client.run("SAVE").is_ok());
+    }
+}
+
+#[test]
+fn a_disk_full_of_cold_values_serves_reads_and_deletes_and_frees_space() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = Options::new(Program::Subject)
+        .flag("log-segment-size", "1mb")
+        .flag("disk-tier", "yes")
+        .flag("maxmemory", "16mb");
+    let server = on_disk_of("96m", options, temporary.path());
+    let (mut client, mut admin) = (server.connect(), server.connect());
+    let word = |index: u64| xxhash_rust::xxh3::xxh3_64(&index.to_le_bytes()).to_le_bytes();
+    let noise: Vec<u8> = (0..10_000).flat_map(word).collect();
+    let value = |key: usize| &noise[key..][..50_000];
+    let mut set = |key: usize| client.call(&[&b"SET"[..], key.to_string().as_bytes(), value(key)]);
+
+    let refused = (0..3000)
+        .map(|key| (key, set(key)))
+        .find(|(_, reply)| !reply.is_ok());
+    let (count, refusal) = refused.expect("150 MB don't fit");
+    assert!(refusal.is_error("OOM") && count > 600, "{count}: {refusal}");
+    assert_eq!(admin.info("disk_tier_full"), 1);
+    // No file becomes empty by itself.
+    for key in 0..count {
+        assert!(admin.run(&format!("GET {key}")).bytes() == Some(value(key)));
+        if key % 4 != 0 {
+            assert_eq!(admin.run(&format!("DEL {key}")).integer(), Some(1));
+        }
+    }
+    let mut fill = |keys: std::ops::Range<usize>| {
+        for key in keys {
+            let reply = set(key);
+            assert!(reply.is_ok(), "{key} after {count}: {reply}");
+        }
+    };
+    fill(count..count * 3 / 2);
+    make_room(&server);
+    fill(count * 3 / 2..count * 2);
+    for key in (0..count * 2).step_by(4) {
+        assert!(admin.run(&format!("GET {key}")).bytes() == Some(value(key)));
     }
 }

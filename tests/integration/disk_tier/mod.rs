@@ -1,6 +1,7 @@
 //! The disk tier: servers whose values are on disk.
 
 mod in_memory;
+mod limits;
 mod monitoring;
 
 use std::os::unix::fs::FileExt;
