@@ -136,15 +136,44 @@ impl Engine {
         usage.live = files.iter().map(|it| it.live).sum();
         usage.garbage = files.iter().map(Counted::garbage).sum();
         let is_short = self.room_for_values() < tiering.reserve().cast_signed();
+        let is_due = is_short || usage.garbage > usage.garbage_max();
+        has_worked |= self.choose_victim(collector, files, &usage, is_due);
+
+        let is_urgent = !has_worked && (is_short || !tiering.is_on() && usage.live == 0);
+        let retired_max = if is_urgent { 0 } else { usage.retired_max() };
+        let wants_checkpoint = usage.retired > retired_max || self.needs_log_space();
+        let is_news = tiering.ask_for_checkpoint(wants_checkpoint);
+        if is_short && (has_worked || is_news) {
+            // Writers can wait for the space now, instead of being refused or evicting keys.
+            tiering.spiller_waker().wake();
+        }
+        let delay = collector.throttle.delay(&usage).as_micros() as u64;
+        let delay = if has_worked || wants_checkpoint {
+            delay
+        } else {
+            0
+        };
+        tiering.delay_micros.store(delay, Relaxed);
+        Ok(has_worked)
+    }
+
+    /// Chooses the emptiest file, or closes the open ones if only they have garbage. Returns whether it did either.
+    fn choose_victim(
+        &self,
+        collector: &mut Collector,
+        mut files: Vec<Counted>,
+        usage: &Usage,
+        is_due: bool,
+    ) -> bool {
+        let tiering = &self.tiering;
         collector.counts += 1;
         (collector.tried).retain(|_, at| collector.counts - *at < RETRY_COUNTS);
         files.retain(|it| !collector.tried.contains_key(&it.file.id));
 
-        let is_due = is_short || usage.garbage > usage.garbage_max();
         let may_go = |it: &&Counted| {
             (is_due || it.file.has_failed)
                 && it.priority().is_some()
-                && self.has_room_to_move(it, &usage)
+                && self.has_room_to_move(it, usage)
         };
         let closed = files.iter().filter(|it| !it.file.is_open);
         if let Some(victim) = closed.max_by_key(|it| it.priority()).filter(may_go) {
@@ -157,25 +186,9 @@ impl Engine {
         {
             collector.output.close();
             tiering.lock_spiller().output.close();
-            has_worked = true;
+            return true;
         }
-        has_worked |= collector.victim.is_some();
-
-        let is_urgent = !has_worked && (is_short || !tiering.is_on() && usage.live == 0);
-        let retired_max = if is_urgent { 0 } else { usage.retired_max() };
-        let wants_checkpoint = usage.retired > retired_max || self.needs_log_space();
-        tiering.wants_checkpoint.store(wants_checkpoint, Relaxed);
-        if wants_checkpoint {
-            tiering.checkpoint_wanted.notify_one();
-        }
-        let delay = collector.throttle.delay(&usage).as_micros() as u64;
-        let delay = if has_worked || wants_checkpoint {
-            delay
-        } else {
-            0
-        };
-        tiering.delay_micros.store(delay, Relaxed);
-        Ok(has_worked)
+        collector.victim.is_some()
     }
 
     fn has_room_to_move(&self, victim: &Counted, usage: &Usage) -> bool {

@@ -68,6 +68,15 @@ impl Tiering {
         self.collector_waker().wake();
     }
 
+    /// Sets whether a checkpoint is wanted. Returns whether it is, and was not before.
+    pub(super) fn ask_for_checkpoint(&self, is_wanted: bool) -> bool {
+        let is_news = !self.wants_checkpoint.swap(is_wanted, Relaxed) && is_wanted;
+        if is_news {
+            self.checkpoint_wanted.notify_one();
+        }
+        is_news
+    }
+
     /// Returns whether a checkpoint should be made for the space that it frees.
     pub fn wants_checkpoint(&self) -> bool {
         self.wants_checkpoint.load(Relaxed)
