@@ -37,6 +37,7 @@ mod siblings_tests;
 mod space;
 pub(crate) mod tiering;
 mod transaction;
+pub mod value_files;
 mod waited_keys;
 mod watch;
 

@@ -6,13 +6,15 @@
 
 pub(super) mod rebuilt;
 mod resync;
+mod share;
+mod values;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Stamp, Version};
 
-use super::checkpoint::{Checkpoints, decode_received, layout_payload, restore_block};
+use super::checkpoint::{Checkpoints, Manifest, decode_received, layout_payload};
 use super::eviction::Pool;
 use super::filling::replace_part;
 use super::modes::{CHANGED_OVER, MODES, replay_modes};
@@ -33,7 +35,8 @@ use crate::store::access::LfuSettings;
 use crate::store::effect::{Effect, MalformedEffect, Stamped, split_actor};
 use crate::store::{AccessClock, Half, PartitionGuard, PastChange, Store};
 use crate::wal::checkpoint::{Checkpoint, CheckpointError};
-use crate::wal::{Log, LogOffset, Loss, OpenError, Record, RecordHeader, Recovery};
+use crate::wal::{Log, LogOffset, Loss, OpenError, Record, RecordHeader};
+use share::Load;
 
 /// Why a data directory can't be opened.
 #[derive(Debug, thiserror::Error)]
@@ -122,6 +125,8 @@ pub(super) fn open(
     tier: TierOptions,
 ) -> Result<(Engine, RecoverySummary), RecoveryError> {
     options.log.directory = options.directory.clone();
+    let failed = |error| values::failure(&options.directory, error);
+    values::check_new(&options.directory, &tier).map_err(failed)?;
     let start = checkpoint_start(&options.directory)?;
     // The log is locked from here on: only now is it certain that nobody else uses the directory.
     let (log, recovery) = Log::open(options.log, start)?;
@@ -129,7 +134,8 @@ pub(super) fn open(
     let checkpoint = Checkpoint::open_latest(&options.directory)?;
     let seed = options.seed.unwrap_or(log.id() as u64);
     let store = Store::new(options.partitions, options.databases, seed);
-    let tiering = Tiering::open(&options.directory, &store, tier)?;
+    let has_local_values = tier.values.is_none();
+    let tiering = Tiering::open(&options.directory, &store, tier).map_err(failed)?;
     if let Some(checkpoint) = &checkpoint {
         check_layout(options.partitions, checkpoint.metadata())?;
     } else if recovery.record_count() == 0 {
@@ -146,15 +152,20 @@ pub(super) fn open(
         let received = decode_received(checkpoint.metadata());
         received.for_each(|(half, actor, at)| marks.raise(half, actor, at));
     }
-    let access = AccessClock::new(Clock::System.now_ms(), lfu);
-    let checkpoint_entries = load(
-        (&store, &access),
-        &marks,
-        checkpoint.as_ref(),
-        &recovery,
-        options.threads.max(1),
-    )?;
-    tiering.end_recovery()?;
+    let manifest = checkpoint.as_ref().map(Manifest::of).transpose()?;
+    values::recover(&options.directory, &tiering, manifest.unwrap_or_default()).map_err(failed)?;
+    let load = Load {
+        store: &store,
+        tiering: &tiering,
+        marks: &marks,
+        access: AccessClock::new(Clock::System.now_ms(), lfu),
+        checkpoint: checkpoint.as_ref(),
+        log: &recovery,
+        threads: options.threads.max(1),
+        gate: crate::lock::RwLock::new(()),
+    };
+    let checkpoint_entries = load.run()?;
+    tiering.end_recovery().map_err(failed)?;
     check_databases(&store, store.databases())?;
     let summary = RecoverySummary {
         checkpoint_entries,
@@ -167,7 +178,13 @@ pub(super) fn open(
     let for_log = expected.clone();
     log.keep_free(Box::new(move || for_log.bytes()));
     let last_id = checkpoint.map_or(0, |c| c.id());
-    let checkpoints = Checkpoints::new(options.directory, start, last_id, expected);
+    let checkpoints = Checkpoints::new(
+        options.directory,
+        has_local_values,
+        start,
+        last_id,
+        expected,
+    );
     let engine = Engine {
         store,
         log: log.into(),
@@ -250,33 +267,6 @@ pub(crate) fn check_databases(store: &Store, configured: u32) -> Result<(), Reco
     Ok(())
 }
 
-/// Loads all data. Each thread loads every n-th partition completely.
-fn load(
-    (store, access): (&Store, &AccessClock),
-    marks: &Marks,
-    checkpoint: Option<&Checkpoint>,
-    log: &Recovery,
-    threads: usize,
-) -> Result<u64, RecoveryError> {
-    std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads)
-            .map(|turn| {
-                scope.spawn(move || {
-                    crate::store::arena::join();
-                    Loader::new((store, *access), marks, turn, threads).run(checkpoint, log)
-                })
-            })
-            .collect();
-        let mut entries = 0;
-        for worker in workers {
-            entries += worker
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        }
-        Ok(entries)
-    })
-}
-
 struct Loader<'a> {
     store: &'a Store,
     marks: &'a Marks,
@@ -303,17 +293,10 @@ impl<'a> Loader<'a> {
         threads: usize,
     ) -> Self {
         let mine = |id: PartitionId| id.index() % threads == turn;
-        let now_ms = Clock::System.now_ms();
-        let load = |id| {
-            let mut partition = store.lock(id);
-            partition.set_time(now_ms);
-            Loading {
-                partition,
-                start: Version::ZERO,
-                skips_nothing: false,
-            }
-        };
-        let partitions = store.ids().map(|id| mine(id).then(|| load(id))).collect();
+        let partitions = store
+            .ids()
+            .map(|id| mine(id).then(|| Loading::new(store, id)))
+            .collect();
         Loader {
             store,
             marks,
@@ -321,30 +304,6 @@ impl<'a> Loader<'a> {
             partitions,
             access,
         }
-    }
-
-    fn run(
-        mut self,
-        checkpoint: Option<&Checkpoint>,
-        log: &Recovery,
-    ) -> Result<u64, RecoveryError> {
-        let mut entries = 0;
-        if let Some(checkpoint) = checkpoint {
-            for loading in self.partitions.iter_mut().flatten() {
-                entries += loading.restore(checkpoint, &self.access)?;
-            }
-        }
-        let mut indexed = LogOffset::ZERO;
-        for record in log.records() {
-            self.index_before(&record, &mut indexed);
-            self.replay(&record)?;
-            self.index_after(&record);
-        }
-        for loading in self.partitions.iter_mut().flatten() {
-            loading.partition.drop_unmerged();
-            drop(loading.partition.take_garbage());
-        }
-        Ok(entries)
     }
 
     fn replay(&mut self, record: &Record<'_>) -> Result<(), RecoveryError> {
@@ -449,7 +408,17 @@ impl<'a> Loader<'a> {
 /// An effect of a record: its database, its stamp, and whether it is to be merged rather than applied.
 type Change<'e, 'p> = (DatabaseId, &'e Effect<'p>, Stamp, bool);
 
-impl Loading<'_> {
+impl<'a> Loading<'a> {
+    fn new(store: &'a Store, id: PartitionId) -> Self {
+        let mut partition = store.lock(id);
+        partition.set_time(Clock::System.now_ms());
+        Loading {
+            partition,
+            start: Version::ZERO,
+            skips_nothing: false,
+        }
+    }
+
     /// Returns whether the partition was one of a cluster with leaders by then. Shows the half with their changes.
     fn is_ordered(&mut self) -> bool {
         self.partition.show(Half::Ordered);
@@ -475,26 +444,6 @@ impl Loading<'_> {
         }
         self.partition.clear_all();
         drop(self.partition.take_garbage());
-    }
-
-    fn restore(
-        &mut self,
-        checkpoint: &Checkpoint,
-        access: &AccessClock,
-    ) -> Result<u64, RecoveryError> {
-        let id = self.partition.id();
-        let mut entries = 0;
-        for block in checkpoint.blocks(id) {
-            let count = restore_block(&mut self.partition, block?, access).map_err(|problem| {
-                RecoveryError::Block {
-                    partition: id,
-                    problem,
-                }
-            })?;
-            entries += count;
-        }
-        self.restored(checkpoint.start(id).unwrap_or_default());
-        Ok(entries)
     }
 
     /// Ends the blocks of a walk that began at this version.

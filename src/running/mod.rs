@@ -136,6 +136,9 @@ impl Prepared {
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
         commands::open_functions(&node)?;
+        // Otherwise the next start would have to spill the same values again.
+        let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
+        node.checkpoint_scheduled.store(has_spilled, Relaxed);
         tiering::start(&node)?;
         if let Some(first_start) = first_start {
             first_start.finish(&node)?;

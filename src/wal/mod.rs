@@ -53,7 +53,7 @@ mod tests;
 mod waiting;
 mod wakeups;
 
-pub(crate) use directory::is_unused;
+pub(crate) use directory::{DirectoryLock, is_unused, replace as replace_file};
 pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
 pub use inspect::{Inspection, inspect};
@@ -63,6 +63,7 @@ pub use offset::{LogOffset, ParseLogOffsetError};
 pub use options::{Durability, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES, Options, SyncFailureHook};
 pub use record::{MAX_PAYLOAD, Record, RecordHeader};
 pub use recovery::{Recovery, SegmentReader, TornTail};
+pub(crate) use repair::move_away;
 pub use repair::{RepairError, RepairStep, repair};
 pub use retention::Hold;
 pub use space::{KeptFree, Space};

@@ -218,7 +218,7 @@ fn fill_up_to(path: &Path, end: LogOffset, log_id: u128) -> io::Result<()> {
     file.sync()
 }
 
-fn move_away(path: &Path) -> Result<RepairStep, OpenError> {
+pub(crate) fn move_away(path: &Path) -> Result<RepairStep, OpenError> {
     let kept = unused_name(path);
     SystemFiles
         .rename(path, &kept)

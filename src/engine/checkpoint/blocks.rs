@@ -5,6 +5,9 @@
 //! are stamped (form [`STAMPED`]). A large collection is split into several entries; if it is removed meanwhile, the
 //! last of them deletes it.
 //!
+//! Keys whose values are on disk, compressed or damaged have blocks of their own, with a stub in place of the effects. Such
+//! a block is usually compressed: the form [`COMPRESSED`] is followed by a Zstandard frame with the whole block.
+//!
 //! A partition of a cluster begins with a block of form [`COPY`], what is known of its copy; and one of form [`MODES`] if
 //! replicas merge databases: its latest version there `u64`, then which ones. These databases come last. They begin with a
 //! block of form [`MARKS`]: the stable horizon `u64`, the epoch `u64` in which the partition was joined, then the last `Clear`
@@ -18,6 +21,7 @@ use crate::engine::recovery::Problem;
 use crate::order::PartitionCopy;
 use crate::store::effect::{Effect, MalformedEffect, Stamped};
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
+use crate::tier::compression;
 
 /// Size of a block's form and database, in bytes.
 pub(super) const HEADER_BYTES: usize = 3;
@@ -32,6 +36,29 @@ const MARKS: u8 = 3;
 const COPY: u8 = 4;
 /// Form of a block that tells which databases replicas merge.
 const MODES: u8 = 5;
+/// Forms of blocks with the stubs of the ordered and of the merging databases.
+const STUBS: u8 = 6;
+const STAMPED_STUBS: u8 = 7;
+/// Form of a block that contains another one.
+const COMPRESSED: u8 = 8;
+/// Size of the largest block that is compressed.
+const COMPRESSED_BYTES_MAX: usize = 16 << 20;
+
+/// Begins a block for stubs of a database.
+pub(super) fn begin_stubs(partition: &Partition, database: DatabaseId, block: &mut Vec<u8>) {
+    block.push(if partition.is_replicated() {
+        STAMPED_STUBS
+    } else {
+        STUBS
+    });
+    block.extend_from_slice(&database.0.to_le_bytes());
+}
+
+/// Returns a smaller block with the same content, if there is one.
+pub(super) fn compressed(block: &[u8]) -> Option<Vec<u8>> {
+    let frame = (block.len() <= COMPRESSED_BYTES_MAX).then(|| compression::compress(block))??;
+    Some([&[COMPRESSED], &frame[..]].concat())
+}
 
 /// Begins a block for entries of a database.
 pub(super) fn begin(partition: &Partition, database: DatabaseId, block: &mut Vec<u8>) {
@@ -145,7 +172,7 @@ pub(in crate::engine) fn restore_block(
 ) -> Result<u64, Problem> {
     let (&form, rest) = block.split_first().ok_or(Problem::Block)?;
     partition.show(match form {
-        STAMPED | MARKS => Half::Merging,
+        STAMPED | STAMPED_STUBS | MARKS => Half::Merging,
         _ => Half::Ordered,
     });
     match form {
@@ -162,6 +189,17 @@ pub(in crate::engine) fn restore_block(
             partition.clock().observe(saved.version);
             Ok(())
         }),
+        STUBS | STAMPED_STUBS => decode_block(rest, |it| {
+            partition.restore_stub(it.database, it.effects, it.version, it.access, access)?;
+            partition.clock().observe(it.version);
+            Ok(())
+        }),
+        COMPRESSED => match compression::decompress(rest, COMPRESSED_BYTES_MAX) {
+            Ok(inner) if inner.first() != Some(&COMPRESSED) => {
+                restore_block(partition, &inner, access)
+            }
+            _ => Err(Problem::Block),
+        },
         MARKS => {
             let marks = rest.get(2..).and_then(decode_marks).ok_or(Problem::Block)?;
             partition.merge_all_if_untold();

@@ -6,6 +6,8 @@
 //! that are merged, a pair of zeros, and changes that have one order.
 
 mod blocks;
+mod cold;
+mod manifest;
 mod walk;
 
 use std::path::PathBuf;
@@ -31,6 +33,7 @@ const WORK: Duration = Duration::from_micros(500);
 const REST_MAX: Duration = Duration::from_millis(4);
 
 pub(super) use blocks::{begin_plain, encode_entry, restore_block, restore_plain};
+pub(super) use manifest::Manifest;
 pub(super) use walk::{Sink, write_partition};
 
 /// Why a checkpoint could not be made. The previous one stays in force, and the log since then is kept.
@@ -90,6 +93,8 @@ impl Drop for CheckpointClaim {
 /// Status of checkpoints, and the right to make one.
 pub struct Checkpoints {
     directory: PathBuf,
+    /// See [`Manifest::is_local`].
+    has_local_values: bool,
     next_id: AtomicU64,
     turn: Arc<Turn>,
     entries: AtomicU64,
@@ -100,12 +105,14 @@ pub struct Checkpoints {
 impl Checkpoints {
     pub(super) fn new(
         directory: PathBuf,
+        has_local_values: bool,
         log_start: LogOffset,
         last_id: u64,
         expected: Arc<Expected>,
     ) -> Self {
         Checkpoints {
             directory,
+            has_local_values,
             next_id: AtomicU64::new(last_id + 1),
             turn: Arc::default(),
             entries: AtomicU64::new(0),
@@ -204,26 +211,41 @@ impl Engine {
         if self.log.has_direct_io() {
             writer.use_direct_io();
         }
+        let ticket = self.tiering().begin_checkpoint();
+        let mut manifest = Manifest {
+            is_local: self.checkpoints.has_local_values,
+            ..Manifest::default()
+        };
         for partition in self.store.ids() {
             // Removes recycled segments if the checkpoint needs their space, since data may have grown meanwhile.
             if let Err(error) = self.log.give_back() {
                 tracing::warn!(%error, "can't remove recycled segments");
             }
-            walk::write_partition(self, partition, &mut writer, rest)?;
+            walk::write_listing(self, partition, &mut writer, Some(&mut manifest), rest)?;
             writer.end_partition()?;
             self.checkpoints.expected.note_written(writer.position());
         }
+        let failed = |action| {
+            let path = self.checkpoints.directory.clone();
+            move |source| FileError::Io {
+                action,
+                path,
+                source,
+            }
+        };
+        // Once the log is gone, the value files have the only copy of a cold value.
+        let synced = manifest.sync(self.tiering().tier());
+        synced.map_err(failed("syncing the value files of"))?;
+        manifest.write(&mut writer)?;
         // The walk saw changes that a power loss could still remove from the log. The checkpoint would then have only
         // some of the changes of a transaction.
         self.log
             .wait_until_durable(self.log.appended())
-            .map_err(|source| FileError::Io {
-                action: "syncing the log before",
-                path: self.checkpoints.directory.clone(),
-                source,
-            })?;
+            .map_err(failed("syncing the log before"))?;
         let (_, bytes) = writer.finish()?;
         Checkpoint::remove_older_than(&self.checkpoints.directory, id)?;
+        self.tiering()
+            .checkpointed(ticket, manifest.files.into_keys());
         if let Err(error) = self.log.remove_before(log_start) {
             tracing::warn!(%error, "can't remove old log segments; trying again after the next checkpoint");
         }

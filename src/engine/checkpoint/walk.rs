@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes, encode_ordered};
+use super::cold::Stubs;
+use super::manifest::Manifest;
 use crate::engine::{Engine, Modes};
 use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Slice, Sliced, Slices};
 use crate::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
@@ -59,6 +61,7 @@ struct Walk<'a, 'r> {
     swaps: u64,
     /// Block of the current database; empty if it is not begun.
     block: Vec<u8>,
+    stubs: Stubs<'a>,
     /// Keys that have expired since the walk began and were not written after that.
     gone: BTreeMap<(DatabaseId, Vec<u8>), Gone>,
 }
@@ -76,11 +79,22 @@ impl From<FileError> for Interruption {
     }
 }
 
-/// Writes all entries of a partition. Calls `rest` between slices, when nothing is locked.
+/// Writes all entries of a partition with their values. Calls `rest` between slices, when nothing is locked.
 pub(in crate::engine) fn write_partition(
     engine: &Engine,
     id: PartitionId,
     writer: &mut dyn Sink,
+    rest: &mut dyn FnMut(),
+) -> Result<(), FileError> {
+    write_listing(engine, id, writer, None, rest)
+}
+
+/// The same, but with a manifest, cold values are written as addresses, which are added to it.
+pub(super) fn write_listing(
+    engine: &Engine,
+    id: PartitionId,
+    writer: &mut dyn Sink,
+    manifest: Option<&mut Manifest>,
     rest: &mut dyn FnMut(),
 ) -> Result<(), FileError> {
     let mut walk = Walk {
@@ -91,6 +105,7 @@ pub(in crate::engine) fn write_partition(
         rest,
         swaps: 0,
         block: Vec::new(),
+        stubs: Stubs::new(engine, manifest),
         gone: BTreeMap::new(),
     };
     let mut is_begun = false;
@@ -118,6 +133,7 @@ pub(in crate::engine) fn write_partition(
 impl<'a> Walk<'a, '_> {
     fn run(&mut self, is_begun: bool) -> Result<(), Interruption> {
         self.block.clear();
+        self.stubs.clear();
         self.gone.clear();
         self.half = Half::Ordered;
         let mut partition = self.engine.store.lock(self.partition);
@@ -203,8 +219,35 @@ impl<'a> Walk<'a, '_> {
             for key in large {
                 self.write_large(database, &key)?;
             }
+            while self.stubs.has_unread() {
+                self.write_values(database)?;
+            }
         }
         self.write_block()
+    }
+
+    /// Writes some keys whose values were not at hand in their slice, as they were then.
+    fn write_values(&mut self, database: DatabaseId) -> Result<(), Interruption> {
+        let source = self.lock()?.cold_source().cloned();
+        for entry in self.stubs.read_some(source.as_deref())? {
+            let partition = self.lock()?;
+            self.begin_block(&partition, database);
+            if partition.is_replicated() {
+                encode_whole(&partition, (database, &entry, true), &mut self.block);
+                drop(partition);
+            } else {
+                drop(partition);
+                encode_entry(
+                    (entry.version(), entry.access()),
+                    &mut self.block,
+                    |block| {
+                        entry.encode_as(entry.key(), true, block);
+                    },
+                );
+            }
+            self.pause()?;
+        }
+        Ok(())
     }
 
     /// Encodes some entries, and adds the keys of large collections to `large`. Returns where to continue; `None` at
@@ -217,7 +260,7 @@ impl<'a> Walk<'a, '_> {
         large: &mut Vec<Vec<u8>>,
     ) -> Option<u64> {
         self.begin_block(partition, database);
-        let (block, gone) = (&mut self.block, &mut self.gone);
+        let (block, stubs, gone) = (&mut self.block, &mut self.stubs, &mut self.gone);
         let mut entries = 0;
         let mut encode = |entry: &Entry, is_live| {
             entries += 1;
@@ -225,9 +268,12 @@ impl<'a> Walk<'a, '_> {
                 large.push(entry.key().to_vec());
             } else {
                 forget(gone, database, entry.key());
-                encode_whole(partition, (database, entry, is_live), block);
+                match entry.is_stub() {
+                    true => stubs.add(partition, database, entry),
+                    false => encode_whole(partition, (database, entry, is_live), block),
+                }
             }
-            entries >= SLICE_ENTRIES || block.len() > BLOCK_BYTES
+            entries >= SLICE_ENTRIES || block.len() + stubs.block.len() > BLOCK_BYTES
         };
         let next = if partition.is_replicated() {
             let slice = (SLICE_ENTRIES, BLOCK_BYTES);
@@ -255,6 +301,10 @@ impl<'a> Walk<'a, '_> {
                     break;
                 };
                 forget(&mut self.gone, database, key);
+                if entry.is_stub() {
+                    self.stubs.add(&partition, database, entry);
+                    break;
+                }
                 if replaced > MOST_REPLACED || !entry.is_collection_above(COLLECTION_BYTES) {
                     encode_whole(&partition, (database, entry, is_live), &mut self.block);
                     break;
@@ -301,7 +351,7 @@ impl<'a> Walk<'a, '_> {
 
     /// Writes the block if it is full, and rests. Called between two slices.
     fn pause(&mut self) -> Result<(), Interruption> {
-        if self.block.len() > BLOCK_BYTES {
+        if self.block.len() + self.stubs.block.len() > BLOCK_BYTES {
             self.write_block()?;
         }
         (self.rest)();
@@ -313,6 +363,13 @@ impl<'a> Walk<'a, '_> {
             self.writer.put(&self.block)?;
         }
         self.block.clear();
+        // Stubs come second, since one may replace the slices of a collection that was spilled while it was read.
+        if !self.stubs.block.is_empty() {
+            let compressed = blocks::compressed(&self.stubs.block);
+            self.writer
+                .put(compressed.as_ref().unwrap_or(&self.stubs.block))?;
+            self.stubs.block.clear();
+        }
         Ok(())
     }
 }

@@ -63,6 +63,7 @@ impl Tiering {
             usage.retired += u64::from(file.bytes);
             return Ok(false);
         }
+        self.numbers.before_deleting(file.id, &self.tier);
         let is_gone = self.tier.remove(file.id)?;
         if is_gone {
             self.retired.lock().forget(file.id);

@@ -8,6 +8,7 @@ mod collect;
 mod damage;
 mod disk;
 mod drain;
+mod numbers;
 mod pressure;
 mod retired;
 mod settings;
@@ -59,6 +60,7 @@ pub(crate) struct Tiering {
     /// Held from the append of a value until its stub is installed, when its file would look unused.
     spiller: Mutex<Spiller, { place::TURN }>,
     retired: Mutex<Retired>,
+    pub(super) numbers: numbers::Numbers,
     /// Whether a checkpoint would free enough space to be worth it.
     wants_checkpoint: AtomicBool,
     /// Whether a task makes the checkpoints that are wanted.
@@ -118,6 +120,7 @@ impl Tiering {
             collector: Mutex::default(),
             spiller: Mutex::default(),
             retired: Mutex::new(Retired::new(files.iter().map(|file| file.id))),
+            numbers: numbers::Numbers::new(directory),
             wants_checkpoint: AtomicBool::new(false),
             gets_checkpoints: AtomicBool::new(false),
             checkpoint_wanted: Notify::new(),

@@ -56,7 +56,7 @@ impl LocalFiles {
         }
     }
 
-    fn path(&self, file: FileId) -> PathBuf {
+    pub fn path(&self, file: FileId) -> PathBuf {
         self.directory.join(name_of(file))
     }
 

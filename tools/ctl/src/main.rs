@@ -117,6 +117,8 @@ enum Error {
     Export(#[from] export::ExportError),
     #[error(transparent)]
     Local(#[from] local::LocalError),
+    #[error("value files: {0}")]
+    Values(io::Error),
     #[error("writing the output: {0}")]
     Output(#[from] io::Error),
 }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use coterie::engine::{MANY, value_files};
 use coterie::topology::Salvage;
 use coterie::wal::checkpoint::{Checkpoint, CheckpointError};
 use coterie::wal::{Inspection, LogOffset, inspect};
@@ -17,6 +18,9 @@ pub struct Arguments {
     /// The data directory of the node, which may be running
     #[arg(value_name = "DIR")]
     directory: PathBuf,
+    /// Also read all value files of the disk tier; otherwise only their lengths are checked
+    #[arg(long)]
+    values: bool,
     /// Print the result as one JSON object
     #[arg(long)]
     json: bool,
@@ -28,9 +32,9 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
     let damaged = damaged.into_iter().map(|name| topology.join(name));
     let damaged: Vec<String> = damaged.map(|path| path.display().to_string()).collect();
     let is_sound = if arguments.json {
-        report_as_json(&arguments.directory, &damaged, output)?
+        report_as_json(&arguments.directory, arguments.values, &damaged, output)?
     } else {
-        let is_log_sound = report(&arguments.directory, output)?;
+        let is_log_sound = report(&arguments.directory, arguments.values, output)?;
         for path in &damaged {
             writeln!(
                 output,
@@ -49,13 +53,19 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
 /// Prints the verdict on a directory for programs. Returns whether all of it is sound.
 fn report_as_json(
     directory: &Path,
+    reads_values: bool,
     damaged_topology: &[String],
     output: &mut dyn Write,
 ) -> Result<bool, Error> {
     let (mut start, mut damage) = (LogOffset::ZERO, Vec::new());
     for path in Checkpoint::list(directory)? {
         match verify(&path) {
-            Ok((checkpoint, _)) => start = checkpoint.log_start(),
+            Ok((checkpoint, _)) => {
+                start = checkpoint.log_start();
+                let files = value_files::check(directory, &checkpoint, reads_values)
+                    .map_err(Error::Values)?;
+                damage.extend(files.iter().filter_map(damage_of));
+            }
             Err(error) => damage.push(error.to_string()),
         }
     }
@@ -78,9 +88,9 @@ fn report_as_json(
 }
 
 /// Prints what a directory has. Returns whether all of it is sound.
-pub fn report(directory: &Path, output: &mut dyn Write) -> Result<bool, Error> {
+pub fn report(directory: &Path, reads_values: bool, output: &mut dyn Write) -> Result<bool, Error> {
     let mut problems = 0;
-    let start = checkpoints(directory, output, &mut problems)?;
+    let start = checkpoints(directory, reads_values, output, &mut problems)?;
     let inspection = inspect(directory, start)?;
     log(&inspection, start, output, &mut problems)?;
     if problems == 0 {
@@ -100,6 +110,7 @@ pub fn report(directory: &Path, output: &mut dyn Write) -> Result<bool, Error> {
 /// Verifies the checkpoints. Returns the offset where replay starts after the newest undamaged one.
 fn checkpoints(
     directory: &Path,
+    reads_values: bool,
     output: &mut dyn Write,
     problems: &mut u32,
 ) -> Result<LogOffset, Error> {
@@ -113,8 +124,22 @@ fn checkpoints(
                     "{}: {} bytes, {} partitions, {blocks} blocks, log from {start}",
                     path.display(),
                     checkpoint.size(),
-                    checkpoint.partitions().count(),
+                    checkpoint.partitions().filter(|id| *id != MANY).count(),
                 )?;
+                let files = value_files::check(directory, &checkpoint, reads_values)
+                    .map_err(Error::Values)?;
+                if !files.is_empty() {
+                    let bytes: u64 = files.iter().map(|file| u64::from(file.bytes)).sum();
+                    writeln!(
+                        output,
+                        "it needs {} value files with {bytes} bytes",
+                        files.len()
+                    )?;
+                }
+                for damage in files.iter().filter_map(damage_of) {
+                    *problems += 1;
+                    writeln!(output, "DAMAGED {damage}")?;
+                }
             }
             Err(error) => {
                 *problems += 1;
@@ -123,6 +148,14 @@ fn checkpoints(
         }
     }
     Ok(start)
+}
+
+fn damage_of(file: &value_files::ValueFile) -> Option<String> {
+    Some(format!(
+        "{}: {}",
+        file.path.display(),
+        file.damage.as_ref()?
+    ))
 }
 
 fn verify(path: &Path) -> Result<(Checkpoint, u64), CheckpointError> {

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use coterie::engine::value_files;
 use coterie::wal::{RepairStep, repair};
 
 use super::check::report;
@@ -30,21 +31,32 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
         for step in &steps {
             writeln!(output, "{step}")?;
         }
+        let replaced = value_files::repair(directory, steps.iter().any(moves_checkpoint))
+            .map_err(Error::Values)?;
+        for step in &replaced {
+            writeln!(output, "{step}")?;
+        }
         match steps.last() {
+            None if !replaced.is_empty() => writeln!(output, "{AFTERWARDS}")?,
             None => writeln!(output, "the log needs no repair")?,
             Some(RepairStep::Ended(_)) => writeln!(output, "{AFTERWARDS}")?,
             Some(_) => {}
         }
         return Ok(ExitCode::SUCCESS);
     }
-    if report(directory, output)? {
+    if report(directory, false, output)? {
         writeln!(output, "the log needs no repair")?;
         return Ok(ExitCode::SUCCESS);
     }
     writeln!(
         output,
         "with --yes, a damaged checkpoint and the log from its first bad or missing record on are moved to \
-         files that end in .removed. Without the checkpoint, that may be ALL data of this node\n{AFTERWARDS}"
+         files that end in .removed. Without the checkpoint, that may be ALL data of this node. A missing value \
+         file is replaced by an empty one\n{AFTERWARDS}"
     )?;
     Ok(ExitCode::FAILURE)
+}
+
+fn moves_checkpoint(step: &RepairStep) -> bool {
+    matches!(step, RepairStep::Moved { file, .. } if file.extension().is_some_and(|it| it == "ckpt"))
 }

@@ -1,0 +1,214 @@
+//! Divides recovery among threads, which pause for spilling so that it stays within the memory limit.
+
+use std::collections::BTreeSet;
+use std::iter::Peekable;
+
+use coterie_protocol::{PartitionId, Stamp, Version};
+
+use super::{Loader, Loading, RecoveryError};
+use crate::engine::checkpoint::restore_block;
+use crate::engine::replicated::{Marks, split_received};
+use crate::engine::sections::{self, Section};
+use crate::engine::tiering::Tiering;
+use crate::engine::{COORDINATED, EFFECTS, FOLLOWED, MANY, RECEIVED, effects_of};
+use crate::lock::{RwLock, place};
+use crate::store::effect::Stamped;
+use crate::store::{AccessClock, Half, Store};
+use crate::tier::Address;
+use crate::wal::checkpoint::Checkpoint;
+use crate::wal::{LogOffset, Record, Recovery};
+
+/// Size of the records and cold values after which a thread looks at the memory limit again.
+const BATCH_BYTES: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
+
+/// The state that the threads of a recovery share.
+pub(super) struct Load<'a> {
+    pub store: &'a Store,
+    pub tiering: &'a Tiering,
+    pub marks: &'a Marks,
+    pub access: AccessClock,
+    pub checkpoint: Option<&'a Checkpoint>,
+    pub log: &'a Recovery,
+    pub threads: usize,
+    /// Shared while a thread holds partitions, and exclusive for spilling, which passes over locked ones.
+    pub gate: RwLock<(), { place::SETTINGS }>,
+}
+
+impl Load<'_> {
+    /// Loads all data, and returns the number of entries in the checkpoint. Each thread loads every n-th partition.
+    pub fn run(&self) -> Result<u64, RecoveryError> {
+        // Nothing measures the process yet, so this stands for its code, its buffers and fragmentation.
+        let memory = self.tiering.settings().memory_bytes;
+        self.tiering
+            .set_overhead((memory / 16 + (16 << 20)).min(memory / 4));
+        let entries = std::thread::scope(|scope| {
+            let spawn = |turn| scope.spawn(move || self.load_share(turn));
+            let mut entries = 0;
+            for worker in Vec::from_iter((0..self.threads).map(spawn)) {
+                entries += worker
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            }
+            Ok(entries)
+        });
+        self.tiering.set_overhead(0);
+        entries
+    }
+
+    fn load_share(&self, turn: usize) -> Result<u64, RecoveryError> {
+        crate::store::arena::join();
+        let mut entries = 0;
+        if let Some(checkpoint) = self.checkpoint {
+            for id in self.store.ids().skip(turn).step_by(self.threads) {
+                entries += self.restore(checkpoint, id)?;
+            }
+        }
+        let (mut records, mut indexed) = (self.log.records().peekable(), LogOffset::ZERO);
+        loop {
+            self.step(|| self.replay_some(turn, &mut records, &mut indexed))?;
+            if records.peek().is_none() {
+                return Ok(entries);
+            }
+        }
+    }
+
+    /// Does work that locks partitions, and then makes room for more.
+    fn step<R>(&self, work: impl FnOnce() -> R) -> R {
+        let shared = self.gate.read();
+        let result = work();
+        drop(shared);
+        if self.tiering.must_wait() {
+            let _alone = self.gate.write();
+            // The node has to start on a full disk, or nobody could delete keys.
+            if let Err(error) = self.tiering.make_room(self.store) {
+                tracing::warn!(%error, "can't move values to disk: recovery exceeds maxmemory");
+            }
+        }
+        result
+    }
+
+    fn restore(&self, checkpoint: &Checkpoint, id: PartitionId) -> Result<u64, RecoveryError> {
+        let mut entries = 0;
+        checkpoint.visit(id, |block| {
+            let count = self.step(|| {
+                restore_block(
+                    &mut Loading::new(self.store, id).partition,
+                    block,
+                    &self.access,
+                )
+            });
+            entries += count.map_err(|problem| RecoveryError::Block {
+                partition: id,
+                problem,
+            })?;
+            Ok::<(), RecoveryError>(())
+        })?;
+        self.step(|| Loading::new(self.store, id).restored(self.start(id)));
+        Ok(entries)
+    }
+
+    fn start(&self, id: PartitionId) -> Version {
+        self.checkpoint
+            .and_then(|it| it.start(id))
+            .unwrap_or_default()
+    }
+
+    /// Replays a batch of records, or all of them on a node without the disk tier.
+    fn replay_some<'r>(
+        &self,
+        turn: usize,
+        records: &mut Peekable<impl Iterator<Item = Record<'r>>>,
+        indexed: &mut LogOffset,
+    ) -> Result<(), RecoveryError> {
+        let mut loader = Loader::new((self.store, self.access), self.marks, turn, self.threads);
+        for loading in loader.partitions.iter_mut().flatten() {
+            loading.start = self.start(loading.partition.id());
+        }
+        if self.store.may_have_stubs() {
+            let (batch, addresses) = loader.take_batch(records);
+            let _loaded = self.tiering.preload_blocking(&addresses);
+            batch
+                .iter()
+                .try_for_each(|record| loader.replay_indexed(record, indexed))?;
+        } else {
+            records.try_for_each(|record| loader.replay_indexed(&record, indexed))?;
+        }
+        if records.peek().is_none() {
+            for loading in loader.partitions.iter_mut().flatten() {
+                loading.partition.drop_unmerged();
+                drop(loading.partition.take_garbage());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The cold values that a batch of records will change.
+#[derive(Default)]
+struct Needed {
+    addresses: BTreeSet<Address>,
+    /// Size of these values and of the records.
+    bytes: usize,
+}
+
+impl Loader<'_> {
+    fn replay_indexed(
+        &mut self,
+        record: &Record<'_>,
+        indexed: &mut LogOffset,
+    ) -> Result<(), RecoveryError> {
+        self.index_before(record, indexed);
+        self.replay(record)?;
+        self.index_after(record);
+        Ok(())
+    }
+
+    /// Returns the next records, and the addresses to preload for them. Replay reads any others one by one.
+    fn take_batch<'r>(
+        &mut self,
+        records: &mut impl Iterator<Item = Record<'r>>,
+    ) -> (Vec<Record<'r>>, Vec<Address>) {
+        let (mut batch, mut needed) = (Vec::new(), Needed::default());
+        while needed.bytes < BATCH_BYTES
+            && let Some(record) = records.next()
+        {
+            for section in sections::of(&record).map_while(Result::ok) {
+                self.note_needed(&section, &mut needed);
+            }
+            needed.bytes += size_of::<Record<'_>>() + record.payload.len();
+            batch.push(record);
+        }
+        (batch, Vec::from_iter(needed.addresses))
+    }
+
+    fn note_needed(&mut self, record: &Section<'_>, needed: &mut Needed) {
+        let own = || effects_of(record.kind, record.payload).map(|it| it.1);
+        let (half, effects) = match record.kind {
+            _ if record.partition != MANY && self.loading(record.partition).is_none() => return,
+            EFFECTS => (Half::Ordered, own()),
+            FOLLOWED => (Half::Ordered, split_received(record.payload).map(|it| it.2)),
+            COORDINATED | RECEIVED => (Half::Merging, own()),
+            _ => return,
+        };
+        let stamp = Stamp {
+            version: record.version,
+            ..Stamp::ZERO
+        };
+        let effects = Stamped::new(record.database, stamp, effects.unwrap_or_default()).of(half);
+        for (database, effect, stamp) in effects.map_while(Result::ok) {
+            if let Some(key) = effect.key().filter(|_| effect.needs_value())
+                && let Some(Loading { partition, .. }) = self.loading(self.store.partition_of(key))
+            {
+                partition.show(half);
+                if let Some(address) = partition.missing_for(database, &effect)
+                    && let Some(entry) = partition.find(database, key, 0)
+                    && (half == Half::Merging || entry.version() < stamp.version)
+                    && needed.addresses.insert(address)
+                {
+                    needed.bytes += entry.value_bytes();
+                }
+                partition.show(Half::Ordered);
+            }
+        }
+    }
+}
