@@ -304,7 +304,7 @@ pub async fn checkpoint(node: Arc<Node>) {
     }
 }
 
-fn is_checkpoint_due(node: &Node) -> bool {
+pub(super) fn is_checkpoint_due(node: &Node) -> bool {
     let config = node.config.load();
     let status = node.engine.checkpoints().status();
     let grown = node.engine.log_growth();

@@ -97,7 +97,7 @@ impl<'n> KeyLoader<'n> {
         Ok(Sorted(keys))
     }
 
-    /// Stores a group of keys, in place of any with the same names. Blocks while the log has no room.
+    /// Stores a group of keys, in place of any with the same names. Blocks while the log has no room, or spilling lags.
     pub fn put_all(&mut self, mut group: &[Placed<'_>]) -> Result<(), NotLoaded> {
         let engine = &self.node.engine;
         let mut prefetch = Prefetch::new(engine.store());
@@ -107,6 +107,7 @@ impl<'n> KeyLoader<'n> {
         prefetch.finish();
         let mut needed = 0;
         while let Some(&Placed { place, key }) = group.first() {
+            engine.block_for_memory();
             wait_for_room(engine.log(), std::mem::take(&mut needed))?;
             let (scope, database) = (Scope::Partition(place.0), place.1);
             let moment = Moment {

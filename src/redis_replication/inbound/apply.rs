@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::across;
+use super::copy::is_continuation;
 use super::lookout::{Lookout, resharded};
 use super::redo::{Tried, redo};
 use super::runner::note_error;
@@ -113,9 +114,13 @@ impl<'a> Applier<'a> {
     /// Applies the commands of a copy.
     pub(crate) async fn store(&self, changes: Vec<Change>) -> Result<(), Trouble> {
         let mut changes = changes.into_iter().peekable();
-        while let Some(&(database, _)) = changes.peek() {
-            let same = std::iter::from_fn(|| changes.next_if(|it| it.0 == database));
-            let requests = same.take(PIPELINE_MAX).map(|it| it.1).collect();
+        while let Some((database, first)) = changes.next() {
+            let may_join = |it: &Change| it.0 == database && !is_continuation(&it.1);
+            let same = std::iter::from_fn(|| changes.next_if(may_join).map(|it| it.1));
+            let requests = std::iter::once(first)
+                .chain(same)
+                .take(PIPELINE_MAX)
+                .collect();
             self.perform(database, requests, Repeat::Any).await?;
         }
         Ok(())

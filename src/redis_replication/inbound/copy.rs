@@ -36,6 +36,14 @@ pub(super) struct FullCopy {
 }
 
 impl FullCopy {
+    /// Creates a reader that stores long lists and streams in parts if `is_in_parts`.
+    pub(super) fn new(is_in_parts: bool) -> Self {
+        FullCopy {
+            file: FileReader::in_parts(is_in_parts),
+            ..FullCopy::default()
+        }
+    }
+
     /// Returns the size of the file, if it was announced.
     pub(super) fn size(&self) -> Option<u64> {
         match self.framing {
@@ -92,6 +100,9 @@ impl FullCopy {
 
     fn change(&mut self, item: Item<'_>) -> Result<Option<Change>, Trouble> {
         match item {
+            Item::Key(key) if key.elements_before() > 0 => {
+                return Ok(Some((key.database, append(&key))));
+            }
             Item::Key(key) => {
                 self.keys += 1;
                 return Ok(Some((key.database, restore(&key))));
@@ -143,6 +154,23 @@ fn framing(input: &mut BytesMut) -> Result<Option<Framing>, Trouble> {
             shown(&line)
         ))),
     }
+}
+
+/// Returns whether a command of a copy fails unless the one before it has taken effect.
+pub(super) fn is_continuation(request: &OwnedRequest) -> bool {
+    request.request().name() == b"COTERIE.BACKUP"
+}
+
+fn append(key: &Key<'_>) -> OwnedRequest {
+    let (length, payload) = (key.elements_before().to_string(), key.payload());
+    let words: [&[u8]; 5] = [
+        b"COTERIE.BACKUP",
+        b"APPEND",
+        &key.name,
+        length.as_bytes(),
+        &payload,
+    ];
+    OwnedRequest::new(&words)
 }
 
 fn restore(key: &Key<'_>) -> OwnedRequest {

@@ -147,7 +147,7 @@ impl Link {
         tracing::info!("starting a full sync from {}", self.lookout.address());
         let (applier, mut copy) = (
             Applier::new(&round.node, &round.wishes),
-            FullCopy::default(),
+            FullCopy::new(round.node.engine.tiering().is_on()),
         );
         loop {
             let changes = copy.take(&mut connection.input)?;

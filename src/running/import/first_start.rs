@@ -233,7 +233,7 @@ fn load_for_good(node: &Arc<Node>, source: &Source) -> Result<(), ImportError> {
         cut_off: redis_files::loads_truncated(&config),
     };
     let report = load(node, source, accepted, &mut progress)?;
-    if report.commands > 0 {
+    if report.commands > 0 || config.disk_tier {
         checkpoint(node)?;
     }
     let synced = log.wait_until_durable(log.appended());

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
 use coterie_protocol::{DatabaseId, OwnedRequest};
@@ -13,6 +14,7 @@ use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snap
 use crate::commands::dump::loader::{KeyLoader, NotLoaded};
 use crate::node::Node;
 use crate::rdb::file::Item;
+use crate::running::background::is_checkpoint_due;
 use crate::wal::NoRoom;
 
 /// Most threads that store keys. They share the end of the log.
@@ -86,7 +88,7 @@ pub fn load(
 impl Load<'_> {
     /// Loads an RDB file. Returns its length.
     fn snapshot(&mut self, path: &Path) -> Result<u64, ImportError> {
-        let snapshot = Snapshot::open(path)?;
+        let snapshot = Snapshot::open_in_parts(path, self.node.engine.tiering().is_on())?;
         let (node, now_ms, done_bytes) = (&**self.node, self.now_ms, self.done_bytes);
         let threads = node.config.load().thread_count().min(THREADS_MAX);
         let progress = &mut *self.progress;
@@ -141,6 +143,7 @@ impl Load<'_> {
             }
             if offset >= told + (1 << 20) {
                 told = offset;
+                free_disk_space(self.node)?;
                 (self.progress)(self.done_bytes + offset);
             }
             Ok(())
@@ -157,6 +160,21 @@ impl Load<'_> {
         self.report.cut_off = Some((path, offset));
         Ok(())
     }
+}
+
+/// Makes a checkpoint if one is due. With the disk tier, the log would otherwise become a second copy of all data.
+fn free_disk_space(node: &Node) -> Result<(), ImportError> {
+    let engine = &node.engine;
+    if engine.tiering().is_on()
+        && is_checkpoint_due(node)
+        && let Ok(claim) = engine.checkpoints().claim()
+    {
+        node.checkpoint_scheduled.store(false, Relaxed);
+        engine
+            .checkpoint_with(claim, &mut || {})
+            .map_err(ImportError::storage)?;
+    }
+    Ok(())
 }
 
 /// Returns the result of a thread, or passes its panic on.
@@ -193,7 +211,7 @@ fn store_share(
         if let Some(Item::Key(key)) = items.last() {
             progress(key.offset);
         }
-        Ok::<(), ImportError>(())
+        free_disk_space(node)
     })?;
     report.expired = loader.expired;
     Ok((report, libraries))

@@ -16,6 +16,7 @@ use crate::clock::Clock;
 use crate::commands::known_commands;
 use crate::config::{Config, Durability};
 use crate::engine::Engine;
+use crate::engine::tiering::TierOptions;
 use crate::node::Node;
 
 pub use error::ImportError;
@@ -37,13 +38,30 @@ pub fn load_aside(
     accepted: Accepted,
     progress: Progress<'_>,
 ) -> Result<(Arc<Node>, Report), ImportError> {
+    load_aside_within(source, (scratch, databases), 0, accepted, progress)
+}
+
+/// As [`load_aside`], but values beyond `memory_bytes` go to disk, unless that is 0. They can be read while `scratch` exists.
+///
+/// # Errors
+/// As for [`load_aside`].
+pub fn load_aside_within(
+    source: &Source,
+    (scratch, databases): (&Path, u32),
+    memory_bytes: u64,
+    accepted: Accepted,
+    progress: Progress<'_>,
+) -> Result<(Arc<Node>, Report), ImportError> {
     let mut config = Config::default();
     (config.dir, config.databases) = (scratch.to_owned(), databases);
+    (config.disk_tier, config.maxmemory) = (memory_bytes > 0, memory_bytes);
     config.durability = Durability::Os;
     config.log_segment_size = 8 << 20;
     let options = super::engine_options(&config).map_err(ImportError::storage)?;
-    let (engine, _) = Engine::open(options).map_err(ImportError::storage)?;
+    let (engine, _) = Engine::open_tiered(options, None, TierOptions::of(&config))
+        .map_err(ImportError::storage)?;
     let node = Node::new(engine, config, Clock::System, known_commands());
+    super::tiering::start(&node).map_err(ImportError::storage)?;
     let report = load::load(&node, source, accepted, progress);
     node.engine.close().map_err(ImportError::storage)?;
     Ok((node, report?))

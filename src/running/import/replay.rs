@@ -57,6 +57,7 @@ impl<'n> Replay<'n> {
         if spec.flags.contains(Flags::ADMIN) && !spec.flags.contains(Flags::WRITE) {
             return Err("ERR a file may not administer the server".to_owned());
         }
+        self.node.engine.wait_for_memory().await;
         self.session.origin.database = database;
         let now_ms = self.time_for(spec, request, self.node.moment(&self.config).now_ms);
         let requests = [request.into()];
@@ -132,7 +133,8 @@ fn note_relative(entry: &Entry, mut note: impl FnMut(Option<Field>, u64)) {
     if let Some(at) = entry.expire_at().filter(is_relative) {
         note(None, at);
     }
-    if entry.hash().is_some() {
+    // A hash with expiring fields never becomes a stub.
+    if !entry.is_stub() && entry.hash().is_some() {
         entry.for_each_element(|field, value, at| {
             if let Some(at) = at.filter(is_relative) {
                 note(Some((field.to_vec(), value.to_vec())), at);
