@@ -7,15 +7,16 @@
 //! On their way from a node, items of the log are [`Change`]s: partition `u16`, end of the record in the log `u64`, length
 //! `u32`, item. All numbers are little-endian.
 
+mod base;
 mod consistent_cut;
 mod replicas;
+mod scratch;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
 
-use super::checkpoint::{Pace, Sink, write_partition};
 use super::ordered::{COPY, FILLED, decode_copy};
 use super::sections::{self, Section};
-use super::{COORDINATED, CheckpointClaim, EFFECTS, Engine, FORGET, LAYOUT, MANY, effects_of};
+use super::{COORDINATED, EFFECTS, Engine, FORGET, LAYOUT, MANY, effects_of};
 use crate::order::State;
 use crate::store::Half;
 use crate::store::effect::{Stamped, encode_actor};
@@ -23,11 +24,17 @@ use crate::wal::checkpoint::CheckpointError;
 use crate::wal::{LogOffset, TailError};
 
 pub use super::recovery::rebuilt::Rebuilt;
+pub use base::Base;
+pub(crate) use base::BasePart;
 pub use consistent_cut::{ConsistentCut, Trace, TransactionRecord};
 pub use replicas::{MergedWrite, Position};
+pub use scratch::Directory;
+pub(super) use scratch::Scratch;
 
 /// Key in database 0 that exists while a restore is not finished.
 pub const UNFINISHED_RESTORE: &str = "coterie:unfinished-restore";
+/// Precedes the reason in the error for a base, and at the end of an export that is cut short.
+pub const SNAPSHOT_FAILED: &str = "The snapshot failed: ";
 
 /// Kind of an item with a block of a base.
 pub(super) const BLOCK: u8 = 254;
@@ -35,7 +42,7 @@ pub(super) const BLOCK: u8 = 254;
 pub(super) const WALKED: u8 = 255;
 
 /// Bytes of the log that are read for one [`Stretch`], unless its last record is large.
-const STRETCH_BYTES: usize = 4 << 20;
+const STRETCH_BYTES: usize = 1 << 20;
 /// Size of an item without its payload, in bytes.
 const HEADER_BYTES: usize = 23;
 
@@ -110,6 +117,15 @@ impl<'a> Item<'a> {
     }
 }
 
+/// Returns the start of some bytes of a history up to the end of their last whole item.
+pub fn whole_items(bytes: &[u8]) -> &[u8] {
+    let mut unread = bytes;
+    while let Some((_, rest)) = Item::split(unread) {
+        unread = rest;
+    }
+    &bytes[..bytes.len() - unread.len()]
+}
+
 fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
@@ -164,31 +180,6 @@ fn encode_change(
     item.into_iter().for_each(|item| item.encode(out));
 }
 
-/// The beginning of a partition's history.
-#[derive(Default)]
-pub struct Base {
-    /// The history goes on with the records of the log after this offset.
-    pub from: LogOffset,
-    /// Time of the latest change that the base may have, Unix milliseconds.
-    pub latest_ms: u64,
-    /// Its items.
-    pub items: Vec<u8>,
-    start: Version,
-}
-
-impl Sink for Base {
-    fn begin(&mut self, _: PartitionId, start: Version, _: bool) -> Result<(), CheckpointError> {
-        self.start = start;
-        self.items.clear();
-        Ok(())
-    }
-
-    fn put(&mut self, block: &[u8]) -> Result<(), CheckpointError> {
-        Item::of_base(BLOCK, Version::ZERO, block).encode(&mut self.items);
-        Ok(())
-    }
-}
-
 /// The changes in a part of the log.
 pub struct Stretch {
     /// Where the next one begins.
@@ -200,24 +191,6 @@ pub struct Stretch {
 }
 
 impl Engine {
-    /// Copies a partition in slices, while it goes on changing. Takes the turn of checkpoints, since a partition has one walk
-    /// at a time. Blocks.
-    pub fn base_of(&self, id: PartitionId, _turn: CheckpointClaim) -> Result<Base, HistoryError> {
-        let mut base = Base {
-            from: self.log.appended(),
-            ..Base::default()
-        };
-        let mut pace = Pace::default();
-        write_partition(self, id, &mut base, &mut || pace.rest())?;
-        Item::of_base(WALKED, base.start, &[]).encode(&mut base.items);
-        let mut partition = self.store.lock(id);
-        for half in partition.halves() {
-            partition.show(half);
-            base.latest_ms = base.latest_ms.max(partition.version().millis());
-        }
-        Ok(base)
-    }
-
     /// Reads the next changes of the partitions that are `wanted`, by their numbers, up to an offset. Blocks.
     pub fn stretch(
         &self,

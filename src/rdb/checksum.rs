@@ -1,24 +1,71 @@
 //! The checksum of a key as `DUMP` and `RESTORE` carry it. Backups store it, so it must not change.
 
-use coterie_protocol::DatabaseId;
+use std::io;
 
-use super::encode_exact;
+use coterie_protocol::DatabaseId;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::long::Pass;
+use super::{Backlen, CHECKSUM, VERSION, encode_exact, kinds, put_number};
 use crate::store::checksum::{Checksum, hash_of_name};
+use crate::store::cold::{ColdError, UnreadableKey};
 use crate::store::{Entry, Kind};
 
 impl Checksum {
     /// Returns a checksum that a key keeps when it is restored elsewhere; `None` if the key has expired by `now_ms`.
+    ///
+    /// # Panics
+    /// Where [`Checksum::try_of_copy`] fails.
     pub fn of_copy(database: DatabaseId, entry: &Entry, now_ms: u64) -> Option<Self> {
-        if entry.is_expired(now_ms) || entry.is_lapsed(now_ms) {
-            return None;
-        }
-        if entry.kind() != Kind::Stream {
-            return Some(Checksum::of_entry(database, entry, now_ms));
-        }
-        // A stream that replicas merge can have attributes that no client sees, such as those of a deleted group.
-        let mut hash = hash_of_name(database, entry);
-        hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());
-        hash.update(&encode_exact(entry));
-        Some(Checksum::of(&hash))
+        Self::try_of_copy(database, entry, now_ms).expect("the value is readable")
     }
+
+    /// The same for a list or stream that may be partly on disk. Blocks.
+    ///
+    /// # Errors
+    /// That part can't be read.
+    pub fn try_of_copy(
+        database: DatabaseId,
+        entry: &Entry,
+        now_ms: u64,
+    ) -> io::Result<Option<Self>> {
+        if entry.is_expired(now_ms) || entry.is_lapsed(now_ms) {
+            return Ok(None);
+        }
+        let checksum = match entry.kind() {
+            // A stream that replicas merge can have attributes that no client sees, such as those of a deleted group.
+            Kind::Stream => {
+                let mut hash = hash_of_name(database, entry);
+                hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());
+                add_stream(&mut hash, entry).map(|()| Checksum::of(&hash))
+            }
+            _ => Checksum::try_of_entry(database, entry, now_ms),
+        };
+        checksum
+            .map(Some)
+            .map_err(|error| io::Error::other(UnreadableKey::new(database, entry.key(), error)))
+    }
+}
+
+/// Hashes the bytes of [`encode_exact`], without holding all of them.
+fn add_stream(hash: &mut Xxh3, entry: &Entry) -> Result<(), ColdError> {
+    let [Some(mut counting), Some(mut pass)] = [(); 2].map(|()| Pass::over(entry, Backlen::Padded))
+    else {
+        hash.update(&encode_exact(entry));
+        return Ok(());
+    };
+    while counting.advance(None)? {}
+    let (mut crc, mut bytes) = (CHECKSUM.digest(), vec![kinds::STREAM_LISTPACKS_3]);
+    put_number(counting.encoded.strings, &mut bytes);
+    while pass.advance(Some(&mut bytes))? {
+        crc.update(&bytes);
+        hash.update(&bytes);
+        bytes.clear();
+    }
+    pass.encoded.put_end(entry, 3, &mut bytes);
+    bytes.extend(VERSION.to_le_bytes());
+    crc.update(&bytes);
+    bytes.extend(crc.finalize().to_le_bytes());
+    hash.update(&bytes);
+    Ok(())
 }

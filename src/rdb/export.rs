@@ -76,15 +76,10 @@ impl Style {
         self.put_key_with(entry, Backlen::Padded, tally, out);
     }
 
-    pub(crate) fn put_key_with(
-        &self,
-        entry: &Entry,
-        backlen: Backlen,
-        tally: &mut Tally,
-        out: &mut Vec<u8>,
-    ) {
+    /// Appends a key's expiry and its hint for eviction. Returns `false` if the key is left out.
+    pub(super) fn put_head(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool {
         if entry.is_expired(self.now_ms) || entry.is_lapsed(self.now_ms) {
-            return;
+            return false;
         }
         tally.keys += 1;
         if let Some(at) = entry.expire_at() {
@@ -96,6 +91,19 @@ impl Style {
         } else {
             out.push(IDLE);
             put_number(self.access.idle_seconds(entry.access()).into(), out);
+        }
+        true
+    }
+
+    pub(crate) fn put_key_with(
+        &self,
+        entry: &Entry,
+        backlen: Backlen,
+        tally: &mut Tally,
+        out: &mut Vec<u8>,
+    ) {
+        if !self.put_head(entry, tally, out) {
+            return;
         }
         let start = out.len();
         match entry.next_lapse() {

@@ -8,11 +8,13 @@
 //! of the log can hold.
 
 mod checksum;
+pub(crate) mod cold;
 mod collections;
 pub(crate) mod dump;
 pub mod export;
 pub mod file;
 mod listpack;
+mod long;
 mod lzf;
 mod older;
 mod reader;
@@ -28,6 +30,7 @@ use crate::store::effect::Kind;
 
 pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
+pub use long::Payloads;
 pub use reader::{BYTES_MAX, DecodeError, Reader};
 pub(crate) use stream::{encode_groups, is_ambiguous};
 pub use write::{encode, encode_exact, put_number};

@@ -5,6 +5,7 @@
 //! are the master's, its values, and its number of elements.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::listpack::{AMBIGUOUS_LENGTHS, Backlen, Builder, Item, Listpack};
 use super::reader::{DecodeError, Read, Reader};
@@ -320,22 +321,31 @@ pub fn encode_groups(stream: StreamView<'_>) -> Vec<u8> {
 
 /// Appends a stream in version 2 or 3 of the format.
 pub fn encode(stream: StreamView<'_>, version: u8, backlen: Backlen, out: &mut Vec<u8>) {
-    let nodes = nodes(stream, backlen);
-    put_number(nodes.len() as u64, out);
-    for (first, node) in nodes {
-        put_string(&first.to_bytes(), out);
-        put_string(&node, out);
+    let (mut node, mut nodes, mut count) = (Node::default(), Vec::new(), 0);
+    for (index, (id, fields)) in stream.entries(0..stream.len()).enumerate() {
+        if node.push(id, fields) || index + 1 == stream.len() {
+            node.put(backlen, &mut nodes);
+            node.clear();
+            count += 1;
+        }
     }
-    let mark = stream.mark();
-    put_number(stream.len() as u64, out);
-    put_id(mark.last_id, out);
-    put_id(stream.entry(0).map_or(StreamId::MIN, |(id, _)| id), out);
-    put_id(mark.max_deleted_id, out);
-    put_number(mark.entries_added, out);
+    put_number(count, out);
+    out.append(&mut nodes);
+    let first = stream.entry(0).map_or(StreamId::MIN, |(id, _)| id);
+    put_state(stream.len(), first, &stream.mark(), out);
     put_groups(stream, version, out);
 }
 
-fn put_groups(stream: StreamView<'_>, version: u8, out: &mut Vec<u8>) {
+/// Appends the part of a stream between its listpacks and its groups.
+pub(super) fn put_state(length: usize, first: StreamId, mark: &StreamMark, out: &mut Vec<u8>) {
+    put_number(length as u64, out);
+    put_id(mark.last_id, out);
+    put_id(first, out);
+    put_id(mark.max_deleted_id, out);
+    put_number(mark.entries_added, out);
+}
+
+pub(super) fn put_groups(stream: StreamView<'_>, version: u8, out: &mut Vec<u8>) {
     put_number(stream.groups().count() as u64, out);
     for (name, group) in stream.groups() {
         put_string(name, out);
@@ -378,26 +388,37 @@ fn encode_group(group: &Group, version: u8, out: &mut Vec<u8>) {
     }
 }
 
-/// Splits the entries into listpacks. Returns each with the id of its first entry.
-fn nodes(stream: StreamView<'_>, backlen: Backlen) -> Vec<(StreamId, Vec<u8>)> {
-    let mut nodes = Vec::new();
-    let mut entries = stream.entries(0..stream.len()).peekable();
-    while let Some(&(first, _)) = entries.peek() {
-        let mut node = Vec::new();
-        let mut bytes = 0;
-        while node.len() < NODE_ENTRIES_MAX && bytes < NODE_BYTES_MAX {
-            let Some((id, fields)) = entries.next() else {
-                break;
-            };
-            bytes += fields
-                .clone()
-                .map(|text| text.len() + size_of::<u32>())
-                .sum::<usize>();
-            node.push((id, fields));
-        }
-        nodes.push((first, encode_node(first, &node, backlen)));
+/// The entries of the next listpack.
+#[derive(Default)]
+pub(super) struct Node {
+    entries: Vec<(StreamId, Range<usize>)>,
+    /// Their texts, each with a length of four bytes.
+    fields: Vec<u8>,
+}
+
+impl Node {
+    /// Adds an entry. Returns whether the listpack is full.
+    pub fn push(&mut self, id: StreamId, fields: Fields<'_>) -> bool {
+        let start = self.fields.len();
+        encode_fields(fields, &mut self.fields);
+        self.entries.push((id, start..self.fields.len()));
+        self.entries.len() >= NODE_ENTRIES_MAX || self.fields.len() >= NODE_BYTES_MAX
     }
-    nodes
+
+    /// Appends the id of the first entry, and the listpack.
+    pub fn put(&self, backlen: Backlen, out: &mut Vec<u8>) {
+        let fields = |range: &Range<usize>| Fields::encoded(&self.fields[range.clone()]);
+        let entries = Vec::from_iter(self.entries.iter().map(|(id, range)| (*id, fields(range))));
+        let first = entries[0].0;
+        put_string(&first.to_bytes(), out);
+        put_string(&encode_node(first, &entries, backlen), out);
+    }
+
+    /// Removes the entries. Returns their number.
+    pub fn clear(&mut self) -> usize {
+        self.fields.clear();
+        self.entries.drain(..).count()
+    }
 }
 
 fn encode_node(first: StreamId, entries: &[(StreamId, Fields<'_>)], backlen: Backlen) -> Vec<u8> {

@@ -25,7 +25,7 @@ pub enum AmbiguousStreams {
 
 /// Writes the keys of a snapshot as records of an RDB file.
 pub struct FileEncoder {
-    style: Style,
+    pub(super) style: Style,
     streams: AmbiguousStreams,
     has_ambiguous_streams: AtomicBool,
 }
@@ -43,6 +43,19 @@ impl FileEncoder {
     pub fn has_ambiguous_streams(&self) -> bool {
         self.has_ambiguous_streams.load(Relaxed)
     }
+
+    /// Returns the encoding of a value; `None` if it must be sent as commands.
+    pub(super) fn backlen(&self, is_ambiguous: bool) -> Option<Backlen> {
+        if !is_ambiguous {
+            return Some(Backlen::Padded);
+        }
+        self.has_ambiguous_streams.store(true, Relaxed);
+        match self.streams {
+            AmbiguousStreams::Padded => Some(Backlen::Padded),
+            AmbiguousStreams::Minimal => Some(Backlen::Minimal),
+            AmbiguousStreams::Commands => None,
+        }
+    }
 }
 
 impl KeyEncoder for FileEncoder {
@@ -51,15 +64,9 @@ impl KeyEncoder for FileEncoder {
     }
 
     fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool {
-        let mut backlen = Backlen::Padded;
-        if is_ambiguous(entry) {
-            self.has_ambiguous_streams.store(true, Relaxed);
-            match self.streams {
-                AmbiguousStreams::Padded => {}
-                AmbiguousStreams::Minimal => backlen = Backlen::Minimal,
-                AmbiguousStreams::Commands => return false,
-            }
-        }
+        let Some(backlen) = self.backlen(is_ambiguous(entry)) else {
+            return false;
+        };
         self.style.put_key_with(entry, backlen, tally, out);
         true
     }

@@ -4,6 +4,7 @@
 use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
+use super::cold::ColdError;
 use super::{Attribute, Entry, Kind};
 
 /// Checksum of 160 bits, as in Redis. Those of different keys are combined by exclusive or.
@@ -23,15 +24,24 @@ impl Checksum {
     /// Returns the checksum of a value and its expiry, without the fields that have expired by `now_ms`.
     pub fn of_value(entry: &Entry, now_ms: u64) -> Self {
         let mut hash = Xxh3::new();
-        add_value(&mut hash, entry, now_ms);
+        add_value(&mut hash, entry, now_ms).expect("the shelves are readable");
         Checksum::of(&hash)
     }
 
     /// Like [`Checksum::of_value`], with the key and its database.
     pub fn of_entry(database: DatabaseId, entry: &Entry, now_ms: u64) -> Self {
+        Self::try_of_entry(database, entry, now_ms).expect("the shelves are readable")
+    }
+
+    /// The same for an entry that may have cold shelves. Blocks for those.
+    pub(crate) fn try_of_entry(
+        database: DatabaseId,
+        entry: &Entry,
+        now_ms: u64,
+    ) -> Result<Self, ColdError> {
         let mut hash = hash_of_name(database, entry);
-        add_value(&mut hash, entry, now_ms);
-        Checksum::of(&hash)
+        add_value(&mut hash, entry, now_ms)?;
+        Ok(Checksum::of(&hash))
     }
 
     /// Adds the checksum of other keys.
@@ -58,7 +68,7 @@ pub(crate) fn hash_of_name(database: DatabaseId, entry: &Entry) -> Xxh3 {
     hash
 }
 
-fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) {
+fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) -> Result<(), ColdError> {
     hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());
     // Of siblings only the newest counts, since a strict database restores no others.
     let kind = entry.visible_kind();
@@ -66,14 +76,14 @@ fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) {
     match kind {
         Kind::String => hash.update(entry.value()),
         // Positions of list elements are left out: only their order counts.
-        Kind::List => entry.for_each_element(|_, value, _| add_text(hash, value)),
+        Kind::List => entry.try_for_each_element(|_, value, _| add_text(hash, value))?,
         _ => {
             let mut total = Checksum::default();
-            entry.for_each_element(|name, value, at| {
+            entry.try_for_each_element(|name, value, at| {
                 if at.is_none_or(|at| at >= now_ms) {
                     total.add(checksum_of_pair(name, value, at));
                 }
-            });
+            })?;
             hash.update(total.text().as_bytes());
         }
     }
@@ -86,6 +96,7 @@ fn add_value(hash: &mut Xxh3, entry: &Entry, now_ms: u64) {
         attributes.for_each(|(name, value)| total.add(checksum_of_pair(name, value, None)));
         hash.update(total.text().as_bytes());
     }
+    Ok(())
 }
 
 fn add_text(hash: &mut Xxh3, text: &[u8]) {

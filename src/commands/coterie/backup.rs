@@ -1,6 +1,8 @@
 //! `COTERIE.BACKUP`: a node hands out the histories of its partitions, and checksums to compare a restored cluster by.
 
-use std::collections::BTreeSet;
+mod base;
+mod digest;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,21 +17,18 @@ use crate::executor::session::backup::Reading;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
-use crate::store::{Checksum, View};
 use crate::wal::LogOffset;
 
-/// Maximum number of entries hashed under one lock.
-const SLICE_ENTRIES: usize = 64;
-/// How far ahead the time of a checksum is at first, in milliseconds.
-const AHEAD_MS: u64 = 1000;
+pub use base::{base, snapshot};
+pub use digest::digest;
 
 const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
-const IN_USE: &str = "TRYAGAIN A checkpoint is in progress";
 
 const HELP: &[&str] = &[
     "These subcommands are for `coterie-ctl backup`, `restore` and `import`.",
     "BASE <partition>",
-    "    Prepare a snapshot of a partition for READ.",
+    "    Prepare a whole snapshot of a partition for READ. With the disk tier, it must fit into",
+    "    an eighth of maxmemory.",
     "    Reply: a map of `from` (the WAL offset from which to replay), `time` and `bytes`.",
     "CURSORS",
     "    Return the position of each partition in the write-ahead log (WAL).",
@@ -59,8 +58,13 @@ const HELP: &[&str] = &[
     "    hint-log-size.",
     "    Reply: a map of `next` (the offset to continue from), `more` (0 or 1) and `bytes`.",
     "READ",
-    "    Return the next chunk of what BASE or LOG has prepared.",
+    "    Return the next chunk of what BASE, LOG or SNAPSHOT has prepared.",
     "    Reply: a bulk string, which is empty at the end.",
+    "SNAPSHOT <partition>",
+    "    Prepare the next part of a partition's snapshot for READ. The snapshot starts over after",
+    "    SWAPDB, or a pause of 20 seconds.",
+    "    Reply: a map of `first` (1 if earlier parts are void), `more` (0 or 1) and `bytes`. The",
+    "    last part also has `from` and `time`, as for BASE.",
     "STATE",
     "    Return the extent of the WAL and the partitions that this node leads.",
     "    Reply: a map of `run` (the run id), the numbers of `partitions` and `databases`, the",
@@ -107,25 +111,6 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
                 ("end", Field::Number(log.appended().to_u64())),
                 ("restoring", Field::Number(is_restoring.into())),
                 ("led", Field::Partitions(led)),
-            ])
-        }),
-    ))
-}
-
-pub fn base(call: &mut Control<'_, '_>) -> Outcome {
-    acl::admit_copy(call)?;
-    let id = partition(call)?;
-    let (node, reading) = (call.node.clone(), reading(call));
-    Ok(reply(
-        call,
-        aside(move || {
-            let turn = node.engine.checkpoints().claim();
-            let turn = turn.map_err(|_| CommandError::line(IN_USE))?;
-            let base = node.engine.base_of(id, turn).map_err(CommandError::err)?;
-            Ok(vec![
-                ("from", Field::Number(base.from.to_u64())),
-                ("time", Field::Number(base.latest_ms.max(node.now_ms()))),
-                ("bytes", Field::Number(reading.offer(base.items))),
             ])
         }),
     ))
@@ -201,72 +186,6 @@ pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
             ("unheard", Field::Partitions(vouched.unheard)),
         ])
     }))
-}
-
-pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
-    let (node, id) = (call.node.clone(), partition(call)?);
-    // A checksum would confirm guesses of values. An import needs only the number of keys.
-    let shows_digest = acl::reads_all_keys(call);
-    Ok(reply(call, async move {
-        if vouch(&node, vec![id]).await?.sure.is_empty() {
-            return Err(CommandError::line(NOT_LED));
-        }
-        aside(move || {
-            let (time_ms, (keys, checksum)) =
-                walk_ahead(|| node.now_ms(), |time_ms| sum_up(&node, id, time_ms));
-            let mut fields = vec![
-                ("time", Field::Number(time_ms)),
-                ("keys", Field::Number(keys)),
-            ];
-            fields.extend(shows_digest.then(|| ("digest", Field::Text(checksum.text()))));
-            Ok(fields)
-        })
-        .await
-    }))
-}
-
-/// Repeats a walk until it ends before the time that it is given. Returns that time and the result.
-///
-/// Keys expire during the walk. Only a time after its end has the same keys however long it takes.
-fn walk_ahead<T>(now_ms: impl Fn() -> u64, walk: impl Fn(u64) -> T) -> (u64, T) {
-    let mut ahead_ms = AHEAD_MS;
-    loop {
-        let began_ms = now_ms();
-        let time_ms = began_ms.saturating_add(ahead_ms);
-        let result = walk(time_ms);
-        let ended_ms = now_ms();
-        if ended_ms < time_ms {
-            return (time_ms, result);
-        }
-        // The next walk takes about as long as this one. The rest is room for a busier machine.
-        ahead_ms = (ended_ms - began_ms).saturating_mul(2);
-    }
-}
-
-/// Returns the number and the checksum of the keys that a partition has at some time, without the mark of a restore.
-fn sum_up(node: &Node, id: PartitionId, time_ms: u64) -> (u64, Checksum) {
-    let store = node.engine.store();
-    let (mut databases, mut keys, mut total) = (BTreeSet::new(), 0, Checksum::default());
-    store.look_at_all(id, &mut |half| databases.extend(half.databases()));
-    for database in databases {
-        let mut position = Some(0);
-        while let Some(from) = position {
-            let partition = store.lock_for(id, database);
-            position = partition.keyspace(database).and_then(|keyspace| {
-                keyspace.scan(from, SLICE_ENTRIES, |entry| {
-                    let is_mark = database == DatabaseId::DEFAULT
-                        && entry.key() == UNFINISHED_RESTORE.as_bytes();
-                    if let Some(checksum) =
-                        Checksum::of_copy(database, entry, time_ms).filter(|_| !is_mark)
-                    {
-                        keys += 1;
-                        total.add(checksum);
-                    }
-                })
-            });
-        }
-    }
-    (keys, total)
 }
 
 pub(super) fn clustered(node: &Node) -> Option<&Arc<Replication>> {
@@ -377,27 +296,6 @@ fn write_fields(fields: &[(&str, Field)], reply: &mut ReplyWriter<'_>) {
                 reply.array(ids.len());
                 ids.iter().for_each(|id| reply.integer(id.0.into()));
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::cell::Cell;
-
-    use super::walk_ahead;
-
-    #[test]
-    fn a_slow_walk_for_a_digest_is_repeated_only_once() {
-        for (walk_ms, walks) in [(10, 1), (1000, 2), (13_000, 2)] {
-            let clock = Cell::new(0);
-            let walk = |time_ms| {
-                clock.set(clock.get() + walk_ms);
-                time_ms
-            };
-            let (time_ms, walked_for) = walk_ahead(|| clock.get(), walk);
-            assert_eq!(clock.get(), walks * walk_ms);
-            assert!(time_ms == walked_for && time_ms > clock.get());
         }
     }
 }

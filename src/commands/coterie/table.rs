@@ -191,6 +191,14 @@ const BACKUP: &[CommandSpec] = &[
         &[PARTITION],
     ),
     command(
+        "coterie.backup|snapshot",
+        3,
+        Handler::Deferred(super::backup::snapshot),
+        BACKS_UP,
+        "Prepares the next part of a partition's snapshot for reading.",
+        &[PARTITION],
+    ),
+    command(
         "coterie.backup|log",
         5,
         Handler::Deferred(super::backup::log),

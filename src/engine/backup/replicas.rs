@@ -1,7 +1,7 @@
 //! What a backup needs to continue a partition's history in the log of another replica, or after a restart.
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128_with_seed};
 
 use super::{Change, HistoryError, Item};
 use crate::engine::modes::{CHANGED_OVER, MODES, Modes};
@@ -22,6 +22,14 @@ pub struct MergedWrite<'a> {
     actor: Actor,
     database: DatabaseId,
     effects: &'a [u8],
+}
+
+impl MergedWrite<'_> {
+    /// Returns a hash that tells it from other writes with its version.
+    pub fn digest(&self) -> [u8; 16] {
+        let seed = u64::from(self.actor.0) << 16 | u64::from(self.database.0);
+        xxh3_128_with_seed(self.effects, seed).to_le_bytes()
+    }
 }
 
 /// Returns `None` before the first term and during a full resynchronization, when no other replica is known to be equal.

@@ -1,10 +1,12 @@
 //! Recovers one partition from its history in a backup, without a node.
 
-use coterie_protocol::{DatabaseId, PartitionId, Partitions, Version};
+use std::io;
+
+use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::Loader;
 use crate::engine::backup::{
-    BLOCK, ConsistentCut, HistoryError, Item, Trace, TransactionRecord, WALKED,
+    BLOCK, ConsistentCut, Directory, HistoryError, Item, Scratch, Trace, TransactionRecord, WALKED,
 };
 use crate::engine::checkpoint::restore_block;
 use crate::engine::past::{COPY_BYTES, JOINED, decode_changes};
@@ -12,16 +14,17 @@ use crate::engine::replicated::Marks;
 use crate::engine::{COORDINATED, EFFECTS, RECEIVED};
 use crate::store::effect::{Effect, encode_database};
 use crate::store::intents::{Intent, Phase};
-use crate::store::{AccessClock, Entry, Half, Store};
+use crate::store::{AccessClock, Entry, Half};
 use crate::wal::{LogOffset, Record};
 
 /// All keys of a history are in the one partition of a store of its own.
 const ONLY: PartitionId = PartitionId(0);
-const LAYOUT: Partitions = Partitions::new(1).expect("a power of two");
+/// Number of items after which memory is checked. Each may bring a value back from the disk.
+const BATCH_ITEMS: usize = 8;
 
 /// A partition as it was at some time.
 pub struct Rebuilt {
-    store: Store,
+    scratch: Scratch,
     /// Version at which the walk of the base began.
     start: Version,
     /// The time by which keys expire, Unix milliseconds.
@@ -58,8 +61,25 @@ impl Tracer {
 impl Rebuilt {
     /// Begins with nothing, for a node with this many databases, whose clock showed `at_ms`.
     pub fn new(databases: u32, at_ms: u64) -> Self {
+        Self::within(Scratch::in_memory(databases), at_ms)
+    }
+
+    /// The same for a partition that may be larger than `memory_bytes`. Values that don't fit go to an empty directory.
+    ///
+    /// # Errors
+    /// The directory can't be written.
+    pub fn on_disk(
+        databases: u32,
+        at_ms: u64,
+        directory: Directory,
+        memory_bytes: u64,
+    ) -> io::Result<Self> {
+        Scratch::on_disk(databases, directory, memory_bytes).map(|it| Self::within(it, at_ms))
+    }
+
+    fn within(scratch: Scratch, at_ms: u64) -> Self {
         Rebuilt {
-            store: Store::new(LAYOUT, databases, 0),
+            scratch,
             start: Version::ZERO,
             at_ms,
             tracer: Tracer::default(),
@@ -83,7 +103,7 @@ impl Rebuilt {
 
     /// Commits or aborts the transactions that are prepared at the end of the history.
     pub fn conclude(&mut self, cut: &ConsistentCut) -> Result<(), HistoryError> {
-        let mut partition = self.store.lock(ONLY);
+        let mut partition = self.scratch.store().lock(ONLY);
         partition.show(Half::Ordered);
         let intents = partition
             .intents_mut()
@@ -121,16 +141,33 @@ impl Rebuilt {
         until_ms: u64,
         skips_nothing: bool,
     ) -> Result<(), HistoryError> {
+        while !items.is_empty() {
+            self.replay_batch(&mut items, until_ms, skips_nothing)?;
+            self.scratch.make_room()?;
+        }
+        Ok(())
+    }
+
+    /// Takes some items off the front, and applies them under one lock.
+    fn replay_batch(
+        &mut self,
+        items: &mut &[u8],
+        until_ms: u64,
+        skips_nothing: bool,
+    ) -> Result<(), HistoryError> {
         let (marks, access) = (Marks::default(), AccessClock::new(self.at_ms, None));
-        let mut loader = Loader::new((&self.store, access), &marks, 0, 1);
+        let mut loader = Loader::new((self.scratch.store(), access), &marks, 0, 1);
         let loading = loader.loading(ONLY).ok_or(HistoryError::Malformed)?;
         loading.start = self.start;
         loading.skips_nothing = skips_nothing;
         // A history goes on after `at_ms`. Each change must find expired what had expired at its own time.
         loading.partition.set_time(u64::MAX);
-        while !items.is_empty() {
+        for _ in 0..BATCH_ITEMS {
+            if items.is_empty() {
+                break;
+            }
             let item;
-            (item, items) = Item::split(items).ok_or(HistoryError::Malformed)?;
+            (item, *items) = Item::split(items).ok_or(HistoryError::Malformed)?;
             let loading = loader.loading(ONLY).ok_or(HistoryError::Malformed)?;
             let is_sound = match item.kind {
                 BLOCK => restore_block(&mut loading.partition, item.payload, &access).is_ok(),
@@ -168,27 +205,47 @@ impl Rebuilt {
     }
 
     /// Visits the keys that have not expired, until `visit` fails.
+    ///
+    /// # Panics
+    /// Where [`Rebuilt::try_visit`] fails.
     pub fn visit<E>(
         &self,
-        mut visit: impl FnMut(DatabaseId, &Entry) -> Result<(), E>,
+        visit: impl FnMut(DatabaseId, &Entry) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut partition = self.store.lock(ONLY);
-        partition.drop_unmerged();
-        for half in partition.halves() {
-            partition.show(half);
-            for database in partition.databases() {
-                let entries = partition
-                    .keyspace(database)
-                    .into_iter()
-                    .flat_map(|it| it.iter());
-                for entry in entries {
-                    if !entry.is_expired(self.at_ms) && !entry.is_lapsed(self.at_ms) {
-                        visit(database, entry)?;
-                    }
+        self.try_visit(visit).expect("the values are readable")
+    }
+
+    /// The same for a partition [on disk](Rebuilt::on_disk). Most of a long list or stream stays there during its visit.
+    ///
+    /// # Errors
+    /// A value can't be read back.
+    pub fn try_visit<E>(
+        &self,
+        mut visit: impl FnMut(DatabaseId, &Entry) -> Result<(), E>,
+    ) -> io::Result<Result<(), E>> {
+        let store = self.scratch.store();
+        store.lock(ONLY).drop_unmerged();
+        let mut visit_live = |database, entry: &Entry| match entry.is_expired(self.at_ms)
+            || entry.is_lapsed(self.at_ms)
+        {
+            true => Ok(()),
+            false => visit(database, entry),
+        };
+        let halves = store.lock(ONLY).halves();
+        for half in halves {
+            let lock = || {
+                let mut partition = store.lock(ONLY);
+                partition.show(half);
+                partition
+            };
+            let databases = lock().databases();
+            for database in databases {
+                if let Err(error) = store.visit_database(database, &lock, &mut visit_live)? {
+                    return Ok(Err(error));
                 }
             }
         }
-        Ok(())
+        Ok(Ok(()))
     }
 }
 

@@ -15,7 +15,7 @@ use super::waker::ThreadWaker;
 use crate::lock::Mutex;
 use crate::store::Store;
 use crate::store::cold::{ColdError, ColdSource, Wait};
-use crate::tier::{self, Address, Loaded, ReadError, Tier};
+use crate::tier::{self, Address, FileId, FilePin, Loaded, ReadError, Tier};
 
 /// Number of damage reports that may wait. Further damage is found again by the next read, or by the scrub.
 const REPORTS_MAX: usize = 1024;
@@ -94,6 +94,18 @@ impl Source {
 }
 
 impl ColdSource for Source {
+    fn pin(&self, file: FileId) -> Option<FilePin> {
+        self.tier.pin(file)
+    }
+
+    fn preload(&self, addresses: &[Address]) -> Vec<Loaded> {
+        self.tier
+            .read_all(addresses)
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
     fn read(&self, address: Address, key: &[u8], wait: Wait) -> Result<Bytes, ColdError> {
         // Values that stay loaded take memory without any write.
         self.pressure.check();

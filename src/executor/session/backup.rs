@@ -6,15 +6,25 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_protocol::PartitionId;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
 
+use crate::engine::backup::BasePart;
 use crate::lock::Mutex;
 use crate::node::Node;
+use crate::wal::checkpoint::CheckpointError;
 use crate::wal::{Hold, LogOffset};
 
 /// Size of the pieces in which bytes are fetched.
 const PIECE_BYTES: usize = 1 << 20;
 /// Interval at which the hold is moved to what the disk can afford.
 const LIMIT_EVERY: Duration = Duration::from_millis(500);
+/// Time after which a base that is not fetched is given up, since it holds up checkpoints.
+const STALLED_AFTER: Duration = Duration::from_secs(20);
+
+/// The parts of a base that are yet to come. Dropping them ends its walk.
+pub(crate) type BaseParts = mpsc::Receiver<Result<BasePart, CheckpointError>>;
 
 /// State of a backup. It ends with its connection.
 pub struct Reading {
@@ -22,6 +32,8 @@ pub struct Reading {
     /// The offset from which the connection needs the log.
     needed: AtomicU64,
     unread: Mutex<Bytes>,
+    /// The unfinished base, and when its last part was prepared.
+    base: Mutex<Option<(PartitionId, BaseParts, Instant)>>,
 }
 
 impl Reading {
@@ -32,6 +44,7 @@ impl Reading {
             hold: node.engine.log().hold(end),
             needed: AtomicU64::new(end.to_u64()),
             unread: Mutex::new(Bytes::new()),
+            base: Mutex::new(None),
         });
         tokio::spawn(limit(Arc::downgrade(node), Arc::downgrade(&reading)));
         reading
@@ -55,6 +68,17 @@ impl Reading {
         self.hold.set(needed.max(node.engine.log_back(bytes)));
     }
 
+    /// Keeps the rest of a base for the next request.
+    pub(crate) fn keep_base(&self, id: PartitionId, parts: BaseParts) {
+        *self.base.lock() = Some((id, parts, Instant::now()));
+    }
+
+    /// Takes the rest of a partition's base, and gives up that of any other.
+    pub(crate) fn take_base(&self, id: PartitionId) -> Option<BaseParts> {
+        let (own, parts, _) = self.base.lock().take()?;
+        (own == id).then_some(parts)
+    }
+
     /// Offers bytes in the place of earlier ones. Returns their number.
     pub fn offer(&self, bytes: Vec<u8>) -> u64 {
         let length = bytes.len() as u64;
@@ -75,9 +99,13 @@ impl Reading {
 async fn limit(node: Weak<Node>, reading: Weak<Reading>) {
     loop {
         tokio::time::sleep(LIMIT_EVERY).await;
-        match (node.upgrade(), reading.upgrade()) {
-            (Some(node), Some(reading)) => reading.move_hold(&node),
-            _ => return,
-        }
+        let (Some(node), Some(reading)) = (node.upgrade(), reading.upgrade()) else {
+            return;
+        };
+        reading.move_hold(&node);
+        reading
+            .base
+            .lock()
+            .take_if(|(.., since)| since.elapsed() > STALLED_AFTER);
     }
 }

@@ -2,6 +2,7 @@
 
 mod backlog;
 pub mod source;
+mod walk;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,8 +1,8 @@
 //! A node's part in a feed, its own or another node's: the committed changes and the keys of the partitions that it leads.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::Instant;
 
+use super::walk::Walk;
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::ordered::Leader;
 use crate::lock::{Mutex, place};
@@ -21,10 +22,11 @@ use crate::order::Term;
 use crate::rdb::export::{Format, Style, Tally};
 use crate::rdb::tap::{AmbiguousStreams, FileEncoder, payload};
 use crate::store::PartitionGuard;
-use crate::store::tap::{Broken, Cut, Outlet, Snapshot};
+use crate::store::cold::UnreadableKey;
+use crate::store::tap::{Broken, Cut, LoadError, Outlet, Snapshot};
 
 /// Size of the pieces in which changes and keys are fetched.
-const PIECE_BYTES: usize = 512 << 10;
+pub(super) const PIECE_BYTES: usize = 512 << 10;
 /// Time that changes have to be committed in.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(10);
 /// A source ends when its feed has not asked for this long.
@@ -88,29 +90,16 @@ pub struct Answer {
 pub enum SourceError {
     #[error(transparent)]
     Broken(#[from] Broken),
+    #[error(transparent)]
+    Unreadable(#[from] UnreadableKey),
+    #[error(transparent)]
+    Load(#[from] LoadError),
     #[error("a partition's leader has changed")]
     NotLed,
     #[error("a majority has not confirmed the changes in time")]
     Uncommitted,
     #[error("its task failed: {0}")]
     Failed(#[from] JoinError),
-}
-
-struct Walk {
-    snapshot: Arc<Snapshot>,
-    encoder: Arc<FileEncoder>,
-    /// Number of the partitions that are done.
-    done: AtomicUsize,
-    /// See [`Tally::unheard`].
-    unheard: u64,
-    /// The rest of the keys that were last taken from the snapshot.
-    unsent: Mutex<Bytes>,
-}
-
-impl Drop for Walk {
-    fn drop(&mut self) {
-        self.snapshot.end(Broken::Closed);
-    }
 }
 
 struct Source {
@@ -145,13 +134,9 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
         Ask::Cut(copy) => return source()?.cut(&node, copy).await,
         Ask::Vouch => return source()?.vouch(&node).await,
         Ask::Changes => return Ok(source()?.next_changes()),
-        Ask::Keys(copy) => {
-            let source = source()?;
-            return spawn_blocking(move || source.next_keys(&node, &*source.walk(copy)?)).await?;
-        }
-        Ask::Piece(copy) => {
-            let source = source()?;
-            return spawn_blocking(move || source.next_piece(&node, &*source.walk(copy)?)).await?;
+        Ask::Keys(copy) | Ask::Piece(copy) => {
+            let (walk, may_split) = (source()?.walk(copy)?, matches!(ask, Ask::Piece(_)));
+            return spawn_blocking(move || walk.next_piece(&node, may_split)).await?;
         }
         Ask::EndCopy(copy) => drop(source()?.walks.lock().remove(&copy)),
         Ask::Close => drop(node.feeds.sources.0.lock().remove(&feed)),
@@ -175,6 +160,14 @@ pub fn limit_bytes(node: &Node) -> u64 {
     match node.config.load().client_output_buffer_limit.replica.hard {
         0 => u64::MAX,
         bytes => bytes,
+    }
+}
+
+/// Returns the size up to which a list or stream on disk is sent in one piece, of which there are several copies on the way.
+pub(super) fn whole_bytes_max(node: &Node) -> usize {
+    match node.config.load().maxmemory {
+        0 => limit_bytes(node) as usize,
+        bytes => (bytes / 8) as usize,
     }
 }
 
@@ -287,11 +280,21 @@ impl Source {
             let log = node.engine.log();
             log.wait_until_acknowledged(log.appended()).await;
         }
-        *self.unread.lock() = cut.commands.into();
+        let commands = self.commands_of(node, cut).await?;
+        *self.unread.lock() = commands.into();
         Ok(Answer {
             is_copy_refused: copy.is_some() && vouched.is_none(),
             ..self.next_changes()
         })
+    }
+
+    async fn commands_of(&self, node: &Arc<Node>, cut: Cut) -> Result<Vec<u8>, SourceError> {
+        if !cut.has_cold_keys() {
+            return Ok(cut.commands);
+        }
+        let (outlet, node) = (self.outlet.clone(), node.clone());
+        let load = move || outlet.load(cut, node.engine.store(), whole_bytes_max(&node));
+        Ok(spawn_blocking(load).await??)
     }
 
     /// Cuts the changes and begins a copy at one moment. Blocks.
@@ -313,14 +316,8 @@ impl Source {
             (cut.reached).extend(guard.copy().map(|it| (guard.id(), it.position())));
         }
         drop(guards);
-        let done = AtomicUsize::new(0);
-        let walk = Arc::new(Walk {
-            encoder,
-            snapshot,
-            done,
-            unheard,
-            unsent: Mutex::default(),
-        });
+        let partitions = self.led.iter().map(|(id, _)| *id).collect();
+        let walk = Arc::new(Walk::new(snapshot, encoder, partitions, unheard));
         self.walks.lock().insert(copy.number, walk);
         Ok(cut)
     }
@@ -341,52 +338,5 @@ impl Source {
 
     fn walk(&self, copy: u64) -> Result<Arc<Walk>, Broken> {
         self.walks.lock().get(&copy).cloned().ok_or(Broken::Closed)
-    }
-
-    /// Returns a piece of a copy that fits into a message, however large the keys are. Blocks.
-    fn next_piece(&self, node: &Node, walk: &Walk) -> Result<Answer, SourceError> {
-        let mut unsent = std::mem::take(&mut *walk.unsent.lock());
-        let mut tally = Tally::default();
-        if unsent.is_empty() {
-            let keys = self.next_keys(node, walk)?;
-            (unsent, tally) = (keys.bytes.into(), keys.tally);
-        }
-        // A walk stops a little beyond the size of a piece, which is not worth another request.
-        let is_split = unsent.len() > 2 * PIECE_BYTES;
-        if is_split {
-            *walk.unsent.lock() = unsent.split_off(PIECE_BYTES);
-        }
-        Ok(Answer {
-            bytes: unsent.into(),
-            tally,
-            has_more: is_split || walk.done.load(Relaxed) < self.led.len(),
-            is_split,
-            has_ambiguous_streams: walk.encoder.has_ambiguous_streams(),
-            ..Answer::default()
-        })
-    }
-
-    /// Walks on until there are keys for a piece of a copy. Blocks.
-    fn next_keys(&self, node: &Node, walk: &Walk) -> Result<Answer, SourceError> {
-        let next = || self.led.get(walk.done.load(Relaxed));
-        while let Some((id, _)) = next().filter(|_| walk.snapshot.unread_bytes() < PIECE_BYTES) {
-            let mut partition = node.engine.store().lock(*id);
-            if !partition.advance_snapshot(&walk.snapshot) {
-                walk.done.fetch_add(1, Relaxed);
-            }
-            drop(partition);
-            std::thread::yield_now();
-        }
-        let (bytes, mut tally) = walk.snapshot.take()?;
-        let has_more = next().is_some();
-        if !has_more {
-            tally.unheard = walk.unheard;
-        }
-        Ok(Answer {
-            bytes,
-            tally,
-            has_more,
-            ..Answer::default()
-        })
     }
 }

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::FeedError;
 use super::leaders::{self, Leader};
 use super::link::{ALIVE_EVERY, Link};
+use crate::engine::backup::SNAPSHOT_FAILED;
 use crate::node::feed::Begun;
 use crate::node::feed::source::{Ask, CopyPlan};
 use crate::rdb::export::Envelope;
@@ -112,10 +113,20 @@ impl Link {
             rand::random::<u32>()
         );
         self.send(format!("$EOF:{mark}\r\n")).await?;
-        while let Some(piece) = pieces.next().await? {
-            self.send(piece).await?;
+        loop {
+            match pieces.next().await {
+                Ok(Some(piece)) => self.send(piece).await?,
+                Ok(None) => return self.send(mark).await,
+                Err(error) => {
+                    tracing::warn!(replica = self.replica.client.address, %error, "can't create an RDB snapshot");
+                    // A replica might load these bytes as keys.
+                    if self.wanted.is_copy_only {
+                        self.send(format!("{SNAPSHOT_FAILED}{error}")).await?;
+                    }
+                    return Err(error);
+                }
+            }
         }
-        self.send(mark).await
     }
 
     /// The length is known only at the end, so the copy goes through a file without a name.

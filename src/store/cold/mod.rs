@@ -5,6 +5,7 @@
 
 mod checkpoint;
 mod loading;
+mod pinned;
 mod shelves;
 mod spilling;
 mod stub;
@@ -23,6 +24,7 @@ use coterie_protocol::DatabaseId;
 use smallvec::SmallVec;
 
 pub(crate) use self::loading::Resident;
+pub(crate) use self::pinned::{Pinned, PinnedQueue, UnreadableKey};
 pub(crate) use self::spilling::ValueCopy;
 pub(super) use self::stub::{Stub, Summary};
 pub(crate) use self::usage::ColdTotals;
@@ -30,7 +32,7 @@ pub(super) use self::usage::Usage;
 pub(super) use self::value::Value;
 use super::blocks::ShelfSource;
 use super::{Partition, Store};
-use crate::tier::Address;
+use crate::tier::{Address, FileId, FilePin, Loaded};
 
 /// How long a reader may wait for a value on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,6 +63,16 @@ pub(crate) trait ColdSource: Send + Sync {
 
     /// Begins to read a value that is likely to be needed soon.
     fn read_ahead(&self, _address: Address) {}
+
+    /// Keeps a file from being deleted, if the source deletes any.
+    fn pin(&self, _file: FileId) -> Option<FilePin> {
+        None
+    }
+
+    /// Reads values concurrently, so that [`ColdSource::read`] finds them until the result is dropped. Blocks.
+    fn preload(&self, _addresses: &[Address]) -> Vec<Loaded> {
+        Vec::new()
+    }
 }
 
 /// State that all partitions of a store share.

@@ -26,6 +26,9 @@ impl Partition {
         {
             self.remove_expired(database, key, version);
         }
+        if let Some(key) = effect.key() {
+            self.preserve_stub(database, key);
+        }
         self.require_for(database, effect);
         self.tell(database, effect);
     }
@@ -43,6 +46,7 @@ impl Partition {
             (entry.filter(|entry| entry.kind() == kind && !entry.is_damaged()))
                 .map_or(0, Entry::element_count)
         };
+        self.preserve_stub(database, key);
         self.require(database, key, kind);
         let before = count(self);
         for effect in effects {

@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::DatabaseId;
 
 use super::lists::Gaps;
+use super::outlet::Unit;
 use super::{digits, streams};
-use crate::store::{Entry, StreamId};
+use crate::store::cold::Pinned;
+use crate::store::{Entry, Partition, StreamId};
 
 /// Largest number of arguments to which a command grows by taking in the next ones.
 const JOINED_MAX: u32 = 1024;
@@ -26,6 +28,8 @@ struct Command {
     arguments: Vec<u8>,
     /// Whether it tells of expiry, which a rollback does not take back.
     is_final: bool,
+    /// A cold key, whose commands take the place of this one once it is read.
+    pinned: Option<Pinned>,
 }
 
 type Name = (DatabaseId, Vec<u8>);
@@ -58,6 +62,7 @@ impl Command {
             count: 0,
             arguments: Vec::new(),
             is_final: false,
+            pinned: None,
         };
         command.extend(words);
         command
@@ -113,25 +118,34 @@ impl Commands {
         self.marked.clear();
     }
 
-    /// Adds the commands that were left for the end. `held` finds the present entry of a key.
-    pub fn finish<'e>(
-        &mut self,
-        held: impl Fn(DatabaseId, &[u8]) -> Option<&'e Entry>,
-        dump: fn(&Entry) -> Payload,
-    ) {
+    /// Adds the commands that were left for the end.
+    pub fn finish(&mut self, partition: &Partition, dump: fn(&Entry) -> Payload) {
         for (database, key) in std::mem::take(&mut self.marked).into_keys() {
-            let stream = held(database, &key).and_then(Entry::stream);
-            if let Some(stream) = stream.filter(|_| !self.is_restated(database, &key)) {
+            let entry = partition
+                .held(database, &key)
+                .filter(|_| !self.is_restated(database, &key));
+            if let Some(stream) = entry.and_then(Entry::stream) {
                 streams::tell_mark(&mut self.about(database, &key), stream);
             }
         }
         for (database, key) in std::mem::take(&mut self.restated) {
-            self.about(database, &key).whole(held(database, &key), dump);
+            match partition.held(database, &key) {
+                Some(entry) if entry.has_cold_parts() => self.list.push(Command {
+                    pinned: Some(partition.pin(database, entry)),
+                    ..Command::new(database, &[])
+                }),
+                entry => self.about(database, &key).whole(entry, dump),
+            }
         }
     }
 
-    pub fn encode(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, unit: &mut Unit) {
+        let out = &mut unit.commands;
         for command in &self.list {
+            if let Some(pinned) = &command.pinned {
+                unit.pinned.push((out.len(), pinned.clone()));
+                continue;
+            }
             out.push(command.kind);
             out.extend_from_slice(&command.database.0.to_le_bytes());
             out.extend_from_slice(&command.count.to_le_bytes());
@@ -235,7 +249,7 @@ impl About<'_> {
         }
     }
 
-    fn whole(&mut self, entry: Option<&Entry>, dump: fn(&Entry) -> Payload) {
+    pub fn whole(&mut self, entry: Option<&Entry>, dump: fn(&Entry) -> Payload) {
         let Some(entry) = entry else {
             return self.say("DEL", &[]);
         };

@@ -21,7 +21,7 @@ use commands::{About, Commands};
 use snapshot::Copying;
 
 pub use commands::{Payload, Told, put_argument};
-pub use outlet::{Broken, Cut, Outlet};
+pub use outlet::{Broken, Cut, LoadError, Outlet};
 pub use snapshot::{KeyEncoder, Snapshot, Tally};
 
 /// See the module.
@@ -44,6 +44,14 @@ impl Partition {
         if let Some(mut tap) = self.tap.take() {
             work(&mut tap, self);
             self.tap = Some(tap);
+        }
+    }
+
+    /// Adds a key to the snapshots that lack it. They keep only a stub if this comes before its value is promoted.
+    #[cold]
+    pub(super) fn preserve_stub(&mut self, database: DatabaseId, key: &[u8]) {
+        if self.find_stub(database, key).is_some() {
+            self.with_tap(|tap, partition| tap.preserve(partition, database, key));
         }
     }
 
@@ -115,8 +123,7 @@ impl Partition {
     /// Completes the commands that depend on the state after all changes.
     fn finish_told(&mut self) {
         self.with_tap(|tap, partition| {
-            let held = |database, key: &[u8]| partition.held(database, key);
-            tap.commands.finish(held, tap.dump);
+            tap.commands.finish(partition, tap.dump);
         });
     }
 }
@@ -186,7 +193,7 @@ pub(crate) fn send_together(guards: &mut [PartitionGuard<'_>]) {
                     units.push((outlet.clone(), outlet::Unit::default()));
                     units.len() - 1
                 });
-                tap.commands.encode(&mut units[index].1.commands);
+                tap.commands.encode(&mut units[index].1);
                 units[index].1.reached.extend(reached);
             }
             tap.commands = Commands::default();

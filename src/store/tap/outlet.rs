@@ -5,10 +5,11 @@ use std::sync::OnceLock;
 
 use coterie_protocol::PartitionId;
 
-use super::commands::{Payload, end_transaction};
+use super::commands::{Commands, Payload, end_transaction};
 use crate::lock::Mutex;
 use crate::order::Position;
-use crate::store::Entry;
+use crate::store::cold::{Pinned, PinnedQueue, UnreadableKey};
+use crate::store::{Entry, Store};
 
 /// Why an outlet or a snapshot has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -27,10 +28,21 @@ pub enum Broken {
     Flushed,
 }
 
+/// Why the cold keys of a cut can't be sent.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error(transparent)]
+    Unreadable(#[from] UnreadableKey),
+    #[error("the values on disk that must be sent whole exceed {0} bytes")]
+    TooLarge(usize),
+}
+
 /// The changes of one transaction.
 #[derive(Default)]
 pub(super) struct Unit {
     pub commands: Vec<u8>,
+    /// Cold keys that are sent whole, at these offsets among the commands.
+    pub pinned: Vec<(usize, Pinned)>,
     pub reached: Vec<(PartitionId, Position)>,
 }
 
@@ -41,6 +53,16 @@ pub struct Cut {
     pub commands: Vec<u8>,
     /// For each changed partition of a cluster, the last change that they have. It may not be committed yet.
     pub reached: BTreeMap<PartitionId, Position>,
+    /// The cold keys that the commands lack, and their offsets.
+    pinned: PinnedQueue,
+    offsets: Vec<usize>,
+}
+
+impl Cut {
+    /// Whether it needs [`Outlet::load`].
+    pub fn has_cold_keys(&self) -> bool {
+        !self.pinned.is_empty()
+    }
 }
 
 /// See the module.
@@ -65,10 +87,15 @@ impl Outlet {
 
     pub(super) fn add(&self, mut unit: Unit) {
         let mut unread = self.unread.lock();
-        if unread.commands.len() > self.limit_bytes {
+        if unread.commands.len() + unread.pinned.bytes() > self.limit_bytes {
             self.ended.get_or_init(|| Broken::Overflow);
         }
         if !self.is_ended() {
+            let start = unread.commands.len();
+            for (offset, pinned) in unit.pinned {
+                unread.offsets.push(start + offset);
+                unread.pinned.push(pinned);
+            }
             unread.commands.append(&mut unit.commands);
             end_transaction(&mut unread.commands);
             unread.reached.extend(unit.reached);
@@ -82,6 +109,36 @@ impl Outlet {
     pub fn cut(&self) -> Result<Cut, Broken> {
         let cut = std::mem::take(&mut *self.unread.lock());
         self.ended.get().map_or(Ok(cut), |reason| Err(*reason))
+    }
+
+    /// Returns the commands of a cut with those for its cold keys, of which none may be larger than `value_bytes_max`. Blocks.
+    pub fn load(
+        &self,
+        mut cut: Cut,
+        store: &Store,
+        value_bytes_max: usize,
+    ) -> Result<Vec<u8>, LoadError> {
+        let (mut unit, mut copied, mut offsets) = (Unit::default(), 0, cut.offsets.into_iter());
+        while let Some(((database, entry), offset)) = cut.pinned.read(store)?.zip(offsets.next()) {
+            if entry.cold_shelf_bytes() > value_bytes_max {
+                return Err(LoadError::TooLarge(value_bytes_max));
+            }
+            if unit.commands.len() > self.limit_bytes {
+                return Err(LoadError::TooLarge(self.limit_bytes));
+            }
+            let loaded = entry.load_shelves();
+            loaded.map_err(|error| UnreadableKey::new(database, entry.key(), error))?;
+            unit.commands
+                .extend_from_slice(&cut.commands[copied..offset]);
+            copied = offset;
+            let mut whole = Commands::default();
+            whole
+                .about(database, entry.key())
+                .whole(Some(&entry), self.dump);
+            whole.encode(&mut unit);
+        }
+        unit.commands.extend_from_slice(&cut.commands[copied..]);
+        Ok(unit.commands)
     }
 
     /// Ends the outlet. Each partition drops it when it is unlocked the next time.

@@ -1,7 +1,8 @@
 //! The keys of some partitions as they were at one moment, encoded for an RDB file while they go on changing.
 //!
 //! A walk encodes them in slices. A key that is about to change before the walk has come to it is encoded first, and the walk
-//! skips it later. So each key is written once, and the changes since the moment apply to it exactly.
+//! skips it later. So each key is written once, and the changes since the moment apply to it exactly. A key with a cold value is
+//! pinned instead, and the reader of the snapshot encodes it.
 
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
@@ -9,9 +10,10 @@ use std::sync::{Arc, OnceLock};
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Serialize};
 
-use super::{About, Broken, Commands};
+use super::{Broken, Commands};
 use crate::lock::Mutex;
-use crate::store::{Entry, Partition, PartitionGuard};
+use crate::store::cold::PinnedQueue;
+use crate::store::{Entry, Kind, Partition, PartitionGuard};
 
 /// Number of keys, and their bytes, after which a slice ends.
 const SLICE_KEYS: usize = 64;
@@ -52,6 +54,7 @@ pub trait KeyEncoder: Send + Sync {
 struct Unread {
     bytes: Vec<u8>,
     tally: Tally,
+    pinned: PinnedQueue,
     /// Memory of the notes in all partitions.
     noted_bytes: usize,
 }
@@ -75,9 +78,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns the number of bytes that [`Snapshot::take`] would return.
-    pub fn unread_bytes(&self) -> usize {
-        self.unread.lock().bytes.len()
+    /// Takes the keys that were pinned since the last call.
+    pub(crate) fn take_pinned(&self) -> PinnedQueue {
+        std::mem::take(&mut self.unread.lock().pinned)
     }
 
     /// Takes the keys that were encoded since the last call.
@@ -105,13 +108,17 @@ impl Snapshot {
 
     fn put_key(
         &self,
+        (partition, database): (&Partition, DatabaseId),
         entry: &Entry,
-        mut commands: About<'_>,
+        commands: &mut Commands,
         tally: &mut Tally,
         out: &mut Vec<u8>,
     ) {
-        if !self.encoder.put_key(entry, tally, out) {
-            commands.restate();
+        if entry.has_cold_parts() {
+            let pinned = partition.pin(database, entry);
+            self.unread.lock().pinned.push(pinned);
+        } else if !self.encoder.put_key(entry, tally, out) {
+            commands.about(database, entry.key()).restate();
         }
     }
 
@@ -153,14 +160,21 @@ impl Copying {
         self.noted_bytes += NOTE_BYTES + key.len();
         let mut unread = self.snapshot.unread.lock();
         unread.noted_bytes += NOTE_BYTES + key.len();
-        if unread.bytes.len() + unread.noted_bytes > self.snapshot.limit_bytes {
+        if unread.bytes.len() + unread.pinned.bytes() + unread.noted_bytes
+            > self.snapshot.limit_bytes
+        {
             return self.snapshot.end(Broken::Overflow);
         }
         drop(unread);
         if let Some(entry) = partition.held(database, key) {
             let (mut bytes, mut tally) = (Vec::new(), Tally::default());
-            let about = commands.about(database, key);
-            self.snapshot.put_key(entry, about, &mut tally, &mut bytes);
+            self.snapshot.put_key(
+                (partition, database),
+                entry,
+                commands,
+                &mut tally,
+                &mut bytes,
+            );
             self.snapshot.add(database, &bytes, tally);
         }
     }
@@ -172,8 +186,13 @@ impl Copying {
         let next = partition.scan_entries(database, from, |entry| {
             let name = || (database, entry.key().to_vec());
             if self.skipped.is_empty() || !self.skipped.contains(&name()) {
-                let about = commands.about(database, entry.key());
-                self.snapshot.put_key(entry, about, &mut tally, &mut bytes);
+                self.snapshot.put_key(
+                    (partition, database),
+                    entry,
+                    commands,
+                    &mut tally,
+                    &mut bytes,
+                );
             }
             visited += 1;
             visited >= SLICE_KEYS || bytes.len() >= SLICE_BYTES
@@ -201,6 +220,20 @@ impl PartitionGuard<'_> {
                 skipped: HashSet::new(),
                 noted_bytes: 0,
             });
+        }
+    }
+
+    /// Has the streams with a name sent whole. Any database may have the one that a snapshot has pinned, after `SWAPDB`.
+    pub(crate) fn restate_streams(&mut self, key: &[u8]) {
+        for half in self.halves.all_mut() {
+            for database in half.databases() {
+                if half
+                    .held(database, key)
+                    .is_some_and(|it| it.kind() == Kind::Stream)
+                {
+                    half.tell_whole(database, key);
+                }
+            }
         }
     }
 

@@ -107,7 +107,7 @@ fn a_change_that_came_with_the_start_of_a_term_has_its_own_time() {
     backup.run("backup", server.port());
     run(&mut server.connect(), &["SET key value"]);
     backup.run("backup", server.port());
-    let item = std::fs::read(backup.path("000002/partition-00000")).expect("a file");
+    let item = backup.items("000002/partition-00000");
     let time_ms = u64::from_le_bytes(item[3..11].try_into().expect("a time"));
     let (version, counted_effects) = item[11..].split_at(8);
     // The state of a replica and the end of the change come first. The record itself is a second younger.

@@ -143,7 +143,7 @@ fn a_full_target_leaves_the_backup_as_it_was() {
     run(&mut original.connect(), &["DEBUG POPULATE 10000 more 20"]);
     let unlimited = backup.command("backup", original.port());
     let mut command = coterie_harness::command("sh");
-    command.args(["-c", r#"ulimit -f 20 && exec "$@""#, "sh"]);
+    command.args(["-c", r#"ulimit -f 2 && exec "$@""#, "sh"]);
     command
         .arg(unlimited.get_program())
         .args(unlimited.get_args());
@@ -255,7 +255,14 @@ fn a_backup_needs_the_rights_of_an_administrator() {
     backup.run("backup --password hidden", server.port());
     run(client, &["AUTH hidden", "ACL SETUSER default -@admin"]);
     backup.refuses("backup --password hidden", server.port(), "NOPERM");
-    for words in ["BASE 0", "LOG 0 0 0", "READ", "CUT", "DIGEST 0"] {
+    for words in [
+        "BASE 0",
+        "SNAPSHOT 0",
+        "LOG 0 0 0",
+        "READ",
+        "CUT",
+        "DIGEST 0",
+    ] {
         assert!(
             client
                 .run(&format!("COTERIE.BACKUP {words}"))

@@ -40,8 +40,9 @@ fn generations_add_only_changes_and_have_each_moment() {
     );
     let second = backup.run("backup", port);
     assert_eq!([number(&first, "bases"), number(&second, "bases")], [16, 0]);
+    assert!(number(&first, "bytes") < 300_000, "not compressed: {first}");
     assert!(
-        number(&second, "bytes") * 100 < number(&first, "bytes"),
+        number(&second, "bytes") * 5 < number(&first, "bytes"),
         "{first} {second}"
     );
     assert_eq!(
@@ -177,7 +178,7 @@ fn a_key_that_expires_after_the_cut_is_written_anew() {
 
     let mut rebuilt = Rebuilt::new(16, cut_ms);
     for name in ["000001/partition-00000", "000002/partition-00000"] {
-        let items = std::fs::read(backup.path(name)).expect("a file");
+        let items = backup.items(name);
         rebuilt.take_in(&items, u64::MAX).expect("a history");
     }
     let mut expiries = Vec::new();

@@ -27,6 +27,12 @@ impl Backup {
         self.0.path().join(name)
     }
 
+    /// Returns the items in the file of a partition.
+    pub fn items(&self, name: &str) -> Vec<u8> {
+        let file = std::fs::File::open(self.path(name)).expect("a file");
+        zstd::decode_all(file).expect("Zstandard")
+    }
+
     /// Returns a command line like `restore --until 5`, for this backup and the node at a port.
     pub fn command(&self, line: &str, port: u16) -> Command {
         let mut command = Cluster::ctl_command();

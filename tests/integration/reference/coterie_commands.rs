@@ -66,6 +66,7 @@ fn the_page_is_current() {
         "COTERIE.BACKUP CURSORS",
         "COTERIE.BACKUP CUT",
         "COTERIE.BACKUP DIGEST 0",
+        "COTERIE.BACKUP SNAPSHOT 0",
         "COTERIE.BACKUP STATE",
     ] {
         let reply = client.run(line);

@@ -168,7 +168,24 @@ impl Client {
     /// Sends a command and waits for its answer.
     pub fn call(&mut self, words: &[&str]) -> Result<Frame, ClientError> {
         let words = words.iter().map(|word| word.as_bytes()).collect();
-        match self.call_all(&[words])?.pop() {
+        let answers = self.call_all(&[words])?;
+        self.only_answer(answers)
+    }
+
+    /// The same for a command that may take any time. After each time limit, it waits on if the node `is_alive`.
+    pub fn call_patiently(
+        &mut self,
+        words: &[&str],
+        is_alive: &dyn Fn(&str) -> bool,
+    ) -> Result<Frame, ClientError> {
+        let sent = self.send(&[words.iter().map(|word| word.as_bytes()).collect()]);
+        sent.map_err(|source| ClientError::at(&self.address, source))?;
+        let answers = self.receive(1, is_alive)?;
+        self.only_answer(answers)
+    }
+
+    fn only_answer(&self, mut answers: Vec<Frame>) -> Result<Frame, ClientError> {
+        match answers.pop() {
             Some(Frame::SimpleError { data, .. }) => Err(ClientError::Refused(data)),
             answer => answer.ok_or_else(|| self.unexpected()),
         }
@@ -179,7 +196,7 @@ impl Client {
     pub fn call_all(&mut self, commands: &[Vec<&[u8]>]) -> Result<Vec<Frame>, ClientError> {
         let sent = self.send(commands);
         sent.map_err(|source| ClientError::at(&self.address, source))?;
-        self.receive(commands.len())
+        self.receive(commands.len(), &|_| false)
     }
 
     /// Sends a command whose answer is no frame, and returns the connection to read it from.
@@ -198,13 +215,24 @@ impl Client {
         self.stream.flush()
     }
 
-    fn receive(&mut self, count: usize) -> Result<Vec<Frame>, ClientError> {
+    fn receive(
+        &mut self,
+        count: usize,
+        is_alive: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<Frame>, ClientError> {
         let failed = |source| ClientError::at(&self.address, source);
         let mut answers = Vec::with_capacity(count);
         let mut unread = Vec::new();
         let mut chunk = [0; 16 << 10];
         while answers.len() < count {
-            let read = self.stream.read(&mut chunk).map_err(failed)?;
+            let read = match self.stream.read(&mut chunk) {
+                Err(error)
+                    if error.kind() == io::ErrorKind::WouldBlock && is_alive(&self.address) =>
+                {
+                    continue;
+                }
+                read => read.map_err(failed)?,
+            };
             if read == 0 {
                 return Err(failed(io::ErrorKind::UnexpectedEof.into()));
             }

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use coterie::engine::backup::SNAPSHOT_FAILED;
 use coterie::report::human_bytes;
 use coterie::store::ExportTally;
 use coterie::store::rdb::export::has_ambiguous_streams;
@@ -21,8 +22,8 @@ const LED_WITHIN: Duration = Duration::from_secs(15);
 const ASKED_EVERY: Duration = Duration::from_millis(250);
 /// Interval at which the size so far is shown.
 const SHOWN_EVERY: Duration = Duration::from_secs(2);
-/// Number of the last bytes that are kept to find the mark and the tally in.
-const END_BYTES: usize = 256;
+/// Number of the last bytes that are kept to find the mark and the tally in, or the reason of a failure.
+const END_BYTES: usize = 1024;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -82,6 +83,8 @@ pub enum ExportError {
          export again"
     )]
     BrokenOff(u64, io::Error),
+    #[error("the transfer was interrupted by the node, and nothing was written: {0}")]
+    Failed(String),
     #[error(
         "a stream has a field or value of a length whose encoding depends on the server's version, and a server \
          aborts on the wrong one; nothing was written. Name the server: --for 8 (Redis 8.8), --for 7.4 (Redis 7.4 \
@@ -145,7 +148,7 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
             Ok([]) => Err(io::ErrorKind::UnexpectedEof.into()),
             read => read,
         };
-        let piece = piece.map_err(|error| ExportError::BrokenOff(length, error))?;
+        let piece = piece.map_err(|error| broken_off(length, &end, error))?;
         file.write_all(piece).map_err(failed)?;
         end.extend_from_slice(&piece[piece.len().saturating_sub(END_BYTES)..]);
         end.drain(..end.len().saturating_sub(END_BYTES));
@@ -171,6 +174,13 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally), Ex
         .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(failed)?;
     Ok((length, tally))
+}
+
+fn broken_off(length: u64, end: &[u8], error: io::Error) -> ExportError {
+    match String::from_utf8_lossy(end).rsplit_once(SNAPSHOT_FAILED) {
+        Some((_, reason)) => ExportError::Failed(reason.replace(char::is_control, " ")),
+        None => ExportError::BrokenOff(length, error),
+    }
 }
 
 /// Asks for a copy. Returns its bytes, and the mark that follows them.

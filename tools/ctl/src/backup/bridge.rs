@@ -2,17 +2,20 @@
 //! all its replicas. Only `restore --until` reads bridges, so a generation is whole without them.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use coterie::engine::backup::Change;
 
-use super::chain::{Chain, Contents, each_partition};
+use super::chain::{Chain, Contents, Resources, Until, each_partition};
 use super::error::BackupError;
-use super::files::{self, Spool};
+use super::files::{self, CHUNK_BYTES, Spool, Stored};
 use super::generation::{Generation, Manifest, Part, bridge_of};
-use super::log::{Bookmark, Cursor, decode};
+use super::log::{Bookmark, Cursor};
 use super::nodes::Node;
-use super::splice::{Bounds, Excerpt, Start, splice};
+use super::splice::{Bounds, Excerpt, Place, Start, splice};
+use crate::cluster::progress::Progress;
 
 /// The part of a node's log that a bridge may need.
 struct Wanted {
@@ -27,6 +30,7 @@ type Plan = BTreeMap<u16, Wanted>;
 /// Adds the bridges that the logs of these nodes allow to a generation whose digests are known.
 pub fn add_bridges(
     backup: &Path,
+    resources: &Resources,
     nodes: &mut [Node],
     before: Generation,
     new: &mut Generation,
@@ -42,10 +46,10 @@ pub fn add_bridges(
     if ids.is_empty() {
         return Ok(());
     }
-    let chain = Chain::of(backup, before)?;
+    let chain = Chain::of(backup, before, resources)?;
     let scratch = tempfile::tempdir_in(&new.path).map_err(BackupError::at(&new.path))?;
     let mut fetched = Vec::new();
-    each_partition("logs fetched", nodes.len(), |index| {
+    each_partition("logs fetched", nodes.len(), |index, _| {
         plans[index].retain(|id, _| ids.binary_search(id).is_ok());
         let prefix = scratch.path().join(index.to_string());
         match fetch(&mut nodes[index], &plans[index], &prefix) {
@@ -57,12 +61,12 @@ pub fn add_bridges(
         }
         Ok(())
     })?;
-    each_partition("partition logs merged", ids.len(), |index| {
-        let mut logs = Vec::new();
-        for (bounds, spool) in fetched.iter().filter_map(|it| it.get(&ids[index])) {
-            logs.push((*bounds, spool.read()?));
-        }
-        add_bridge(&chain, new, ids[index].into(), &logs)
+    each_partition("partition logs merged", ids.len(), |index, progress| {
+        let logs = fetched.iter().filter_map(|it| it.get(&ids[index]));
+        let logs: Vec<_> = logs
+            .map(|(bounds, spool)| (*bounds, spool.path()))
+            .collect();
+        add_bridge(&chain, new, ids[index].into(), &logs, progress)
     })
 }
 
@@ -120,7 +124,9 @@ fn fetch(
 ) -> Result<BTreeMap<u16, (Bounds, Spool)>, BackupError> {
     let mut spools = BTreeMap::new();
     for (id, wanted) in plan {
-        let spool = Spool::new(prefix.with_extension(id.to_string()))?;
+        let mut spool = Spool::new(prefix.with_extension(id.to_string()))?;
+        // A log without changes has a file, too.
+        spool.append(&[])?;
         spools.insert(*id, (wanted.bounds, spool));
     }
     let (ids, end) = (Vec::from_iter(plan.keys().copied()), node.state.end);
@@ -147,26 +153,76 @@ fn add_bridge(
     before: &Chain,
     new: &mut Generation,
     id: usize,
-    logs: &[(Bounds, Vec<u8>)],
+    logs: &[(Bounds, &Path)],
+    progress: &mut Progress,
 ) -> Result<(), BackupError> {
     let (old, part) = (&before.last.manifest.parts[id], &mut new.manifest.parts[id]);
-    let excerpts = logs.iter().filter_map(|(bounds, bytes)| {
-        Some(Excerpt {
-            changes: decode(bytes)?,
-            bounds: *bounds,
-        })
-    });
-    let Some(items) = splice(&Vec::from_iter(excerpts), (old.position, part.position)) else {
+    let Some(items) = splice(&excerpts_of(logs)?, (old.position, part.position)) else {
         return Ok(());
     };
-    let mut rebuilt = before.replay(&before.last, id, part.until_ms, u64::MAX, None)?;
-    if rebuilt.take_in_bridge(&items, u64::MAX).is_ok()
-        && Contents::of(&rebuilt, part.until_ms)?.digest.text() == part.digest
-    {
-        if !items.is_empty() {
-            part.bridge = files::write(bridge_of(&new.path, id), &items)?;
+    let path = bridge_of(&new.path, id);
+    let checked = copy_items(logs, items, &path).and_then(|file| {
+        let until = Until {
+            at_ms: part.until_ms,
+            until_ms: u64::MAX,
+            cut: None,
+            bridge: file.as_ref().map(|it| (it, path.clone())),
+        };
+        let rebuilt = before.replay(&before.last, id, &until, progress)?;
+        if Contents::of(&rebuilt, part.until_ms)?.digest.text() == part.digest {
+            (part.bridge, part.bridged) = (file, Some(old.origin()));
         }
-        part.bridged = Some(old.origin());
+        Ok(())
+    });
+    if part.bridge.is_none() {
+        // It may not exist, and no manifest names it.
+        let _ = fs::remove_file(&path);
     }
-    Ok(())
+    match checked {
+        Err(BackupError::Damaged { path: damaged, .. }) if damaged == path => Ok(()),
+        checked => checked,
+    }
+}
+
+fn excerpts_of(logs: &[(Bounds, &Path)]) -> Result<Vec<Excerpt>, BackupError> {
+    let mut excerpts = Vec::new();
+    for (log, &(bounds, path)) in logs.iter().enumerate() {
+        let (mut excerpt, mut end) = (Excerpt::new(bounds), 0);
+        files::read_chunks(path, &mut files::open(path)?, &mut |chunk| {
+            let mut unread = chunk;
+            while let Some((change, rest)) = Change::split(unread) {
+                end += (unread.len() - rest.len()) as u64;
+                let bytes = change.item.len();
+                let offset = end - bytes as u64;
+                excerpt.push(&change, Place { log, offset, bytes });
+                unread = rest;
+            }
+            Ok(chunk.len() - unread.len())
+        })?;
+        excerpts.push(excerpt);
+    }
+    Ok(excerpts)
+}
+
+/// Writes the file of a bridge; `None` without items.
+fn copy_items(
+    logs: &[(Bounds, &Path)],
+    items: Vec<Place>,
+    path: &Path,
+) -> Result<Option<Stored>, BackupError> {
+    let opened = logs.iter().map(|(_, path)| files::open(path));
+    let opened = opened.collect::<Result<Vec<_>, _>>()?;
+    let (mut spool, mut chunk) = (Spool::compressed(path.to_owned())?, Vec::new());
+    for Place { log, offset, bytes } in items {
+        let start = chunk.len();
+        chunk.resize(start + bytes, 0);
+        let read = opened[log].read_exact_at(&mut chunk[start..], offset);
+        read.map_err(BackupError::at(logs[log].1))?;
+        if chunk.len() >= CHUNK_BYTES {
+            spool.append(&chunk)?;
+            chunk.clear();
+        }
+    }
+    spool.append(&chunk)?;
+    spool.finish()
 }

@@ -1,16 +1,45 @@
 //! A generation with the earlier ones that it needs: partitions are rebuilt from them, one at a time.
 
-use std::path::Path;
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 
-use coterie::engine::backup::{ConsistentCut, Rebuilt, Trace, UNFINISHED_RESTORE};
-use coterie::store::Checksum;
+use clap::Args;
+use coterie::engine::backup::{ConsistentCut, HistoryError, Rebuilt, Trace, UNFINISHED_RESTORE};
+use coterie::store::{Checksum, Entry};
 use coterie_protocol::DatabaseId;
 
 use super::error::{BackupError, MALFORMED};
-use super::generation::{Generation, bridge_of, file_of};
+use super::files::Stored;
+use super::generation::{Generation, file_of};
 use crate::cluster::progress::Progress;
 
+/// Options for rebuilding partitions.
+#[derive(Args, Clone)]
+pub struct Resources {
+    /// Memory for the partition that is being replayed, in MiB; values that don't fit go to temporary files
+    #[arg(long, value_name = "MIB", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
+    memory: u32,
+    /// Directory for those files; by default that of the backup, or the system's if that is read-only
+    #[arg(long, value_name = "DIR")]
+    temp_dir: Option<PathBuf>,
+}
+
+/// Where the replay of a partition's history ends.
+pub struct Until<'a> {
+    /// The time by which keys expire.
+    pub at_ms: u64,
+    /// The time of the last change.
+    pub until_ms: u64,
+    pub cut: Option<&'a ConsistentCut>,
+    /// The bridge that follows the history.
+    pub bridge: Option<(&'a Stored, PathBuf)>,
+}
+
 pub struct Chain {
+    backup: PathBuf,
+    resources: Resources,
     /// The oldest first.
     earlier: Vec<Generation>,
     pub last: Generation,
@@ -28,14 +57,14 @@ impl Contents {
     /// Sums up a partition. Fails if it has the mark of a restore.
     pub fn of(rebuilt: &Rebuilt, at_ms: u64) -> Result<Contents, BackupError> {
         let mut contents = Contents::default();
-        rebuilt.visit(|database, entry| {
+        visit(rebuilt, |database, entry| {
             if database == DatabaseId::DEFAULT && entry.key() == UNFINISHED_RESTORE.as_bytes() {
                 return Err(BackupError::HalfRestored);
             }
             contents.keys += 1;
             contents
                 .digest
-                .add(Checksum::of_copy(database, entry, at_ms).unwrap_or_default());
+                .add(checksum_of(database, entry, at_ms)?.unwrap_or_default());
             contents.highest_database = contents.highest_database.max(database.0);
             Ok(())
         })?;
@@ -45,7 +74,11 @@ impl Contents {
 
 impl Chain {
     /// Opens the generations that one needs, and checks that they are those which it went on from.
-    pub fn of(backup: &Path, last: Generation) -> Result<Chain, BackupError> {
+    pub fn of(
+        backup: &Path,
+        last: Generation,
+        resources: &Resources,
+    ) -> Result<Chain, BackupError> {
         let mut earlier: Vec<Generation> = Vec::new();
         for number in (last.needs()..last.number()).rev() {
             let generation = Generation::open(backup, number)?;
@@ -59,7 +92,12 @@ impl Chain {
             earlier.push(generation);
         }
         earlier.reverse();
-        Ok(Chain { earlier, last })
+        Ok(Chain {
+            backup: backup.to_owned(),
+            resources: resources.clone(),
+            earlier,
+            last,
+        })
     }
 
     pub fn partitions(&self) -> usize {
@@ -72,6 +110,7 @@ impl Chain {
         partition: usize,
         until_ms: Option<u64>,
         cut: Option<&ConsistentCut>,
+        progress: &mut Progress,
     ) -> Result<Rebuilt, BackupError> {
         let mut part = self.last.part(partition)?;
         let (at_ms, until_ms) = (
@@ -85,46 +124,79 @@ impl Chain {
             last = self.generation(part.base - 1)?;
             part = last.part(partition)?;
         }
-        let mut rebuilt = self.replay(last, partition, at_ms, until_ms, cut)?;
-        if let Some(next) = bridged {
-            let taken = rebuilt.take_in_bridge(&next.bridge(partition)?, until_ms);
-            taken
-                .map_err(|_| BackupError::damaged(&bridge_of(&next.path, partition), MALFORMED))?;
-        }
-        if cut.is_some_and(|cut| rebuilt.conclude(cut).is_err()) {
-            return Err(BackupError::damaged(
-                &file_of(&last.path, partition),
-                MALFORMED,
-            ));
-        }
-        Ok(rebuilt)
+        let bridge = bridged.and_then(|it| it.bridge(partition));
+        let until = Until {
+            at_ms,
+            until_ms,
+            cut,
+            bridge,
+        };
+        self.replay(last, partition, &until, progress)
     }
 
-    /// Replays a partition's history in one of the generations, from its base up to `until_ms`. Keys expire by `at_ms`.
+    /// Replays a partition's history in one of the generations, from its base on.
     pub fn replay(
         &self,
         last: &Generation,
         partition: usize,
-        at_ms: u64,
-        until_ms: u64,
-        cut: Option<&ConsistentCut>,
+        until: &Until<'_>,
+        progress: &mut Progress,
     ) -> Result<Rebuilt, BackupError> {
         let part = last.part(partition)?;
-        let mut rebuilt = Rebuilt::new(part.databases, at_ms);
+        let needed = self
+            .all()
+            .filter(|it| (part.base..=last.number()).contains(&it.number()));
+        let history: Vec<_> = needed.filter_map(|it| it.items(partition)).collect();
+        let files = history.iter().chain(&until.bridge);
+        let sizes = files.clone().map(|(file, _)| file.uncompressed_bytes());
+        let mut rebuilt = self.begin(
+            part.databases,
+            until.at_ms,
+            sizes.fold(0, u64::saturating_add),
+        )?;
         rebuilt.set_base_time(part.from_ms);
-        if let Some(cut) = cut {
+        if let Some(cut) = until.cut {
             rebuilt.end_at(cut, partition);
         }
-        for generation in self
-            .all()
-            .filter(|it| (part.base..=last.number()).contains(&it.number()))
-        {
-            let taken = rebuilt.take_in(&generation.items(partition)?, until_ms);
-            taken.map_err(|_| {
-                BackupError::damaged(&file_of(&generation.path, partition), MALFORMED)
+        for (index, (file, path)) in files.enumerate() {
+            file.read_items(path, &mut |items| {
+                progress.add_bytes(items.len());
+                let taken = match index < history.len() {
+                    true => rebuilt.take_in(items, until.until_ms),
+                    false => rebuilt.take_in_bridge(items, until.until_ms),
+                };
+                taken.map_err(|error| not_replayed(path, error))
             })?;
         }
+        if let Some(cut) = until.cut {
+            let path = file_of(&last.path, partition);
+            rebuilt
+                .conclude(cut)
+                .map_err(|error| not_replayed(&path, error))?;
+        }
         Ok(rebuilt)
+    }
+
+    /// Begins a partition whose history has this many bytes.
+    fn begin(&self, databases: u32, at_ms: u64, bytes: u64) -> Result<Rebuilt, BackupError> {
+        let memory = u64::from(self.resources.memory) << 20;
+        // Small elements take about twice as much in memory as in a history.
+        if bytes <= memory / 2 {
+            return Ok(Rebuilt::new(databases, at_ms));
+        }
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("coterie-temporary-");
+        builder.permissions(Permissions::from_mode(0o700));
+        // The system's directory comes last, since it is often in memory.
+        let directory = match &self.resources.temp_dir {
+            Some(parent) => builder.tempdir_in(parent),
+            None => builder
+                .tempdir_in(&self.backup)
+                .or_else(|_| builder.tempdir()),
+        };
+        let rebuilt =
+            directory.and_then(|it| Rebuilt::on_disk(databases, at_ms, Box::new(it), memory));
+        rebuilt.map_err(BackupError::Temporary)
     }
 
     fn all(&self) -> impl Iterator<Item = &Generation> {
@@ -141,9 +213,10 @@ impl Chain {
         &self,
         partition: usize,
         until_ms: Option<u64>,
+        progress: &mut Progress,
     ) -> Result<(Contents, Trace), BackupError> {
         let at_ms = until_ms.unwrap_or(self.last.manifest.parts[partition].until_ms);
-        let rebuilt = self.rebuild(partition, until_ms, None)?;
+        let rebuilt = self.rebuild(partition, until_ms, None, progress)?;
         Ok((Contents::of(&rebuilt, at_ms)?, rebuilt.into_trace()))
     }
 
@@ -151,23 +224,27 @@ impl Chain {
     pub fn check(&self, until_ms: Option<u64>) -> Result<(Contents, ConsistentCut), BackupError> {
         self.last.functions()?;
         let (mut total, mut traces) = (Contents::default(), Vec::new());
-        each_partition("partitions checked", self.partitions(), |partition| {
-            let (contents, trace) = self.contents(partition, until_ms)?;
-            traces.push(trace);
-            if until_ms.is_none()
-                && contents.digest.text() != self.last.manifest.parts[partition].digest
-            {
-                let path = file_of(&self.last.path, partition);
-                return Err(BackupError::damaged(
-                    &path,
-                    "does not match the digest recorded when it was made",
-                ));
-            }
-            total.keys += contents.keys;
-            total.digest.add(contents.digest);
-            total.highest_database = total.highest_database.max(contents.highest_database);
-            Ok(())
-        })?;
+        each_partition(
+            "partitions checked",
+            self.partitions(),
+            |partition, progress| {
+                let (contents, trace) = self.contents(partition, until_ms, progress)?;
+                traces.push(trace);
+                if until_ms.is_none()
+                    && contents.digest.text() != self.last.manifest.parts[partition].digest
+                {
+                    let path = file_of(&self.last.path, partition);
+                    return Err(BackupError::damaged(
+                        &path,
+                        "does not match the digest recorded when it was made",
+                    ));
+                }
+                total.keys += contents.keys;
+                total.digest.add(contents.digest);
+                total.highest_database = total.highest_database.max(contents.highest_database);
+                Ok(())
+            },
+        )?;
         Ok((
             total,
             ConsistentCut::find(traces, &self.last.manifest.beyond),
@@ -175,15 +252,40 @@ impl Chain {
     }
 }
 
+/// Visits the keys of a partition.
+pub fn visit(
+    rebuilt: &Rebuilt,
+    visit: impl FnMut(DatabaseId, &Entry) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    rebuilt.try_visit(visit).map_err(BackupError::Temporary)?
+}
+
+/// Returns the checksum of a visited key; `None` if it has expired by some time.
+pub fn checksum_of(
+    database: DatabaseId,
+    entry: &Entry,
+    at_ms: u64,
+) -> Result<Option<Checksum>, BackupError> {
+    Checksum::try_of_copy(database, entry, at_ms).map_err(BackupError::Temporary)
+}
+
+fn not_replayed(path: &Path, error: HistoryError) -> BackupError {
+    match error {
+        HistoryError::Malformed => BackupError::damaged(path, MALFORMED),
+        error => BackupError::Temporary(io::Error::other(error)),
+    }
+}
+
 /// Does something for each partition, and shows how far it is.
 pub fn each_partition(
     unit: &'static str,
     count: usize,
-    mut work: impl FnMut(usize) -> Result<(), BackupError>,
+    mut work: impl FnMut(usize, &mut Progress) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
     let mut progress = Progress::of(unit);
+    progress.show_steps(0, count);
     let outcome = (0..count).try_for_each(|partition| {
-        work(partition)?;
+        work(partition, &mut progress)?;
         progress.show_steps(partition + 1, count);
         Ok(())
     });

@@ -3,20 +3,23 @@
 use std::collections::BTreeMap;
 
 use coterie::engine::backup::UNFINISHED_RESTORE;
-use coterie::store::rdb::{self, file::Key};
-use coterie::store::{Entry, encode_exact};
+use coterie::store::Entry;
+use coterie::store::rdb::{self, Payloads, file::Key};
 use coterie_protocol::{DatabaseId, Frame, PartitionId, Partitions};
 
 use super::error::BackupError;
 use super::leaders::{Leaders, is_passing};
-use super::nodes::{ask, call};
+use super::nodes::{Fields, call, is_unavailable};
 use crate::client::{Client, ClientError, Target};
+use crate::cluster::progress::Progress;
 use crate::cluster::topology::{list, text};
 use crate::output::escaped;
 
 /// Number of keys for one place, and their bytes, from which on they are sent.
 const BATCH_KEYS: usize = 1000;
-const BATCH_BYTES: usize = 4 << 20;
+const BATCH_BYTES: usize = 1 << 20;
+/// Size of the parts in which a long list or stream is sent.
+const PART_BYTES: usize = 256 << 10;
 /// Size of all waiting keys from which on they are sent. The keys of a file come in no order.
 const WAITING_BYTES: usize = 64 << 20;
 
@@ -38,11 +41,11 @@ pub struct Dumped {
 }
 
 impl Dumped {
-    pub fn of(entry: &Entry) -> Dumped {
+    fn of(entry: &Entry, value: Vec<u8>) -> Dumped {
         Dumped {
             key: entry.key().to_vec(),
             expire_at: entry.expire_at().map_or(0, |at| at.max(1)).to_string(),
-            value: encode_exact(entry),
+            value,
             usage: None,
         }
     }
@@ -175,13 +178,27 @@ impl Destination {
     }
 
     pub fn look_at(&mut self, id: PartitionId) -> Result<Found, BackupError> {
+        let target = self.leaders.cluster.target.clone();
+        let is_alive = |address: &str| {
+            let address = address.to_owned();
+            Client::connect(&Target {
+                address,
+                ..target.clone()
+            })
+            .is_ok()
+        };
         self.leaders.at(id, |client| {
-            ask(client, &["DIGEST", &id.0.to_string()], |it| {
-                Some(Found {
-                    time_ms: it.number("time")?,
-                    keys: it.number("keys")?,
-                    digest: it.text("digest"),
-                })
+            // The node may have to read the whole partition from its disk.
+            let words = ["COTERIE.BACKUP", "DIGEST", &id.0.to_string()];
+            let answer = client.call_patiently(&words, &is_alive)?;
+            let fields = Fields(&answer);
+            let numbers = fields.number("time").zip(fields.number("keys"));
+            let (time_ms, keys) = numbers.ok_or_else(|| client.unexpected())?;
+            let digest = fields.text("digest");
+            Ok(Found {
+                time_ms,
+                keys,
+                digest,
             })
         })
     }
@@ -224,6 +241,67 @@ impl Destination {
             true => self.flush(),
             false => Ok(()),
         }
+    }
+
+    /// The same for a key of a backup. A long list or stream is sent in parts, since it may be larger than memory.
+    pub fn add_entry(
+        &mut self,
+        database: DatabaseId,
+        entry: &Entry,
+        progress: &mut Progress,
+    ) -> Result<(), BackupError> {
+        match self.add_parts(database, entry, PART_BYTES, progress) {
+            Err(BackupError::Key { error, .. }) if is_unavailable(&error, "append") => {
+                self.add_parts(database, entry, usize::MAX, progress)
+            }
+            added => added,
+        }
+    }
+
+    fn add_parts(
+        &mut self,
+        database: DatabaseId,
+        entry: &Entry,
+        part_bytes: usize,
+        progress: &mut Progress,
+    ) -> Result<(), BackupError> {
+        for part in Payloads::of(entry, part_bytes) {
+            let (index, payload) = part.map_err(BackupError::Temporary)?;
+            progress.add_bytes(payload.len());
+            match index {
+                0 => self.add(database, Dumped::of(entry, payload))?,
+                _ => self.append(database, entry.key(), index, &payload)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the elements of a payload to a list or stream of which `index` elements have been written.
+    pub fn append(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        index: usize,
+        payload: &[u8],
+    ) -> Result<(), BackupError> {
+        self.flush()?;
+        let (id, index) = (self.layout().partition_of_key(key), index.to_string());
+        let appended = self.leaders.at(id, |client| {
+            client.call(&["SELECT", &database.0.to_string()])?;
+            call(
+                client,
+                &[b"COTERIE.BACKUP", b"APPEND", key, index.as_bytes(), payload],
+            )
+        });
+        if let Err(BackupError::Client(ClientError::Refused(error))) = appended {
+            let (key, database) = (escaped(key), database.0);
+            return Err(BackupError::Key {
+                key,
+                database,
+                error,
+            });
+        }
+        appended.map(drop)
     }
 
     /// Writes all keys that wait.

@@ -16,6 +16,16 @@ pub enum BackupError {
     Client(#[from] ClientError),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
+    #[error(
+        "the temporary files of a large partition failed: {0}. Choose another --temp-dir, or more --memory"
+    )]
+    Temporary(io::Error),
+    #[error("partition {partition} can't be copied from {address}: {reason}")]
+    Base {
+        partition: u16,
+        address: String,
+        reason: String,
+    },
     #[error("{} is in use by another backup", .0.display())]
     InUse(PathBuf),
     #[error("{} has no finished backup", .0.display())]

@@ -1,41 +1,111 @@
 //! Files of a backup, which are written and read with their checksums.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
+use coterie::engine::backup::whole_items;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::error::BackupError;
+use super::error::{BackupError, MALFORMED};
+
+/// Size of the chunks in which large files are read and written.
+pub const CHUNK_BYTES: usize = 256 << 10;
 
 /// Size and checksum of a file.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Stored {
     pub bytes: u64,
     sha256: String,
+    /// Size of the contents, if the file consists of Zstandard frames.
+    uncompressed: Option<u64>,
 }
 
 impl Stored {
-    /// Reads the file, and checks that it is this one.
-    pub fn read(&self, path: &Path) -> Result<Vec<u8>, BackupError> {
-        let bytes = read(path)?;
-        if bytes.len() as u64 != self.bytes {
+    pub fn uncompressed_bytes(&self) -> u64 {
+        self.uncompressed.unwrap_or(self.bytes)
+    }
+
+    /// Checks that a file is this one.
+    pub fn check(&self, path: &Path) -> Result<(), BackupError> {
+        let (mut bytes, mut hash) = (0, Sha256::new());
+        read_chunks(path, &mut open(path)?, &mut |chunk| {
+            bytes += chunk.len() as u64;
+            hash.update(chunk);
+            Ok(chunk.len())
+        })?;
+        if bytes != self.bytes {
             return Err(BackupError::damaged(path, "has the wrong size"));
         }
-        match checksum(&bytes) == self.sha256 {
-            true => Ok(bytes),
+        match hexadecimal(&hash.finalize()) == self.sha256 {
+            true => Ok(()),
             false => Err(BackupError::damaged(path, "has the wrong checksum")),
+        }
+    }
+
+    /// Checks and reads a small, uncompressed file.
+    pub fn read(&self, path: &Path) -> Result<Vec<u8>, BackupError> {
+        self.check(path)?;
+        read(path)
+    }
+
+    /// Checks the file of a history, and then hands it to `take`, some whole items at a time.
+    pub fn read_items(
+        &self,
+        path: &Path,
+        take: &mut dyn FnMut(&[u8]) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        self.check(path)?;
+        let mut contents: Box<dyn Read> = Box::new(open(path)?);
+        if self.uncompressed.is_some() {
+            contents = Box::new(zstd::Decoder::new(contents).map_err(BackupError::at(path))?);
+        }
+        read_chunks(path, &mut contents, &mut |chunk| {
+            let items = whole_items(chunk);
+            take(items).map(|()| items.len())
+        })
+    }
+}
+
+/// Returns how many of some bytes it has used.
+type Consumer<'a> = dyn FnMut(&[u8]) -> Result<usize, BackupError> + 'a;
+
+/// Hands the contents of a file to `take` in chunks. Each begins with the unused bytes of the one before.
+pub fn read_chunks(
+    path: &Path,
+    contents: &mut dyn Read,
+    take: &mut Consumer<'_>,
+) -> Result<(), BackupError> {
+    let mut chunk = Vec::new();
+    loop {
+        let read = Read::take(&mut *contents, CHUNK_BYTES as u64).read_to_end(&mut chunk);
+        match read.map_err(BackupError::at(path))? {
+            0 if chunk.is_empty() => return Ok(()),
+            0 => return Err(BackupError::damaged(path, MALFORMED)),
+            _ => {
+                let used = take(&chunk)?;
+                chunk.drain(..used);
+            }
         }
     }
 }
 
+/// Opens a file that a backup must have.
+pub fn open(path: &Path) -> Result<File, BackupError> {
+    File::open(path).map_err(|error| unreadable(path, error))
+}
+
 /// Reads a file that a backup must have.
 pub fn read(path: &Path) -> Result<Vec<u8>, BackupError> {
-    fs::read(path).map_err(|error| match error.kind() {
+    fs::read(path).map_err(|error| unreadable(path, error))
+}
+
+fn unreadable(path: &Path, error: io::Error) -> BackupError {
+    match error.kind() {
         ErrorKind::NotFound => BackupError::damaged(path, "is missing"),
         _ => BackupError::at(path)(error),
-    })
+    }
 }
 
 pub fn checksum(bytes: &[u8]) -> String {
@@ -57,6 +127,7 @@ pub struct Spool {
     path: PathBuf,
     bytes: u64,
     hash: Sha256,
+    uncompressed: Option<u64>,
 }
 
 impl Spool {
@@ -68,11 +139,33 @@ impl Spool {
                 path,
                 bytes: 0,
                 hash: Sha256::new(),
+                uncompressed: None,
             }),
         }
     }
 
+    /// The same for a file in which each write becomes a Zstandard frame.
+    pub fn compressed(path: PathBuf) -> Result<Spool, BackupError> {
+        Ok(Spool {
+            uncompressed: Some(0),
+            ..Spool::new(path)?
+        })
+    }
+
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
+        match &mut self.uncompressed {
+            None => self.write(bytes),
+            Some(_) if bytes.is_empty() => Ok(()),
+            Some(total) => {
+                *total += bytes.len() as u64;
+                let frame = zstd::bulk::compress(bytes, zstd::DEFAULT_COMPRESSION_LEVEL);
+                let frame = frame.map_err(BackupError::at(&self.path))?;
+                self.write(&frame)
+            }
+        }
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
         let file = File::options().create(true).append(true).open(&self.path);
         let written = file.and_then(|mut file| file.write_all(bytes));
         written.map_err(BackupError::at(&self.path))?;
@@ -81,12 +174,8 @@ impl Spool {
         Ok(())
     }
 
-    /// Returns what was appended.
-    pub fn read(&self) -> Result<Vec<u8>, BackupError> {
-        match self.bytes {
-            0 => Ok(Vec::new()),
-            _ => read(&self.path),
-        }
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Syncs the file; `None` if there is none, because nothing was appended.
@@ -99,6 +188,7 @@ impl Spool {
         Ok(Some(Stored {
             bytes: self.bytes,
             sha256,
+            uncompressed: self.uncompressed,
         }))
     }
 }

@@ -3,6 +3,8 @@
 //! The folder has a file for each partition with a base or with changes (see `coterie::engine::backup`), one of the same format
 //! for each bridge, `functions`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. It gets its name
 //! when all of it is on the disk. Fields of the manifest that are optional or have a default may be missing, or be ignored.
+//!
+//! Since format 2, the files of partitions and bridges are compressed with Zstandard.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -18,7 +20,7 @@ use super::log::Bookmarks;
 use super::policies::Policy;
 
 /// The format that this program writes, and the newest that it reads. Raise it whenever an older one would misread a backup.
-pub const FORMAT: u64 = 1;
+pub const FORMAT: u64 = 2;
 pub const FUNCTIONS: &str = "functions";
 pub const USERS: &str = "users";
 const MANIFEST: &str = "MANIFEST";
@@ -203,21 +205,16 @@ impl Generation {
         from_ms..=parts().map(|part| part.until_ms).min().unwrap_or(0)
     }
 
-    /// Reads what it adds to the history of a partition.
-    pub fn items(&self, partition: usize) -> Result<Vec<u8>, BackupError> {
-        let part = self.manifest.parts.get(partition);
-        let file = part.and_then(|part| part.file.as_ref());
-        file.map_or(Ok(Vec::new()), |it| {
-            it.read(&file_of(&self.path, partition))
-        })
+    /// Returns the file that it adds to the history of a partition.
+    pub fn items(&self, partition: usize) -> Option<(&Stored, PathBuf)> {
+        let file = self.manifest.parts.get(partition)?.file.as_ref()?;
+        Some((file, file_of(&self.path, partition)))
     }
 
-    /// Reads the bridge to its base of a partition.
-    pub fn bridge(&self, partition: usize) -> Result<Vec<u8>, BackupError> {
-        let file = self.part(partition)?.bridge.as_ref();
-        file.map_or(Ok(Vec::new()), |it| {
-            it.read(&bridge_of(&self.path, partition))
-        })
+    /// Returns the file of the bridge to its base of a partition.
+    pub fn bridge(&self, partition: usize) -> Option<(&Stored, PathBuf)> {
+        let file = self.manifest.parts.get(partition)?.bridge.as_ref()?;
+        Some((file, bridge_of(&self.path, partition)))
     }
 
     pub fn part(&self, partition: usize) -> Result<&Part, BackupError> {

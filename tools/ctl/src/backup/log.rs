@@ -76,7 +76,11 @@ impl Node {
             let (next, more, length) = ask(&mut self.client, &words, |it| {
                 Some((it.number("next")?, it.number("more")?, it.number("bytes")?))
             })?;
-            let bytes = fetch(&mut self.client, length)?;
+            let mut bytes = Vec::new();
+            fetch(&mut self.client, length, |chunk| {
+                bytes.extend_from_slice(chunk);
+                Ok(())
+            })?;
             take(&decode(&bytes).ok_or_else(|| self.client.unexpected())?)?;
             if more == 0 {
                 return Ok(next);
@@ -87,7 +91,7 @@ impl Node {
 }
 
 /// Returns `None` if the bytes are no sequence of changes.
-pub fn decode(mut bytes: &[u8]) -> Option<Vec<Change<'_>>> {
+fn decode(mut bytes: &[u8]) -> Option<Vec<Change<'_>>> {
     let mut changes = Vec::new();
     while !bytes.is_empty() {
         let (change, rest) = Change::split(bytes)?;

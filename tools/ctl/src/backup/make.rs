@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use coterie::engine::backup::TransactionRecord;
 
 use super::bridge::add_bridges;
-use super::chain::{Chain, each_partition};
+use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
 use super::generation::{FORMAT, FUNCTIONS, Generation, Manifest, Part, USERS};
 use super::log::{Bookmark, Bookmarks, Cursor};
@@ -25,11 +24,14 @@ use crate::cluster::progress::Progress;
 
 /// Name of the folder of a generation that is not finished.
 const UNFINISHED: &str = "coterie-unfinished";
-/// Interval at which all logs are fetched while bases are taken.
-const CATCH_UP_EVERY: Duration = Duration::from_millis(200);
 
 /// Makes a generation. If it `is_full`, it needs no earlier one.
-pub fn make(target: &Target, backup: &Path, is_full: bool) -> Result<Generation, BackupError> {
+pub fn make(
+    target: &Target,
+    backup: &Path,
+    resources: &Resources,
+    is_full: bool,
+) -> Result<Generation, BackupError> {
     let cluster = Cluster::find(target)?;
     create_private(backup)?;
     let _lock = lock(backup)?;
@@ -38,7 +40,7 @@ pub fn make(target: &Target, backup: &Path, is_full: bool) -> Result<Generation,
         fs::remove_dir_all(&folder).map_err(BackupError::at(&folder))?;
     }
     create_private(&folder)?;
-    add_generation(cluster, backup, &folder, is_full).map_err(|error| {
+    add_generation(cluster, backup, &folder, resources, is_full).map_err(|error| {
         // This gives a full disk its space back. If it fails, the next run removes the folder.
         let _ = fs::remove_dir_all(&folder);
         BackupError::BackupGivenUp(error.into())
@@ -66,6 +68,7 @@ fn add_generation(
     cluster: Cluster,
     backup: &Path,
     folder: &Path,
+    resources: &Resources,
     is_full: bool,
 ) -> Result<Generation, BackupError> {
     let last = Generation::numbers(backup)?.pop();
@@ -82,9 +85,9 @@ fn add_generation(
     let mut nodes = run.cluster.nodes();
     run.move_bookmarks(&mut nodes);
     let draft = run.into_draft(before.as_ref().map(|it| it.checksum.clone()))?;
-    let mut new = with_digests(backup, draft)?;
+    let mut new = with_digests(Chain::of(backup, draft, resources)?)?;
     if let Some(before) = before.filter(|_| new.manifest.gaps().next().is_some()) {
-        close_gaps(backup, &mut nodes, before, &mut new);
+        close_gaps(backup, resources, &mut nodes, before, &mut new);
     }
     if new.needs() == generation {
         new.manifest.previous = None;
@@ -100,11 +103,17 @@ fn add_generation(
 }
 
 /// Adds bridges, and says if a gap remains. That is no reason to give up a whole copy of the present.
-fn close_gaps(backup: &Path, nodes: &mut [Node], before: Generation, new: &mut Generation) {
+fn close_gaps(
+    backup: &Path,
+    resources: &Resources,
+    nodes: &mut [Node],
+    before: Generation,
+    new: &mut Generation,
+) {
     let from = times::show(*before.times().end());
     if before.manifest.cluster == new.manifest.cluster
         && before.manifest.parts.len() == new.manifest.parts.len()
-        && let Err(error) = add_bridges(backup, nodes, before, new)
+        && let Err(error) = add_bridges(backup, resources, nodes, before, new)
     {
         eprintln!("The changes since the last generation can't be added: {error}");
     }
@@ -121,18 +130,21 @@ fn close_gaps(backup: &Path, nodes: &mut [Node], before: Generation, new: &mut G
 }
 
 /// Replays a draft, and notes what its partitions contain.
-fn with_digests(backup: &Path, draft: Generation) -> Result<Generation, BackupError> {
-    let mut chain = Chain::of(backup, draft)?;
-    each_partition("partitions checked", chain.partitions(), |partition| {
-        let contents = match chain.contents(partition, None) {
-            // The restore began during this run.
-            Err(BackupError::HalfRestored) => return Err(BackupError::Restoring),
-            contents => contents?.0,
-        };
-        let part = &mut chain.last.manifest.parts[partition];
-        (part.keys, part.digest) = (contents.keys, contents.digest.text());
-        Ok(())
-    })?;
+fn with_digests(mut chain: Chain) -> Result<Generation, BackupError> {
+    each_partition(
+        "partitions checked",
+        chain.partitions(),
+        |partition, progress| {
+            let contents = match chain.contents(partition, None, progress) {
+                // The restore began during this run.
+                Err(BackupError::HalfRestored) => return Err(BackupError::Restoring),
+                contents => contents?.0,
+            };
+            let part = &mut chain.last.manifest.parts[partition];
+            (part.keys, part.digest) = (contents.keys, contents.digest.text());
+            Ok(())
+        },
+    )?;
     Ok(chain.last)
 }
 
@@ -374,23 +386,20 @@ impl<'a> Run<'a> {
             ids.filter(|id| !source.has(*id)).collect()
         };
         let (generation, count) = (self.generation, self.parts.len());
-        let mut caught_up = Instant::now();
         loop {
             let left: usize = sources.iter().map(|it| lacking(it).len()).sum();
             self.progress.show_steps(count - left, count);
             if left == 0 {
                 return Ok(());
             }
-            let is_due = caught_up.elapsed() >= CATCH_UP_EVERY;
+            let mut bytes = 0;
             self.with_each(sources, |source| {
                 if let Some(id) = lacking(source).first() {
-                    source.take_base(*id, generation)?;
+                    bytes += source.take_base(*id, generation)?;
                 }
-                if is_due { source.catch_up() } else { Ok(()) }
+                source.keep_up()
             })?;
-            if is_due {
-                caught_up = Instant::now();
-            }
+            self.progress.add_bytes(bytes);
         }
     }
 

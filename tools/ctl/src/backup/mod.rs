@@ -28,7 +28,7 @@ use serde_json::json;
 
 use crate::Error;
 use crate::output::{Question, exit_code, write_json};
-use chain::Chain;
+use chain::{Chain, Resources};
 pub use error::BackupError;
 use generation::Generation;
 use report::Summary;
@@ -49,6 +49,8 @@ pub struct Backup {
     /// Only check all files, and replay the last generation
     #[arg(long, group = "mode")]
     verify: bool,
+    #[command(flatten)]
+    resources: Resources,
     #[command(flatten)]
     question: Question,
 }
@@ -72,15 +74,28 @@ pub struct Restore {
     #[arg(long)]
     no_policies: bool,
     #[command(flatten)]
+    resources: Resources,
+    #[command(flatten)]
     question: Question,
 }
 
 pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Error> {
     let (directory, Question { target, json }) = (&arguments.directory, &arguments.question);
     if arguments.list || arguments.verify {
-        return report::list(directory, arguments.verify, *json, output);
+        return report::list(
+            directory,
+            &arguments.resources,
+            arguments.verify,
+            *json,
+            output,
+        );
     }
-    let summary = Summary::of(&make::make(target, directory, arguments.full)?);
+    let summary = Summary::of(&make::make(
+        target,
+        directory,
+        &arguments.resources,
+        arguments.full,
+    )?);
     let unheard = summary.unheard;
     match json {
         true => write_json(output, &summary.as_json())?,
@@ -96,7 +111,11 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
 }
 
 pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let chain = Chain::of(&arguments.directory, choose(arguments)?)?;
+    let chain = Chain::of(
+        &arguments.directory,
+        choose(arguments)?,
+        &arguments.resources,
+    )?;
     let scope = Scope {
         until_ms: arguments.until,
         users: arguments.users,

@@ -9,7 +9,7 @@ use crate::client::{Client, ClientError, Target};
 use crate::cluster::survey::target_of;
 use crate::cluster::topology::{Topology, field, integer, list, text};
 
-/// Time limit for each answer. A node copies a whole partition for some of them.
+/// Time limit for each answer. An older node copies a whole partition for some of them.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 /// Time for which a partition may be without a leader that answers.
 const AVAILABLE_WITHIN: Duration = Duration::from_secs(30);
@@ -49,7 +49,7 @@ pub fn ask_topology(client: &mut Client) -> Result<Topology, ClientError> {
 }
 
 /// Fields of an answer to `COTERIE.BACKUP`.
-pub struct Fields<'a>(&'a Frame);
+pub struct Fields<'a>(pub &'a Frame);
 
 impl Fields<'_> {
     pub fn number(&self, name: &str) -> Option<u64> {
@@ -83,17 +83,28 @@ pub fn ask<T>(
     read(Fields(&answer)).ok_or_else(|| client.unexpected())
 }
 
-/// Fetches the bytes that the last subcommand has prepared.
-pub fn fetch(client: &mut Client, length: u64) -> Result<Vec<u8>, ClientError> {
-    let mut bytes = Vec::new();
-    while (bytes.len() as u64) < length {
-        let mut piece = bytes_of(client, &["COTERIE.BACKUP", "READ"])?;
-        if piece.is_empty() {
-            return Err(client.unexpected());
+/// Whether an error means that a subcommand is newer than the server, or than the user's list of permitted ones.
+pub fn is_unavailable(error: &str, subcommand: &str) -> bool {
+    let is_denied =
+        error.starts_with("NOPERM") && error.contains(&format!("'coterie.backup|{subcommand}'"));
+    is_denied || error.starts_with("ERR unknown subcommand")
+}
+
+/// Hands the bytes that the last subcommand has prepared to `take`, in chunks.
+pub fn fetch(
+    client: &mut Client,
+    mut length: u64,
+    mut take: impl FnMut(&[u8]) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    while length > 0 {
+        let chunk = bytes_of(client, &["COTERIE.BACKUP", "READ"])?;
+        if chunk.is_empty() {
+            return Err(client.unexpected().into());
         }
-        bytes.append(&mut piece);
+        length = length.saturating_sub(chunk.len() as u64);
+        take(&chunk)?;
     }
-    Ok(bytes)
+    Ok(())
 }
 
 /// The answer to `COTERIE.BACKUP STATE`.

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
-use super::chain::{Chain, each_partition};
+use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
 use super::generation::Generation;
 use super::times;
@@ -94,6 +94,7 @@ pub fn write_table(summaries: &[Summary], output: &mut dyn Write) -> io::Result<
 /// Lists the generations that can be restored as far as their manifests tell, or as all their files tell if it `verifies`.
 pub fn list(
     backup: &Path,
+    resources: &Resources,
     verifies: bool,
     json: bool,
     output: &mut dyn Write,
@@ -111,6 +112,7 @@ pub fn list(
             if verifies {
                 verify(
                     backup,
+                    resources,
                     generation,
                     number == last && next.first <= summary.needs,
                 )?;
@@ -175,14 +177,26 @@ impl Unbroken {
 }
 
 /// Reads the files of a generation. Only one of them `is_replayed`, since a replay reads the earlier ones again.
-fn verify(backup: &Path, generation: Generation, is_replayed: bool) -> Result<(), BackupError> {
+fn verify(
+    backup: &Path,
+    resources: &Resources,
+    generation: Generation,
+    is_replayed: bool,
+) -> Result<(), BackupError> {
     generation.users()?;
-    (0..generation.manifest.parts.len()).try_for_each(|it| generation.bridge(it).map(drop))?;
+    let count = generation.manifest.parts.len();
+    for (file, path) in (0..count).filter_map(|it| generation.bridge(it)) {
+        file.check(&path)?;
+    }
     if is_replayed {
-        return Chain::of(backup, generation)?.check(None).map(drop);
+        return Chain::of(backup, generation, resources)?
+            .check(None)
+            .map(drop);
     }
     generation.functions()?;
-    each_partition("partitions read", generation.manifest.parts.len(), |it| {
-        generation.items(it).map(drop)
+    each_partition("partitions read", count, |partition, _| {
+        generation
+            .items(partition)
+            .map_or(Ok(()), |(file, path)| file.check(&path))
     })
 }

@@ -5,8 +5,8 @@ use coterie::lua::functions;
 use coterie::store::Checksum;
 use coterie_protocol::PartitionId;
 
-use super::chain::{Chain, each_partition};
-use super::destination::{Destination, Dumped, Found};
+use super::chain::{Chain, checksum_of, each_partition, visit};
+use super::destination::{Destination, Found};
 use super::error::{BackupError, MALFORMED};
 use super::generation::FUNCTIONS;
 use super::nodes::ask_topology;
@@ -14,6 +14,7 @@ use super::outcome::Outcome;
 use super::policies::{self, Policy};
 use super::users::{Plan, Selection};
 use crate::client::Target;
+use crate::cluster::progress::Progress;
 
 /// Which parts of a generation are restored.
 pub struct Scope {
@@ -112,9 +113,11 @@ impl Restore<'_> {
         let policies = policies::restore(&mut self.destination, policies)?;
         self.compare_layout()?;
         self.load_libraries()?;
-        each_partition("partitions written", self.chain.partitions(), |it| {
-            self.write(it)
-        })?;
+        each_partition(
+            "partitions written",
+            self.chain.partitions(),
+            |it, progress| self.write(it, progress),
+        )?;
         let keys = self.compare()?;
         // Users come last, so that their applications can't log in to half of the data.
         users.restore_others(&mut self.destination)?;
@@ -143,35 +146,40 @@ impl Restore<'_> {
         codes.try_for_each(|code| self.destination.load_library(code))
     }
 
-    fn write(&mut self, partition: usize) -> Result<(), BackupError> {
-        self.chain
-            .rebuild(partition, self.until_ms, self.cut.as_ref())?
-            .visit(|database, entry| self.destination.add(database, Dumped::of(entry)))?;
+    fn write(&mut self, partition: usize, progress: &mut Progress) -> Result<(), BackupError> {
+        let rebuilt = self
+            .chain
+            .rebuild(partition, self.until_ms, self.cut.as_ref(), progress)?;
+        visit(&rebuilt, |database, entry| {
+            self.destination.add_entry(database, entry, progress)
+        })?;
         self.destination.flush()
     }
 
     /// Compares each partition of the target with the keys of the backup that belong there. Returns their number.
     fn compare(&mut self) -> Result<u64, BackupError> {
         let layout = self.destination.layout();
-        let found = layout.iter().map(|id| self.destination.look_at(id));
-        let found: Vec<Found> = found.collect::<Result<_, _>>()?;
+        let mut found: Vec<Found> = Vec::new();
+        each_partition("digests fetched", layout.count().into(), |id, _| {
+            found.push(self.destination.look_at(PartitionId(id as u16))?);
+            Ok(())
+        })?;
         let mut expected = vec![(0, Checksum::default()); found.len()];
         each_partition(
             "partitions compared",
             self.chain.partitions(),
-            |partition| {
-                self.chain
-                    .rebuild(partition, self.until_ms, self.cut.as_ref())?
-                    .visit(|database, entry| {
-                        let home = layout.partition_of_key(entry.key()).index();
-                        if let Some(checksum) =
-                            Checksum::of_copy(database, entry, found[home].time_ms)
-                        {
-                            expected[home].0 += 1;
-                            expected[home].1.add(checksum);
-                        }
-                        Ok(())
-                    })
+            |partition, progress| {
+                let rebuilt =
+                    self.chain
+                        .rebuild(partition, self.until_ms, self.cut.as_ref(), progress)?;
+                visit(&rebuilt, |database, entry| {
+                    let home = layout.partition_of_key(entry.key()).index();
+                    if let Some(checksum) = checksum_of(database, entry, found[home].time_ms)? {
+                        expected[home].0 += 1;
+                        expected[home].1.add(checksum);
+                    }
+                    Ok(())
+                })
             },
         )?;
         for (partition, (found, (expected, digest))) in found.iter().zip(expected).enumerate() {

@@ -2,15 +2,40 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use coterie::engine::backup::{Change, TransactionRecord};
+use coterie::engine::backup::{Change, SNAPSHOT_FAILED, TransactionRecord};
 
 use super::error::BackupError;
 use super::files::Spool;
 use super::generation::{Origin, Part, file_of};
 use super::log::Cursor;
-use super::nodes::{Node, PAUSE, State, ask, fetch};
+use super::nodes::{Fields, Node, PAUSE, State, ask, fetch, is_unavailable};
 use crate::client::ClientError;
+
+/// Interval at which all logs are fetched while bases are taken.
+const CATCH_UP_EVERY: Duration = Duration::from_millis(200);
+
+/// The answer to `COTERIE.BACKUP SNAPSHOT`, or to `BASE`, which has only one part.
+struct BasePart {
+    is_first: bool,
+    /// In the last part: the offset at which the history goes on, and the time of the base.
+    end: Option<(u64, u64)>,
+    bytes: u64,
+}
+
+impl BasePart {
+    fn read(fields: Fields<'_>) -> Option<BasePart> {
+        Some(BasePart {
+            is_first: fields.number("first") != Some(0),
+            end: match fields.number("more") {
+                Some(1) => None,
+                _ => Some((fields.number("from")?, fields.number("time")?)),
+            },
+            bytes: fields.number("bytes")?,
+        })
+    }
+}
 
 /// A history that is being fetched.
 struct Draft {
@@ -32,6 +57,9 @@ pub struct Source<'a> {
     cursors: Vec<Cursor>,
     /// Offset up to which all drafts have the log.
     position: u64,
+    caught_up: Instant,
+    /// The base of which some parts have been fetched.
+    base: Option<Spool>,
 }
 
 impl<'a> Source<'a> {
@@ -45,6 +73,8 @@ impl<'a> Source<'a> {
             drafts: BTreeMap::new(),
             cursors,
             position,
+            caught_up: Instant::now(),
+            base: None,
         }
     }
 
@@ -54,7 +84,7 @@ impl<'a> Source<'a> {
         let is_kept = |part: &&Part| part.run == state.run && part.end >= state.oldest;
         for &id in &self.partitions {
             if let Some(part) = before[usize::from(id)].as_ref().filter(is_kept) {
-                let spool = Spool::new(file_of(self.folder, id.into()))?;
+                let spool = Spool::compressed(file_of(self.folder, id.into()))?;
                 let draft = Draft {
                     spool,
                     base: part.base,
@@ -74,34 +104,68 @@ impl<'a> Source<'a> {
         self.drafts.contains_key(&id)
     }
 
-    /// Begins the history of a partition anew, in this generation. Returns `false` if a checkpoint has to end first.
-    pub fn take_base(&mut self, id: u16, generation: u32) -> Result<bool, BackupError> {
-        let client = &mut self.node.client;
-        let answer = ask(client, &["BASE", &id.to_string()], |it| {
-            Some((it.number("from")?, it.number("time")?, it.number("bytes")?))
-        });
-        if matches!(&answer, Err(ClientError::Refused(error)) if error.starts_with("TRYAGAIN")) {
+    /// Fetches the next part of a base, with which the history of a partition begins anew in this generation. Returns its
+    /// size, or 0 if a checkpoint has to end first.
+    pub fn take_base(&mut self, id: u16, generation: u32) -> Result<usize, BackupError> {
+        let Some(part) = self.ask_for_base(id)? else {
+            self.base = None;
             std::thread::sleep(PAUSE);
-            return Ok(false);
-        }
-        let (after, from_ms, length) = answer?;
-        let mut spool = Spool::new(file_of(self.folder, id.into()))?;
-        spool.append(&fetch(client, length)?)?;
-        self.drafts.insert(
-            id,
-            Draft {
+            return Ok(0);
+        };
+        let mut spool = match self.base.take() {
+            _ if part.is_first => Spool::compressed(file_of(self.folder, id.into()))?,
+            begun => begun.ok_or_else(|| self.node.client.unexpected())?,
+        };
+        fetch(&mut self.node.client, part.bytes, |it| spool.append(it))?;
+        if let Some((after, from_ms)) = part.end {
+            let draft = Draft {
                 spool,
                 base: generation,
                 bridged: None,
                 from_ms,
                 after,
-            },
-        );
-        Ok(true)
+            };
+            self.drafts.insert(id, draft);
+        } else {
+            self.base = Some(spool);
+        }
+        Ok(part.bytes as usize)
     }
 
-    /// Fetches the log up to its present end, so that the node need not keep it.
-    pub fn catch_up(&mut self) -> Result<(), BackupError> {
+    fn ask_for_base(&mut self, partition: u16) -> Result<Option<BasePart>, BackupError> {
+        let client = &mut self.node.client;
+        let mut ask_with = |word| ask(client, &[word, &partition.to_string()], BasePart::read);
+        let answer = match ask_with("SNAPSHOT") {
+            Err(ClientError::Refused(error)) if is_unavailable(&error, "snapshot") => {
+                ask_with("BASE")
+            }
+            answer => answer,
+        };
+        match answer {
+            Err(ClientError::Refused(error)) if error.starts_with("TRYAGAIN") => Ok(None),
+            Err(ClientError::Refused(error)) => Err(match error.split_once(SNAPSHOT_FAILED) {
+                Some((_, reason)) => BackupError::Base {
+                    partition,
+                    address: self.node.target.address.clone(),
+                    reason: reason.to_owned(),
+                },
+                None => ClientError::Refused(error).into(),
+            }),
+            answer => Ok(Some(answer?)),
+        }
+    }
+
+    /// Fetches the log from time to time, so that the node need not keep it.
+    pub fn keep_up(&mut self) -> Result<(), BackupError> {
+        // The changes since a base began must follow it in its file. The node makes no checkpoint meanwhile.
+        if self.base.is_none() && self.caught_up.elapsed() >= CATCH_UP_EVERY {
+            self.catch_up()?;
+            self.caught_up = Instant::now();
+        }
+        Ok(())
+    }
+
+    fn catch_up(&mut self) -> Result<(), BackupError> {
         let end = State::ask(&mut self.node.client)?.end;
         self.follow(end)
     }

@@ -6,12 +6,57 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie::engine::backup::{Change, MergedWrite, Position};
+use coterie::engine::backup::{Change, Position};
+use coterie_protocol::Version;
+
+/// Where the item of a change is stored.
+#[derive(Clone, Copy)]
+pub struct Place {
+    /// Index of the excerpt.
+    pub log: usize,
+    pub offset: u64,
+    pub bytes: usize,
+}
+
+/// A change without its item, so that memory does not depend on the size of values.
+struct Logged {
+    item: Place,
+    end: u64,
+    /// Position of the replica after its record.
+    position: Option<Position>,
+    /// Version and hash of a write to an eventually consistent database.
+    merged: Option<(Version, [u8; 16])>,
+    switches_at: Option<Version>,
+}
 
 /// The changes of one partition in the log of one replica.
-pub struct Excerpt<'a> {
-    pub changes: Vec<Change<'a>>,
-    pub bounds: Bounds,
+pub struct Excerpt {
+    changes: Vec<Logged>,
+    bounds: Bounds,
+}
+
+impl Excerpt {
+    pub fn new(bounds: Bounds) -> Excerpt {
+        Excerpt {
+            changes: Vec::new(),
+            bounds,
+        }
+    }
+
+    pub fn push(&mut self, change: &Change<'_>, item: Place) {
+        let end = change.end.to_u64();
+        let position = match self.changes.last() {
+            Some(last) if last.end == end => last.position,
+            last => change.position_after(last.map_or(self.bounds.position, |it| it.position)),
+        };
+        self.changes.push(Logged {
+            item,
+            end,
+            position,
+            merged: change.merged_write().map(|it| (it.version, it.digest())),
+            switches_at: change.switches_at(),
+        });
+    }
 }
 
 /// How an excerpt lies to the two cuts.
@@ -55,9 +100,9 @@ impl<T> Span<T> {
 
 /// Returns the items between the cuts, which have these positions in a cluster; `None` if the logs lack some.
 pub fn splice(
-    excerpts: &[Excerpt<'_>],
+    excerpts: &[Excerpt],
     (old, new): (Option<Position>, Option<Position>),
-) -> Option<Vec<u8>> {
+) -> Option<Vec<Place>> {
     let last = excerpts.iter().find(|it| it.bounds.ends_at_cut)?;
     let mut spans = spans_of(last, old);
     let mut goal = spans.pop()?;
@@ -72,31 +117,28 @@ pub fn splice(
     let mut merged = merged_writes(excerpts).into_iter().peekable();
     let mut items = Vec::new();
     for change in ordered {
-        let switch = change.switches_at();
-        while let Some((_, item)) = merged.next_if(|(it, _)| Some(it.version) < switch) {
-            items.extend_from_slice(item);
+        let switch = change.switches_at;
+        while let Some((_, item)) = merged.next_if(|(version, _)| Some(*version) < switch) {
+            items.push(item);
         }
-        items.extend_from_slice(change.item);
+        items.push(change.item);
     }
-    merged.for_each(|(_, item)| items.extend_from_slice(item));
+    items.extend(merged.map(|(_, item)| item));
     Some(items)
 }
 
-fn spans_of<'a>(excerpt: &'a Excerpt<'a>, old: Option<Position>) -> Vec<Span<&'a Change<'a>>> {
+fn spans_of(excerpt: &Excerpt, old: Option<Position>) -> Vec<Span<&Logged>> {
     let Bounds {
-        start,
-        mut position,
-        ..
+        start, position, ..
     } = excerpt.bounds;
     let (mut spans, mut span) = (Vec::new(), Span::at(position));
     // A record of several partitions comes as a change for each effect.
     for record in excerpt.changes.chunk_by(|one, next| one.end == next.end) {
-        position = record[0].position_after(position);
-        if record[0].item.is_empty() {
+        if record[0].item.bytes == 0 {
             spans.push(std::mem::replace(&mut span, Span::at(None)));
-        } else if record[0].merged_write().is_none() {
+        } else if record[0].merged.is_none() {
             span.changes.extend(record);
-            if let Some(position) = position {
+            if let Some(position) = record[0].position {
                 span.positions.entry(position).or_insert(span.changes.len());
             }
         }
@@ -139,18 +181,15 @@ fn path_to<T: Copy>(
 }
 
 /// Returns the merged writes of all logs with their items, each once, the oldest first. All of them count, in any order (I5).
-fn merged_writes<'a>(excerpts: &[Excerpt<'a>]) -> Vec<(MergedWrite<'a>, &'a [u8])> {
+fn merged_writes(excerpts: &[Excerpt]) -> Vec<(Version, Place)> {
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
     for Excerpt { changes, bounds } in excerpts {
-        for change in changes
-            .iter()
-            .filter(|it| it.end.to_u64() <= bounds.merged_until)
-        {
-            let write = change.merged_write().filter(|it| seen.insert(*it));
-            writes.extend(write.map(|it| (it, change.item)));
+        for change in changes.iter().filter(|it| it.end <= bounds.merged_until) {
+            let write = change.merged.filter(|it| seen.insert(*it));
+            writes.extend(write.map(|(version, _)| (version, change.item)));
         }
     }
-    writes.sort_by_key(|(write, _)| write.version);
+    writes.sort_by_key(|(version, _)| *version);
     writes
 }
 

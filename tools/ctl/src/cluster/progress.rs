@@ -1,9 +1,14 @@
 //! Progress of long work, with an estimate of the time left: a bar on a terminal, lines elsewhere.
 
 use std::io::{self, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+use crate::output::size;
+
+/// Interval at which the bytes so far are shown during a long step.
+const BYTES_EVERY: Duration = Duration::from_secs(2);
 
 /// Progress display on the standard error.
 pub struct Progress {
@@ -12,6 +17,10 @@ pub struct Progress {
     /// Without a terminal the bar is hidden, and only estimates the time left.
     bar: ProgressBar,
     last: Option<(usize, usize)>,
+    /// The last step, shown or not.
+    step: (usize, usize),
+    /// The bytes processed in it, and when they were last shown.
+    bytes: (u64, Instant),
 }
 
 impl Progress {
@@ -27,6 +36,8 @@ impl Progress {
             unit,
             bar: ProgressBar::hidden().with_style(style.progress_chars("#.")),
             last: None,
+            step: (0, 0),
+            bytes: (0, Instant::now()),
         }
     }
 
@@ -50,6 +61,23 @@ impl Progress {
             let left = left.max(Duration::from_secs(1));
             text += &format!(", about {:#} left", HumanDuration(left));
         }
+        self.print(text);
+    }
+
+    /// Counts bytes that were processed since [`Progress::show_steps`], and shows them if the step takes long.
+    pub fn add_bytes(&mut self, bytes: usize) {
+        self.bytes.0 += bytes as u64;
+        if self.bytes.1.elapsed() >= BYTES_EVERY {
+            self.bytes.1 = Instant::now();
+            let ((done, total), bytes) = (self.step, size(self.bytes.0));
+            self.print(format!(
+                "{done} of {total} {}, {bytes} processed for the next",
+                self.unit
+            ));
+        }
+    }
+
+    fn print(&self, text: String) {
         if self.bar.is_hidden() {
             // Errors of this output do not matter.
             let _ = writeln!(io::stderr(), "{text}");
@@ -59,6 +87,9 @@ impl Progress {
 
     /// Like [`Progress::show`], for work in many quick steps: a log gets a line only for each tenth.
     pub fn show_steps(&mut self, done: usize, total: usize) {
+        if self.step != (done, total) {
+            (self.step, self.bytes) = ((done, total), (0, Instant::now()));
+        }
         let tenth = |done: usize| (done * 10).checked_div(total);
         if !self.bar.is_hidden() || self.last.is_none_or(|(last, _)| tenth(last) != tenth(done)) {
             self.show(done, total);

@@ -201,7 +201,7 @@ impl Contents {
                 let (mut progress, count) = (Progress::of("parts written"), store.layout().count());
                 let written = store.ids().try_for_each(|id| {
                     visit(node, id, |database, entry| {
-                        Ok(destination.add(database, Dumped::of(entry))?)
+                        Ok(destination.add_entry(database, entry, &mut progress)?)
                     })?;
                     progress.show_steps(id.index() + 1, count.into());
                     Ok(())

@@ -1,0 +1,125 @@
+//! `COTERIE.BACKUP DIGEST`: the checksum by which a restored partition is compared with its backup.
+
+use std::io;
+
+use coterie_protocol::{DatabaseId, PartitionId};
+
+use super::{Field, NOT_LED, Outcome, aside, partition, reply, vouch};
+use crate::commands::acl;
+use crate::engine::backup::UNFINISHED_RESTORE;
+use crate::executor::{CommandError, Control};
+use crate::node::Node;
+use crate::store::Checksum;
+
+/// How far ahead the time of a checksum is at first, in milliseconds.
+const AHEAD_MS: u64 = 1000;
+
+pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
+    let (node, id) = (call.node.clone(), partition(call)?);
+    // A checksum would confirm guesses of values. An import needs only the number of keys.
+    let shows_digest = acl::reads_all_keys(call);
+    Ok(reply(call, async move {
+        if vouch(&node, vec![id]).await?.sure.is_empty() {
+            return Err(CommandError::line(NOT_LED));
+        }
+        aside(move || {
+            let walked = walk_ahead(|| node.now_ms(), |time_ms| sum_up(&node, id, time_ms));
+            let (time_ms, Sum { keys, checksum, .. }) =
+                walked.map_err(|error| match shows_digest {
+                    true => CommandError::err(error),
+                    // The error names a key.
+                    false => CommandError::line("ERR A value on disk can't be read"),
+                })?;
+            let mut fields = vec![
+                ("time", Field::Number(time_ms)),
+                ("keys", Field::Number(keys)),
+            ];
+            fields.extend(shows_digest.then(|| ("digest", Field::Text(checksum.text()))));
+            Ok(fields)
+        })
+        .await
+    }))
+}
+
+/// The keys that a partition has at some time.
+#[derive(Default)]
+struct Sum {
+    keys: u64,
+    checksum: Checksum,
+    /// A time up to which none of them, or of their fields, expires.
+    valid_until_ms: u64,
+}
+
+/// Repeats a walk until its result holds for a time after its end. Returns that time and the result.
+///
+/// Keys expire during the walk. Only a time after its end has the same keys however long it takes.
+fn walk_ahead(
+    now_ms: impl Fn() -> u64,
+    walk: impl Fn(u64) -> io::Result<Sum>,
+) -> io::Result<(u64, Sum)> {
+    let mut ahead_ms = AHEAD_MS;
+    loop {
+        let began_ms = now_ms();
+        let time_ms = began_ms.saturating_add(ahead_ms);
+        let sum = walk(time_ms)?;
+        let ended_ms = now_ms();
+        if ended_ms < time_ms.max(sum.valid_until_ms) {
+            return Ok((time_ms.max(ended_ms + 1), sum));
+        }
+        // The next walk takes about as long as this one. The rest is room for a busier machine.
+        ahead_ms = (ended_ms - began_ms).saturating_mul(2);
+    }
+}
+
+/// Sums up a partition without the mark of a restore.
+fn sum_up(node: &Node, id: PartitionId, time_ms: u64) -> io::Result<Sum> {
+    let mut sum = Sum {
+        valid_until_ms: u64::MAX,
+        ..Sum::default()
+    };
+    node.engine
+        .store()
+        .visit_entries(id, &mut |database, entry| {
+            let is_mark =
+                database == DatabaseId::DEFAULT && entry.key() == UNFINISHED_RESTORE.as_bytes();
+            if !is_mark && let Some(checksum) = Checksum::try_of_copy(database, entry, time_ms)? {
+                sum.keys += 1;
+                sum.checksum.add(checksum);
+                for at in entry.expire_at().into_iter().chain(entry.next_lapse()) {
+                    sum.valid_until_ms = sum.valid_until_ms.min(at.saturating_sub(1));
+                }
+            }
+            io::Result::Ok(())
+        })??;
+    Ok(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::{Sum, walk_ahead};
+
+    #[test]
+    fn a_slow_walk_is_repeated_only_once_and_only_if_keys_expire() {
+        for (walk_ms, valid_until_ms, walks) in [
+            (10, 0, 1),
+            (1000, 0, 2),
+            (13_000, 13_000, 2),
+            (13_000, 13_001, 1),
+        ] {
+            let (clock, walked_for) = (Cell::new(0), Cell::new(0));
+            let walk = |time_ms| {
+                clock.set(clock.get() + walk_ms);
+                walked_for.set(time_ms);
+                Ok(Sum {
+                    valid_until_ms,
+                    ..Sum::default()
+                })
+            };
+            let (time_ms, _) = walk_ahead(|| clock.get(), walk).unwrap();
+            assert_eq!(clock.get(), walks * walk_ms);
+            assert!(time_ms == walked_for.get().max(valid_until_ms) && time_ms > clock.get());
+        }
+    }
+}

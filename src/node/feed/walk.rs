@@ -1,0 +1,135 @@
+//! Turns a leader's snapshot into the pieces of an RDB file, as fast as they are asked for.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use coterie_protocol::PartitionId;
+
+use super::source::{Answer, PIECE_BYTES, SourceError, whole_bytes_max};
+use crate::lock::Mutex;
+use crate::node::Node;
+use crate::rdb::cold::{ColdKeys, Output};
+use crate::rdb::export::Tally;
+use crate::rdb::tap::FileEncoder;
+use crate::store::tap::{Broken, LoadError, Snapshot};
+
+/// Time after which a piece is sent although it is not full, so that nobody times out.
+const PIECE_WITHIN: Duration = Duration::from_millis(500);
+
+pub(super) struct Walk {
+    snapshot: Arc<Snapshot>,
+    encoder: Arc<FileEncoder>,
+    /// See [`Tally::unheard`].
+    unheard: u64,
+    /// Taken while a piece is made, and gone if that fails.
+    rest: Mutex<Option<Rest>>,
+}
+
+#[derive(Default)]
+struct Rest {
+    partitions: VecDeque<PartitionId>,
+    cold: ColdKeys,
+    /// Encoded keys that did not fit into the last piece.
+    unsent: Bytes,
+}
+
+impl Rest {
+    fn has_keys(&self) -> bool {
+        !self.partitions.is_empty() || !self.cold.is_empty()
+    }
+}
+
+impl Drop for Walk {
+    fn drop(&mut self) {
+        self.snapshot.end(Broken::Closed);
+    }
+}
+
+impl Walk {
+    pub fn new(
+        snapshot: Arc<Snapshot>,
+        encoder: Arc<FileEncoder>,
+        partitions: VecDeque<PartitionId>,
+        unheard: u64,
+    ) -> Walk {
+        let rest = Mutex::new(Some(Rest {
+            partitions,
+            ..Rest::default()
+        }));
+        Walk {
+            snapshot,
+            encoder,
+            unheard,
+            rest,
+        }
+    }
+
+    /// Returns the next piece. If it `may_split` keys, it fits into a message however large they are. Blocks.
+    pub fn next_piece(&self, node: &Node, may_split: bool) -> Result<Answer, SourceError> {
+        let mut rest = self.rest.lock().take().ok_or(Broken::Closed)?;
+        let (mut bytes, mut tally) = (std::mem::take(&mut rest.unsent), Tally::default());
+        if bytes.is_empty() {
+            let keys = self.next_keys(node, &mut rest, may_split)?;
+            (bytes, tally) = (keys.bytes.into(), keys.tally);
+        }
+        // A walk stops a little beyond the size of a piece, which is not worth another request.
+        if may_split && bytes.len() > 2 * PIECE_BYTES {
+            rest.unsent = bytes.split_off(PIECE_BYTES);
+        }
+        let is_split = !rest.unsent.is_empty() || rest.cold.is_split();
+        let has_more = is_split || rest.has_keys();
+        *self.rest.lock() = Some(rest);
+        Ok(Answer {
+            bytes: bytes.into(),
+            tally,
+            has_more,
+            is_split,
+            has_ambiguous_streams: self.encoder.has_ambiguous_streams(),
+            ..Answer::default()
+        })
+    }
+
+    fn next_keys(
+        &self,
+        node: &Node,
+        rest: &mut Rest,
+        may_split: bool,
+    ) -> Result<Output, SourceError> {
+        let (store, began, mut out) = (node.engine.store(), Instant::now(), Output::default());
+        while rest.has_keys() && out.bytes.len() < PIECE_BYTES && began.elapsed() < PIECE_WITHIN {
+            if !rest.cold.is_empty() {
+                rest.cold.advance(store, &self.encoder, &mut out)?;
+            } else if let Some(&id) = rest.partitions.front() {
+                if !store.lock(id).advance_snapshot(&self.snapshot) {
+                    rest.partitions.pop_front();
+                }
+                rest.cold.pinned = self.snapshot.take_pinned();
+                std::thread::yield_now();
+            }
+            if !rest.cold.is_split() {
+                let (mut bytes, tally) = self.snapshot.take()?;
+                match out.bytes.is_empty() {
+                    true => out.bytes = bytes,
+                    false => out.bytes.append(&mut bytes),
+                }
+                out.tally.add(tally);
+            }
+        }
+        while !may_split && rest.cold.is_split() {
+            let bytes_max = whole_bytes_max(node);
+            if out.bytes.len() > bytes_max {
+                return Err(LoadError::TooLarge(bytes_max).into());
+            }
+            rest.cold.advance(store, &self.encoder, &mut out)?;
+        }
+        for key in &out.emptied {
+            store.lock(store.partition_of(key)).restate_streams(key);
+        }
+        if !rest.has_keys() {
+            out.tally.unheard = self.unheard;
+        }
+        Ok(out)
+    }
+}

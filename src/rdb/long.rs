@@ -1,0 +1,166 @@
+//! Encodes a list or stream that may be larger than memory, a shelf at a time.
+
+use std::io;
+
+use super::listpack::{AMBIGUOUS_LENGTHS, Backlen};
+use super::stream::{Node, put_groups, put_state};
+use super::{encode_exact, kinds, put_number, sign};
+use crate::store::cold::ColdError;
+use crate::store::{Entry, Fields, Kind, Shelves, StreamId, StreamMark};
+
+/// Facts about the encoded elements, which the format has before or after them.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Encoded {
+    elements: usize,
+    /// Number of listpacks of a stream, or of elements of a list.
+    pub strings: u64,
+    first: Option<StreamId>,
+    last: StreamId,
+    /// See [`super::is_ambiguous`].
+    pub is_ambiguous: bool,
+}
+
+impl Encoded {
+    /// Appends the rest of a stream after these listpacks; nothing for a list.
+    pub fn put_end(&self, entry: &Entry, version: u8, out: &mut Vec<u8>) {
+        if let Some(stream) = entry.stream() {
+            put_state(
+                self.elements,
+                self.first.unwrap_or_default(),
+                &stream.mark(),
+                out,
+            );
+            put_groups(stream, version, out);
+        }
+    }
+
+    /// The same for a stream that ends with these listpacks, and has no groups yet.
+    fn put_interim_end(&self, elements_before: usize, out: &mut Vec<u8>) {
+        let mark = StreamMark {
+            last_id: self.last,
+            entries_added: (elements_before + self.elements) as u64,
+            ..StreamMark::default()
+        };
+        put_state(self.elements, self.first.unwrap_or_default(), &mark, out);
+        put_number(0, out);
+    }
+}
+
+/// One pass over the elements. A stream needs two, since the number of its listpacks precedes them.
+pub(super) struct Pass {
+    shelves: Shelves,
+    /// Number of elements that are not read yet.
+    pub unread: usize,
+    /// `None` for a list.
+    node: Option<Node>,
+    backlen: Backlen,
+    pub encoded: Encoded,
+}
+
+impl Pass {
+    /// Returns `None` unless the value is in shelves.
+    pub fn over(entry: &Entry, backlen: Backlen) -> Option<Pass> {
+        let shelves = entry.shelves()?;
+        Some(Pass {
+            unread: shelves.len(),
+            shelves,
+            node: (entry.kind() == Kind::Stream).then(Node::default),
+            backlen,
+            encoded: Encoded::default(),
+        })
+    }
+
+    /// Appends the next shelf, or only counts it. Returns whether there are more. Blocks.
+    pub fn advance(&mut self, mut out: Option<&mut Vec<u8>>) -> Result<bool, ColdError> {
+        let encoded = &mut self.encoded;
+        self.shelves.visit_next(|element: &[u8], value: &[u8]| {
+            self.unread -= 1;
+            let Some(node) = &mut self.node else {
+                if let Some(out) = &mut out {
+                    put_number(value.len() as u64, out);
+                    out.extend_from_slice(value);
+                }
+                encoded.elements += 1;
+                encoded.strings += 1;
+                return;
+            };
+            let (id, fields) = (StreamId::from_bytes(element), Fields::encoded(value));
+            encoded.first.get_or_insert(id);
+            encoded.is_ambiguous |= fields
+                .clone()
+                .any(|it| AMBIGUOUS_LENGTHS.contains(&it.len()));
+            if node.push(id, fields) || self.unread == 0 {
+                if let Some(out) = &mut out {
+                    node.put(self.backlen, out);
+                }
+                encoded.elements += node.clear();
+                encoded.strings += 1;
+                encoded.last = id;
+            }
+        })?;
+        Ok(self.unread > 0)
+    }
+}
+
+/// The payloads that recreate a value on a Coterie node, each with the number of elements before it. The first is for
+/// `RESTORE`, and any others are for `COTERIE.BACKUP APPEND`.
+pub struct Payloads<'a> {
+    /// `None` after the last one.
+    entry: Option<&'a Entry>,
+    pass: Option<Pass>,
+    part_bytes: usize,
+    index: usize,
+}
+
+impl<'a> Payloads<'a> {
+    /// Splits a long list or stream into parts of about this size. Any other value has one, as from [`encode_exact`].
+    pub fn of(entry: &'a Entry, part_bytes: usize) -> Self {
+        let is_long = entry.has_cold_shelves() || entry.is_collection_above(part_bytes);
+        let pass = is_long
+            .then(|| Pass::over(entry, Backlen::Padded))
+            .flatten();
+        Payloads {
+            entry: Some(entry),
+            pass,
+            part_bytes,
+            index: 0,
+        }
+    }
+
+    fn encode(&mut self, entry: &'a Entry) -> Result<Vec<u8>, ColdError> {
+        let Some(pass) = &mut self.pass else {
+            return Ok(encode_exact(entry));
+        };
+        let mut strings = Vec::new();
+        while pass.advance(Some(&mut strings))? && strings.len() <= self.part_bytes {}
+        let (encoded, is_stream) = (std::mem::take(&mut pass.encoded), pass.node.is_some());
+        let mut out = vec![if is_stream {
+            kinds::STREAM_LISTPACKS_3
+        } else {
+            kinds::LIST
+        }];
+        put_number(encoded.strings, &mut out);
+        out.append(&mut strings);
+        if pass.unread == 0 {
+            encoded.put_end(entry, 3, &mut out);
+        } else if is_stream {
+            encoded.put_interim_end(self.index, &mut out);
+        }
+        self.index += encoded.elements;
+        self.entry = (pass.unread > 0).then_some(entry);
+        Ok(sign(out))
+    }
+}
+
+impl Iterator for Payloads<'_> {
+    type Item = io::Result<(usize, Vec<u8>)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (entry, index) = (self.entry.take()?, self.index);
+        Some(
+            self.encode(entry)
+                .map(|it| (index, it))
+                .map_err(io::Error::other),
+        )
+    }
+}
