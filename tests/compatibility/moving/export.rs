@@ -16,7 +16,7 @@ fn export(port: u16, reader: &str, folder: &Path) -> Output {
     command.output().expect("coterie-ctl runs")
 }
 
-fn start_in(folder: &Path, program: Program) -> Server {
+pub fn start_in(folder: &Path, program: Program) -> Server {
     let server = Server::start(Options::new(program).dir(folder));
     wait_until("it has loaded", || {
         !server.connect().run("DBSIZE").is_error("LOADING")

@@ -1,6 +1,7 @@
 //! Data moves between Coterie and Redis or Valkey, in files and live.
 
 mod churn;
+mod cold_feeds;
 mod compare;
 mod export;
 mod file_reader;

@@ -6,7 +6,7 @@ use coterie_harness::{
 
 use super::churn::{Churn, LIBRARY, info, run, wait_until_equal};
 
-struct Replica {
+pub struct Replica {
     server: Server,
     client: Connection,
     has_field_expiry: bool,
@@ -14,7 +14,7 @@ struct Replica {
 
 impl Replica {
     /// Starts a replica that stops at the first command of its master that fails.
-    fn of(program: Program, port: u16) -> Replica {
+    pub fn of(program: Program, port: u16) -> Replica {
         let options = Options::new(program).flag("propagation-error-behavior", "panic");
         let server = Server::start(options.flag("crash-log-enabled", "no"));
         let mut client = server.connect();
@@ -26,14 +26,14 @@ impl Replica {
         }
     }
 
-    fn wait_until_up(&mut self) {
+    pub fn wait_until_up(&mut self) {
         wait_until("the link is up", || {
             info(&mut self.client, "master_link_status") == "up"
         });
     }
 
     #[track_caller]
-    fn wait_until_like(&mut self, master: &mut Connection) {
+    pub fn wait_until_like(&mut self, master: &mut Connection) {
         self.wait_until_up();
         wait_until_equal(master, &mut self.client, self.has_field_expiry);
     }

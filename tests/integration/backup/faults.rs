@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use coterie_harness::{Cluster, Server, wait_until};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::data::{LIBRARY, digest, moment, run};
@@ -185,22 +186,47 @@ fn an_interrupted_restore_shows_and_goes_on() {
     assert_eq!(digest(client), digest(&mut original.connect()));
 }
 
-/// Changes the manifest of a backup's only generation, as if a replica had been away.
-fn mark_as_unheard(backup: &Backup) {
+fn sha256(bytes: &[u8]) -> String {
+    Sha256::digest(bytes)
+        .iter()
+        .map(|it| format!("{it:02x}"))
+        .collect()
+}
+
+/// Rewrites the manifest of a backup's only generation with a format, and changes the entry of each partition.
+fn rewrite(backup: &Backup, format: u32, change: &dyn Fn(usize, &mut Value)) {
     let path = backup.path("000001/MANIFEST");
     let text = fs::read_to_string(&path).expect("a file");
-    let json = text.lines().next().expect("a line");
-    let json = json.replace(r#""unheard":false"#, r#""unheard":true"#);
-    let checksum = Sha256::digest(&json);
-    let checksum: Vec<String> = checksum.iter().map(|it| format!("{it:02x}")).collect();
-    fs::write(path, format!("{json}\n{}\n", checksum.concat())).expect("a file");
+    let mut manifest: Value = text.lines().next().expect("a line").parse().expect("JSON");
+    manifest["format"] = format.into();
+    (0..16).for_each(|id| change(id, &mut manifest["parts"][id]));
+    let json = manifest.to_string();
+    fs::write(path, format!("{json}\n{}\n", sha256(json.as_bytes()))).expect("a file");
+}
+
+#[test]
+fn an_uncompressed_backup_is_continued_and_a_newer_one_is_refused() {
+    let (original, backup) = (server(), Backup::new());
+    run(&mut original.connect(), &["DEBUG POPULATE 100"]);
+    backup.run("backup", original.port());
+    rewrite(&backup, 3, &|_, _| {});
+    backup.refuses("backup", original.port(), "only a newer coterie-ctl");
+    rewrite(&backup, 1, &|id, part| {
+        let name = format!("000001/partition-{id:05}");
+        let items = backup.items(&name);
+        part["file"] = serde_json::json!({"bytes": items.len(), "sha256": sha256(&items)});
+        fs::write(backup.path(&name), items).expect("a file");
+    });
+    run(&mut original.connect(), &["APPEND key:1 more"]);
+    assert_eq!(number(&backup.run("backup", original.port()), "bases"), 0);
+    assert_is_copied(&backup, &original);
 }
 
 #[test]
 fn a_time_is_taken_from_a_generation_that_has_heard_all_replicas() {
     let (original, backup) = (server(), Backup::new());
     let until_ms = number(&backup.run("backup", original.port()), "until_ms");
-    mark_as_unheard(&backup);
+    rewrite(&backup, 2, &|_, part| part["unheard"] = true.into());
     let restore = || {
         let target = server();
         let report = backup.run(&format!("restore --until {until_ms}"), target.port());

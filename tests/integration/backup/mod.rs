@@ -3,7 +3,7 @@
 mod access;
 mod bridges;
 mod clusters;
-mod data;
+pub mod data;
 mod distributed;
 mod faults;
 mod single;

@@ -188,3 +188,37 @@ fn a_key_that_expires_after_the_cut_is_written_anew() {
     });
     assert_eq!((visited, expiries), (Ok(()), vec![None]));
 }
+
+#[test]
+fn a_base_comes_in_parts_and_begins_again_after_a_swap() {
+    let server = Server::start(options().flag("partitions", "1"));
+    let (client, mut reader) = (&mut server.connect(), server.connect());
+    run(client, &["DEBUG POPULATE 400 key 10000"]);
+    let mut next_is_first = || {
+        let fields = reader.run("COTERIE.BACKUP SNAPSHOT 0").items();
+        let [first, more, bytes] = [1, 3, 5].map(|index| fields[index].integer().unwrap());
+        assert!(more == 1 && bytes < 1 << 20, "{fields:?}");
+        first == 1
+    };
+    assert!(next_is_first() && !next_is_first());
+    run(client, &["SWAPDB 0 1"]);
+    while !next_is_first() {}
+    assert!(client.run("SAVE").is_error("ERR"));
+    drop(reader);
+    wait_until("the walk has ended", || client.run("SAVE").is_ok());
+}
+
+#[test]
+fn a_backup_and_a_restore_can_do_without_the_subcommands_for_parts() {
+    let (original, target, backup) = (server(), server(), Backup::new());
+    let (client, element) = (&mut original.connect(), "x".repeat(2000));
+    client.call(&[vec!["RPUSH", "long"], vec![&element[..]; 600]].concat());
+    run(client, &["ACL SETUSER default -coterie.backup|snapshot"]);
+    run(
+        &mut target.connect(),
+        &["ACL SETUSER default -coterie.backup|append"],
+    );
+    backup.run("backup", original.port());
+    backup.run("restore", target.port());
+    assert_eq!(digest(&mut target.connect()), digest(client));
+}

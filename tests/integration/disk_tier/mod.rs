@@ -1,5 +1,6 @@
 //! The disk tier: servers whose values are on disk.
 
+mod backups;
 mod in_memory;
 mod limits;
 mod monitoring;

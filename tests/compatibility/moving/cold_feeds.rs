@@ -1,0 +1,83 @@
+//! Redis as the replica of a node whose values are on disk.
+
+use std::process::Command;
+
+use coterie_harness::{Options, Program, Server, cold};
+
+use super::churn::{Churn, info, run, wait_until_equal};
+use super::export::start_in;
+use super::replicas::Replica;
+
+#[test]
+fn files_and_replicas_get_cold_values_and_cold_shelves() {
+    let options = Options::new(Program::Subject).flag("partitions", "4");
+    let master = Server::start(
+        (cold::FLAGS.into_iter()).fold(options, |it, (name, value)| it.flag(name, value)),
+    );
+    let (client, mut churn) = (&mut master.connect(), Churn::new(master.connect(), false));
+    for id in 1..=300 {
+        run(
+            client,
+            &[
+                &format!("RPUSH list {id:x>5000}"),
+                &format!("XADD stream {id} f {id:x>5000}"),
+            ],
+        );
+    }
+    run(
+        client,
+        &[
+            "XGROUP CREATE stream g 0",
+            "XREADGROUP GROUP g c COUNT 3 STREAMS stream >",
+        ],
+    );
+    churn.write(10);
+    run(client, &["DEBUG SPILL"]);
+    let (folder, mut command) = (
+        tempfile::tempdir().expect("a folder"),
+        Command::new("redis-cli"),
+    );
+    command
+        .args(["-p", &master.port().to_string(), "--rdb"])
+        .arg(folder.path().join("dump.rdb"));
+    assert!(command.output().expect("redis-cli runs").status.success());
+    let loaded = start_in(folder.path(), Program::Oracle);
+    wait_until_equal(client, &mut loaded.connect(), false);
+
+    // Streams with a value of this length follow the file as commands.
+    let value = "x".repeat(16_378);
+    run(
+        client,
+        &[
+            "SELECT 0",
+            "COPY stream long",
+            &format!("XADD long 301 f {value}"),
+            &format!("XADD short 1 f {value}"),
+            "DEBUG SPILL",
+        ],
+    );
+    let mut replicas = Vec::new();
+    churn.during(|| {
+        replicas
+            .extend([Program::Oracle, Program::Redis8].map(|it| Replica::of(it, master.port())));
+        replicas.iter_mut().for_each(Replica::wait_until_up);
+    });
+    for line in [
+        "LSET list 150 middle",
+        "LINSERT list AFTER middle next",
+        "LREM list 1 middle",
+        "LTRIM list 20 -20",
+        "XREADGROUP GROUP g c COUNT 150 STREAMS stream >",
+        "XDEL stream 140",
+        "XSETID stream 900",
+        // A lowered ID has the whole stream sent.
+        "XSETID stream 800",
+    ] {
+        run(client, &["DEBUG SPILL", line]);
+    }
+    replicas
+        .iter_mut()
+        .for_each(|it| it.wait_until_like(client));
+    assert_eq!(info(client, "sync_full"), "3");
+    cold::assert_never_blocked(client);
+}
