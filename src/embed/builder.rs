@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use super::Node;
 use super::temporary::Temporary;
 use crate::config::{Config, Durability, Quorum, Secret};
 use crate::running::{NodeError, Running};
+use crate::tier::ValueStore;
 
 /// An ephemeral node starts quickly and takes little space, since the temporary directory may be in memory.
 const EPHEMERAL_SEGMENT_BYTES: u64 = 8 << 20;
@@ -38,6 +40,8 @@ const EPHEMERAL_SEGMENT_BYTES: u64 = 8 << 20;
 pub struct Builder {
     config: Config,
     is_ephemeral: bool,
+    /// The builder only passes it on, and so stays unwind-safe.
+    values: AssertUnwindSafe<Option<Arc<dyn ValueStore>>>,
 }
 
 impl Builder {
@@ -52,6 +56,14 @@ impl Builder {
     /// system's temporary directory until the node is stopped or dropped.
     pub fn ephemeral(mut self) -> Self {
         self.is_ephemeral = true;
+        self
+    }
+
+    /// Keeps the cold values of the [disk tier](Config::disk_tier) in this store instead of the directory.
+    ///
+    /// The directory needs the same store at each start. No other node may use it, as the start removes unknown files.
+    pub fn value_store(mut self, store: impl ValueStore) -> Self {
+        self.values.0 = Some(Arc::new(store));
         self
     }
 
@@ -144,7 +156,7 @@ impl Builder {
             config.durability = Durability::Os;
             config.log_segment_size = config.log_segment_size.min(EPHEMERAL_SEGMENT_BYTES);
         }
-        let running = Running::start(config)?;
+        let running = Running::start_with(config, self.values.0)?;
         Ok(Node {
             shared: running.node().clone(),
             running: Some(running),

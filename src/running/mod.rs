@@ -29,6 +29,7 @@ use crate::node::configured::Configured;
 use crate::node::{Node, Phase, uses_counted};
 use crate::redis_replication::{self, outbound};
 use crate::server::{Server, StartError};
+use crate::tier::ValueStore;
 use crate::tls::{CertificateError, Certificates};
 use crate::{commands, wal};
 use cluster::{ClusterError, ClusterNode};
@@ -90,11 +91,15 @@ pub enum NodeError {
 impl Prepared {
     /// Opens the data directory and joins the cluster. Call within a tokio runtime, which is blocked during recovery.
     pub fn new(config: Config) -> Result<Prepared, NodeError> {
-        Prepared::with(configured(config)?, &Unsaved::default())
+        Prepared::with(configured(config)?, &Unsaved::default(), None)
     }
 
-    /// As [`new`](Self::new), with the changes that a restart keeps.
-    fn with(configured: Configured, unsaved: &Unsaved) -> Result<Prepared, NodeError> {
+    /// As [`new`](Self::new), with the changes that a restart keeps, and perhaps another store for cold values.
+    fn with(
+        configured: Configured,
+        unsaved: &Unsaved,
+        values: Option<Arc<dyn ValueStore>>,
+    ) -> Result<Prepared, NodeError> {
         let known = commands::known_commands();
         let mut config = unsaved.settings_over(&configured.config);
         if descriptors::may_raise(&config) {
@@ -107,7 +112,10 @@ impl Prepared {
         if EvictionPolicy::of(config.maxmemory_policy).evicts() || config.disk_tier {
             crate::store::arena::share_if_small(config.maxmemory);
         }
-        let tier = TierOptions::of(&config);
+        let tier = TierOptions {
+            values,
+            ..TierOptions::of(&config)
+        };
         tier.settings.check().map_err(refused)?;
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) =
@@ -215,7 +223,15 @@ impl Running {
     /// Opens the data directory and starts to serve clients. Call within a tokio runtime, which is blocked during
     /// recovery.
     pub fn start(config: Config) -> Result<Running, NodeError> {
-        Prepared::new(config)?.serve()
+        Running::start_with(config, None)
+    }
+
+    /// As [`start`](Self::start), perhaps with another store for cold values.
+    pub(crate) fn start_with(
+        config: Config,
+        values: Option<Arc<dyn ValueStore>>,
+    ) -> Result<Running, NodeError> {
+        Prepared::with(configured(config)?, &Unsaved::default(), values)?.serve()
     }
 
     fn keep<F>(&mut self, name: &'static str, work: fn(Arc<Node>) -> F)

@@ -18,7 +18,7 @@ pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
         ))
     })?;
     let configured = configured(config)?;
-    let prepared = Prepared::with(configured.clone(), &unsaved)?;
+    let prepared = Prepared::with(configured.clone(), &unsaved, None)?;
     *prepared.node.configured.lock() = Some(configured);
     prepared.node.allow_restart_unless(Box::new(|node| {
         let obstacle = preflight::check(node).err()?;
