@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::Engine;
 use super::followed::{Change, Checked, Logged};
 use super::long_commands::{Needs, Running};
+use super::preloading::edits;
 use crate::lasting::vital_thread;
 use crate::lock::{Mutex, MutexGuard, place};
 use crate::order::PartitionCopy;
@@ -180,7 +181,10 @@ impl Engine {
             let mut effects = Effects::new(change.database, effects).flatten();
             effects.any(|(database, effect)| guard.takes_long(database, &effect))
         };
-        let is_long = checked.effects > EFFECTS_MAX || checked.may_take_long && has_long_effect();
+        let pinned = self.pin_for(&guard, change.database, effects);
+        let is_long = checked.effects > EFFECTS_MAX
+            || pinned.is_none()
+            || checked.may_take_long && has_long_effect();
         if is_long && has_threads() {
             return Err(TakesLong);
         }
@@ -197,7 +201,10 @@ impl Engine {
     ) -> Option<Result<Option<LogOffset>, TakesLong>> {
         let mut all = self.backlogs.all.lock();
         let backlog = all.get_mut(&change.partition)?;
-        if backlog.waiting_bytes + waiting_bytes(effects) > WAITING_BYTES_MAX {
+        // Each edit may bring a value into memory, and none can be spilled while the backlog has the lock.
+        let may_load =
+            self.store.may_have_stubs() && edits(change.database, effects).next().is_some();
+        if may_load || backlog.waiting_bytes + waiting_bytes(effects) > WAITING_BYTES_MAX {
             return Some(Err(TakesLong));
         }
         let Some(version) = backlog.take(&change, checked) else {
@@ -287,6 +294,7 @@ impl Engine {
     }
 
     fn apply_logged(&self, guard: &mut PartitionGuard<'_>, change: &Change, effects: &[u8]) {
+        let _loaded = self.load_for(guard, change.database, effects);
         let applied = self.apply_next(guard, change, effects);
         assert!(applied.is_some(), "a copy takes what its backlog took");
         self.waited_keys.changed(change.database, effects);

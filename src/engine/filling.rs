@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::checkpoint::{begin_plain, encode_entry, restore_plain};
+use super::deferred::{Deferred, OnDamage};
 use super::long_commands::Needs;
 use super::ordered::{FILLED, numbers};
 use super::recovery::Problem;
@@ -41,19 +42,35 @@ pub struct Piece {
 
 impl Engine {
     /// Returns the next part of a partition that this node leads in a term, to fill another copy. `None` if it leads it no
-    /// more. While a large value is encoded, requests go on beside it.
+    /// more, or a value on disk is unreadable. While a large value is encoded, requests go on beside it.
     pub fn next_piece(
         &self,
         partition: PartitionId,
         term: Term,
         from: (DatabaseId, u64),
     ) -> Option<Piece> {
+        let (mut piece, mut deferred) = self.next_unread_piece(partition, term, from)?;
+        while !deferred.is_empty() {
+            deferred
+                .encode_next(self, OnDamage::Fail, &mut piece.block)
+                .ok()?;
+        }
+        Some(piece)
+    }
+
+    /// The same, but leaves the deferred keys to the caller.
+    fn next_unread_piece(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        from: (DatabaseId, u64),
+    ) -> Option<(Piece, Deferred)> {
         let mut guard = self.store.lock(partition);
-        let (mut piece, large) = self.begin_piece(&guard, term, from)?;
+        let (mut piece, deferred, large) = self.begin_piece(&guard, term, from)?;
         if !large.is_empty() {
             self.add_large(&mut guard, &large, &mut piece);
         }
-        Some(piece)
+        Some((piece, deferred))
     }
 
     /// The same as work for another thread, which counts as a long command from now on.
@@ -62,12 +79,12 @@ impl Engine {
         partition: PartitionId,
         term: Term,
         from: (DatabaseId, u64),
-    ) -> impl FnOnce() -> Option<Piece> + use<> {
+    ) -> impl FnOnce() -> Option<(Piece, Deferred)> + use<> {
         let running = self.long_commands.begin(Needs::Some(vec![partition]));
         let engine = self.clone();
         move || {
             running.enter();
-            engine.next_piece(partition, term, from)
+            engine.next_unread_piece(partition, term, from)
         }
     }
 
@@ -77,13 +94,13 @@ impl Engine {
         partition: PartitionId,
         term: Term,
         from: (DatabaseId, u64),
-    ) -> Result<Option<Piece>, TakesLong> {
+    ) -> Result<Option<(Piece, Deferred)>, TakesLong> {
         if self.long_commands.holds(partition) {
             return Err(TakesLong);
         }
         match self.begin_piece(&self.store.lock(partition), term, from) {
-            Some((_, large)) if !large.is_empty() => Err(TakesLong),
-            begun => Ok(begun.map(|(piece, _)| piece)),
+            Some((_, _, large)) if !large.is_empty() => Err(TakesLong),
+            begun => Ok(begun.map(|(piece, deferred, _)| (piece, deferred))),
         }
     }
 
@@ -103,24 +120,26 @@ impl Engine {
         }
     }
 
-    /// Returns the next piece without its large values, and their keys.
+    /// Returns the next piece without its deferred and its large values, and the keys of the latter.
     fn begin_piece(
         &self,
         guard: &PartitionGuard<'_>,
         term: Term,
         (database, from): (DatabaseId, u64),
-    ) -> Option<(Piece, Vec<Vec<u8>>)> {
+    ) -> Option<(Piece, Deferred, Vec<Vec<u8>>)> {
         let copy = guard
             .copy()
             .filter(|copy| copy.leads() && copy.promised() == term)?;
         let (mut block, mut large) = (Vec::new(), Vec::new());
         begin_plain(database, &mut block);
+        let mut deferred = Deferred::new(guard, database);
         let to = guard.scan_entries(database, from, |entry| {
             match entry.allocated_bytes() > LONG_PIECE_BYTES {
+                _ if deferred.add(self, entry) => {}
                 true => large.push(entry.key().to_vec()),
                 false => put_entry(entry, &mut block),
             }
-            block.len() > SLICE_BYTES || !large.is_empty()
+            block.len() > SLICE_BYTES || !large.is_empty() || deferred.is_full()
         });
         let is_last = to.is_none() && u32::from(database.0) + 1 >= self.store.databases();
         let operations = is_last.then(|| {
@@ -138,7 +157,7 @@ impl Engine {
             at: self.log.appended(),
             position: copy.position(),
         };
-        Some((piece, large))
+        Some((piece, deferred, large))
     }
 
     /// Begins to fill a copy for the leader of a term.
@@ -174,7 +193,9 @@ impl Engine {
         if !guard.copy().is_some_and(|copy| copy.is_filled_in(term)) {
             return Ok(None);
         }
-        let held = (block.len() > LONG_PIECE_BYTES).then(|| self.hold_for_long(&guard));
+        // A piece without a range may continue a list that has been spilled meanwhile.
+        let is_long = block.len() > LONG_PIECE_BYTES || from == to && guard.may_have_stubs();
+        let held = is_long.then(|| self.hold_for_long(&guard));
         let access = self.access_at(guard.version().millis());
         crate::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
         replace_part(&mut guard, &payload, &access)?;
@@ -192,6 +213,9 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         let is_filled = guard.change_copy(|copy| copy.filled(position));
         self.log_copy(&mut guard);
+        if guard.cold_totals().damaged > 0 {
+            self.tiering().ask_for_repair();
+        }
         let databases: Vec<DatabaseId> = guard.databases().collect();
         drop(guard);
         // Clients that remember keys don't know which of them are others now.

@@ -111,7 +111,9 @@ impl Engine {
             ),
             Some((term, is_there)) => {
                 guard.copy().filter(|copy| copy.is_filled_in(term))?;
-                let _held = (effects.len() > LONG_PIECE_BYTES).then(|| self.hold_for_long(&guard));
+                let pinned = self.pin_for(&guard, database, effects);
+                let is_long = effects.len() > LONG_PIECE_BYTES || pinned.is_none();
+                let _held = is_long.then(|| self.hold_for_long(&guard));
                 let effects = those_of(&guard, database, effects, is_there);
                 let version = self.apply_effects(&mut guard, (change.version, database), &effects);
                 (version, Cow::Owned(effects))

@@ -201,9 +201,15 @@ impl Engine {
             part.checked.may_take_long
                 && effects.any(|(database, it)| guard.takes_long(database, &it))
         };
+        let pinned: Option<Vec<_>> = (parts.iter().zip(&guards))
+            .filter(|_| self.store.may_have_stubs())
+            .map(|(part, guard)| self.pin_for(guard, part.change.database, part.effects))
+            .collect();
         let effects: u64 = parts.iter().map(|part| part.checked.effects).sum();
         if has_threads()
-            && (effects > EFFECTS_MAX || parts.iter().zip(&guards).any(has_long_effect))
+            && (effects > EFFECTS_MAX
+                || pinned.is_none()
+                || parts.iter().zip(&guards).any(has_long_effect))
         {
             return Err(TakesLong);
         }
@@ -221,6 +227,10 @@ impl Engine {
         let parts = self.check_sections(record, payload)?;
         let mut guards = self.lock_parts(&parts);
         let held = Vec::from_iter(guards.iter().map(|guard| self.hold_for_long(guard)));
+        let _loaded = Vec::from_iter(
+            (parts.iter().zip(&guards))
+                .map(|(part, guard)| self.load_for(guard, part.change.database, part.effects)),
+        );
         let followed = self.apply_sections(record, &parts, &mut guards);
         drop(held);
         self.unlock_parts(&parts, guards);

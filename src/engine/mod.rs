@@ -5,6 +5,7 @@ mod backlog;
 pub mod backup;
 mod checkpoint;
 pub(crate) mod compression;
+pub(crate) mod deferred;
 mod eviction;
 mod expiry;
 pub mod explain;
@@ -20,10 +21,12 @@ mod modes;
 mod modes_tests;
 mod ordered;
 mod past;
+pub(crate) mod preloading;
 mod reclaimer;
 mod recovery;
 #[cfg(test)]
 pub(crate) mod recovery_tests;
+pub(crate) mod repair;
 mod replicated;
 #[cfg(test)]
 mod replicated_tests;

@@ -147,13 +147,14 @@ impl Engine {
 
     /// Has exactly these databases merge from now on, as the leader in a term. Those that begin to merge take no writes before
     /// this is called again, when a majority has the change. Returns the end of its record; `None` if another node leads,
-    /// or a distributed transaction has to end first.
+    /// a distributed transaction has to end first, or a collection on disk is unreadable.
     pub fn change_over(
         &self,
         partition: PartitionId,
         term: Term,
         merged: Databases,
     ) -> Option<LogOffset> {
+        let _loaded = self.load_collections(partition, &merged)?;
         let mut guard = self.store.lock(partition);
         let leads = |copy: &PartitionCopy| copy.leads() && copy.promised() == term;
         if !guard.copy().is_some_and(leads) {
@@ -208,6 +209,7 @@ impl Engine {
         body: &[u8],
     ) -> Result<Option<LogOffset>, Problem> {
         let modes = Modes::decode(body).ok_or(Problem::Block)?;
+        let loaded = self.load_collections(partition, &modes.merged);
         let mut guard = self.store.lock(partition);
         let is_next = |copy: &PartitionCopy| copy.clone().take(from, end);
         if !guard.copy().is_some_and(is_next) {
@@ -217,7 +219,7 @@ impl Engine {
         let mut told = modes.digests.iter();
         let is_same = told.all(|(id, digest)| guard.digest_of(*id, modes.at) == *digest);
         guard.show(Half::Ordered);
-        if !is_same {
+        if !is_same || loaded.is_none() {
             // It stays as it is until the leader has filled it.
             tracing::debug!(%partition, "eventually consistent databases differ from the leader's");
             guard.change_copy(|copy| match copy.promised() {

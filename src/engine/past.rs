@@ -79,11 +79,18 @@ impl Engine {
         self.leave_group(partition, start.term);
         let mut guard = self.store.lock(partition);
         self.tell_time(&mut guard);
+        let own = guard.copy().map(|it| it.position()).unwrap_or_default();
+        let pinned: Option<Vec<_>> = start
+            .changes_after(own)
+            .map(|it| self.pin_for(&guard, it.database, &it.effects))
+            .collect();
+        // This thread must not wait for the disk. The replica then stays behind, for a partial resynchronization.
+        let history = pinned.as_ref().map_or_else(Vec::new, |_| start.history());
         let joined = guard.change_copy(|copy| {
             let was_short = copy.is_short();
             let joined = copy.follow(Start {
                 position: Position::new(start.term, end),
-                history: &start.history(),
+                history: &history,
             });
             // The start may come for the second time, before changes that the copy has lost: see `caught_up`.
             if was_short {
@@ -128,6 +135,13 @@ impl Engine {
 }
 
 impl StartBody {
+    /// Returns those of its changes that a replica at a position lacks.
+    pub(crate) fn changes_after(&self, own: Position) -> impl Iterator<Item = &PastChange> {
+        self.past
+            .iter()
+            .filter(move |it| own.term == self.after.term && it.end > own.end)
+    }
+
     /// Returns the positions from which a copy can go on.
     fn history(&self) -> Vec<Position> {
         let first = match self.past.is_empty() {

@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 
 use super::{Engine, MANY};
 use crate::order::PartitionCopy;
+use crate::store::cold::{ColdError, Wait};
 use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_actor, split_actor};
 use crate::store::{Half, Merged, Partition, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};
@@ -24,6 +25,8 @@ pub const COORDINATED: u8 = 3;
 pub const RECEIVED: u8 = 4;
 /// Kind of a record that empties a partition, or what replicas merge of it.
 pub const FORGET: u8 = 5;
+
+type Guards<'a> = SmallVec<[PartitionGuard<'a>; 1]>;
 
 /// For each actor, the offset in its log up to which everything for this node has been received: of what replicas merge, and
 /// of changes that have one order.
@@ -115,8 +118,39 @@ impl Engine {
         database: DatabaseId,
         effects: &[u8],
     ) -> Result<LogOffset, MalformedEffect> {
+        let guards = self.lock_all_of(partition, database, effects)?;
+        self.receive_locked(
+            guards,
+            (origin, origin_end),
+            (version, partition, database),
+            effects,
+        )
+    }
+
+    /// The same for a record of one partition, without blocking for cold values.
+    pub(crate) async fn receive_loaded(
+        &self,
+        origin: (Actor, LogOffset),
+        record @ (_, partition, database): (Version, PartitionId, DatabaseId),
+        effects: &[u8],
+    ) -> Result<LogOffset, MalformedEffect> {
+        self.partitions_of(partition, database, effects)?;
+        let (guard, _loaded) = self
+            .lock_loaded(partition, |missing, it| {
+                missing.add_effects(it, database, effects)
+            })
+            .await;
+        self.receive_locked([guard].into(), origin, record, effects)
+    }
+
+    fn receive_locked(
+        &self,
+        mut guards: Guards<'_>,
+        (origin, origin_end): (Actor, LogOffset),
+        (version, partition, database): (Version, PartitionId, DatabaseId),
+        effects: &[u8],
+    ) -> Result<LogOffset, MalformedEffect> {
         let stamp = Stamp::new(version, origin);
-        let mut guards = self.lock_all_of(partition, database, effects)?;
         let is_new = self.merge_all(&mut guards, Stamped::new(database, stamp, effects))?;
         let offset = if is_new {
             let header = RecordHeader {
@@ -139,8 +173,33 @@ impl Engine {
     /// Merges the state of keys as another replica knows it: stamped effects, the first of database 0. The caller must have
     /// checked that the log has room.
     pub fn merge_state(&self, partition: PartitionId, state: &[u8]) -> Result<(), MalformedEffect> {
+        let guards = self.lock_all_of(partition, DatabaseId::DEFAULT, state)?;
+        self.merge_locked(guards, partition, state)
+    }
+
+    /// The same without blocking for cold values.
+    pub(crate) async fn merge_loaded(
+        &self,
+        partition: PartitionId,
+        state: &[u8],
+    ) -> Result<(), MalformedEffect> {
         let database = DatabaseId::DEFAULT;
-        let mut guards = self.lock_all_of(partition, database, state)?;
+        self.partitions_of(partition, database, state)?;
+        let (guard, _loaded) = self
+            .lock_loaded(partition, |missing, it| {
+                missing.add_effects(it, database, state)
+            })
+            .await;
+        self.merge_locked([guard].into(), partition, state)
+    }
+
+    fn merge_locked(
+        &self,
+        mut guards: Guards<'_>,
+        partition: PartitionId,
+        state: &[u8],
+    ) -> Result<(), MalformedEffect> {
+        let database = DatabaseId::DEFAULT;
         if self.merge_all(&mut guards, Stamped::new(database, Stamp::ZERO, state))? {
             let header = RecordHeader {
                 version: guards
@@ -159,21 +218,48 @@ impl Engine {
     }
 
     /// Appends what is known of keys of one partition as a record of this node, so that replicas receive it. Returns
-    /// the end of the record; `None` if nothing is known, or if the node is not part of a cluster.
+    /// the end of the record; `None` if nothing is known, a value is unreadable, or the node is not part of a cluster.
     pub fn append_state<'k>(
         &self,
         partition: PartitionId,
         keys: impl Iterator<Item = (DatabaseId, &'k [u8])>,
     ) -> Option<LogOffset> {
-        let mut payload = Vec::new();
-        encode_actor(self.store.actor()?, &mut payload);
+        self.append_locked(&self.store.lock_merging(partition), keys, Wait::Block)
+            .ok()?
+    }
+
+    /// The same without blocking for cold values.
+    pub(crate) async fn append_loaded(
+        &self,
+        partition: PartitionId,
+        keys: &[(DatabaseId, &[u8])],
+    ) -> Result<Option<LogOffset>, ColdError> {
+        let (guard, _loaded) = self
+            .lock_loaded(partition, |missing, it| {
+                keys.iter()
+                    .for_each(|&(database, key)| missing.add_key(it, database, key))
+            })
+            .await;
+        self.append_locked(&guard, keys.iter().copied(), Wait::No)
+    }
+
+    fn append_locked<'k>(
+        &self,
+        guard: &PartitionGuard<'_>,
+        keys: impl Iterator<Item = (DatabaseId, &'k [u8])>,
+        wait: Wait,
+    ) -> Result<Option<LogOffset>, ColdError> {
+        let Some(actor) = self.store.actor() else {
+            return Ok(None);
+        };
+        let (partition, mut payload) = (guard.id(), Vec::new());
+        encode_actor(actor, &mut payload);
         let before = payload.len();
-        let guard = self.store.lock_merging(partition);
         for (database, key) in keys {
-            guard.encode_state(database, key, &mut payload);
+            guard.try_encode_state(database, key, wait, &mut payload)?;
         }
         if payload.len() == before {
-            return None;
+            return Ok(None);
         }
         let header = RecordHeader {
             version: guard.version(),
@@ -181,7 +267,7 @@ impl Engine {
             database: DatabaseId::DEFAULT,
             kind: COORDINATED,
         };
-        Some(self.log.append(header, &payload))
+        Ok(Some(self.log.append(header, &payload)))
     }
 
     /// Deletes everything in a partition that moved away in an epoch, unless it has been moving here again since.
@@ -263,7 +349,20 @@ impl Engine {
         partition: PartitionId,
         database: DatabaseId,
         effects: &[u8],
-    ) -> Result<SmallVec<[PartitionGuard<'_>; 1]>, MalformedEffect> {
+    ) -> Result<Guards<'_>, MalformedEffect> {
+        let ids = self
+            .partitions_of(partition, database, effects)?
+            .into_iter();
+        Ok(ids.map(|id| self.store.lock_merging(id)).collect())
+    }
+
+    /// Checks a record, and returns the partitions that it needs.
+    fn partitions_of(
+        &self,
+        partition: PartitionId,
+        database: DatabaseId,
+        effects: &[u8],
+    ) -> Result<SmallVec<[PartitionId; 16]>, MalformedEffect> {
         if partition != MANY && partition.0 >= self.store.layout().count() {
             return Err(MalformedEffect { at: 0 });
         }
@@ -289,8 +388,7 @@ impl Engine {
         }
         ids.sort_unstable();
         ids.dedup();
-        let guards = ids.into_iter().map(|id| self.store.lock_merging(id));
-        Ok(guards.collect())
+        Ok(ids)
     }
 
     fn guard_of(&self, guards: &[PartitionGuard<'_>], effect: &Effect<'_>) -> Option<usize> {

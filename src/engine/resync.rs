@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::checkpoint::{begin_plain, encode_entry};
+use super::deferred::Deferred;
 use super::filling::{SLICE_BYTES, put_entry};
 use super::history::LoggedChange;
 use super::long_commands::Needs;
@@ -229,7 +230,8 @@ impl Engine {
         if !guard.copy().is_some_and(|copy| copy.is_filled_in(term)) {
             return Ok(false);
         }
-        let is_long = effects.len() > SLICE_BYTES || checked.may_take_long;
+        let pinned = self.pin_for(&guard, database, effects);
+        let is_long = effects.len() > SLICE_BYTES || checked.may_take_long || pinned.is_none();
         let held = is_long.then(|| self.hold_for_long(&guard));
         let version =
             self.apply_selected(&mut guard, (change.version, database), effects, is_replayed);
@@ -262,7 +264,7 @@ impl Engine {
         partition: PartitionId,
         term: Term,
         keys: &mut DivergedKeys,
-    ) -> Option<Piece> {
+    ) -> Option<(Piece, Deferred)> {
         let mut guard = self.store.lock(partition);
         let copy = guard
             .copy()
@@ -270,7 +272,9 @@ impl Engine {
         let database = keys.0.first().map_or(DatabaseId::DEFAULT, |name| name.0);
         let (mut block, mut large) = (Vec::new(), Vec::new());
         begin_plain(database, &mut block);
+        let mut deferred = Deferred::new(&guard, database);
         while block.len() < SLICE_BYTES
+            && !deferred.is_full()
             && large.is_empty()
             && let Some(key) = keys.pop_in(database)
         {
@@ -278,6 +282,7 @@ impl Engine {
                 Effect::Delete { key: &key }.encode(block)
             });
             match guard.find(database, &key, 0) {
+                Some(entry) if deferred.add(self, entry) => {}
                 Some(entry) if entry.allocated_bytes() > LONG_PIECE_BYTES => {
                     large.push(key.into_vec())
                 }
@@ -304,6 +309,6 @@ impl Engine {
             self.add_large(&mut guard, &large, &mut piece);
             drop(guard);
         }
-        Some(piece)
+        Some((piece, deferred))
     }
 }

@@ -30,6 +30,8 @@ pub enum Flaw {
     KeepsDivergedKeys,
     /// R19: changes are replayed on keys that have expired only on the replica.
     IgnoresEarlyExpiry,
+    /// R20: a damaged key gets the value of another replica without the later changes.
+    RepairsWithoutReplay,
     /// R8: a leader answers reads without a lease.
     ReadsWithoutLease,
     /// R9: a node promises while its lease to another one lasts.

@@ -13,6 +13,7 @@ use super::Replication;
 use super::barrier::Local;
 use super::wire::{Malformed, Reader};
 use crate::cluster::transport::{CallId, Inbound, Service};
+use crate::engine::preloading::Missing;
 use crate::lock::{Mutex, place};
 use crate::store::Half;
 use crate::store::effect::Effect;
@@ -22,6 +23,8 @@ use crate::wal::{LogOffset, NoRoom};
 pub(super) const QUEUED_BATCHES_MAX: usize = 4096;
 /// Batches that wait for one sync at most.
 const TAKEN_AT_ONCE: usize = 256;
+/// Queued batches whose cold values are read together.
+const PRELOADED_AT_ONCE: usize = 64;
 
 /// A batch, or with a call the question how far the sender's log was followed. That question begins a stream.
 pub(super) struct Message {
@@ -44,6 +47,9 @@ pub(super) trait Intake: Send + 'static {
 
     /// Applies and logs a batch, and gives it to [`Source::took`].
     fn take_in(&mut self, batch: &Message) -> impl Future<Output = Result<(), Malformed>> + Send;
+
+    /// Returns cold values that the first of these batches need.
+    fn missing_for(&self, batches: &[Message]) -> Missing;
 
     /// Runs until the next message comes.
     fn idle(&mut self) -> impl Future<Output = ()> + Send {
@@ -98,6 +104,7 @@ impl Intakes {
 }
 
 async fn run<I: Intake>(mut intake: I, mut messages: mpsc::Receiver<Message>) {
+    let (engine, mut queued) = (intake.source().replication.engine.clone(), Vec::new());
     loop {
         let message = tokio::select! {
             biased;
@@ -105,10 +112,19 @@ async fn run<I: Intake>(mut intake: I, mut messages: mpsc::Receiver<Message>) {
             () = intake.idle() => messages.recv().await,
         };
         let Some(message) = message else { return };
-        if handle(&mut intake, &message).await.is_err() {
-            tracing::error!(peer = %message.from.node(), "disconnected a peer that sent malformed records");
-            intake.source().disconnect();
-            message.from.close();
+        queued.push(message);
+        let mut missing = Missing::default();
+        if engine.store().may_have_stubs() && !messages.is_empty() {
+            messages.recv_many(&mut queued, PRELOADED_AT_ONCE).await;
+            missing = intake.missing_for(&queued);
+        }
+        let _loaded = missing.load(&engine).await;
+        for message in queued.drain(..) {
+            if handle(&mut intake, &message).await.is_err() {
+                tracing::error!(peer = %message.from.node(), "disconnected a peer that sent malformed records");
+                intake.source().disconnect();
+                message.from.close();
+            }
         }
         // Batches that came together share a sync.
         if messages.is_empty() || intake.source().taken.len() >= TAKEN_AT_ONCE {
@@ -176,6 +192,14 @@ impl Source {
     pub fn disconnect(&self) {
         if let Some(from) = self.current.swap(None) {
             from.close();
+        }
+    }
+
+    /// Waits while spilling lags. The sender's window fills meanwhile, which slows its writers down.
+    pub async fn wait_for_memory(&mut self) {
+        if self.replication.engine.tiering().must_wait() {
+            self.acknowledge().await;
+            self.replication.engine.wait_for_memory().await;
         }
     }
 

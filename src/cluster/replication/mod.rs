@@ -14,6 +14,8 @@
 //! | `outflow`, `intake` | the two ends of a log stream |
 //! | `aside` | moves long work off the thread of the links |
 //! | `compression` | compresses copies of data |
+//! | `repair` | replaces damaged values with those of other replicas |
+//! | `hot_keys` | keeps the leader's hot values in memory on its followers |
 //! | `thrift` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
 //! | `ordered` | partitions with a leader |
@@ -28,6 +30,7 @@ mod epochs;
 mod following;
 mod grace;
 mod hearing;
+pub(crate) mod hot_keys;
 mod intake;
 mod layout;
 mod merging;
@@ -35,6 +38,7 @@ mod operations;
 pub mod ordered;
 mod outflow;
 pub mod peers;
+pub(crate) mod repair;
 pub mod routes;
 mod silence;
 mod staleness;
@@ -106,6 +110,7 @@ pub struct Replication {
     clustered: AtomicBool,
     merging: Merging,
     window: outflow::Window,
+    transfers: repair::Transfers,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
     /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
@@ -185,6 +190,7 @@ impl Replication {
             clustered: AtomicBool::new(false),
             merging: Merging::new(partitions),
             window: outflow::Window::default(),
+            transfers: repair::Transfers::default(),
             sync_bytes_per_second: AtomicU64::new(0),
             round_interval_ms: AtomicU64::new(10_000),
             repaired_keys: AtomicU64::new(0),
@@ -478,7 +484,11 @@ impl Replication {
             body,
         };
         match (service, call) {
-            (Service::Order, Some(call)) => self.received_order(from, call, &message.body),
+            (Service::Order, Some(call)) => match &message.body[..] {
+                [repair::FETCH, body @ ..] => self.answer_fetch(from, call, body),
+                [hot_keys::HOT_KEYS, body @ ..] => self.take_sample(from, call, body),
+                body => self.received_order(from, call, body),
+            },
             (Service::Order, None) => self.lease_message(from.node(), Some(from), &message.body),
             (Service::Changes, _) => self
                 .ordered

@@ -60,6 +60,9 @@ pub(super) fn compressed(block: &[u8]) -> Option<Vec<u8>> {
     Some([&[COMPRESSED], &frame[..]].concat())
 }
 
+/// Stands for the access bits of a key whose value the leader could not read for a resynchronization.
+pub(in crate::engine) const DAMAGED: u32 = u32::MAX;
+
 /// Begins a block for entries of a database.
 pub(super) fn begin(partition: &Partition, database: DatabaseId, block: &mut Vec<u8>) {
     begin_plain(database, block);
@@ -160,6 +163,10 @@ pub(in crate::engine) fn restore_plain(
             effects,
             ..
         } = saved;
+        if saved.access == DAMAGED {
+            partition.restore(database, effects, version, 0, access)?;
+            return partition.restore_damage(database, effects);
+        }
         partition.restore(database, effects, version, saved.access, access)
     })
 }

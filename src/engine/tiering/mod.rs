@@ -10,6 +10,7 @@ mod disk;
 mod drain;
 mod numbers;
 mod pressure;
+mod replicas;
 mod retired;
 mod settings;
 mod source;
@@ -37,6 +38,7 @@ use source::Source;
 use spill::Spiller;
 
 pub(crate) use damage::Scrub;
+pub(crate) use replicas::HotKeys;
 pub(crate) use settings::{TierOptions, TierRefusal, TierSettings};
 pub(crate) use spill::Spilled;
 pub(crate) use waker::ThreadWaker;
@@ -66,6 +68,8 @@ pub(crate) struct Tiering {
     /// Whether a task makes the checkpoints that are wanted.
     gets_checkpoints: AtomicBool,
     checkpoint_wanted: Notify,
+    /// Whether values were repaired since the last checkpoint began.
+    has_unsaved_repairs: AtomicBool,
     /// The pause after each spilled MiB that lets garbage collection catch up, in microseconds.
     delay_micros: AtomicU64,
     is_full: AtomicBool,
@@ -124,6 +128,7 @@ impl Tiering {
             wants_checkpoint: AtomicBool::new(false),
             gets_checkpoints: AtomicBool::new(false),
             checkpoint_wanted: Notify::new(),
+            has_unsaved_repairs: AtomicBool::new(false),
             delay_micros: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),

@@ -53,6 +53,7 @@ impl Retired {
 impl Tiering {
     /// To be called before a checkpoint looks at the first partition.
     pub fn begin_checkpoint(&self) -> CheckpointTicket {
+        self.has_unsaved_repairs.store(false, Relaxed);
         let mut retired = self.retired.lock();
         retired.begun += 1;
         CheckpointTicket(retired.begun)
@@ -77,9 +78,9 @@ impl Tiering {
         is_news
     }
 
-    /// Returns whether a checkpoint should be made for the space that it frees.
+    /// Returns whether a checkpoint should be made for the space that it frees, or to save repairs.
     pub fn wants_checkpoint(&self) -> bool {
-        self.wants_checkpoint.load(Relaxed)
+        self.wants_checkpoint.load(Relaxed) || self.has_unsaved_repairs.load(Relaxed)
     }
 
     /// Waits until that may be so. The caller has to make such checkpoints from now on, since writers will wait for them.

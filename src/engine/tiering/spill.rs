@@ -21,7 +21,7 @@ use crate::store::{AccessClock, Entry, Store};
 use crate::tier::RECORD_BYTES_MAX;
 
 /// A smaller value saves little beside its stub, and a larger one takes too long to copy under a lock.
-const WORTHWHILE: RangeInclusive<usize> = 128..=8 << 20;
+pub(super) const WORTHWHILE: RangeInclusive<usize> = 128..=8 << 20;
 /// Bytes that are written at once.
 const BATCH_BYTES: u64 = 2 << 20;
 /// A stretch has at least this many values to choose from.

@@ -53,14 +53,22 @@ pub(super) async fn verify(
         let mut session = Session::of(origin.clone());
         session.origin.consistency.read = Some(topology::Quorum::Count(1));
         let reply = Box::pin(execute_one(node, &mut session, &read.request)).await;
-        let names = concerned
-            .iter()
-            .map(|key| (key.database, key.key.as_slice()));
-        if let Some(offset) = replication
+        let names = Vec::from_iter(
+            concerned
+                .iter()
+                .map(|key| (key.database, key.key.as_slice())),
+        );
+        match replication
             .engine
-            .append_state(read.subject.partition, names)
+            .append_loaded(read.subject.partition, &names)
+            .await
         {
-            written.add(quorum, offset);
+            Ok(Some(offset)) => written.add(quorum, offset),
+            Ok(None) => {}
+            Err(_) => {
+                edits.push((read.reply, error(origin.resp, READ_FAILED)));
+                continue;
+            }
         }
         repeated.push((read.reply, reply.bytes));
     }

@@ -42,6 +42,8 @@ impl Upkeep {
         self.keep("anti-entropy", |it| {
             replication::sync_rounds(it.replication)
         });
+        self.keep("repair", |it| replication::repair::run(it.replication));
+        self.keep("hot-keys", |it| replication::hot_keys::run(it.replication));
         self.keep("log-index", |it| ordered::index_log(it.replication));
         self.keep("log-retention", |it| {
             background::retain_log(it.cluster.node(), it.replication)

@@ -6,6 +6,7 @@
 mod checkpoint;
 mod loading;
 mod pinned;
+mod replicas;
 mod shelves;
 mod spilling;
 mod stub;
@@ -25,6 +26,7 @@ use smallvec::SmallVec;
 
 pub(crate) use self::loading::Resident;
 pub(crate) use self::pinned::{Pinned, PinnedQueue, UnreadableKey};
+pub(crate) use self::replicas::encode_damaged;
 pub(crate) use self::spilling::ValueCopy;
 pub(super) use self::stub::{Stub, Summary};
 pub(crate) use self::usage::ColdTotals;

@@ -116,26 +116,7 @@ impl Replication {
             body,
         } = message;
         match (service, call) {
-            (Service::Digests, Some(call)) => {
-                let compared = self.answer_digests(&body).unwrap_or_else(|error| {
-                    tracing::debug!(peer = %from.node(), %error, "comparison refused");
-                    read::Compared {
-                        answer: vec![read::REFUSED],
-                        synced: None,
-                    }
-                });
-                let log = self.engine.log();
-                match compared.synced.filter(|offset| log.durable() < *offset) {
-                    None => from.reply(call, &compared.answer),
-                    Some(offset) => {
-                        let (log, from) = (log.clone(), from.clone());
-                        tokio::spawn(async move {
-                            log.wait_until_synced(offset).await;
-                            from.reply(call, &compared.answer);
-                        });
-                    }
-                }
-            }
+            (Service::Digests, Some(call)) => self.reply_to_digests(from, call, body),
             (Service::Sync, Some(call)) => {
                 let (replication, from) = (self.clone(), from.clone());
                 tokio::spawn(async move {

@@ -10,12 +10,15 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::replication::Replication;
+use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::barrier::Quorum;
 use crate::cluster::replication::intake::wait_for_room;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::waiters::TimedOut;
 use crate::cluster::replication::wire::{self, DigestItem};
-use crate::cluster::transport::{CallError, Service};
+use crate::cluster::transport::{CallError, CallId, Inbound, Service};
+use crate::engine::preloading::Missing;
+use crate::store::cold::{ColdError, Wait};
 use crate::wal::{Durability, LogOffset};
 
 /// A replica that has not answered after this long is not waited for alone: another one is asked too.
@@ -39,7 +42,7 @@ pub struct ReadKey {
 /// First byte of an answer that is followed by differences.
 const ANSWERED: u8 = 0;
 /// First byte, and all, of an answer that says nothing.
-pub(super) const REFUSED: u8 = 1;
+const REFUSED: u8 = 1;
 
 fn is_answer(answer: &Bytes) -> bool {
     answer.first() == Some(&ANSWERED)
@@ -103,8 +106,9 @@ impl Replication {
         if state.is_empty() {
             return;
         }
+        self.engine.wait_for_memory().await;
         wait_for_room(self, state.len()).await;
-        if let Err(error) = self.engine.merge_state(partition, state) {
+        if let Err(error) = self.engine.merge_loaded(partition, state).await {
             tracing::error!(%partition, %error, "state from a replica can't be read");
         }
     }
@@ -203,8 +207,50 @@ impl Replication {
     ///
     /// # Errors
     /// The body is none; or the keys are of partitions that are not here, or have moved since the asker looked: what is
-    /// known of them here says nothing (I9).
+    /// known of them here says nothing (I9). Or a value on disk is unreadable.
     pub fn answer_digests(&self, body: &[u8]) -> Result<Compared, wire::Malformed> {
+        self.compare_digests(body, Wait::Block, &mut Missing::default())
+    }
+
+    /// Replies to a comparison, from a task if that has to wait for the disk.
+    pub(super) fn reply_to_digests(
+        self: &Arc<Self>,
+        from: Arc<Inbound>,
+        call: CallId,
+        body: Bytes,
+    ) {
+        let mut missing = Missing::default();
+        let mut compared = self.compare_digests(&body, Wait::No, &mut missing);
+        if let Ok(Compared { answer, synced }) = &compared
+            && missing.is_empty()
+            && synced.is_none_or(|offset| self.engine.log().durable() >= offset)
+        {
+            return from.reply(call, answer);
+        }
+        let (replication, engine) = (self.clone(), self.engine.clone());
+        tokio::spawn(async move {
+            if compared.is_ok() && !missing.is_empty() {
+                let _loaded = missing.load(&engine).await;
+                compared = aside(move || replication.answer_digests(&body)).await;
+            }
+            let Ok(Compared { answer, synced }) = compared else {
+                tracing::debug!(peer = %from.node(), "comparison refused");
+                return from.reply(call, &[REFUSED]);
+            };
+            if let Some(offset) = synced {
+                engine.log().wait_until_synced(offset).await;
+            }
+            from.reply(call, &answer);
+        });
+    }
+
+    /// The answer is void if this adds to `missing`.
+    fn compare_digests(
+        &self,
+        body: &[u8],
+        wait: Wait,
+        missing: &mut Missing,
+    ) -> Result<Compared, wire::Malformed> {
         let (epoch, body) = body.split_first_chunk().ok_or(wire::Malformed)?;
         let epoch = Epoch(u64::from_le_bytes(*epoch));
         let routes = self.routes();
@@ -233,7 +279,13 @@ impl Replication {
                 continue;
             }
             let mut state = Vec::new();
-            partition.encode_state(item.database, item.key, &mut state);
+            match partition.try_encode_state(item.database, item.key, wait, &mut state) {
+                Ok(()) => {}
+                Err(ColdError::NotLoaded(_)) => {
+                    missing.add_key(&partition, item.database, item.key)
+                }
+                Err(_) => return Err(wire::Malformed),
+            }
             drop(partition);
             wire::put_difference(number as u32, &state, &mut out);
         }

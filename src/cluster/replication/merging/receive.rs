@@ -9,11 +9,15 @@ use crate::cluster::replication::intake::{Intake, Message, Source, Taken, wait_f
 use crate::cluster::replication::wire::{self, Malformed, ReceivedRecords};
 use crate::cluster::replication::{Local, Routes};
 use crate::cluster::transport::{Inbound, Service};
+use crate::engine::Engine;
+use crate::engine::preloading::{Missing, Window};
 use crate::store::Half;
 use crate::wal::LogOffset;
 
 /// How long records wait for the epoch that they were routed under.
 const LEARNT_WITHIN: Duration = Duration::from_secs(1);
+/// Number of queued records that are searched for cold values at once.
+const SEARCHED_RECORDS: usize = 1024;
 
 /// Takes in the records of one node.
 pub(super) struct Receiver(Source);
@@ -40,6 +44,11 @@ impl Intake for Receiver {
         wire::position(followed).into()
     }
 
+    fn missing_for(&self, batches: &[Message]) -> Missing {
+        let all = batches.iter().flat_map(|it| records(&it.body));
+        next_window(&self.0.replication.engine, all.take(SEARCHED_RECORDS)).0
+    }
+
     async fn take_in(&mut self, batch: &Message) -> Result<(), Malformed> {
         let (from, synced, body) = (
             &batch.from,
@@ -50,6 +59,7 @@ impl Intake for Receiver {
             // Room may take as long as the disk is full.
             self.0.acknowledge().await;
         }
+        self.0.wait_for_memory().await;
         let mut taken = self.merge(from, synced, body).await;
         if let Err(Refused::Unknown(epoch)) = taken {
             self.0.acknowledge().await;
@@ -96,10 +106,16 @@ impl Receiver {
         }
         let mut local = Local::default();
         let own = replication.durability();
-        let mut batch = batch.peekable();
-        while let Some(record) = batch.next() {
+        let (mut batch, mut window) = (batch.enumerate().peekable(), Window::default());
+        while let Some((index, record)) = batch.next() {
             let record = record?;
-            if let Some(Ok(next)) = batch.peek() {
+            if window.advance() {
+                engine.wait_for_memory().await;
+                let next = next_window(engine, records(body).skip(index));
+                window.load(engine, next).await;
+                routes = replication.routes();
+            }
+            if let Some((_, Ok(next))) = batch.peek() {
                 engine.prefetch(next.database, next.effects);
             }
             if wait_for_room(replication, record.effects.len()).await {
@@ -108,15 +124,17 @@ impl Receiver {
             }
             may_take(&routes, record.partition, epoch)?;
             let stored = engine
-                .receive(
-                    actor,
-                    record.end,
-                    record.version,
-                    record.partition,
-                    record.database,
+                .receive_loaded(
+                    (actor, record.end),
+                    (record.version, record.partition, record.database),
                     record.effects,
                 )
+                .await
                 .map_err(|_| Refused::Malformed)?;
+            if engine.store().may_have_stubs() {
+                // The epoch may have ended while a value was loaded.
+                may_take(&replication.routes(), record.partition, epoch)?;
+            }
             let synced = synced || routes.wants_sync(own, record.database, record.effects);
             let mark = if synced {
                 &mut local.synced
@@ -133,6 +151,23 @@ impl Receiver {
             acknowledgement: (Service::Acknowledge, wire::acknowledgement(end).into()),
         })
     }
+}
+
+/// Returns the records of a message, as far as it is a valid batch.
+fn records(body: &[u8]) -> impl Iterator<Item = wire::SentRecord<'_>> {
+    ReceivedRecords::new(body)
+        .into_iter()
+        .flatten()
+        .map_while(Result::ok)
+}
+
+fn next_window<'a>(
+    engine: &Engine,
+    records: impl Iterator<Item = wire::SentRecord<'a>>,
+) -> (Missing, usize) {
+    engine.next_window(records, |missing, it| {
+        engine.find_missing(missing, it.partition, it.database, it.effects)
+    })
 }
 
 /// Whether records of a partition that were routed under an epoch are taken in.

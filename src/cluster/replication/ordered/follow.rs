@@ -3,6 +3,7 @@
 mod filling;
 mod group;
 mod offload;
+mod preload;
 mod resync;
 
 use std::collections::HashMap;
@@ -20,6 +21,7 @@ use crate::cluster::replication::compression::expand;
 use crate::cluster::replication::intake::{Intake, Message, Source, Taken, wait_for_room};
 use crate::cluster::replication::wire::Malformed;
 use crate::cluster::transport::{Inbound, Service};
+use crate::engine::preloading::{Missing, Window};
 use crate::engine::{Change, MANY, NotJoined, StartBody, TakesLong};
 use crate::order::{Joined, PartitionCopy, Term};
 use crate::store::effect::Effect;
@@ -110,6 +112,15 @@ impl Intake for Follower {
         Ok(())
     }
 
+    fn missing_for(&self, batches: &[Message]) -> Missing {
+        // A larger batch has enough reads of its own, and is searched on another thread.
+        let small = batches
+            .iter()
+            .take_while(|it| it.body.len() < offload::BYTES_MIN);
+        let items = small.flat_map(|it| preload::items(&it.body));
+        preload::next_window(&self.source.replication.engine, items).0
+    }
+
     /// Frees the parts of a batch whose sender is gone, perhaps for good.
     async fn idle(&mut self) {
         while !self.parts.is_empty() {
@@ -155,8 +166,14 @@ impl Follower {
         let (applied, logged) = self.apply_offloaded(body).await;
         *mark = (*mark).max(logged);
         let (mut ahead, mut pauses) = (Batch::new(body)?.skip(applied), 0);
+        let mut window = Window::default();
         for (index, item) in batch.skip(applied).enumerate() {
             let item = item?;
+            if window.advance() {
+                self.source.wait_for_memory().await;
+                let next = preload::next_window(engine, preload::items(body).skip(applied + index));
+                window.load(engine, next).await;
+            }
             if index % PREFETCH_KEYS == 0 {
                 engine.prefetch_all(ahead.by_ref().take(PREFETCH_KEYS).filter_map(
                     |item| match item {
@@ -310,7 +327,18 @@ impl Follower {
         let replication = self.source.replication.clone();
         self.source.acknowledge().await;
         replication.engine.room_for_backlog(change.partition).await;
+        // A value may have been spilled since its window was loaded, or hidden by a backlog.
+        let (engine, mut missing) = (replication.engine.clone(), Missing::default());
+        let has_stubs = engine.store().may_have_stubs();
+        if has_stubs {
+            engine.find_missing(&mut missing, change.partition, change.database, &effects);
+        }
+        engine.wait_for_memory().await;
+        let _loaded = missing.load(&engine).await;
         wait_for_room(&replication, effects.len()).await;
+        if has_stubs && let Ok(logged) = engine.follow_short(change, &effects) {
+            return logged.map_err(|_| Malformed);
+        }
         let logged = aside(move || replication.engine.follow_long(change, &effects));
         logged.await.map_err(|_| Malformed)
     }

@@ -35,8 +35,12 @@ impl Replication {
             .symptoms
             .bytes_per_partition
             .store(own.unwrap_or(0), Ordering::Relaxed);
+        let senders = self.routes().topology.members.len().max(2) as u64 - 1;
         let Some(own) = own else {
-            self.window.fit(u64::MAX);
+            let tier = self.engine.tiering().settings();
+            let limit = Some(tier.memory_bytes).filter(|bytes| tier.is_on && *bytes > 0);
+            self.window
+                .fit(limit.unwrap_or(u64::MAX) / HEADROOM / senders);
             return u64::MAX;
         };
         let peers = self.peers.all();
@@ -45,7 +49,6 @@ impl Replication {
             .map(|peer| peer.health().bytes_per_partition)
             .filter(|bytes| *bytes > 0);
         let limit = others.fold(own, u64::min) * held;
-        let senders = self.routes().topology.members.len().max(2) as u64 - 1;
         self.window.fit(limit / HEADROOM / senders);
 
         let (mut led, mut led_bytes) = (0, 0);

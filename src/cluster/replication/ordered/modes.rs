@@ -13,6 +13,7 @@ use coterie_protocol::{DatabaseId, Epoch, PartitionId};
 use tokio::time::Instant;
 
 use super::wire::{Answer, Ask};
+use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::barrier::Barrier;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::{Quorum, Replication};
@@ -28,6 +29,8 @@ const TELL_TICKS: u64 = 20;
 const CLOSED_WITHIN: Duration = Duration::from_millis(800);
 /// Pause after replicas could not be brought to the same state.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Pause after collections on disk turned out too large or damaged.
+const POSTPONED_FOR: Duration = Duration::from_secs(5);
 
 /// A partition that this node leads in a term, and the databases that replicas are to merge there.
 #[derive(Clone)]
@@ -41,16 +44,25 @@ struct Due {
 pub async fn run(replication: Arc<Replication>) {
     replication.joined().await;
     let mut timer = replication.transport.activity().ticks(LOOK_EVERY);
+    let mut postponed_until = Instant::now();
     for tick in 0u64.. {
         timer
             .tick_fast_if(replication.engine.store().is_merging())
             .await;
         let (at_once, closed_first) = replication.due();
-        if !at_once.is_empty() {
-            replication.change_over(at_once).await;
+        if !at_once.is_empty() && Instant::now() >= postponed_until {
+            match replication.fits_memory(&at_once).await {
+                true => replication.change_over(at_once).await,
+                false => postponed_until = Instant::now() + POSTPONED_FOR,
+            }
         }
         let mut is_done = true;
         for (holders, due) in closed_first {
+            // Other databases may begin to merge in the same step.
+            if !replication.fits_memory(&due).await {
+                is_done = false;
+                continue;
+            }
             is_done &= replication.put_in_order(holders, due).await;
         }
         if !is_done {
@@ -124,6 +136,28 @@ impl Replication {
             }
         }
         (at_once, closed_first)
+    }
+
+    /// Returns whether the collections of databases that are to merge can be brought into memory, where they have to stay.
+    async fn fits_memory(&self, all: &[Due]) -> bool {
+        let Some(due) = all.first().filter(|_| self.engine.store().may_have_stubs()) else {
+            return true;
+        };
+        let (engine, merged) = (self.engine.clone(), due.merged.clone());
+        aside(move || {
+let (mut bytes, mut is_damaged) = (0, false);
+for cold in engine.store().ids().map(|id| engine.cold_collections(id, &merged)) {
+bytes += cold.bytes;
+is_damaged |= cold.is_damaged;
+}
+// They grow by the stamps of their elements.
+let limit = engine.tiering().settings().memory_bytes / 4;
+let fits = !is_damaged && (limit == 0 || bytes <= limit);
+if !fits {
+tracing::warn!(bytes, is_damaged, "databases remain linearizable: their collections on disk are damaged or exceed a quarter of maxmemory");
+}
+fits
+}).await
     }
 
     /// Has databases change over in partitions that this node leads. What begins to merge takes writes once that is committed.

@@ -5,12 +5,14 @@
 //! under the lock of its partition, and sent behind all records that were there by then. So the peer sees each key at one
 //! moment, and every later change of it after that.
 
+mod filling;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::internal::PARTS_VERSION;
-use coterie_protocol::{Actor, DatabaseId, PartitionId};
+use coterie_protocol::{Actor, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
 use super::batches::{Batches, Unsent};
@@ -26,18 +28,15 @@ use crate::cluster::replication::outflow::{self, Ended, RETRY_AFTER, grown, send
 use crate::cluster::replication::peers::Peer;
 use crate::cluster::replication::thrift::PAUSE;
 use crate::cluster::transport::{Link, Service};
-use crate::engine::{LONG_PIECE_BYTES, Piece, TakesLong};
-use crate::order::{Position, Term};
+use crate::engine::Piece;
+use crate::order::Position;
 use crate::wal::{LogOffset, TailError};
+use filling::Filling;
 
 /// Number of batches under way: as many may wait there from an earlier connection.
 const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
-/// Bytes under way up to which another piece of a copy is sent: changes wait behind it.
-const PIECES_BYTES: usize = 512 * 1024;
-/// The same for the next part of a large batch.
+/// Bytes under way up to which the next part of a large batch is sent.
 const PARTS_BYTES: usize = 2 << 20;
-/// Room in a batch for what comes with a piece.
-const PIECE_MARGIN: usize = 1024;
 /// Size of a batch from which collecting more saves little.
 const SMALL_BYTES: usize = 32 * 1024;
 
@@ -125,14 +124,6 @@ async fn open(
     sending.follow(Box::new(batches)).await
 }
 
-/// A copy of the peer that is being filled.
-struct Filling {
-    partition: PartitionId,
-    term: Term,
-    /// Where the next piece begins.
-    next: (DatabaseId, u64),
-}
-
 struct Sending<'a> {
     replication: &'a Arc<Replication>,
     peer: &'a Arc<Peer>,
@@ -178,6 +169,7 @@ impl Sending<'_> {
             }
             self.resync.poll(self.replication, self.peer, &self.link)?;
             self.read_piece().await;
+            let retry_at = self.filling.as_ref().and_then(|it| it.retry_at);
             let limit = sendable(&log).min(self.resync.limit());
             let is_due = self
                 .piece
@@ -198,6 +190,10 @@ impl Sending<'_> {
                 let _ = timeout_at(end, changed).await;
             } else if reader.position() < limit {
                 batches = self.send_batch(batches, limit).await?;
+            } else if let Some(at) = retry_at {
+                if let Ok(false) = timeout_at(at, grown(&log, limit)).await {
+                    return Err(Ended::Stopped);
+                }
             } else {
                 crate::seams::select! {
                     grown = grown(&log, limit) => if !grown {
@@ -339,106 +335,6 @@ impl Sending<'_> {
         self.link.is_up()
             && self.link.connects() == self.connection
             && self.replication.actor() == Some(self.actor)
-    }
-
-    /// Reads the next piece of a copy that the peer lacks, unless much is under way.
-    async fn read_piece(&mut self) {
-        // Partitions that this node leads no more are passed over at once: nothing would wake an idle stream for the next.
-        while self.piece.is_none() && self.in_flight_bytes <= PIECES_BYTES {
-            let Some(filling) = self.filling.take().or_else(|| self.next_filling()) else {
-                return;
-            };
-            let engine = &self.replication.engine;
-            let (partition, term, next) = (filling.partition, filling.term, filling.next);
-            self.piece = match engine.next_short_piece(partition, term, next) {
-                Ok(piece) => piece,
-                Err(TakesLong) => aside(engine.next_long_piece(partition, term, next)).await,
-            };
-            self.filling = self.piece.is_some().then_some(filling);
-        }
-    }
-
-    /// Returns the next copy to fill, of those whose partitions are not being handed over.
-    fn next_filling(&self) -> Option<Filling> {
-        self.peer
-            .lacks
-            .unfilled()
-            .into_iter()
-            .find_map(|partition| {
-                let (term, leads) = self.replication.engine.store().promised(partition);
-                let is_next = leads
-                    && self.resync.has_failed(partition, term)
-                    && !self.replication.forget_if_obsolete(self.peer, partition);
-                is_next.then_some(Filling {
-                    partition,
-                    term,
-                    next: (DatabaseId(0), 0),
-                })
-            })
-    }
-
-    async fn send_piece(&mut self, end: LogOffset) -> Result<(), Ended> {
-        let (Some(piece), Some(mut filling)) = (self.piece.take(), self.filling.take()) else {
-            return Ok(());
-        };
-        let (partition, term) = (filling.partition, filling.term);
-        self.replication.announce(piece.block.len());
-        let mut body = Vec::with_capacity(
-            piece.block.len() + PIECE_MARGIN + piece.operations.as_ref().map_or(0, Vec::len),
-        );
-        wire::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
-        if filling.next == (DatabaseId(0), 0) {
-            Item::Fill(partition, term).put(&mut body);
-            let mut modes = Vec::new();
-            self.replication
-                .engine
-                .modes_of(partition)
-                .encode(&mut modes);
-            let modes = Item::Modes {
-                end: LogOffset::ZERO,
-                version: piece.version,
-                partition,
-                body: &modes,
-            };
-            modes.put(&mut body);
-        }
-        let (database, range) = (piece.database, (piece.from, piece.to.unwrap_or(u64::MAX)));
-        let (block, is_long) = (piece.block, body.capacity() > LONG_PIECE_BYTES);
-        let put = move || {
-            let item = Item::Piece {
-                partition,
-                term,
-                database,
-                range,
-                block: &block,
-            };
-            item.put(&mut body);
-            body
-        };
-        let mut body = if is_long { aside(put).await } else { put() };
-        filling.next = match piece.to {
-            Some(to) => (piece.database, to),
-            None => (DatabaseId(piece.database.0 + 1), 0),
-        };
-        let counters = &self.replication.ordered.resyncs;
-        if let Some(operations) = &piece.operations {
-            let executed = Item::Change {
-                end: piece.position.end,
-                version: piece.version,
-                partition,
-                database: DatabaseId::DEFAULT,
-                effects: operations,
-            };
-            executed.put(&mut body);
-            Item::Filled(partition, Position::new(term, piece.position.end)).put(&mut body);
-            self.peer.lacks.filled(partition);
-            self.resync.forget(partition);
-            counters.full.fetch_add(1, Relaxed);
-        } else {
-            self.filling = Some(filling);
-        }
-        counters.bytes.fetch_add(body.len() as u64, Relaxed);
-        self.send(body, end, About::default()).await
     }
 }
 

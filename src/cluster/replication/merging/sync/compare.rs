@@ -4,9 +4,11 @@ use std::collections::HashMap;
 
 use coterie_protocol::{DatabaseId, Epoch, PartitionId, Stamp, Version};
 
-use super::message::{Answer, KeyDigest, Leaves, Request};
+use super::message::{Answer, KeyDigest, Leaves, Omitted, Request};
 use super::{Replication, Summary, SyncError};
 use crate::cluster::replication::peers::Peer;
+use crate::engine::preloading::Window;
+use crate::store::cold::Wait;
 use crate::store::effect::Stamped;
 use crate::store::{Databases, PartitionGuard};
 use xxhash_rust::xxh3::xxh3_64;
@@ -89,22 +91,58 @@ impl Replication {
     }
 
     /// The states of some keys, and since when the partition is here; `None` if it comes and goes.
-    pub(super) fn states_of(
+    pub(super) async fn states_of(
         &self,
         partition: PartitionId,
         keys: &[(DatabaseId, Vec<u8>)],
-    ) -> Option<(Epoch, Vec<u8>)> {
-        let mut states = Vec::new();
-        let joined = self.era_of(partition);
-        let databases = self.engine.store().databases();
-        for (database, key) in keys {
-            let partition = self.engine.store().lock_merging(partition);
-            if era(&partition, databases) != joined {
+        is_limited: bool,
+    ) -> Option<(Epoch, Vec<u8>, Omitted)> {
+        let (mut states, mut omitted, mut window) =
+            (Vec::new(), Omitted::default(), Window::default());
+        let (engine, joined) = (&self.engine, self.era_of(partition));
+        for (index, (database, key)) in keys.iter().enumerate() {
+            if is_limited && states.len() >= STATE_BYTES_AT_ONCE {
+                omitted.keys = keys.len() - index;
+                break;
+            }
+            if window.advance() {
+                let next = engine.next_window(keys[index..].iter(), |missing, it| {
+                    engine.find_missing_key(missing, it.0, &it.1)
+                });
+                window.load(engine, next).await;
+            }
+            let (guard, _loaded) = engine
+                .lock_loaded(partition, |missing, it| missing.add_key(it, *database, key))
+                .await;
+            if era(&guard, engine.store().databases()) != joined {
                 return None;
             }
-            partition.encode_state(*database, key, &mut states);
+            omitted.is_unreadable |= guard
+                .try_encode_state(*database, key, Wait::No, &mut states)
+                .is_err();
         }
-        Some((joined, states))
+        Some((joined, states, omitted))
+    }
+
+    /// Merges a peer's state of one key, which replaces a damaged value of the same write.
+    pub(in crate::cluster::replication) async fn fetch_state(
+        &self,
+        peer: &Peer,
+        partition: PartitionId,
+        key: (DatabaseId, Vec<u8>),
+    ) {
+        let request = Request::Exchange {
+            partition,
+            states: &[],
+            wanted: vec![key],
+        };
+        let joined = self.era_of(partition);
+        if let Ok(Answer::States(there, state)) = self.ask_sync(peer, &request).await
+            && there.0 >> EPOCH_BITS == joined.0 >> EPOCH_BITS
+            && self.era_of(partition) == joined
+        {
+            self.merge(partition, &state).await;
+        }
     }
 
     pub(super) fn root(&self, partition: PartitionId) -> u64 {
@@ -158,7 +196,8 @@ impl Replication {
             .filter(|&bucket| ours.digests[bucket] != theirs.digests[bucket])
             .map(|bucket| bucket as u16)
             .collect();
-        let comparison = Comparison {
+        let mut comparison = Comparison {
+            is_unreadable: false,
             replication: self,
             peer,
             partition,
@@ -170,6 +209,9 @@ impl Replication {
         let mut summary = Summary::default();
         for buckets in differing.chunks(BUCKETS_AT_ONCE) {
             summary.add(comparison.compare_buckets(buckets).await?);
+        }
+        if comparison.is_unreadable {
+            return Err(SyncError::Unreadable);
         }
         // All that it had then is here now. Who was not told of a horizon, or has restarted since, would differ for ever.
         let joined = ours.joined.0 & ((1 << EPOCH_BITS) - 1);
@@ -202,12 +244,14 @@ struct Comparison<'a> {
     joined: Epoch,
     /// … and there.
     joined_there: Epoch,
+    /// Whether a key still differs because one side can't read its value.
+    is_unreadable: bool,
 }
 
 impl Comparison<'_> {
-    async fn ask(&self, request: &Request<'_>) -> Result<Answer, SyncError> {
-        match self.replication.ask_sync(self.peer, request).await? {
-            Answer::NotHere => Err(SyncError::Moved),
+    async fn ask(&self, request: &Request<'_>) -> Result<(Answer, Omitted), SyncError> {
+        match self.replication.ask_for_part(self.peer, request).await? {
+            (Answer::NotHere, _) => Err(SyncError::Moved),
             answer => Ok(answer),
         }
     }
@@ -221,13 +265,13 @@ impl Comparison<'_> {
         }
     }
 
-    async fn compare_buckets(&self, buckets: &[u16]) -> Result<Summary, SyncError> {
+    async fn compare_buckets(&mut self, buckets: &[u16]) -> Result<Summary, SyncError> {
         let replication = self.replication;
         let request = Request::Keys {
             partition: self.partition,
             buckets: buckets.to_vec(),
         };
-        let Answer::Keys(joined_there, theirs) = self.ask(&request).await? else {
+        let (Answer::Keys(joined_there, theirs), _) = self.ask(&request).await? else {
             return Err(SyncError::Malformed);
         };
         let ours = replication.keys_of(self.partition, buckets);
@@ -258,36 +302,33 @@ impl Comparison<'_> {
 
     /// Exchanges the states of some keys, taking them off the list. Returns how many bytes that took.
     async fn exchange(
-        &self,
+        &mut self,
         differing: &mut Vec<(DatabaseId, Vec<u8>)>,
         summary: &mut Summary,
     ) -> Result<usize, SyncError> {
         let (replication, partition) = (self.replication, self.partition);
-        let mut states = Vec::new();
-        let mut wanted = Vec::new();
-        let mut latest: HashMap<(DatabaseId, Vec<u8>), Version> = HashMap::new();
-        while wanted.len() < KEYS_AT_ONCE
-            && states.len() < STATE_BYTES_AT_ONCE
-            && let Some((database, key)) = differing.pop()
-        {
-            let store = replication.engine.store();
-            store
-                .lock_merging(partition)
-                .encode_state(database, &key, &mut states);
-            wanted.push((database, key));
-        }
-        for name in &wanted {
-            latest.insert(name.clone(), Version::ZERO);
-        }
-        note_latest(&states, &mut latest);
+        let mut wanted = differing.split_off(differing.len().saturating_sub(KEYS_AT_ONCE));
+        let ours = replication.states_of(partition, &wanted, true).await;
+        let (_, states, here) = ours.ok_or(SyncError::Moved)?;
+        differing.extend(wanted.drain(wanted.len() - here.keys..));
         let request = Request::Exchange {
             partition,
             states: &states,
-            wanted,
+            wanted: wanted.clone(),
         };
-        let Answer::States(joined_there, theirs) = self.ask(&request).await? else {
+        let (Answer::States(joined_there, theirs), there) = self.ask(&request).await? else {
             return Err(SyncError::Malformed);
         };
+        if there.keys >= wanted.len() {
+            return Err(SyncError::Malformed);
+        }
+        differing.extend(wanted.drain(wanted.len() - there.keys..));
+        self.is_unreadable |= here.is_unreadable || there.is_unreadable;
+        let mut latest: HashMap<_, _> = wanted
+            .into_iter()
+            .map(|name| (name, Version::ZERO))
+            .collect();
+        note_latest(&states, &mut latest);
         let joined = replication.era_of(partition);
         self.check_unmoved(joined, joined_there)?;
         note_latest(&theirs, &mut latest);

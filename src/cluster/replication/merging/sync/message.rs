@@ -139,6 +139,15 @@ pub enum Answer {
     Following(Option<u64>),
 }
 
+/// Follows [`Answer::States`] from protocol version 9.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Omitted {
+    /// Number of keys at the end of the request that did not fit.
+    pub keys: usize,
+    /// Whether the value of another one is unreadable.
+    pub is_unreadable: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

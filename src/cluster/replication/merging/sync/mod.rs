@@ -12,12 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_protocol::internal::TIER_VERSION;
 use coterie_protocol::{NodeId, PartitionId, Version};
 
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::compression::{compress, expand};
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::{CallError, Inbound, Service};
+use message::Omitted;
 pub use message::{Answer, Request};
 
 pub use rounds::run;
@@ -46,6 +48,9 @@ pub enum SyncError {
     /// It can't do what it was asked for yet.
     #[error("node {0} is not ready")]
     NotReady(NodeId),
+    /// All keys are equal now, except for those.
+    #[error("a value on disk can't be read")]
+    Unreadable,
 }
 
 impl From<postcard::Error> for SyncError {
@@ -76,13 +81,22 @@ impl Summary {
 
 impl Replication {
     async fn ask_sync(&self, peer: &Peer, request: &Request<'_>) -> Result<Answer, SyncError> {
+        Ok(self.ask_for_part(peer, request).await?.0)
+    }
+
+    async fn ask_for_part(
+        &self,
+        peer: &Peer,
+        request: &Request<'_>,
+    ) -> Result<(Answer, Omitted), SyncError> {
         let link = peer.link().ok_or(SyncError::Unreachable(peer.id))?;
         let body = postcard::to_stdvec(request)?;
         let body = compress(&body, link.status().version).await.unwrap_or(body);
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, link.call(Service::Sync, &body));
         let answer = answer.await.map_err(|_| SyncError::TimedOut)??;
         let answer = expand(&answer).await.map_err(|_| SyncError::Malformed)?;
-        Ok(postcard::from_bytes(&answer)?)
+        let (answer, rest) = postcard::take_from_bytes(&answer)?;
+        Ok((answer, postcard::from_bytes(rest).unwrap_or_default()))
     }
 
     /// Brings a partition that moves to this node to the state of the replicas it comes from.
@@ -162,6 +176,7 @@ impl Replication {
         {
             return Ok(postcard::to_stdvec(&Answer::NotHere)?);
         }
+        let mut trailer = None;
         let answer = match request {
             Request::Roots { roots } => Answer::Roots(self.differing_roots(&roots)),
             Request::Leaves { partition } => Answer::Leaves(self.leaves_of(partition)),
@@ -174,10 +189,14 @@ impl Replication {
                 wanted,
             } => {
                 self.merge(partition, states).await;
-                let states = self.states_of(partition, &wanted);
-                states.map_or(Answer::NotHere, |(joined, states)| {
-                    Answer::States(joined, states)
-                })
+                let may_omit = from.version() >= TIER_VERSION;
+                match self.states_of(partition, &wanted, may_omit).await {
+                    Some((joined, states, omitted)) if may_omit || !omitted.is_unreadable => {
+                        trailer = may_omit.then_some(omitted);
+                        Answer::States(joined, states)
+                    }
+                    _ => Answer::NotHere,
+                }
             }
             Request::Fence {
                 partition,
@@ -199,7 +218,10 @@ impl Replication {
                 Answer::Done
             }
         };
-        let answer = postcard::to_stdvec(&answer)?;
+        let answer = match trailer {
+            Some(omitted) => postcard::to_stdvec(&(answer, omitted))?,
+            None => postcard::to_stdvec(&answer)?,
+        };
         Ok(compress(&answer, from.version()).await.unwrap_or(answer))
     }
 

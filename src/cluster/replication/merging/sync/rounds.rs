@@ -134,13 +134,21 @@ impl Replication {
         let Answer::Roots(differing) = self.ask_sync(peer, &Request::Roots { roots }).await? else {
             return Err(SyncError::Malformed);
         };
+        let mut result = Ok(partitions.to_vec());
         for partition in &differing {
             // It may have moved meanwhile.
             let both = OWN | peer.bit();
             let is_shared = self.routes().route(*partition).all_holders() & both == both;
             if is_shared && partitions.contains(partition) {
                 let version = self.engine.store().lock_merging(*partition).version();
-                let summary = self.compare(peer, *partition, version).await?;
+                let summary = match self.compare(peer, *partition, version).await {
+                    // One lost value must not keep the other partitions apart.
+                    Err(error @ SyncError::Unreadable) => {
+                        result = Err(error);
+                        continue;
+                    }
+                    compared => compared?,
+                };
                 if summary.keys > 0 {
                     tracing::debug!(peer = %peer.id, %partition, keys = summary.keys, bytes = summary.bytes, "replicas differed");
                 }
@@ -148,7 +156,7 @@ impl Replication {
                     .fetch_add(summary.settled, Ordering::Relaxed);
             }
         }
-        Ok(partitions.to_vec())
+        result
     }
 
     /// One round: every shared partition with every live peer, then the horizons of partitions this node is the
@@ -168,7 +176,7 @@ impl Replication {
         for partition in self.due_for_horizon() {
             if let Err(error) = self.advance_horizon(partition).await {
                 tracing::debug!(%partition, %error, "could not advance the garbage-collection watermark");
-                if !matches!(error, SyncError::NotReady(_)) {
+                if !matches!(error, SyncError::NotReady(_) | SyncError::Unreadable) {
                     return;
                 }
             }

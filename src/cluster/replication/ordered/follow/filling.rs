@@ -79,7 +79,7 @@ impl Follower {
         Ok(logged)
     }
 
-    /// Puts this many bytes into a copy that is being filled, on another thread if they are many.
+    /// Puts this many bytes into a copy that is being filled, on another thread if they are many or may meet a cold value.
     async fn fill<R: Send + 'static>(
         &mut self,
         partition: PartitionId,
@@ -88,11 +88,16 @@ impl Follower {
     ) -> R {
         self.await_backlog(partition).await;
         let engine = self.source.replication.engine.clone();
-        if bytes <= LONG_PIECE_BYTES {
+        if bytes > LONG_PIECE_BYTES {
+            self.source.acknowledge().await;
+        } else if !engine.store().may_have_stubs() {
             return work(&engine);
         }
-        self.source.acknowledge().await;
-        aside(move || work(&engine)).await
+        aside(move || {
+            crate::store::arena::join();
+            work(&engine)
+        })
+        .await
     }
 
     /// Takes in the keys of a database from one position up to another, for a copy that is being filled.

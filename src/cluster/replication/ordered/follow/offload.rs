@@ -8,12 +8,13 @@ use bytes::Bytes;
 use super::Follower;
 use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::ordered::wire::{Batch, Item};
+use crate::engine::preloading::Window;
 use crate::engine::{Change, Engine, MANY};
 use crate::store::PREFETCH_KEYS;
 use crate::wal::LogOffset;
 
 /// Size of a batch from which applying it costs much more than two switches of threads.
-const BYTES_MIN: usize = 8 * 1024;
+pub(super) const BYTES_MIN: usize = 8 * 1024;
 
 impl Follower {
     /// Takes in the changes at the start of a batch, as far as they need no wait and no news for the leader. Returns their
@@ -32,7 +33,14 @@ fn apply_leading(engine: &Engine, body: &[u8]) -> (usize, Option<LogOffset>) {
     let (changes, log) = (leading_changes(body), engine.log());
     let exists = |change: &Change| change.partition.0 < engine.store().layout().count();
     let mut logged: Option<LogOffset> = None;
+    let mut window = Window::default();
     for (index, &(change, effects)) in changes.iter().enumerate() {
+        if window.advance() {
+            let next = engine.next_window(changes[index..].iter(), |missing, (it, effects)| {
+                engine.find_missing(missing, it.partition, it.database, effects)
+            });
+            window.load_blocking(engine, next);
+        }
         if index % PREFETCH_KEYS == 0 {
             let ahead = changes[index..].iter().take(PREFETCH_KEYS);
             engine.prefetch_all(

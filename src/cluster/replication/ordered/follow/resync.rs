@@ -10,6 +10,7 @@ use crate::cluster::replication::ordered::resync::wire::{Action, Step, read_step
 use crate::cluster::replication::ordered::wire::News;
 use crate::cluster::replication::wire::Malformed;
 use crate::engine::Engine;
+use crate::engine::preloading::Window;
 use crate::store::PREFETCH_KEYS;
 use crate::wal::LogOffset;
 
@@ -68,7 +69,16 @@ fn apply_all(
 ) -> Result<Progress, Malformed> {
     crate::store::arena::join();
     let steps = read_steps(steps, engine.store().layout().count())?;
+    let mut window = Window::default();
     for (index, &(partition, step)) in steps.iter().enumerate().skip(first) {
+        if window.advance() {
+            let next = engine.next_window(steps[index..].iter(), |missing, (id, it)| {
+                if it.action == Action::Replay {
+                    engine.find_missing(missing, *id, it.change.database, it.change.effects);
+                }
+            });
+            window.load_blocking(engine, next);
+        }
         if index % PREFETCH_KEYS == 0 {
             let ahead = steps[index..].iter().take(PREFETCH_KEYS);
             let replayed = ahead.filter(|(_, it)| it.action == Action::Replay);

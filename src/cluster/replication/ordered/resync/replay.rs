@@ -13,6 +13,7 @@ use super::wire::{Action, Divergences, put_step};
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::outflow::BATCH_BYTES;
 use crate::engine::Piece;
+use crate::engine::deferred::{Deferred, OnDamage};
 use crate::engine::history::{History, LoggedChange};
 use crate::engine::resync::{DIVERGED_BYTES_MAX, Divergence};
 use crate::order::Term;
@@ -71,7 +72,7 @@ pub struct Replay {
     /// Memory left for further diverged keys, in bytes.
     budget: usize,
     /// Pieces that wait for the changes before them.
-    pieces: VecDeque<(PartitionId, Piece)>,
+    pieces: VecDeque<(PartitionId, Piece, Deferred)>,
 }
 
 impl Replay {
@@ -87,7 +88,8 @@ impl Replay {
         let (engine, leaders) = (&replication.engine, &replication.ordered.leaders);
         let (unread, data) = (
             engine.log_bytes_since(history.offset()),
-            engine.store().allocated_bytes() as u64,
+            engine.store().allocated_bytes() as u64
+                + engine.tiering().tier().statistics().file_bytes,
         );
         // A full resynchronization also has to send the current term.
         agreed.retain(|id, _| {
@@ -124,7 +126,7 @@ impl Replay {
 
     /// Returns the offset at which the stream has to wait for the next piece.
     pub fn next_piece_at(&self) -> Option<LogOffset> {
-        self.pieces.front().map(|(_, piece)| piece.at)
+        self.pieces.front().map(|(_, piece, _)| piece.at)
     }
 
     /// Returns whether it can go on while the stream is at an offset.
@@ -149,9 +151,15 @@ impl Replay {
             self.read_pieces();
         }
         let mut finished = Vec::new();
-        while let Some((partition, piece)) = self.pieces.pop_front_if(|(_, it)| it.at <= stream) {
-            if self.put_piece(partition, &piece, out) {
+        while let Some((partition, piece, deferred)) =
+            self.pieces.pop_front_if(|(_, it, _)| it.at <= stream)
+        {
+            let was_deferred = !deferred.is_empty();
+            if self.put_piece(partition, piece, deferred, out) {
                 finished.push(partition);
+            }
+            if was_deferred && out.len() >= BATCH_BYTES {
+                break;
             }
         }
         finished
@@ -203,14 +211,14 @@ impl Replay {
         for (id, replica) in &mut self.replicas {
             let keys = &mut replica.divergence.keys;
             let before = keys.len();
-            if let Some(piece) = self
-                .replication
-                .engine
-                .piece_of_keys(*id, replica.term, keys)
+            if let Some((piece, deferred)) =
+                self.replication
+                    .engine
+                    .piece_of_keys(*id, replica.term, keys)
             {
                 replica.copied_keys += before - keys.len();
                 bytes += piece.block.len() + piece.operations.as_ref().map_or(0, Vec::len);
-                self.pieces.push_back((*id, piece));
+                self.pieces.push_back((*id, piece, deferred));
             }
             if bytes >= BATCH_BYTES {
                 break;
@@ -219,23 +227,41 @@ impl Replay {
     }
 
     /// Appends the steps of a piece. Returns whether they finish its partition.
-    fn put_piece(&mut self, id: PartitionId, piece: &Piece, out: &mut Vec<u8>) -> bool {
+    fn put_piece(
+        &mut self,
+        id: PartitionId,
+        mut piece: Piece,
+        mut deferred: Deferred,
+        out: &mut Vec<u8>,
+    ) -> bool {
         let is_level = self.history.position(id) == Some(piece.position);
         let Some(replica) = self.replicas.remove(&id).filter(|_| is_level) else {
             return false;
         };
+        if !deferred.is_empty()
+            && let Err(error) =
+                deferred.encode_next(&self.replication.engine, OnDamage::Fail, &mut piece.block)
+        {
+            tracing::warn!(partition = %id, %error, "a partial resynchronization can't read a value on disk");
+            return false;
+        }
+        let (block, version, position) = (
+            std::mem::take(&mut piece.block),
+            piece.version,
+            piece.position,
+        );
         let change = |data| LoggedChange {
-            version: piece.version,
-            ..LoggedChange::untimed(piece.position, data)
+            version,
+            ..LoggedChange::untimed(position, data)
         };
         if replica.copied_keys > 0 {
-            self.replication.announce(piece.block.len());
-            put_step(
-                (id, replica.term),
-                Action::Restore,
-                change(&piece.block),
-                out,
-            );
+            self.replication.announce(block.len());
+            put_step((id, replica.term), Action::Restore, change(&block), out);
+        }
+        if !deferred.is_empty() {
+            self.pieces.push_front((id, piece, deferred));
+            self.replicas.insert(id, replica);
+            return false;
         }
         let Some(operations) = &piece.operations else {
             self.replicas.insert(id, replica);

@@ -1,0 +1,176 @@
+//! Snapshots of keys for another node, which are encoded after their partition is unlocked: cold values, and long lists and
+//! streams. The values stay where they are, and no address is encoded.
+
+use std::collections::VecDeque;
+
+use coterie_protocol::{DatabaseId, Version};
+
+use super::Engine;
+use super::checkpoint::{DAMAGED, begin_plain, encode_entry};
+use super::filling::put_entry;
+use crate::store::cold::{ColdError, Wait, encode_damaged};
+use crate::store::{Entry, Kind, Partition, Shelves};
+use crate::tier::FilePin;
+
+/// Size of the values that are read together, in bytes.
+const BYTES_MAX: usize = 256 << 10;
+
+/// The treatment of a damaged value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDamage {
+    Fail,
+    /// The receiver gets a damaged key too, which it repairs by itself.
+    PassOn,
+}
+
+/// The reason why a key can't be copied.
+#[derive(Debug, thiserror::Error)]
+#[error("key '{}': {error}", key[..key.len().min(128)].escape_ascii())]
+pub(crate) struct Unreadable {
+    key: Box<[u8]>,
+    error: ColdError,
+}
+
+/// The parts of an entry that need no read.
+struct Header {
+    key: Box<[u8]>,
+    kind: Kind,
+    expire_at: Option<u64>,
+    version: Version,
+    access: u32,
+}
+
+impl Header {
+    fn of(entry: &Entry) -> Self {
+        Header {
+            key: entry.key().into(),
+            kind: entry.kind(),
+            expire_at: entry.expire_at(),
+            version: entry.version(),
+            access: entry.access(),
+        }
+    }
+
+    fn give_up(
+        self,
+        error: ColdError,
+        on_damage: OnDamage,
+        block: &mut Vec<u8>,
+    ) -> Result<(), Unreadable> {
+        if error != ColdError::Damaged || on_damage == OnDamage::Fail {
+            return Err(Unreadable {
+                key: self.key,
+                error,
+            });
+        }
+        encode_entry((self.version, DAMAGED), block, |block| {
+            encode_damaged(&self.key, self.kind, self.expire_at, block)
+        });
+        Ok(())
+    }
+}
+
+struct LongKey {
+    header: Header,
+    shelves: Shelves,
+    /// Effects for its attributes and expiry.
+    tail: Vec<u8>,
+}
+
+/// Keys of one database, as they were at one moment.
+pub(crate) struct Deferred {
+    database: DatabaseId,
+    /// Empty; it knows how to read stubs.
+    reader: Box<Partition>,
+    whole: Vec<(Entry, Option<FilePin>)>,
+    whole_bytes: usize,
+    long: VecDeque<LongKey>,
+}
+
+impl Deferred {
+    pub(super) fn new(partition: &Partition, database: DatabaseId) -> Self {
+        Deferred {
+            database,
+            reader: Box::new(partition.scratch()),
+            whole: Vec::new(),
+            whole_bytes: 0,
+            long: VecDeque::new(),
+        }
+    }
+
+    /// Takes a snapshot of an entry if it must not be encoded under its lock. Returns whether it did.
+    pub(super) fn add(&mut self, engine: &Engine, entry: &Entry) -> bool {
+        if entry.is_stub() {
+            self.add_whole(engine, entry);
+        } else if entry.goes_by_shelf()
+            && let Some(shelves) = entry.shelves()
+        {
+            let (header, mut tail) = (Header::of(entry), Vec::new());
+            entry.encode_attributes_and_expiry(entry.key(), &mut tail);
+            self.long.push_back(LongKey {
+                header,
+                shelves,
+                tail,
+            });
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Adds a copy of any entry.
+    pub(super) fn add_whole(&mut self, engine: &Engine, entry: &Entry) {
+        let file = entry
+            .cold_address()
+            .and_then(|it| engine.tiering().tier().pin(it.file));
+        self.whole_bytes += entry.key().len() + entry.value_bytes();
+        self.whole.push((entry.duplicate(), file));
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.whole_bytes >= BYTES_MAX || !self.long.is_empty()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.whole.is_empty() && self.long.is_empty()
+    }
+
+    /// Appends the cold values and one shelf to a block, which is begun if it is empty. Blocks.
+    pub fn encode_next(
+        &mut self,
+        engine: &Engine,
+        on_damage: OnDamage,
+        block: &mut Vec<u8>,
+    ) -> Result<(), Unreadable> {
+        if block.is_empty() {
+            begin_plain(self.database, block);
+        }
+        let addresses = Vec::from_iter(self.whole.iter().filter_map(|(stub, _)| stub.missing()));
+        let _loaded = engine.tiering().preload_blocking(&addresses);
+        for (stub, _file) in self.whole.drain(..) {
+            match self.reader.resident(&stub, Wait::Block) {
+                Ok(entry) => put_entry(&entry, block),
+                Err(error) => Header::of(&stub).give_up(error, on_damage, block)?,
+            }
+        }
+        let Some(mut long) = self.long.pop_front() else {
+            return Ok(());
+        };
+        let in_bulk = engine
+            .peers_read_bulk
+            .load(std::sync::atomic::Ordering::Relaxed);
+        let has_more = encode_entry((long.header.version, long.header.access), block, |block| {
+            let has_more = long.shelves.encode_next(&long.header.key, in_bulk, block);
+            if has_more == Ok(false) {
+                block.append(&mut long.tail);
+            }
+            has_more
+        });
+        match has_more {
+            Ok(true) => self.long.push_front(long),
+            Ok(false) => {}
+            Err(error) => long.header.give_up(error, on_damage, block)?,
+        }
+        Ok(())
+    }
+}
