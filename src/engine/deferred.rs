@@ -2,15 +2,15 @@
 //! streams. The values stay where they are, and no address is encoded.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Engine;
 use super::checkpoint::{DAMAGED, begin_plain, encode_entry};
 use super::filling::put_entry;
-use crate::store::cold::{ColdError, Wait, encode_damaged};
+use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
 use crate::store::{Entry, Kind, Partition, Shelves};
-use crate::tier::FilePin;
 
 /// Size of the values that are read together, in bytes.
 const BYTES_MAX: usize = 256 << 10;
@@ -21,14 +21,6 @@ pub(crate) enum OnDamage {
     Fail,
     /// The receiver gets a damaged key too, which it repairs by itself.
     PassOn,
-}
-
-/// The reason why a key can't be copied.
-#[derive(Debug, thiserror::Error)]
-#[error("key '{}': {error}", key[..key.len().min(128)].escape_ascii())]
-pub(crate) struct Unreadable {
-    key: Box<[u8]>,
-    error: ColdError,
 }
 
 /// The parts of an entry that need no read.
@@ -53,15 +45,12 @@ impl Header {
 
     fn give_up(
         self,
-        error: ColdError,
+        error: UnreadableKey,
         on_damage: OnDamage,
         block: &mut Vec<u8>,
-    ) -> Result<(), Unreadable> {
-        if error != ColdError::Damaged || on_damage == OnDamage::Fail {
-            return Err(Unreadable {
-                key: self.key,
-                error,
-            });
+    ) -> Result<(), UnreadableKey> {
+        if !error.is_damaged() || on_damage == OnDamage::Fail {
+            return Err(error);
         }
         encode_entry((self.version, DAMAGED), block, |block| {
             encode_damaged(&self.key, self.kind, self.expire_at, block)
@@ -80,28 +69,28 @@ struct LongKey {
 /// Keys of one database, as they were at one moment.
 pub(crate) struct Deferred {
     database: DatabaseId,
-    /// Empty; it knows how to read stubs.
-    reader: Box<Partition>,
-    whole: Vec<(Entry, Option<FilePin>)>,
+    whole: PinnedQueue,
+    /// One for each of those.
+    headers: Vec<Header>,
     whole_bytes: usize,
     long: VecDeque<LongKey>,
 }
 
 impl Deferred {
-    pub(super) fn new(partition: &Partition, database: DatabaseId) -> Self {
+    pub(super) fn new(database: DatabaseId) -> Self {
         Deferred {
             database,
-            reader: Box::new(partition.scratch()),
-            whole: Vec::new(),
+            whole: PinnedQueue::default(),
+            headers: Vec::new(),
             whole_bytes: 0,
             long: VecDeque::new(),
         }
     }
 
     /// Takes a snapshot of an entry if it must not be encoded under its lock. Returns whether it did.
-    pub(super) fn add(&mut self, engine: &Engine, entry: &Entry) -> bool {
+    pub(super) fn add(&mut self, partition: &Partition, entry: &Entry) -> bool {
         if entry.is_stub() {
-            self.add_whole(engine, entry);
+            self.add_whole(partition, entry);
         } else if entry.goes_by_shelf()
             && let Some(shelves) = entry.shelves()
         {
@@ -119,12 +108,10 @@ impl Deferred {
     }
 
     /// Adds a copy of any entry.
-    pub(super) fn add_whole(&mut self, engine: &Engine, entry: &Entry) {
-        let file = entry
-            .cold_address()
-            .and_then(|it| engine.tiering().tier().pin(it.file));
+    pub(super) fn add_whole(&mut self, partition: &Partition, entry: &Entry) {
         self.whole_bytes += entry.key().len() + entry.value_bytes();
-        self.whole.push((entry.duplicate(), file));
+        self.whole.push(partition.pin(self.database, entry));
+        self.headers.push(Header::of(entry));
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -141,24 +128,21 @@ impl Deferred {
         engine: &Engine,
         on_damage: OnDamage,
         block: &mut Vec<u8>,
-    ) -> Result<(), Unreadable> {
+    ) -> Result<(), UnreadableKey> {
         if block.is_empty() {
             begin_plain(self.database, block);
         }
-        let addresses = Vec::from_iter(self.whole.iter().filter_map(|(stub, _)| stub.missing()));
-        let _loaded = engine.tiering().preload_blocking(&addresses);
-        for (stub, _file) in self.whole.drain(..) {
-            match self.reader.resident(&stub, Wait::Block) {
-                Ok(entry) => put_entry(&entry, block),
-                Err(error) => Header::of(&stub).give_up(error, on_damage, block)?,
+        let mut whole = std::mem::take(&mut self.whole);
+        for header in self.headers.drain(..) {
+            match whole.read(&engine.store) {
+                Ok(read) => put_entry(&read.expect("each header has an entry").1, block),
+                Err(error) => header.give_up(error, on_damage, block)?,
             }
         }
         let Some(mut long) = self.long.pop_front() else {
             return Ok(());
         };
-        let in_bulk = engine
-            .peers_read_bulk
-            .load(std::sync::atomic::Ordering::Relaxed);
+        let in_bulk = engine.peers_read_bulk.load(Relaxed);
         let has_more = encode_entry((long.header.version, long.header.access), block, |block| {
             let has_more = long.shelves.encode_next(&long.header.key, in_bulk, block);
             if has_more == Ok(false) {
@@ -169,7 +153,10 @@ impl Deferred {
         match has_more {
             Ok(true) => self.long.push_front(long),
             Ok(false) => {}
-            Err(error) => long.header.give_up(error, on_damage, block)?,
+            Err(error) => {
+                let error = UnreadableKey::new(self.database, &long.header.key, error);
+                long.header.give_up(error, on_damage, block)?;
+            }
         }
         Ok(())
     }

@@ -132,10 +132,10 @@ impl Engine {
             .filter(|copy| copy.leads() && copy.promised() == term)?;
         let (mut block, mut large) = (Vec::new(), Vec::new());
         begin_plain(database, &mut block);
-        let mut deferred = Deferred::new(guard, database);
+        let mut deferred = Deferred::new(database);
         let to = guard.scan_entries(database, from, |entry| {
             match entry.allocated_bytes() > LONG_PIECE_BYTES {
-                _ if deferred.add(self, entry) => {}
+                _ if deferred.add(guard, entry) => {}
                 true => large.push(entry.key().to_vec()),
                 false => put_entry(entry, &mut block),
             }

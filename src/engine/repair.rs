@@ -42,11 +42,11 @@ impl Engine {
             return None;
         }
         let position = shared_position(&guard, database)?;
-        let mut snapshot = Deferred::new(&guard, database);
+        let mut snapshot = Deferred::new(database);
         if let Some(entry) = guard.find(database, key, 0)
-            && !snapshot.add(self, entry)
+            && !snapshot.add(&guard, entry)
         {
-            snapshot.add_whole(self, entry);
+            snapshot.add_whole(&guard, entry);
         }
         Some((position, snapshot))
     }

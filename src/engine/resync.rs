@@ -272,7 +272,7 @@ impl Engine {
         let database = keys.0.first().map_or(DatabaseId::DEFAULT, |name| name.0);
         let (mut block, mut large) = (Vec::new(), Vec::new());
         begin_plain(database, &mut block);
-        let mut deferred = Deferred::new(&guard, database);
+        let mut deferred = Deferred::new(database);
         while block.len() < SLICE_BYTES
             && !deferred.is_full()
             && large.is_empty()
@@ -282,7 +282,7 @@ impl Engine {
                 Effect::Delete { key: &key }.encode(block)
             });
             match guard.find(database, &key, 0) {
-                Some(entry) if deferred.add(self, entry) => {}
+                Some(entry) if deferred.add(&guard, entry) => {}
                 Some(entry) if entry.allocated_bytes() > LONG_PIECE_BYTES => {
                     large.push(key.into_vec())
                 }

@@ -7,15 +7,17 @@ use coterie_protocol::Partitions;
 use tempfile::TempDir;
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::Ms;
 use super::network::Network;
 use super::process::Process;
+use super::{Ms, one_in};
 use crate::clock::Clock;
 use crate::cluster::topology::Topology;
 use crate::config::{Config, log_durability};
+use crate::engine::tiering::TierOptions;
 use crate::engine::{Engine, EngineOptions};
 use crate::node::cluster_view::{ClusterView, made_up};
 use crate::seams::{random_range, simulated};
+use crate::tier::MemoryStore;
 use crate::wal::{self, simulated::Unsynced};
 
 /// Unix time at which a run begins.
@@ -39,6 +41,8 @@ pub struct Machine {
     pub config: Config,
     view: ClusterView,
     directory: TempDir,
+    /// The files of its disk tier, if it has one.
+    pub values: Option<Arc<MemoryStore>>,
     wall: Arc<AtomicU64>,
     wall_ahead: Ms,
     booted: Ms,
@@ -68,6 +72,7 @@ impl Machine {
             config,
             view,
             directory: directory.expect("a temporary directory"),
+            values: None,
             wall: Arc::default(),
             wall_ahead: random_range(0..200),
             booted: 0,
@@ -125,6 +130,11 @@ impl Machine {
             self.view.topology = topology;
         }
         drop(inside);
+        if self.values.is_some() && one_in(4) {
+            let (_inside, engine) = (process.runtime.enter(), &process.node.engine);
+            engine.spill_all().expect("there is space");
+            engine.collect_some().expect("there is space");
+        }
         process.run(now, packets);
         self.follow_up(now);
         network.collect(now);
@@ -164,7 +174,12 @@ impl Machine {
             threads: 1,
             log,
         };
-        let (engine, _) = Engine::open(options).expect("the data directory opens");
+        let mut tier = TierOptions::of(&self.config);
+        if let Some(values) = &self.values {
+            tier.values = Some(values.clone());
+        }
+        let (engine, _) =
+            Engine::open_tiered(options, None, tier).expect("the data directory opens");
         let devices = (Clock::Manual(self.wall.clone()), network.plug(self.number));
         let is_back = std::mem::replace(&mut self.has_run, true);
         let settings = (&self.config, &self.view);
@@ -201,6 +216,7 @@ impl Machine {
     pub fn lose_power(&mut self, now: Ms) {
         self.kill();
         self.booted = now;
+        self.values.iter().for_each(|it| it.lose_power());
         if let Some(unsynced) = self.unsynced.take() {
             unsynced.lose();
         }

@@ -83,6 +83,11 @@ impl Process {
         tokio::spawn(ordered::run_elections(replication.clone()));
         tokio::spawn(ordered::renew_leases(replication.clone()));
         tokio::spawn(ordered::index_log(replication.clone()));
+        if config.disk_tier {
+            tokio::spawn(crate::cluster::replication::repair::run(
+                replication.clone(),
+            ));
+        }
         tokio::spawn(expire_keys(node.clone()));
         tokio::spawn(resolve_abandoned(node.clone(), replication.clone()));
         Process {

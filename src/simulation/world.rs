@@ -1,5 +1,6 @@
 //! One run: clients work while things break, then everything heals, and what happened is judged.
 
+mod disk_tier;
 mod group;
 mod idle;
 pub mod layouts;

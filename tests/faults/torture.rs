@@ -72,6 +72,14 @@ fn a_full_disk_refuses_writes() {
 }
 
 #[test]
+fn values_on_disk_survive() {
+    survive(
+        "kill,power,replace",
+        "--nodes 3 --set disk-tier=yes --set disk-tier-spill=always",
+    );
+}
+
+#[test]
 fn links_fail() {
     survive(
         "isolate,isolate-one-way,link,link-one-way,flap,lossy",

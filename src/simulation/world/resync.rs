@@ -9,6 +9,7 @@ use super::{Call, Fault, Ms, Process, World};
 use crate::engine::ExpiryCycle;
 use crate::executor::execute_one;
 use crate::executor::session::{Origin, Session};
+use crate::store::cold::Wait;
 
 /// All keys here have this tag.
 const TAG: &str = "{a}";
@@ -211,12 +212,14 @@ impl World {
         self.heal()?;
         let contents = [0, 1, 2].map(|machine| {
             let (store, mut all) = (self.running(machine).node.engine.store(), Vec::new());
-            store
-                .lock(self.partition_of(TAG))
-                .scan_entries(DatabaseId::DEFAULT, 0, |entry| {
-                    entry.encode(&mut all);
-                    false
-                });
+            let guard = store.lock(self.partition_of(TAG));
+            guard.scan_entries(DatabaseId::DEFAULT, 0, |entry| {
+                guard
+                    .resident(entry, Wait::Block)
+                    .expect("a sound value")
+                    .encode(&mut all);
+                false
+            });
             all
         });
         let full = |it| {
@@ -236,7 +239,7 @@ impl World {
         }
     }
 
-    fn compare(mut self) -> Result<Vec<Call>, String> {
+    pub(super) fn compare(mut self) -> Result<Vec<Call>, String> {
         self.check_equal()?;
         self.finish()
     }

@@ -25,6 +25,11 @@ pub struct UnreadableKey {
 }
 
 impl UnreadableKey {
+    /// Returns whether another read would fail too.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.error == ColdError::Damaged
+    }
+
     pub(crate) fn new(database: DatabaseId, key: &[u8], error: ColdError) -> Self {
         let key = key[..key.len().min(SHOWN_BYTES)].escape_ascii().to_string();
         UnreadableKey {

@@ -35,6 +35,9 @@ const SETTINGS: [(&str, &str); 6] = [
     ("checkpoint-log-size", "4mb"),
 ];
 
+/// Further settings with `COTERIE_TEST_COLD=1`, which an older server does not know.
+const COLD: [(&str, &str); 2] = [("disk-tier", "yes"), ("disk-tier-spill", "always")];
+
 pub struct Cluster<'r> {
     // Dropped in this order: nodes end before their hosts, and hosts before their network.
     pub nodes: BTreeMap<usize, Node>,
@@ -112,6 +115,11 @@ impl<'r> Cluster<'r> {
         let host = self.hosts[node].remote();
         let (address, durability) = (host.address().to_string(), name(&self.options.durability));
         let mut settings = BTreeMap::from(SETTINGS);
+        if std::env::var_os("COTERIE_TEST_COLD").is_some_and(|it| it == "1")
+            && self.nodes[&node].program == self.options.server
+        {
+            settings.extend(COLD);
+        }
         settings.extend([("bind", &*address), ("durability", &*durability)]);
         settings.extend(
             self.options

@@ -1,0 +1,49 @@
+//! Values on disk change no guarantee, and damaged ones are repaired.
+
+use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, World, one_of, seeds, simulate, sweep};
+
+fn three_with_tier(seed: u64, latency: u64) -> World {
+    let world = World::of(3, 2, latency, DEFAULT_TIMEOUT).with_tier(3);
+    if seed.is_multiple_of(2) {
+        world
+    } else {
+        world.in_single_layout()
+    }
+}
+
+fn cold(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, move || {
+        let (layouts, machines) = (Layouts::choose(), one_of(&[2, 5, 5]));
+        match seed % 7 {
+            0 => three_with_tier(seed, 1).run_rewind(),
+            1 => three_with_tier(seed, 1).run_catch_up(),
+            2 | 3 => World::with_layouts(layouts, DEFAULT_TIMEOUT)
+                .with_tier(machines)
+                .run_transactions(layouts),
+            _ => World::new(DEFAULT_TIMEOUT).with_tier(machines).run(),
+        }
+    })
+}
+
+fn damaged(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, move || three_with_tier(seed, 8).run_damage())
+}
+
+#[test]
+fn faults_lose_no_cold_value() {
+    sweep(cold, seeds(7));
+}
+
+#[test]
+fn damaged_values_are_repaired_while_they_change() {
+    sweep(damaged, seeds(2));
+}
+
+#[test]
+fn a_repair_needs_the_changes_since_its_snapshot() {
+    let wrong = (0..20).find_map(|seed| damaged(seed, Some(Flaw::RepairsWithoutReplay)).err());
+    assert!(
+        wrong.as_ref().is_some_and(|it| it.starts_with("unequal")),
+        "{wrong:?}"
+    );
+}
