@@ -47,3 +47,9 @@ fn a_repair_needs_the_changes_since_its_snapshot() {
         "{wrong:?}"
     );
 }
+
+#[test]
+fn a_diverged_list_is_copied_by_shelf() {
+    let verdict = simulate(0, None, || three_with_tier(0, 1).run_rewind_of_long_list());
+    assert_eq!(verdict.err(), None);
+}

@@ -23,6 +23,24 @@ impl World {
         self
     }
 
+    /// A leader returns with an uncommitted change of a list that has to be copied a shelf at a time.
+    pub fn run_rewind_of_long_list(mut self) -> Result<Vec<Call>, String> {
+        let [leader, other, _] = self.roles()?;
+        let push = format!("RPUSH list{{a}} {}", "x".repeat(20_000));
+        (0..16).try_for_each(|_| self.send(leader, &[push.as_str(); 4]))?;
+        self.send(leader, &["EXPIRE list{a} 1000"])?;
+        self.isolate(leader, 100);
+        self.send(leader, &["LPOP list{a}"])?;
+        (0..3).for_each(|to| self.network.path(leader, to).lose_bytes());
+        self.take_down(leader)?;
+        self.send(other, &["RPUSH list{a} last"])?;
+        self.bring_up(leader)?;
+        // Its WAL must lead to the same list.
+        self.take_down(leader)?;
+        self.bring_up(leader)?;
+        self.compare()
+    }
+
     /// Damages values on one or two replicas at a time, while clients change them. No term may end because of that.
     pub fn run_damage(mut self) -> Result<Vec<Call>, String> {
         self.warm_up()?;

@@ -4,6 +4,7 @@ mod backups;
 mod in_memory;
 mod limits;
 mod monitoring;
+mod replicas;
 mod value_store;
 
 use std::os::unix::fs::FileExt;
