@@ -70,7 +70,7 @@ impl Tiering {
     }
 
     /// Sets whether a checkpoint is wanted. Returns whether it is, and was not before.
-    pub(super) fn ask_for_checkpoint(&self, is_wanted: bool) -> bool {
+    pub(super) fn set_wants_checkpoint(&self, is_wanted: bool) -> bool {
         let is_news = !self.wants_checkpoint.swap(is_wanted, Relaxed) && is_wanted;
         if is_news {
             self.checkpoint_wanted.notify_one();

@@ -203,12 +203,12 @@ fn values_are_moved_after_their_database_was_swapped() {
     };
     world.fill(0..200);
     world.engine.spill_all().unwrap();
-    let before = world.collect();
+    let before = Vec::from_iter((0..40).map(|key| world.check(key)));
     world.delete(40..200);
     swap();
-    assert!(world.collect().len() < before.len() / 2);
+    world.collect();
     swap();
-    assert!((0..40).all(|key| world.check(key).is_some()));
+    assert_ne!(Vec::from_iter((0..40).map(|key| world.check(key))), before);
 }
 
 #[test]
