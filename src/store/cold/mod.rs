@@ -24,7 +24,6 @@ use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use smallvec::SmallVec;
 
-pub(crate) use self::loading::Resident;
 pub(crate) use self::pinned::{Pinned, PinnedQueue, UnreadableKey};
 pub(crate) use self::replicas::encode_damaged;
 pub(crate) use self::spilling::ValueCopy;

@@ -5,7 +5,7 @@ use coterie_protocol::{Actor, PartitionId, Partitions, Stamp, Version};
 use super::testing::{Disk, load_all, recovered};
 use super::*;
 use crate::store::effect::{Effect, StringEncoding};
-use crate::store::{AccessClock, Entry, Kind, Merged, Score, element_effect};
+use crate::store::{AccessClock, Attribute, Entry, Kind, Merged, Score, element_effect};
 
 const DATABASE: DatabaseId = DatabaseId(0);
 const ID: PartitionId = PartitionId(0);
@@ -207,6 +207,31 @@ fn another_replica_repairs_a_damaged_counter() {
     assert_eq!(entry(&partition).value(), b"42");
 }
 
+#[test]
+fn a_polled_stream_keeps_its_watched_version() {
+    let [group, consumer] =
+        [Attribute::Group(b"g"), Attribute::Consumer(b"g", b"c")].map(|it| it.encode());
+    let (mut partition, disk) = spilled(Effect::AttributeSet {
+        key: KEY,
+        name: &group,
+        value: &[0; 24],
+    });
+    let watched = partition.version();
+    for _ in 0..2 {
+        apply(
+            &mut partition,
+            Effect::AttributeSet {
+                key: KEY,
+                name: &consumer,
+                value: &[0; 16],
+            },
+        );
+        assert_eq!(entry(&partition).duplicate().watched_version(), watched);
+        disk.spill(&mut partition);
+        assert_eq!(entry(&partition).watched_version(), watched);
+    }
+}
+
 /// Value files outlive releases. If this fails, the old bytes need a reader, and the new ones another form.
 #[test]
 fn the_encoding_of_collections_is_stable() {
@@ -233,5 +258,5 @@ fn the_encoding_of_collections_is_stable() {
             }
         }
     }
-    assert_eq!(hash.digest(), 0);
+    assert_eq!(hash.digest(), 59_179_235_894_047_904);
 }

@@ -104,14 +104,6 @@ impl Entry {
         Value::decode(self.kind(), bytes, seed).ok_or(ColdError::Damaged)
     }
 
-    /// Returns the ordinary entry that a stub stands for, given the bytes at its address.
-    pub(crate) fn with_value(&self, bytes: &[u8], seed: u64) -> Result<Entry, ColdError> {
-        let value = Value::decode(self.kind(), Bytes::copy_from_slice(bytes), seed);
-        let mut copy = self.duplicate();
-        copy.promote(value.ok_or(ColdError::Damaged)?);
-        Ok(copy)
-    }
-
     /// Returns a copy that is not a stub.
     pub(crate) fn to_resident(
         &self,

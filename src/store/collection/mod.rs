@@ -378,6 +378,9 @@ impl Collection {
                 .for_each(|entry| copy.insert(entry.duplicate())),
         }
         copy.extent = self.extent;
+        if let (Some(copied), Some(groups)) = (&mut copy.groups, &self.groups) {
+            copied.only_polled = groups.only_polled;
+        }
         let attributes = self.attributes.as_ref();
         copy.attributes = attributes.map(|attributes| Box::new(attributes.duplicate()));
         let history = self.history.as_ref();
