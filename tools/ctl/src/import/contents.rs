@@ -2,22 +2,24 @@
 //! process, since they may span slots and must find keys that have expired since.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
 use coterie::engine::backup::UNFINISHED_RESTORE;
 use coterie::node::Node;
 use coterie::running::import::{
-    Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside,
+    Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside_within,
 };
 use coterie::store::rdb::Value;
 use coterie::store::rdb::file::{Item, Key};
 use coterie::store::{Entry, Kind};
 use coterie_protocol::{DatabaseId, PartitionId};
+use tempfile::TempDir;
 
 use super::Failure;
 use super::pieces::Server;
+use crate::backup::BackupError;
 use crate::backup::destination::{Destination, Dumped};
 use crate::client::Target;
 use crate::cluster::progress::Progress;
@@ -38,7 +40,22 @@ pub struct Contents {
 enum Keys {
     /// An RDB file and its size in bytes. It stays open, since a running server puts a new one in its place at each save.
     File(Arc<Snapshot>, u64),
-    Replayed(Arc<Node>),
+    Replayed {
+        node: Arc<Node>,
+        _scratch: TempDir,
+    },
+}
+
+/// How the files are read.
+pub struct Reading {
+    /// Number of databases in the target.
+    pub databases: u32,
+    pub accepted: Accepted,
+    /// Whether long lists and streams are read in parts.
+    pub is_in_parts: bool,
+    /// Memory and disk space for a replay.
+    pub memory_bytes: u64,
+    pub temp_dir: PathBuf,
 }
 
 /// Shows how much of some bytes is done, if they are many.
@@ -59,31 +76,32 @@ impl Drop for Bytes {
 }
 
 impl Contents {
-    /// Reads and checks everything, for a target with this many databases.
-    pub fn read(source: &Source, databases: u32, accepted: Accepted) -> Result<Contents, Failure> {
+    /// Reads and checks everything.
+    pub fn read(source: &Source, reading: &Reading) -> Result<Contents, Failure> {
         if let [(path, bytes)] = &source.files[..]
             && begins_with_snapshot(path)?
         {
-            let (contents, length) = Contents::check(path, *bytes, databases)?;
+            let (contents, length) = Contents::check(path, *bytes, reading)?;
             if length >= *bytes {
                 let report = &contents.report;
-                if !accepted.unsupported && !report.left_out.is_empty() {
+                if !reading.accepted.unsupported && !report.left_out.is_empty() {
                     return Err(ImportError::Unsupported(report.unsupported()).into());
                 }
                 return Ok(contents);
             }
         }
-        Contents::replay(source, databases, accepted)
+        Contents::replay(source, reading)
     }
 
     /// Checks the RDB file that a file begins with. Returns its length, too.
-    fn check(path: &Path, bytes: u64, configured: u32) -> Result<(Contents, u64), Failure> {
-        let snapshot = Arc::new(Snapshot::open(path)?);
+    fn check(path: &Path, bytes: u64, reading: &Reading) -> Result<(Contents, u64), Failure> {
+        let snapshot = Arc::new(Snapshot::open_in_parts(path, reading.is_in_parts)?);
         let mut contents = Contents::of(Keys::File(snapshot.clone(), bytes));
         let shares = side_by_side("MiB checked", bytes, |show| {
             let mut share = Contents::of(Keys::File(snapshot.clone(), bytes));
             snapshot.read(|items| {
-                (items.iter()).try_for_each(|item| share.note(item, &snapshot, configured))?;
+                (items.iter())
+                    .try_for_each(|item| share.note(item, &snapshot, reading.databases))?;
                 show(items);
                 Ok::<(), Failure>(())
             })?;
@@ -110,10 +128,12 @@ impl Contents {
                 let value = key.string().is_none().then(|| key.value()).transpose();
                 let value = value.map_err(|error| snapshot.damaged(error))?;
                 refuse_mark(database_of(key, configured)?, &key.name)?;
-                self.count(
-                    key.expires_at_ms,
-                    value.as_ref().map_or(NEVER, end_of_value),
-                );
+                if key.elements_before() == 0 {
+                    self.count(
+                        key.expires_at_ms,
+                        value.as_ref().map_or(NEVER, end_of_value),
+                    );
+                }
             }
             Item::Library(code) => self.libraries.push(code.to_vec()),
             other => self.report.note(other),
@@ -121,12 +141,21 @@ impl Contents {
         Ok(())
     }
 
-    fn replay(source: &Source, databases: u32, accepted: Accepted) -> Result<Contents, Failure> {
-        let scratch = tempfile::tempdir().map_err(Failure::Scratch)?;
+    fn replay(source: &Source, reading: &Reading) -> Result<Contents, Failure> {
+        let scratch = tempfile::tempdir_in(&reading.temp_dir).map_err(Failure::Scratch)?;
         let mut progress = Bytes(Progress::of("MiB replayed"), source.bytes());
         let mut show = |done| progress.show(done);
-        let (node, report) = load_aside(source, (scratch.path(), databases), accepted, &mut show)?;
-        let mut contents = Contents::of(Keys::Replayed(node.clone()));
+        let (node, report) = load_aside_within(
+            source,
+            (scratch.path(), reading.databases),
+            reading.memory_bytes,
+            reading.accepted,
+            &mut show,
+        )?;
+        let mut contents = Contents::of(Keys::Replayed {
+            node: node.clone(),
+            _scratch: scratch,
+        });
         contents.report = report;
         let libraries = node.functions.libraries();
         contents.libraries = libraries.iter().map(|it| it.code.to_vec()).collect();
@@ -189,14 +218,25 @@ impl Contents {
                 snapshot.read(|items| {
                     for item in items {
                         if let Item::Key(key) = item {
-                            destination.add(database_of(key, configured)?, Dumped::of_file(key))?;
+                            let database = database_of(key, configured)?;
+                            match key.elements_before() as usize {
+                                0 => destination.add(database, Dumped::of_file(key))?,
+                                index => destination.append(
+                                    database,
+                                    &key.name,
+                                    index,
+                                    &key.payload(),
+                                )?,
+                            }
                         }
                     }
-                    progress.show(snapshot.offset());
+                    if let Some(Item::Key(key)) = items.last() {
+                        progress.show(key.offset);
+                    }
                     Ok(())
                 })
             }
-            Keys::Replayed(node) => {
+            Keys::Replayed { node, .. } => {
                 let store = node.engine.store();
                 let (mut progress, count) = (Progress::of("parts written"), store.layout().count());
                 let written = store.ids().try_for_each(|id| {
@@ -243,13 +283,8 @@ fn visit(
     id: PartitionId,
     mut visit: impl FnMut(DatabaseId, &Entry) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let partition = node.engine.store().lock(id);
-    for database in partition.databases() {
-        let keyspace = partition.keyspace(database).into_iter();
-        let mut entries = keyspace.flat_map(|keyspace| keyspace.iter());
-        entries.try_for_each(|entry| visit(database, entry))?;
-    }
-    Ok(())
+    let visited = node.engine.store().visit_entries(id, &mut visit);
+    visited.map_err(BackupError::Temporary)?
 }
 
 fn database_of(key: &Key<'_>, configured: u32) -> Result<DatabaseId, ImportError> {

@@ -23,7 +23,7 @@ pub enum Failure {
     )]
     HalfRestored,
     #[error(
-        "can't make a temporary directory for the replay: {0}. Set TMPDIR to use another location"
+        "can't make a temporary directory for the replay: {0}. Set --temp-dir or TMPDIR to use another location"
     )]
     Scratch(io::Error),
     #[error(

@@ -16,8 +16,9 @@ use serde_json::{Map, Value, json};
 use crate::Error;
 use crate::backup::BackupError;
 use crate::backup::destination::Destination;
+use crate::cluster::topology::text;
 use crate::output::{Question, write_json};
-use contents::Contents;
+use contents::{Contents, Reading};
 pub use failure::Failure;
 
 /// Options of `coterie-ctl import`.
@@ -32,6 +33,12 @@ pub struct Arguments {
     /// Load a truncated append-only file up to its last complete command or transaction
     #[arg(long)]
     truncated: bool,
+    /// Memory for the replay of an append-only file, in MiB; values that don't fit go to temporary files
+    #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..))]
+    memory: u32,
+    /// Directory for those files; by default the system's
+    #[arg(long, value_name = "DIR")]
+    temp_dir: Option<PathBuf>,
     #[command(flatten)]
     question: Question,
 }
@@ -71,13 +78,32 @@ fn import(arguments: &Arguments) -> Result<(Contents, u64), Failure> {
         unsupported: arguments.skip,
         cut_off: arguments.truncated,
     };
-    let mut contents = Contents::read(&source, destination.databases(), accepted)?;
+    let reading = Reading {
+        databases: destination.databases(),
+        accepted,
+        is_in_parts: has_disk_tier(&mut destination)?,
+        memory_bytes: u64::from(arguments.memory) << 20,
+        temp_dir: arguments
+            .temp_dir
+            .clone()
+            .unwrap_or_else(std::env::temp_dir),
+    };
+    let mut contents = Contents::read(&source, &reading)?;
     if is_begun {
         eprintln!("Resuming an unfinished import.");
     }
     destination.begin(&mark)?;
     let keys = fill(&mut destination, &mut contents, arguments);
     Ok((contents, keys.map_err(|it| Failure::GivenUp(it.into()))?))
+}
+
+/// Returns whether a list or stream may be larger than the target's memory.
+fn has_disk_tier(destination: &mut Destination) -> Result<bool, BackupError> {
+    let info = destination.attempt(|client| client.call(&["INFO", "tier"]))?;
+    Ok(info
+        .ok()
+        .and_then(|it| text(&it))
+        .is_some_and(|it| it.contains("disk_tier_enabled:1")))
 }
 
 /// Returns a text that tells this import from that of other files, or of the same ones at another time.

@@ -1,6 +1,6 @@
 //! Sends an RDB file to a single server in pieces, which is several times faster than a `RESTORE` for each key.
 
-use coterie::store::rdb::file::{Item, Piece};
+use coterie::store::rdb::file::{Item, Key, Piece};
 use coterie_protocol::PartitionId;
 
 use crate::backup::BackupError;
@@ -31,13 +31,34 @@ impl Server {
         let mut piece = Piece::default();
         for item in items {
             if let Item::Key(key) = item {
-                if !piece.has_room_for(key) {
+                if key.elements_before() > 0 || !piece.has_room_for(key) {
                     self.load(std::mem::take(&mut piece))?;
                 }
-                piece.add(key);
+                match key.elements_before() {
+                    0 => piece.add(key),
+                    _ => self.append(key)?,
+                }
             }
         }
         self.load(piece)
+    }
+
+    fn append(&mut self, key: &Key<'_>) -> Result<(), BackupError> {
+        let (length, payload) = (key.elements_before().to_string(), key.payload());
+        self.0.at(PartitionId(0), |client| {
+            client.call(&["SELECT", &key.database.to_string()])?;
+            call(
+                client,
+                &[
+                    b"COTERIE.BACKUP",
+                    b"APPEND",
+                    &key.name,
+                    length.as_bytes(),
+                    &payload,
+                ],
+            )
+            .map(drop)
+        })
     }
 
     fn load(&mut self, piece: Piece) -> Result<(), BackupError> {
