@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod copies;
+mod tiered;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,6 +13,7 @@ use coterie_protocol::{DatabaseId, Partitions, Version};
 use proptest::prelude::*;
 
 use super::{Engine, EngineOptions, ExpiryCycle, Moment, RecoveryError, Scope, Transaction};
+use crate::store::cold::Wait;
 use crate::store::contents::Contents;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::{self, AccessClock, Attribute, Entry, Score, StreamId};
@@ -217,6 +219,11 @@ impl<'d> World<'d> {
                     if entry.is_expired(self.now_ms) {
                         continue;
                     }
+                    let entry = partition
+                        .resident(entry, Wait::Block)
+                        .expect("no value is lost");
+                    let entry = &*entry;
+                    entry.load_shelves().expect("no value is lost");
                     let mut contents = Contents::of(entry);
                     let mut fields_until = BTreeMap::new();
                     for (field, _, at) in entry.elements_until() {

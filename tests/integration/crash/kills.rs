@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use coterie_harness::{Connection, Protocol, Server, encode_command};
+use coterie_harness::{Connection, Options, Protocol, Server, cold, encode_command};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -16,22 +16,32 @@ const CONNECTIONS: usize = 4;
 
 #[test]
 fn kills_durability_always() {
-    kill_again_and_again("always");
+    kill_again_and_again(options("always"));
 }
 
 #[test]
 fn kills_durability_everysec() {
-    kill_again_and_again("everysec");
+    kill_again_and_again(options("everysec"));
 }
 
 #[test]
 fn kills_durability_os() {
-    kill_again_and_again("os");
+    kill_again_and_again(options("os"));
 }
 
-fn kill_again_and_again(durability: &'static str) {
+#[test]
+fn kills_while_values_are_spilled_and_collected() {
+    let add = |options: Options, (name, value)| options.flag(name, value);
+    // The low limit makes value files small, so that they are collected all the time.
+    let options = options("everysec").flag("disk-tier-max-size", "2mb");
+    let server = kill_again_and_again(cold::FLAGS.into_iter().fold(options, add));
+    assert!(server.dir().join("values").exists());
+}
+
+fn kill_again_and_again(options: Options) -> Server {
+    let durability = options.durability;
     let (seed, mut rng) = seeded();
-    let mut server = Server::start(options(durability));
+    let mut server = Server::start(options);
     let mut models: Vec<Model> = (0..CONNECTIONS).map(|_| Model::default()).collect();
     for kill in 0..KILLS {
         models = write_until_killed(&mut server, models, &mut rng);
@@ -53,6 +63,7 @@ fn kill_again_and_again(durability: &'static str) {
     let written: u64 = models.iter().map(|model| model.count).sum();
     println!("{KILLS} kills, {written} writes");
     assert!(written > KILLS, "the load wrote next to nothing");
+    server
 }
 
 /// Writes from several connections, kills the server at a random moment, and returns the model of each connection.

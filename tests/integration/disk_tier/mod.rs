@@ -1,10 +1,12 @@
 //! The disk tier: servers whose values are on disk.
 
 mod backups;
+mod imports;
 mod in_memory;
 mod limits;
 mod monitoring;
 mod replicas;
+mod restarts;
 mod value_store;
 
 use std::os::unix::fs::FileExt;
