@@ -27,6 +27,8 @@ pub enum ErrorKind {
     MediaType,
     Unprocessable,
     Internal,
+    /// A value on disk is lost.
+    Damaged,
     /// Nothing was done, and a retry may succeed.
     Unavailable,
     /// A write may have taken effect (I3).
@@ -54,6 +56,8 @@ impl ErrorKind {
             b"CLUSTERDOWN" | b"NOREPLICAS" | b"TRYAGAIN" | b"BUSY" | b"LOADING" | b"READONLY" => {
                 ErrorKind::Unavailable
             }
+            b"DAMAGED" => ErrorKind::Damaged,
+            b"IOERR" => ErrorKind::Internal,
             b"NOQUORUM" => ErrorKind::Unknown,
             b"OOM" | b"MISCONF" => ErrorKind::Full,
             // The command was executed, so this must not look like a refusal.
@@ -75,7 +79,7 @@ impl ErrorKind {
             ErrorKind::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             ErrorKind::MediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ErrorKind::Unprocessable => StatusCode::UNPROCESSABLE_ENTITY,
-            ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+            ErrorKind::Internal | ErrorKind::Damaged => StatusCode::INTERNAL_SERVER_ERROR,
             ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
             ErrorKind::Unknown => StatusCode::GATEWAY_TIMEOUT,
             ErrorKind::Full => StatusCode::INSUFFICIENT_STORAGE,

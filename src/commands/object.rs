@@ -30,6 +30,20 @@ const HELP: &[&str] = &[
 /// Key of the subcommands that take one.
 const KEY_SPECS: &[KeySpec] = &[KeySpec::range(KeyFlags::RO, 2, 0, 1)];
 
+/// Marks a subcommand that leaves a cold value on disk.
+const fn without_value(spec: CommandSpec) -> CommandSpec {
+    const KEY_SPECS: &[KeySpec] = &[KeySpec::range(
+        KeyFlags::RO.union(KeyFlags::METADATA),
+        2,
+        0,
+        1,
+    )];
+    CommandSpec {
+        key_specs: KEY_SPECS,
+        ..spec
+    }
+}
+
 const fn of_key(
     name: &'static str,
     handler: fn(&mut Call<'_, '_>) -> CommandResult,
@@ -93,24 +107,24 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
             "Returns the encoding of a value.",
             "2.2.3",
         ),
-        of_key(
+        without_value(of_key(
             "object|idletime",
             idletime,
             "Returns the seconds since a key was last used.",
             "2.2.3",
-        ),
+        )),
         of_key(
             "object|refcount",
             refcount,
             "Returns the number of references to a value.",
             "2.2.3",
         ),
-        of_key(
+        without_value(of_key(
             "object|freq",
             freq,
             "Returns the logarithmic use counter of a key.",
             "4.0.0",
-        ),
+        )),
     ],
     ..CommandSpec::NEW
 }];

@@ -10,6 +10,7 @@ use std::time::Duration;
 use coterie_protocol::PartitionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use super::loads::Load;
 use crate::lock::Mutex;
 
 /// Number of requests that run beside the workers. All of them may pass the checks of memory and disk at the same time.
@@ -75,24 +76,49 @@ impl Default for LongCommands {
 }
 
 /// The end of a long command; or, if it has no locks yet, the moment at which it has them and may have narrowed them.
+/// Or the end of a read from disk.
 #[derive(Clone, Debug)]
-pub struct End(watch::Receiver<bool>);
+pub struct End(Of);
+
+#[derive(Clone, Debug)]
+enum Of {
+    Command(watch::Receiver<bool>),
+    Load(Box<Load>),
+}
 
 impl End {
     /// Returns a value, and the moment at which that is dropped.
     pub(crate) fn at_drop() -> (Box<dyn Send + Sync>, End) {
         let (sender, receiver) = watch::channel(true);
-        (Box::new(sender), End(receiver))
+        (Box::new(sender), End(Of::Command(receiver)))
+    }
+
+    pub(crate) fn of_load(load: Load) -> End {
+        End(Of::Load(Box::new(load)))
+    }
+
+    pub(crate) fn is_of_load(&self) -> bool {
+        matches!(self.0, Of::Load(_))
+    }
+
+    pub(crate) fn load_mut(&mut self) -> Option<&mut Load> {
+        match &mut self.0 {
+            Of::Command(_) => None,
+            Of::Load(load) => Some(load),
+        }
     }
 
     /// Returns whether it is the command's end.
     pub(crate) fn is_final(&self) -> bool {
-        *self.0.borrow()
+        matches!(&self.0, Of::Command(progress) if *progress.borrow())
     }
 
     /// Waits for it.
-    pub async fn reached(mut self) {
-        let _ = self.0.changed().await;
+    pub async fn reached(self) {
+        match self.0 {
+            Of::Command(mut progress) => _ = progress.changed().await,
+            Of::Load(load) => Box::pin(load.run()).await,
+        }
     }
 }
 
@@ -174,7 +200,7 @@ impl LongCommands {
     pub fn holding(&self, needs: &Needs) -> Option<End> {
         let running = self.running.lock();
         let latest = running.iter().rfind(|it| needs.overlaps(&it.needs))?;
-        Some(End(latest.progress.subscribe()))
+        Some(End(Of::Command(latest.progress.subscribe())))
     }
 
     /// Returns whether any holds a partition.

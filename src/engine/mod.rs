@@ -15,6 +15,7 @@ mod group;
 #[cfg(test)]
 mod group_tests;
 pub(crate) mod history;
+pub(crate) mod loads;
 pub mod long_commands;
 mod modes;
 #[cfg(test)]

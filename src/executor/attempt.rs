@@ -158,7 +158,7 @@ fn execute_here(
         session.outstanding.withhold_from(start);
     }
     if node.engine.waited_keys().has_work() {
-        blocking::serve(node);
+        blocking::serve_after(node, session, batch);
     }
     if let Some(last_turn) = last_turn
         && spec.flags.is_write()

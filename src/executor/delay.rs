@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use coterie_protocol::PartitionId;
 
+use crate::engine::loads::Load;
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
 
@@ -19,7 +20,7 @@ const APPEND_PAUSE: Duration = Duration::from_millis(2);
 
 /// Condition that has to be met before a request is tried again.
 pub enum Delay {
-    /// The log must prepare room for this many bytes.
+    /// The log must prepare room for this many bytes, and spilling must keep up.
     Room(usize),
     /// `CLIENT PAUSE` ends, at this time in Unix milliseconds.
     Pause(u64),
@@ -31,7 +32,7 @@ pub enum Delay {
     Leader,
     /// This partition has no leader.
     Election(PartitionId),
-    /// A long command must end, or a distributed transaction that has locked a key.
+    /// A long command must end, or a distributed transaction that has locked a key, or a load of cold values.
     Behind(End),
     /// A large record is being appended.
     Append,
@@ -42,7 +43,24 @@ pub enum Delay {
 impl Delay {
     /// Returns whether the request is a long command, or waits for one.
     pub(crate) fn is_for_long_command(&self) -> bool {
-        matches!(self, Delay::Aside(_) | Delay::Behind(_) | Delay::Append)
+        matches!(self, Delay::Aside(_) | Delay::Behind(_) | Delay::Append) && !self.is_load()
+    }
+
+    /// Returns whether the request waits for cold values.
+    pub(crate) fn is_load(&self) -> bool {
+        matches!(self, Delay::Behind(end) if end.is_of_load())
+    }
+
+    /// Returns whether the request waits for the disk tier, which the requests of other clients need not do.
+    pub(crate) fn is_for_tier(&self, node: &Node) -> bool {
+        self.is_load() || matches!(self, Delay::Room(_)) && node.engine.tiering().must_wait()
+    }
+
+    pub(crate) fn load_mut(&mut self) -> Option<&mut Load> {
+        match self {
+            Delay::Behind(end) => end.load_mut(),
+            _ => None,
+        }
     }
 
     /// Waits until the request can be tried again.
@@ -51,6 +69,7 @@ impl Delay {
             Delay::Room(bytes) => {
                 node.announce(bytes);
                 node.engine.log().wait_for_room(bytes).await;
+                Box::pin(node.engine.wait_for_memory()).await;
             }
             Delay::Pause(until_ms) => node.pause.wait(until_ms, node.now_ms()).await,
             // The caller sees to these.

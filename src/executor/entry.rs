@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::attempt::{Outcome, attempt, is_http};
 use super::batch::Batch;
+use super::cold::ahead;
 use super::delay::Delay;
 use super::forward::batching;
 use super::local::idempotency::records_id;
@@ -198,7 +199,22 @@ impl Retry for Execution<'_, '_> {
         outcome.into_result()
     }
 
-    async fn wait(&mut self, node: &Arc<Node>, delay: Delay) -> ControlFlow<Self::Done> {
+    async fn wait(&mut self, node: &Arc<Node>, mut delay: Delay) -> ControlFlow<Self::Done> {
+        for later in self
+            .requests
+            .iter()
+            .skip(self.next() + 1)
+            .take(ahead::REQUESTS_MAX)
+        {
+            if !ahead::add_request(
+                node,
+                &mut delay,
+                self.session.origin.database,
+                later.request(),
+            ) {
+                break;
+            }
+        }
         if !delay.is_for_long_command() {
             self.turn = None;
         }
@@ -236,6 +252,7 @@ impl Execution<'_, '_> {
             let deferred = retry(node, &mut *self, Thread::Current).await;
             if deferred.is_some() || self.is_done() {
                 self.turn = None;
+                self.session.outstanding.loads.unpin();
             }
             self.commit(node).await;
             if let Some(pending) = deferred {

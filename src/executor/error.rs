@@ -84,6 +84,19 @@ fn no_room_line(reason: &NoRoom) -> String {
 }
 
 impl CommandError {
+    /// Returns whether the command has met a value that must be read from disk first.
+    pub(crate) fn is_miss(&self) -> bool {
+        matches!(self, CommandError::Blocked(wait) if wait.missing.is_some())
+    }
+
+    /// Returns whether this is no reply: the request is undone, and attempted again after a delay.
+    pub(crate) fn restarts(&self) -> bool {
+        matches!(
+            self,
+            CommandError::TakesLong | CommandError::NoRoom(NoRoom::Preparing, _)
+        ) || self.is_miss()
+    }
+
     /// Returns an error with the general code `ERR` and this text.
     pub fn err(text: impl std::fmt::Display) -> Self {
         CommandError::Line(Cow::Owned(format!("ERR {text}")))

@@ -10,7 +10,8 @@
 //! 2. [`routing`] chooses the node. If that is another one, [`forward`] sends the request there. A request
 //!    with keys of several leaders becomes a [`distributed`] transaction.
 //! 3. [`offload`] moves a long command to another thread.
-//! 4. [`local`] locks the keys, calls the command's handler and appends the changes to the write-ahead log.
+//! 4. [`local`] locks the keys, loads [`cold`] values, calls the command's handler and appends the changes to the
+//!    write-ahead log.
 //! 5. [`statistics`] counts the command.
 
 pub(crate) mod admission;
@@ -18,6 +19,7 @@ pub(crate) mod attempt;
 pub(crate) mod batch;
 pub(crate) mod blocking;
 pub(crate) mod call;
+pub(crate) mod cold;
 pub(crate) mod commit;
 pub(crate) mod consensus;
 pub(crate) mod delay;

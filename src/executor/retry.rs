@@ -6,6 +6,7 @@ use std::sync::Arc;
 use coterie_protocol::Request;
 
 use super::CommandError;
+use super::cold::delay::after_miss;
 use super::delay::Delay;
 use super::offload::needs;
 use super::session::Session;
@@ -74,7 +75,10 @@ pub(super) fn delay_after(
     match *error {
         CommandError::NoRoom(NoRoom::Preparing, bytes) => Some(Delay::Room(bytes)),
         CommandError::TakesLong => Some(Delay::Aside(Some(needs(node, session, spec, request)))),
-        CommandError::Blocked(ref wait) => wait.lock.clone().map(Delay::Behind),
+        CommandError::Blocked(ref wait) => match &wait.missing {
+            Some(missing) => Some(after_miss(node, session, (spec, request), missing)),
+            None => wait.lock.clone().map(Delay::Behind),
+        },
         CommandError::NotLed if session.request.refusals < REFUSALS_MAX => {
             session.request.refusals += 1;
             Some(Delay::Leader)

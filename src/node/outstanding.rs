@@ -17,6 +17,7 @@ use super::turns::Served;
 use crate::cluster::replication::{Barrier, EpochGuard, Local, Operation, Peer, ReadKey};
 use crate::cluster::topology::BoxFuture;
 use crate::cluster::transport::CallError;
+use crate::engine::loads::Loads;
 use crate::node::messages::PendingMessages;
 use crate::order::Term;
 use crate::store::Half;
@@ -43,13 +44,15 @@ pub struct Outstanding {
     pub led: Vec<Led>,
     /// Messages that wait for these requests, or that their replies wait for.
     pub(crate) messages: PendingMessages,
-    /// Blocked clients of other nodes that the last write has woken.
+    /// Blocked clients that the last write has woken, but that are on other nodes or need cold values.
     pub(crate) woken: Option<Served>,
     /// Number of writes of the current pipeline that have waited for such clients.
     pub(crate) awaited_wakeups: u8,
     /// A hash of the script among the forwarded requests that may yet become a distributed transaction, and the partition of
     /// its calls if they have only one.
     pub(crate) script: Option<(u64, Option<PartitionId>)>,
+    /// The cold values that the next requests need.
+    pub(crate) loads: Loads,
     guards: SmallVec<[Arc<EpochGuard>; 1]>,
 }
 
@@ -188,7 +191,8 @@ impl Outstanding {
 
     /// Takes the conditions, in a pipeline that may go on.
     pub(crate) fn take(&mut self) -> Self {
-        let taken = std::mem::take(self);
+        let mut taken = std::mem::take(self);
+        self.loads = std::mem::take(&mut taken.loads);
         self.awaited_wakeups = taken.awaited_wakeups;
         taken
     }

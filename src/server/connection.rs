@@ -306,6 +306,9 @@ impl<S: Stream> Connection<S> {
 
     /// Waits until a request can be executed or answered.
     async fn resume(&mut self, outcome: Outcome) -> Result<(), End> {
+        if matches!(&outcome, Outcome::Later(delay) if delay.is_load()) {
+            return self.wait_for(outcome).await;
+        }
         self.session.set_blocked(true);
         let resumed = self.wait_for(outcome).await;
         // A blocked client stays so while dormant. One that has ended its input does not, but stays until it has read its replies.

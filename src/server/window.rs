@@ -9,7 +9,7 @@ use crate::executor::prefetch::{Prepared, locate, prepare};
 use crate::store::{PREFETCH_KEYS, Prefetch, Store};
 
 /// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.
-const AHEAD_BYTES: usize = 64 * 1024;
+pub(super) const AHEAD_BYTES: usize = 64 * 1024;
 
 /// Longer requests are not scanned twice for a prefetch.
 const SINGLE_BYTES: usize = 512;

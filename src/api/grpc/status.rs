@@ -19,6 +19,7 @@ impl From<ApiError> for Status {
             ErrorKind::Conflict | ErrorKind::Precondition => Code::FailedPrecondition,
             ErrorKind::TooLarge | ErrorKind::Full => Code::ResourceExhausted,
             ErrorKind::Internal => Code::Internal,
+            ErrorKind::Damaged => Code::DataLoss,
             ErrorKind::Unavailable => Code::Unavailable,
             ErrorKind::Unknown => Code::Unknown,
         };

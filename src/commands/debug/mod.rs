@@ -18,12 +18,13 @@ use super::value::encoding_name;
 use crate::clock::Clock;
 use crate::config::DebugCommand;
 use crate::engine::{Scope, Transaction};
+use crate::executor::cold::unreadable;
 use crate::executor::spec::{CommandSpec, Docs, Flags, Handler, Locks, Secrets};
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::node::distributed::Breakpoint;
-use crate::store::Kind;
+use crate::store::{Entry, Kind};
 use crate::wal::checkpoint::Checkpoint;
 
 /// Command table of `DEBUG`.
@@ -153,7 +154,30 @@ fn sleep(call: &mut Control<'_, '_>) -> Outcome {
     }))
 }
 
+/// Offloads a subcommand that may have to read cold values under its locks. Returns whether it may.
+fn allow_reads(call: &Control<'_, '_>) -> Result<bool, CommandError> {
+    let may_read = call.node.engine.store().may_have_stubs();
+    if may_read {
+        call.session.haste.allow_files()?;
+    }
+    Ok(may_read)
+}
+
+/// Returns the entry of a key with its value, after [`allow_reads`].
+fn peek<'t>(
+    transaction: &'t mut Transaction<'_>,
+    database: DatabaseId,
+    key: &[u8],
+) -> Result<Option<&'t Entry>, CommandError> {
+    transaction.read_under_locks();
+    transaction
+        .load(database, key)
+        .map_err(|error| unreadable(key, error))?;
+    Ok(transaction.peek(database, key))
+}
+
 fn cluster_digest(call: &mut Control<'_, '_>) -> Outcome {
+    allow_reads(call)?;
     let store = call.node.engine.store();
     let count = store.layout().count();
     let asked = match call.request.get(2) {
@@ -164,7 +188,7 @@ fn cluster_digest(call: &mut Control<'_, '_>) -> Outcome {
             .map(|number| number..number + 1)
             .ok_or(CommandError::NotInteger)?,
     };
-    let mut digest = Xxh3::new();
+    let (mut digest, mut failure) = (Xxh3::new(), None);
     for number in asked {
         call.view()
             .look_at_all(PartitionId(number), &mut |partition| {
@@ -176,11 +200,14 @@ fn cluster_digest(call: &mut Control<'_, '_>) -> Outcome {
                     }
                 }
                 if partition.is_ordered() {
-                    let keys = digest::digest_of_partition(partition, call.now_ms);
-                    digest.update(&keys.to_le_bytes());
+                    match digest::digest_of_partition(partition, call.now_ms) {
+                        Ok(keys) => digest.update(&keys.to_le_bytes()),
+                        Err(error) => failure = Some(error),
+                    }
                 }
             });
     }
+    failure.map_or(Ok(()), Err)?;
     let text = format!("{:016x}", digest.digest());
     Ok(answer(call.session.origin.resp, |reply| {
         reply.bulk(text.as_bytes())
@@ -188,6 +215,7 @@ fn cluster_digest(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 fn object(call: &mut Control<'_, '_>) -> Outcome {
+    allow_reads(call)?;
     let key = call.request.arg(2);
     let moment = call.node.moment(&call.node.config.load());
     let database = call.session.origin.database;
@@ -208,9 +236,7 @@ fn describe(
     node: &Node,
 ) -> Result<String, CommandError> {
     let clock = transaction.moment().access;
-    let entry = transaction
-        .peek(database, key)
-        .ok_or(CommandError::NoSuchKey)?;
+    let entry = peek(transaction, database, key)?.ok_or(CommandError::NoSuchKey)?;
     let mut serialized = 0;
     match entry.visible_kind() {
         Kind::String => serialized = serialized_length(entry.value()),

@@ -9,7 +9,7 @@ use crate::executor::{Call, CommandResult};
 type DataHandler = fn(&mut Call<'_, '_>) -> CommandResult;
 
 const fn key_spec(flags: KeyFlags) -> KeySpec {
-    KeySpec::range(flags, 1, 0, 1)
+    KeySpec::range(flags.union(KeyFlags::METADATA), 1, 0, 1)
 }
 
 const UPDATED: &[KeySpec] = &[key_spec(KeyFlags::RW.union(KeyFlags::UPDATE))];

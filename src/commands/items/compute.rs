@@ -94,9 +94,11 @@ fn allow_walk(
 ) -> CommandResult {
     let database = unit.session().origin.database;
     // The coordinator of a distributed transaction has no data, and a thread for each script.
-    if unit.remote.is_none()
-        && let Some(hash) = unit.transaction().find(database, key).and_then(Entry::hash)
-    {
+    if unit.remote.is_some() {
+        return Ok(());
+    }
+    unit.load(key)?;
+    if let Some(hash) = unit.transaction().find(database, key).and_then(Entry::hash) {
         let count = hash.count_at_most(&selection.range()).min(limit);
         let bytes = count * hash.element_bytes();
         unit.haste().allow_elements(count * ELEMENTS_PER_ITEM)?;

@@ -33,6 +33,10 @@ const fn all_keys(flags: KeyFlags) -> KeySpec {
     KeySpec::range(flags, 1, -1, 1)
 }
 
+const REMOVED: KeyFlags = KeyFlags::RM
+    .union(KeyFlags::DELETE)
+    .union(KeyFlags::METADATA);
+
 const fn key_argument(name: &'static str, key_spec_index: usize) -> Argument {
     Argument {
         name,
@@ -90,7 +94,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         flags: Flags::WRITE,
         categories: Categories::KEYSPACE,
         keys: Keys::ALL,
-        key_specs: &[all_keys(KeyFlags::RM.union(KeyFlags::DELETE))],
+        key_specs: &[all_keys(REMOVED)],
         parts: Parts::Sum,
         plain: Plain::Always,
         tips: SUM_OF_SHARDS,
@@ -110,7 +114,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         flags: WRITE_FAST,
         categories: Categories::KEYSPACE,
         keys: Keys::ALL,
-        key_specs: &[all_keys(KeyFlags::RM.union(KeyFlags::DELETE))],
+        key_specs: &[all_keys(REMOVED)],
         parts: Parts::Sum,
         plain: Plain::Always,
         tips: SUM_OF_SHARDS,
@@ -131,7 +135,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         flags: READ_FAST,
         categories: Categories::KEYSPACE,
         keys: Keys::ALL,
-        key_specs: &[all_keys(KeyFlags::RO)],
+        key_specs: &[all_keys(KeyFlags::RO.union(KeyFlags::METADATA))],
         parts: Parts::Sum,
         tips: SUM_OF_SHARDS,
         docs: Docs {
@@ -151,7 +155,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         flags: READ_FAST,
         categories: Categories::KEYSPACE,
         keys: Keys::FIRST,
-        key_specs: &[one_key(1, KeyFlags::RO)],
+        key_specs: &[one_key(1, KeyFlags::RO.union(KeyFlags::METADATA))],
         docs: Docs {
             summary: "Returns the type of a key's value.",
             group: "generic",
@@ -167,7 +171,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         flags: READ_FAST,
         categories: Categories::KEYSPACE,
         keys: Keys::ALL,
-        key_specs: &[all_keys(KeyFlags::RO)],
+        key_specs: &[all_keys(KeyFlags::RO.union(KeyFlags::METADATA))],
         parts: Parts::Sum,
         tips: SUM_OF_SHARDS,
         docs: Docs {

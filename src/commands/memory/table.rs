@@ -106,7 +106,12 @@ pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
             handler: Handler::Data(usage),
             flags: Flags::READONLY,
             keys: Keys::SECOND,
-            key_specs: &[KeySpec::range(KeyFlags::RO, 2, 0, 1)],
+            key_specs: &[KeySpec::range(
+                KeyFlags::RO.union(KeyFlags::METADATA),
+                2,
+                0,
+                1,
+            )],
             docs: Docs {
                 summary: "Returns the memory that a key uses.",
                 since: "4.0.0",

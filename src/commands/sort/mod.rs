@@ -5,6 +5,8 @@ mod order;
 mod pattern;
 mod table;
 
+use std::collections::BTreeSet;
+
 use coterie_protocol::{DatabaseId, Request};
 
 use crate::engine::Transaction;
@@ -67,24 +69,50 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
         options.is_alphabetic = true;
         options.by = None;
     }
+    answer(call, &options)
+}
+
+/// Begins again with the values of some keys. That happens at most once for `BY` and once for `GET`.
+fn load_and_answer(
+    call: &mut Call<'_, '_>,
+    options: &Options<'_>,
+    keys: &BTreeSet<Vec<u8>>,
+) -> CommandResult {
+    call.load_values(
+        call.database,
+        &Vec::from_iter(keys.iter().map(Vec::as_slice)),
+    )?;
+    answer(call, options)
+}
+
+fn answer(call: &mut Call<'_, '_>, options: &Options<'_>) -> CommandResult {
+    let (key, database) = (call.request.arg(1), call.database);
     let transaction = &*call.transaction;
     let elements = transaction
         .find(database, key)
-        .map_or_else(Vec::new, |entry| elements(entry, &options));
+        .map_or_else(Vec::new, |entry| elements(entry, options));
     let elements: Vec<&[u8]> = elements.iter().map(|element| &**element).collect();
     let range = options.range(elements.len());
     let elements = if options.keeps_order {
         elements
     } else {
+        let cold = pattern::cold_keys(options.by.as_slice(), &elements, database, transaction);
+        if !cold.is_empty() {
+            return load_and_answer(call, options, &cold);
+        }
         let look_up = |pattern, element| pattern::look_up(pattern, element, database, transaction);
-        let weighed = weigh(elements, &options, look_up)?;
-        order::sorted(weighed, &options, range.clone())
+        let weighed = weigh(elements, options, look_up)?;
+        order::sorted(weighed, options, range.clone())
     };
     let chosen = &elements[range];
+    let cold = pattern::cold_keys(&options.get, chosen, database, transaction);
+    if !cold.is_empty() {
+        return load_and_answer(call, options, &cold);
+    }
     match options.store {
         None => {
             call.reply.array(chosen.len() * options.get.len().max(1));
-            for result in results(transaction, database, &options, chosen) {
+            for result in results(transaction, database, options, chosen) {
                 match result {
                     Some(value) => call.reply.bulk(&value),
                     None => call.reply.null(),
@@ -96,7 +124,7 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
             Ok(())
         }
         Some(destination) => {
-            let values = results(transaction, database, &options, chosen);
+            let values = results(transaction, database, options, chosen);
             // Only patterns can make the result larger than the data.
             let limit = match options.get.is_empty() {
                 true => usize::MAX,

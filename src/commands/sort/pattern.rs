@@ -1,10 +1,12 @@
 //! Patterns of `SORT` that name keys by element: `weight_*`, `object_*->field`, or `#` for the element itself.
 
+use std::collections::BTreeSet;
+
 use coterie_protocol::{DatabaseId, Slot};
 
 use crate::engine::Transaction;
-use crate::store::Text;
 use crate::store::effect::Kind;
+use crate::store::{Entry, Text};
 
 /// Returns whether all keys that a pattern can name are in the slot of a key: it has the same hash tag before its `*`.
 pub fn stays_in_slot(pattern: &[u8], key: &[u8]) -> bool {
@@ -17,6 +19,34 @@ pub fn stays_in_slot(pattern: &[u8], key: &[u8]) -> bool {
     has_tag && Slot::of(prefix) == Slot::of(key)
 }
 
+/// Returns the key that a pattern names for an element, and the field after `->`.
+fn target<'p>(pattern: &'p [u8], element: &[u8]) -> Option<(Vec<u8>, Option<&'p [u8]>)> {
+    let star = pattern.iter().position(|byte| *byte == b'*')?;
+    let (before, after) = (&pattern[..star], &pattern[star + 1..]);
+    let arrow = after.windows(2).position(|pair| pair == b"->");
+    let (after, field) = match arrow {
+        Some(arrow) if arrow + 2 < after.len() => (&after[..arrow], Some(&after[arrow + 2..])),
+        _ => (after, None),
+    };
+    let key = [before, element, after].concat();
+    Some((key, field))
+}
+
+/// Returns the keys that patterns name for elements, as far as their values have yet to be loaded.
+pub fn cold_keys(
+    patterns: &[&[u8]],
+    elements: &[&[u8]],
+    database: DatabaseId,
+    transaction: &Transaction<'_>,
+) -> BTreeSet<Vec<u8>> {
+    let patterns = patterns.iter().filter(|_| transaction.may_have_stubs());
+    let targets =
+        patterns.flat_map(|pattern| elements.iter().filter_map(move |it| target(pattern, it)));
+    let keys = targets.map(|(key, _)| key);
+    keys.filter(|key| transaction.find(database, key).is_some_and(Entry::is_cold))
+        .collect()
+}
+
 /// Returns the value that a pattern names for an element: a string, or the hash field after `->`.
 pub fn look_up<'t>(
     pattern: &[u8],
@@ -27,14 +57,7 @@ pub fn look_up<'t>(
     if pattern == b"#" {
         return Some(element.into());
     }
-    let star = pattern.iter().position(|byte| *byte == b'*')?;
-    let (before, after) = (&pattern[..star], &pattern[star + 1..]);
-    let arrow = after.windows(2).position(|pair| pair == b"->");
-    let (after, field) = match arrow {
-        Some(arrow) if arrow + 2 < after.len() => (&after[..arrow], Some(&after[arrow + 2..])),
-        _ => (after, None),
-    };
-    let key = [before, element, after].concat();
+    let (key, field) = target(pattern, element)?;
     let entry = transaction.find(database, &key)?;
     match field {
         Some(field) => {

@@ -82,7 +82,7 @@ pub fn digest(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn key_flags(request: Request<'_>) -> KeyFlags {
     match request.get(2).and_then(Comparison::of) {
         Some(_) => KeyFlags::RW | KeyFlags::DELETE,
-        None => KeyFlags::RM | KeyFlags::DELETE,
+        None => KeyFlags::RM | KeyFlags::DELETE | KeyFlags::METADATA,
     }
 }
 

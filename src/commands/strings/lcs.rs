@@ -12,7 +12,7 @@ use coterie_protocol::{DatabaseId, Frame, ReplyWriter, Request, RespVersion};
 
 use crate::commands::value::string_of;
 use crate::engine::{Scope, Transaction};
-use crate::executor::{CommandError, Control, Deferred, distributed, reply};
+use crate::executor::{CommandError, Control, Deferred, Haste, cold, distributed, reply};
 use crate::node::Node;
 use crate::store::Entry;
 
@@ -139,12 +139,16 @@ fn read(control: &mut Control<'_, '_>) -> Result<(Options, Vec<u8>, Vec<u8>), Co
     }
     let mut moment = control.node.moment(&control.node.config.load());
     moment.touch = !control.session.origin.no_touch;
+    let reads_under_locks = control.session.reads_under_locks();
     let mut names = keys.into_iter();
     let mut transaction = control.node.engine.begin(
         Scope::Keys(&mut names),
         moment,
         &mut control.session.payload,
     );
+    if reads_under_locks {
+        transaction.read_under_locks();
+    }
     transaction.check_keys(&mut keys.into_iter())?;
     read_in(&mut transaction, control.node, database, control.request)
 }
@@ -174,6 +178,7 @@ fn read_in(
     request: Request<'_>,
 ) -> Result<(Options, Vec<u8>, Vec<u8>), CommandError> {
     let keys = [request.arg(1), request.arg(2)];
+    cold::load_values(node, transaction, &Haste::None, database, &keys)?;
     transaction.count_lookups();
     let mut length = |key| {
         let entry = string_of(transaction.get(database, key)).map_err(|_| NO_STRINGS)?;

@@ -6,6 +6,7 @@ use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
 use super::{ABORTED, cluster};
 use crate::executor::admission::Source;
+use crate::executor::cold::delay::forbid_misses;
 use crate::executor::local::transaction::{Opening, Reach, Unit, later_bytes};
 use crate::executor::reply::write_error;
 use crate::executor::reply_limit::{self, Budget};
@@ -17,7 +18,6 @@ use crate::executor::statistics::Pending;
 use crate::executor::table::Command;
 use crate::executor::{CommandError, Deferred};
 use crate::node::Node;
-use crate::wal::NoRoom;
 
 /// Executes the commands that were queued since `MULTI`.
 pub fn exec(
@@ -47,10 +47,7 @@ pub fn exec(
     let Opening { node, session, .. } = opening;
     session.payload = payload;
     // If the transaction has to be tried again, the queue must be unchanged.
-    if !matches!(
-        &done,
-        Err(CommandError::NoRoom(NoRoom::Preparing, _) | CommandError::TakesLong)
-    ) {
+    if !done.as_ref().is_err_and(CommandError::restarts) {
         session.end_transaction();
     }
     let later = done?;
@@ -111,7 +108,7 @@ fn run(
     let result = execute_all(opening.reborrow(), None, &states, &commands, payload, out);
     let session = opening.session;
     match &result {
-        Err(CommandError::NoRoom(NoRoom::Preparing, _) | CommandError::TakesLong) => {
+        Err(error) if error.restarts() => {
             take_back(session);
             session.watched = watched;
         }
@@ -159,10 +156,18 @@ pub fn execute_all<'k>(
             ReplyWriter::new(out, resp).null_array();
             return Ok(unit.commit(&out[began..]));
         }
+        if transaction.may_have_stubs() && !commands.iter().all(|it| may_be_repeated(it.0)) {
+            forbid_misses(transaction)?;
+        }
         if mode == ReplyMode::On {
             ReplyWriter::new(out, resp).array(commands.len());
         }
-        for &(command, request) in commands {
+        let mut preloaded = 0;
+        for (index, &(command, request)) in commands.iter().enumerate() {
+            if index == preloaded {
+                preloaded +=
+                    unit.preload(&mut commands[index..].iter().map(|it| (it.0.spec, it.1)))?;
+            }
             let start = out.len();
             left = left.saturating_sub(later_bytes(command.spec, request));
             let node = unit.node();
@@ -187,6 +192,12 @@ pub fn execute_all<'k>(
     // The time of the opening command includes that of all others, even if they are undone.
     opening.batch.ticks = began;
     done
+}
+
+/// Returns whether a restart of the transaction undoes all that a command has done.
+fn may_be_repeated(command: &Command) -> bool {
+    matches!(command.spec.handler, Handler::Data(_) | Handler::Script(_))
+        || command.spec.flags.intersects(Flags::FAST | Flags::READONLY)
 }
 
 /// Inserts the deferred replies at their positions.

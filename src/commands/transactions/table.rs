@@ -118,7 +118,12 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         arity: -2,
         keys: Keys::ALL,
-        key_specs: &[KeySpec::range(KeyFlags::RO, 1, -1, 1)],
+        key_specs: &[KeySpec::range(
+            KeyFlags::RO.union(KeyFlags::METADATA),
+            1,
+            -1,
+            1,
+        )],
         docs: Docs {
             complexity: "O(1) for every key.",
             arguments: &[Argument::key("key").flagged(&["multiple"])],

@@ -4,6 +4,7 @@ mod change;
 mod extend;
 mod group;
 mod key_locks;
+mod loading;
 mod lookup;
 mod merge;
 mod narrowing;
@@ -11,6 +12,8 @@ mod notices;
 mod record;
 mod siblings;
 mod staging;
+
+use std::cell::OnceCell;
 
 use bytes::Bytes;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
@@ -85,6 +88,7 @@ pub struct Transaction<'a> {
     deadlines: Vec<u64>,
     /// Memory of the published messages among them, in bytes.
     published_bytes: usize,
+    loading: OnceCell<Box<loading::Loading>>,
 }
 
 impl<'a> Transaction<'a> {
@@ -165,6 +169,7 @@ impl<'a> Transaction<'a> {
             notices: Vec::new(),
             deadlines: Vec::new(),
             published_bytes: 0,
+            loading: OnceCell::new(),
         }
     }
 

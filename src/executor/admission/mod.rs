@@ -81,6 +81,11 @@ pub(crate) fn admit(
     {
         return Ok(Some(Delay::Pause(until_ms)));
     }
+    if node.engine.store().may_have_stubs()
+        && let delay @ Some(_) = resources::delay_for_tier(node, session, flags)
+    {
+        return Ok(delay);
+    }
     if let Source::Pipelined(bytes) = source {
         return Ok((!surely_fits(node, request, bytes)).then(|| Delay::Room(bytes)));
     }

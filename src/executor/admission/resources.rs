@@ -4,6 +4,7 @@ use coterie_protocol::Request;
 
 use crate::cluster::replication::ordered::ROOM_BYTES;
 use crate::executor::batch::Batch;
+use crate::executor::delay::Delay;
 use crate::executor::routing::router::{MOVING, routing_keys};
 use crate::executor::session::{Session, multi};
 use crate::executor::spec::{CommandSpec, Flags};
@@ -49,6 +50,16 @@ pub(crate) fn check_resources(
             .map_err(|error| CommandError::NoRoom(error, bytes))?;
     }
     Ok(())
+}
+
+/// Holds a command behind blocked clients that wait for cold values, or a writer until spilling has caught up.
+#[inline]
+pub(super) fn delay_for_tier(node: &Node, session: &Session, flags: Flags) -> Option<Delay> {
+    if session.outstanding.woken.is_some() && !session.origin.forwarded {
+        return Some(Delay::EarlierReplies);
+    }
+    // Even a command that only removes elements brings its value back into memory.
+    (flags.is_write() && node.engine.tiering().must_wait()).then(|| Delay::Room(0))
 }
 
 /// Returns whether the log has room for `earlier_bytes` and more than [`record_bytes`], without a look at the arguments.

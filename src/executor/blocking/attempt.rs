@@ -126,8 +126,10 @@ impl Resumed<'_> {
             Ok(Ran::Nothing) => Ok(Attempt::Nothing),
             Ok(Ran::Parked(waiting, timeout)) => Ok(Attempt::Parked(waiting, timeout)),
             // Unless it is late, it holds up the messages that release the lock.
-            Err(CommandError::Blocked(_))
-                if session.origin.forwarded && !session.request.has_given_way =>
+            Err(CommandError::Blocked(wait))
+                if wait.lock.is_some()
+                    && session.origin.forwarded
+                    && !session.request.has_given_way =>
             {
                 return Err(MOVING);
             }

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use super::session::Origin;
 use super::{Call, CommandError, CommandResult};
+use crate::engine::loads::Missing;
 use crate::node::blocked::Interest;
 use crate::node::long_commands::End;
 use crate::store::{Entry, Kind};
@@ -31,7 +32,7 @@ pub(super) use elsewhere::Absence;
 pub(super) use park::{UNBLOCKED, ended, park_elsewhere, park_here, until};
 pub use places::Answer;
 pub(crate) use places::{Places, Verb};
-pub(super) use serve::await_woken;
+pub(super) use serve::{await_woken, serve_after};
 pub use serve::{serve, serve_always};
 
 /// Condition that a blocked command waits for.
@@ -45,6 +46,8 @@ pub struct Wait {
     denied_with_null: bool,
     /// The release of a key lock, if the request has not begun and waits for that instead of data.
     pub(super) lock: Option<End>,
+    /// The same for values that are on disk.
+    pub(super) missing: Option<Missing>,
 }
 
 impl Wait {
@@ -58,6 +61,7 @@ impl Wait {
             anew_after: None,
             denied_with_null: false,
             lock: None,
+            missing: None,
         }
     }
 
@@ -65,6 +69,14 @@ impl Wait {
     pub(super) fn for_lock(end: End) -> Self {
         Wait {
             lock: Some(end),
+            ..Wait::new(Kind::String, None, 0..0)
+        }
+    }
+
+    /// Waits until cold values are loaded.
+    pub(super) fn for_values(missing: Missing) -> Self {
+        Wait {
+            missing: Some(missing),
             ..Wait::new(Kind::String, None, 0..0)
         }
     }

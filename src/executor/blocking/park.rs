@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::attempt::{Attempt, Resumed};
 use super::elsewhere::{Absence, wait_there};
 use super::queued::{Queued, way_of};
-use super::{Patience, nothing};
+use super::{Patience, nothing, serve};
 use crate::cluster::replication::{Operation, Peer};
 use crate::executor::forward::linearizable::{new_operation, told_last};
 use crate::executor::reply::{Reply, error};
@@ -21,6 +21,7 @@ use crate::executor::{CommandError, Deferred, commit, distributed};
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::blocked::{End, Interest, Waiting, Wake};
+use crate::node::turns::Taken;
 
 pub const UNBLOCKED: &[u8] = b"UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
@@ -198,11 +199,13 @@ impl Parked {
 
     /// Acts on a wake in the queues of this node, and on later ones. `None` if the request is to be executed anew.
     async fn wait_here(&self, queued: Queued, mut wake: Option<Wake>) -> Option<Vec<u8>> {
+        let mut awaited = None;
         let end = loop {
             let key = match wake? {
                 Wake::Ended(end) => break end,
                 Wake::Turn(key) => key,
             };
+            awaited = self.node.blocked.turns.take(queued.waiting.waiter().id);
             let counted = queued.count_if_limited();
             tokio::select! {
                 biased;
@@ -214,11 +217,20 @@ impl Parked {
                 () = until(queued.deadline) => break End::TimedOut,
             }
             drop(counted);
+            self.end_turn(awaited.take());
             wake = queued.next_wake().await;
         };
         // The client leaves its place before it waits for anything else.
         drop(queued);
+        self.end_turn(awaited);
         Some(self.tell(end).await)
+    }
+
+    /// Ends a turn that a write waits for. The next clients are served first, so that it waits for them too.
+    fn end_turn(&self, turn: Option<Taken<'_>>) {
+        if turn.is_some() {
+            serve(&self.node);
+        }
     }
 
     /// Executes the request, waiting for what it needs. May be dropped while it waits, because nothing has been done by

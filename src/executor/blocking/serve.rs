@@ -7,12 +7,13 @@ use coterie_protocol::DatabaseId;
 use super::Patience;
 use super::attempt::{Attempt, Resumed};
 use crate::engine::PlaceId;
+use crate::executor::batch::Batch;
 use crate::executor::distributed::awaited;
 use crate::executor::session::Session;
 use crate::executor::spec::Flags;
 use crate::executor::table::{self, Registry};
 use crate::node::Node;
-use crate::node::blocked::Waiter;
+use crate::node::blocked::{Claim, Waiter};
 use crate::store::{Entry, Kind};
 
 /// Maximum number of clients that are served before the thread continues its own work. Those for which there is nothing don't
@@ -46,6 +47,15 @@ pub fn serve(node: &Arc<Node>) {
             serving.put_back(database, &key);
             return;
         }
+    }
+}
+
+/// The same after a command. On a single node, its client then waits for those that need cold values.
+pub fn serve_after(node: &Arc<Node>, session: &mut Session, batch: &Batch) {
+    let last_turn = node.blocked.turns.last();
+    serve(node);
+    if batch.routes.is_none() {
+        await_woken(node, session, last_turn);
     }
 }
 
@@ -109,27 +119,20 @@ fn serve_one(node: &Arc<Node>, waiter: &Waiter, key: &[u8], left: &mut usize) ->
     if interest.origin.forwarded {
         // A turn that finds nothing has the queue served anew, so this client would get the next one, too.
         let has_reply = |entry: Option<&Entry>| {
-            (Registry::installed().stream_has_reply)(
-                awaited(interest.request.request()),
-                key,
-                entry,
-                node.now_ms(),
-            )
+            entry.is_some_and(Entry::is_cold)
+                || (Registry::installed().stream_has_reply)(
+                    awaited(interest.request.request()),
+                    key,
+                    entry,
+                    node.now_ms(),
+                )
         };
         if interest.kind == Kind::Stream && !look_at(node, interest.origin.database, key, has_reply)
         {
             return true;
         }
         // The client's own node sends the request again once it is told.
-        node.blocked.turns.begin(waiter.id);
-        claim.hand_over(key);
-        if !waiter.has_turn() {
-            // It may have left while it was claimed.
-            drop(node.blocked.turns.take(waiter.id));
-            node.engine
-                .waited_keys()
-                .note_again(interest.origin.database, &interest.keys);
-        }
+        begin_turn(node, waiter, claim, key);
         return takes_nothing(waiter);
     }
     let mut session = Session::of(interest.origin.clone());
@@ -147,9 +150,27 @@ fn serve_one(node: &Arc<Node>, waiter: &Waiter, key: &[u8], left: &mut usize) ->
             true
         }
         Ok(Attempt::Nothing | Attempt::Parked(..)) => true,
+        Err(delay) if delay.is_load() => {
+            begin_turn(node, waiter, claim, key);
+            false
+        }
         Ok(Attempt::Elsewhere(..) | Attempt::Distributed) | Err(_) => {
             claim.hand_over(key);
             false
         }
+    }
+}
+
+/// Leaves a request to its client, in a way that the write which has woken it can wait for.
+fn begin_turn(node: &Node, waiter: &Waiter, claim: Claim<'_>, key: &[u8]) {
+    let interest = &waiter.interest;
+    node.blocked.turns.begin(waiter.id);
+    claim.hand_over(key);
+    if !waiter.has_turn() {
+        // It may have left while it was claimed.
+        drop(node.blocked.turns.take(waiter.id));
+        node.engine
+            .waited_keys()
+            .note_again(interest.origin.database, &interest.keys);
     }
 }

@@ -92,6 +92,9 @@ pub(super) async fn corrections(
     let local = outstanding.barrier.local();
     local.reached(node.engine.log()).await;
     let Some(replication) = node.replication() else {
+        if let Some(mut served) = outstanding.woken.take() {
+            let _ = timeout(time_limit(node, 0), served.changed()).await;
+        }
         return Vec::new();
     };
     let forwards = outstanding.forwards.iter();

@@ -118,6 +118,9 @@ pub(crate) fn handle_await(call: &mut Call<'_, '_>) -> CommandResult {
         .and_then(Kind::from_u8)
         .ok_or(MALFORMED)?;
     let key = call.request.arg(1);
+    if kind == Kind::Stream {
+        call.load_values(call.database, &[key])?;
+    }
     let entry = call.transaction.find(call.database, key);
     let has_data = match kind {
         Kind::Stream => (Registry::installed().stream_has_reply)(

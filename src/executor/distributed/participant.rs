@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::message::{
     ABORTED, Handle, Invocation, MALFORMED, Message, NO_TOKEN, Snapshot, Step, Stepped, encode,
 };
-use super::tentative::{Tentative, invoke, keys_of};
+use super::tentative::{Tentative, invoke, keys_of, load_for_replay};
 use crate::executor::{Call, CommandError, CommandResult, reply_limit, table};
 use crate::store::effect::Effect;
 use crate::store::intents::{Changes, Intent, Intents, KeySet, Phase};
@@ -258,6 +258,21 @@ fn make_room(call: &mut Call<'_, '_>, intent: &Intent) -> CommandResult {
     call.reserve_bytes(bytes + Effect::encoded_bytes_max(call.request.bytes_max(), 0))
 }
 
+/// Loads the values that an intent changes.
+fn load(call: &mut Call<'_, '_>, intent: &Intent) -> CommandResult {
+    for (key, databases) in &intent.changes {
+        for (&database, staged) in databases {
+            // A decided transaction ends even if a value is damaged.
+            if let Err(error) = load_for_replay(call, database, key, staged)
+                && error.restarts()
+            {
+                return Err(error);
+            }
+        }
+    }
+    Ok(())
+}
+
 fn log(call: &mut Call<'_, '_>, intent: &Intent, state: &[u8]) {
     call.transaction
         .note_operation(intent.database, &intent.effect(state));
@@ -281,6 +296,7 @@ fn decide(call: &mut Call<'_, '_>, handle: Handle, participants: Vec<Vec<u8>>) -
         }
     );
     let intent = to_log(call, handle)?;
+    load(call, &intent)?;
     call.transaction
         .conclude(&intent, true)
         .map_err(|_| MALFORMED)?;
@@ -319,6 +335,9 @@ fn finish(call: &mut Call<'_, '_>, id: u64, commits: bool) -> CommandResult {
     });
     if let Some(intent) = logged {
         make_room(call, &intent)?;
+        if commits {
+            load(call, &intent)?;
+        }
         call.transaction
             .conclude(&intent, commits)
             .map_err(|_| MALFORMED)?;

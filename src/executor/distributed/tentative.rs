@@ -11,8 +11,8 @@ use crate::executor::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
 use crate::executor::reply::write_failure;
 use crate::executor::reply_limit::{self, Budget};
 use crate::executor::{Call, CommandError, CommandResult, Flags, Handler, Patience, table};
-use crate::store::Entry;
 use crate::store::intents::{Changes, Event, KeySet, Staged};
+use crate::store::{Entry, Kind};
 
 /// A key gets a working copy once steps have replayed more bytes than it has, and at least this many.
 const REPLAYED_BYTES_MIN: usize = 4096;
@@ -98,6 +98,7 @@ impl Tentative {
         for (key, databases) in earlier {
             for (database, mut staged) in databases {
                 check_database(call.transaction, database)?;
+                load_for_replay(call, database, &key, &staged)?;
                 let is_current = staged.working_copy.0.is_some();
                 if attach(call, database, &key, &mut staged)? {
                     self.attached.push((database, key.clone()));
@@ -117,12 +118,17 @@ impl Tentative {
         match action {
             Action::Run(invocation, copies) => output = self.run(call, &invocation, copies)?,
             Action::Measure(database, key) => {
+                let kind = call.transaction.find(database, &key).map(Entry::kind);
+                if let Some(Kind::Set | Kind::SortedSet) = kind {
+                    call.load_values(database, &[&key])?;
+                }
                 if let Some(entry) = call.transaction.find(database, &key) {
-                    output.bytes = entry.allocated_bytes() as u64;
+                    output.bytes = entry.allocated_bytes().max(entry.value_bytes()) as u64;
                     output.cardinality = entry.cardinality();
                 }
             }
             Action::Members(database, key) => {
+                call.load_values(database, &[&key])?;
                 if let Some(entry) = call.transaction.find(database, &key) {
                     call.haste.allow_bytes(entry.allocated_bytes())?;
                     output.members = entry.members().map(|it| it.to_vec()).collect();
@@ -218,10 +224,24 @@ fn replay(call: &mut Call<'_, '_>, changes: &Changes) -> CommandResult {
     for (key, databases) in changes {
         for (&database, staged) in databases {
             check_database(call.transaction, database)?;
+            load_for_replay(call, database, key, staged)?;
             replay_key(call, database, key, staged)?;
         }
     }
     Ok(())
+}
+
+/// Loads the value that staged changes apply to.
+pub(super) fn load_for_replay(
+    call: &mut Call<'_, '_>,
+    database: DatabaseId,
+    key: &[u8],
+    staged: &Staged,
+) -> CommandResult {
+    match staged.replaces || staged.effects.is_empty() {
+        true => Ok(()),
+        false => call.load_values(database, &[key]),
+    }
 }
 
 fn replay_key(
@@ -247,7 +267,27 @@ fn check_database(transaction: &Transaction<'_>, database: DatabaseId) -> Comman
         .ok_or(OTHER_DATABASE)
 }
 
-fn export(call: &Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Changes, CommandError> {
+/// Loads the values of a key that its copies are made of.
+fn load_for_export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> CommandResult {
+    let is_used = |(database, entry): &(DatabaseId, &Entry)| match extent {
+        _ if !entry.is_cold() => false,
+        Extent::Whole(source)
+        | Extent::Subset {
+            database: source, ..
+        } if source == database => true,
+        _ => matches!(entry.kind(), Kind::Set | Kind::List | Kind::Stream),
+    };
+    let used = Vec::from_iter(
+        call.transaction
+            .find_everywhere(key)
+            .filter(is_used)
+            .map(|it| it.0),
+    );
+    (used.into_iter()).try_for_each(|database| call.load_values(database, &[key]))
+}
+
+fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Changes, CommandError> {
+    load_for_export(call, key, extent)?;
     let mut copies = Changes::new();
     for (database, entry) in call.transaction.find_everywhere(key) {
         let mut copy = Staged {
@@ -300,7 +340,7 @@ pub(super) fn invoke(
     check_database(transaction, database)?;
     let touch = transaction.moment().touch;
     transaction.begin_command(touch, 0);
-    prepare_data(transaction, call.haste, database, (spec, request))?;
+    let prepared = prepare_data(node, transaction, call.haste, database, (spec, request));
     let mut output = Output::default();
     let reply = &mut ReplyWriter::with_limit(&mut output.reply, resp, limit);
     let mut inner = Call {
@@ -312,7 +352,9 @@ pub(super) fn invoke(
         haste: call.haste,
         node,
     };
-    let handled = handler(&mut inner).map(|()| inner.reply.has_overflowed());
+    let handled = prepared
+        .and_then(|()| handler(&mut inner))
+        .map(|()| inner.reply.has_overflowed());
     if handled.is_err() {
         output.reply.clear();
     }
@@ -320,6 +362,7 @@ pub(super) fn invoke(
         Ok(false) => {}
         Ok(true) => reply_limit::replace(&mut output.reply, 0),
         Err(error @ (CommandError::TakesLong | CommandError::NoRoom(..))) => return Err(error),
+        Err(error) if error.is_miss() => return Err(error),
         Err(CommandError::Blocked(wait)) => {
             wait.deny(&mut ReplyWriter::new(&mut output.reply, resp));
             output.blocked = Some(Blocked::of(&wait, request));

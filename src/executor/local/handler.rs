@@ -9,7 +9,7 @@ use crate::executor::admission::resources::record_bytes;
 use crate::executor::offload::Haste;
 use crate::executor::session::Origin;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
-use crate::executor::{Call, CommandError, Control, Deferred, reply_limit};
+use crate::executor::{Call, CommandError, Control, Deferred, cold, reply_limit};
 use crate::node::Node;
 use crate::node::statistics::Tally;
 
@@ -45,7 +45,7 @@ pub(super) fn call_data(
     tally: &mut Tally,
 ) -> Result<Written, CommandError> {
     let (spec, database, start) = (data.spec, origin.database, out.len());
-    prepare_data(transaction, haste, database, (spec, data.request))?;
+    prepare_data(node, transaction, haste, database, (spec, data.request))?;
     let mut call = Call {
         request: data.request,
         transaction,
@@ -64,11 +64,15 @@ pub(super) fn call_data(
 /// Does what the flags of a data command ask for before its handler.
 #[inline(always)]
 pub(crate) fn prepare_data(
+    node: &Node,
     transaction: &mut Transaction<'_>,
     haste: &Haste,
     database: DatabaseId,
     (spec, request): (&CommandSpec, Request<'_>),
 ) -> Result<(), CommandError> {
+    if transaction.may_have_stubs() {
+        cold::load_declared(node, transaction, haste, database, (spec, request))?;
+    }
     if spec.flags.contains(Flags::READONLY) {
         transaction.count_lookups();
     } else if transaction.keeps_siblings(database) && spec.flags.contains(Flags::WRITE) {

@@ -87,7 +87,9 @@ fn run_script(
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<Option<Deferred>, CommandError> {
-    show_script(opening.node, opening.session, spec, request);
+    if opening.session.outstanding.loads.request.misses == 0 {
+        show_script(opening.node, opening.session, spec, request);
+    }
     let start = out.len();
     let began = opening.batch.ticks;
     let added = OnceCell::new();
@@ -120,6 +122,7 @@ fn run_script(
                 );
             }
             if !unit.was_executed(out)? {
+                unit.preload(&mut std::iter::once((spec, request)))?;
                 handler(&mut unit, request, out)
                     .inspect_err(|_| missed_key = unit.missed_key.take())?;
                 unit.replies().charge(out, start);
@@ -261,6 +264,7 @@ fn run_locked(
             || once.is_some(),
         narrows: true,
     };
+    let reads_under_locks = session.reads_under_locks();
     let (way, payload) = ((&mut *batch, &session.haste), &mut session.payload);
     let mut transaction = match narrowing::is_usual(way.0, way.1) {
         true => node.engine.begin_inline(scope, moment, payload),
@@ -286,6 +290,9 @@ fn run_locked(
     if levels.is_some_and(|it| it.term.is_some()) && transaction.has_intents() {
         distributed::check_locks(&mut transaction, spec, request)?;
     }
+    if reads_under_locks {
+        transaction.read_under_locks();
+    }
     let (caller, output) = (
         (&session.origin, &session.haste),
         (&mut *out, batch.reply_limit),
@@ -304,8 +311,15 @@ fn run_locked(
     }
     if let Err(CommandError::Blocked(wait)) = &handled
         && spec.flags.contains(Flags::BLOCKING)
+        && wait.missing.is_none()
     {
         cold_path();
+        if transaction.may_have_stubs() {
+            // With the value on disk, nobody could tell whether this client has anything to read.
+            spec.keys
+                .of(request)
+                .for_each(|key| _ = transaction.promote(database, key));
+        }
         // A consumer of a stream is registered before it waits.
         transaction.commit_in_place();
         return Ok(Unlocked::Done(block(node, &session.origin, data, wait)));

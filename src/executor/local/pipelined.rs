@@ -24,9 +24,8 @@ use crate::executor::session::{ReplyMode, Session};
 use crate::executor::spec::{Flags, Handler, Locks};
 use crate::executor::statistics::finish;
 use crate::executor::table::Command;
-use crate::executor::{Call, CommandError, CommandResult};
+use crate::executor::{Call, CommandResult};
 use crate::node::Node;
-use crate::wal::NoRoom;
 use role::{Leader, Role, Standalone};
 
 /// Size of the longest request in a series. It is far from that of a long command.
@@ -137,7 +136,7 @@ fn execute_as<'r>(
     {
         next = series.execute_neighbours(first, &mut requests, &mut payload);
         if node.engine.waited_keys().has_work() {
-            blocking::serve(node);
+            blocking::serve_after(node, series.session, series.batch);
         }
         series.role.await_woken(node, series.session);
     }
@@ -286,8 +285,7 @@ impl<R: Role> Series<'_, R> {
             Ok(written) => written.enforce(node, origin),
             Err(error) => {
                 self.out.truncate(start);
-                if let CommandError::TakesLong | CommandError::NoRoom(NoRoom::Preparing, _) = error
-                {
+                if error.restarts() {
                     debug_assert_eq!(transaction.changed_bytes(), changed_before);
                     return None;
                 }

@@ -15,6 +15,8 @@ use crate::executor::admission::resources::record_bytes;
 use crate::executor::admission::{Source, admit};
 use crate::executor::batch::Batch;
 use crate::executor::blocking::Patience;
+use crate::executor::cold::ahead::pin_commands;
+use crate::executor::cold::load_values;
 use crate::executor::commit::conditions::await_record;
 use crate::executor::distributed::{self, Remote};
 use crate::executor::offload::Haste;
@@ -28,6 +30,7 @@ use crate::executor::statistics::{Pending, finish, finish_in_script, show_script
 use crate::executor::table::Command;
 use crate::executor::{CommandError, CommandResult, Deferred};
 use crate::node::Node;
+use crate::node::statistics::Tally;
 use crate::wal::{MAX_PAYLOAD, NoRoom};
 
 /// Size of a unit's changes in bytes beyond which further writes are refused. A log record can't be larger, and one
@@ -114,6 +117,8 @@ pub struct Unit<'u> {
     database: DatabaseId,
     is_wide: bool,
     began: u64,
+    /// Number of commands that it has begun.
+    commands: u32,
     later: Vec<(usize, Pending)>,
     /// What is left for the replies of its commands.
     replies: Budget,
@@ -170,10 +175,14 @@ impl<'u> Unit<'u> {
         if transaction.has_intents() {
             transaction.check_keys(&mut reach.keys.iter().copied())?;
         }
+        if session.reads_under_locks() {
+            transaction.read_under_locks();
+        }
         let keys = reach.keys.iter().copied();
         Ok(Unit {
             once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),
             began: batch.ticks,
+            commands: 0,
             replies: Budget::new(batch.reply_limit),
             haste: match session.haste {
                 Haste::Shared if !session.origin.forwarded => Haste::Shared,
@@ -208,6 +217,38 @@ impl<'u> Unit<'u> {
             self.once = None;
         }
         Ok(reply.is_some())
+    }
+
+    /// Loads the cold values of the next commands together. Returns for how many commands that is done.
+    pub(crate) fn preload<'r>(
+        &mut self,
+        commands: &mut dyn Iterator<Item = (&'r CommandSpec, Request<'r>)>,
+    ) -> Result<usize, CommandError> {
+        match self.transaction.may_have_stubs() {
+            true => pin_commands(
+                self.node,
+                &mut self.transaction,
+                self.session.origin.database,
+                commands,
+            ),
+            false => Ok(usize::MAX),
+        }
+    }
+
+    /// Loads the value of a key, for a look at it outside a command.
+    pub(crate) fn load(&mut self, key: &[u8]) -> CommandResult {
+        load_values(
+            self.node,
+            &mut self.transaction,
+            &self.haste,
+            self.session.origin.database,
+            &[key],
+        )
+    }
+
+    /// Returns whether the current command was counted by an attempt that a cold value has ended.
+    fn is_repeated(&self) -> bool {
+        self.commands <= self.session.outstanding.loads.request.counted
     }
 
     /// Returns the transaction, to inspect the data of the following commands.
@@ -373,8 +414,13 @@ impl<'u> Unit<'u> {
             Some(_) => reply_limit::of_server(&self.batch.config),
             None => self.replies.room(),
         };
-        let result = self.handle(command.spec, request, limit, out);
+        self.commands = self.commands.saturating_add(1);
+        let (is_repeated, result) = (
+            self.is_repeated(),
+            self.handle(command.spec, request, limit, out),
+        );
         let finish = |node: &Node, session: &Session, batch: &mut Batch, bytes| match to_end {
+            _ if is_repeated => {}
             Some(_) => finish_in_script(node, session, command, request, batch),
             None => finish(node, session, command, request, batch, bytes),
         };
@@ -404,6 +450,11 @@ impl<'u> Unit<'u> {
                 let pending = Pending::new(node, reply, command, request, session, began, false);
                 self.later.push((start, pending));
                 return Ok(());
+            }
+            Err(error) if error.is_miss() => {
+                let counted = &mut session.outstanding.loads.request.counted;
+                *counted = (self.commands - 1).max(*counted);
+                return Err(error);
             }
             Err(error @ (CommandError::TakesLong | CommandError::Stopped(_))) => return Err(error),
             Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
@@ -494,6 +545,7 @@ impl<'u> Unit<'u> {
     }
 
     fn handle_data(&mut self, data: &Data<'_>, limit: usize, out: &mut Vec<u8>) -> CommandResult {
+        let mut discarded = self.is_repeated().then(Box::<Tally>::default);
         let (origin, transaction) = (&self.session.origin, &mut self.transaction);
         let before = transaction.changed_bytes();
         if data.spec.flags.contains(Flags::WRITE) && before > CHANGED_BYTES_MAX {
@@ -505,10 +557,13 @@ impl<'u> Unit<'u> {
         if !transaction.takes_writes(origin.database) {
             return Err(MOVING);
         }
-        let (caller, tally) = ((origin, &self.haste), &mut self.batch.tally);
+        let (caller, tally) = (
+            (origin, &self.haste),
+            discarded.as_deref_mut().unwrap_or(&mut self.batch.tally),
+        );
         match call_data(self.node, caller, data, transaction, (out, limit), tally) {
             Ok(_) => {}
-            Err(CommandError::Blocked(wait)) => {
+            Err(CommandError::Blocked(wait)) if wait.missing.is_none() => {
                 wait.deny(&mut ReplyWriter::new(out, origin.resp));
                 count_lookups(transaction, tally);
             }

@@ -228,6 +228,7 @@ impl Session {
         self.request.refusals = 0;
         self.request.has_given_way = false;
         self.request.log_waits = 0;
+        self.outstanding.loads.request = Default::default();
         if let Some(tracked) = &mut self.tracking
             && self.queue.is_none()
             && !self.last_command.starts_with("client")

@@ -206,6 +206,8 @@ bitflags! {
         const INCOMPLETE = 1 << 9;
         /// The flags depend on the arguments.
         const VARIABLE_FLAGS = 1 << 10;
+        /// Uses only the existence, type, expiry or statistics of the key, so a cold value stays on disk. Not shown to clients.
+        const METADATA = 1 << 11;
     }
 }
 

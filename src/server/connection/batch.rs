@@ -4,18 +4,19 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Buf;
-use coterie_protocol::{Limits, ProtocolError, ReplyWriter};
+use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Scanner};
 
 use super::{Connection, FLUSH_BYTES, Stream};
 use crate::executor::attempt::{Outcome, attempt_prepared};
 use crate::executor::batch::Batch;
+use crate::executor::cold::ahead;
 use crate::executor::delay::Delay;
 use crate::executor::forward::batching;
 use crate::executor::local::pipelined::{execute_series, may_begin_series};
 use crate::executor::session::ReplyMode;
 use crate::node::long_commands::Needs;
 use crate::server::buffers;
-use crate::server::window::Window;
+use crate::server::window::{AHEAD_BYTES, Window};
 
 /// Highest number of requests executed before other connections of the thread get their turn.
 const BATCH_REQUESTS: usize = 1024;
@@ -47,6 +48,14 @@ impl<S: Stream> Connection<S> {
         batching::send_all(&self.node, &mut self.session.outstanding);
         batch.tally.flush(&self.node.statistics);
         self.session.publish(batch.moment.now_ms);
+        if self.input.is_empty()
+            || matches!(
+                progress,
+                Progress::NeedInput | Progress::Suspended(Outcome::Deferred(_))
+            )
+        {
+            self.session.outstanding.loads.unpin();
+        }
         if self.input.is_empty() {
             self.session.outstanding.awaited_wakeups = 0;
             self.give_back();
@@ -153,7 +162,11 @@ impl<S: Stream> Connection<S> {
                     return Some(Progress::Aside(needs, bytes));
                 }
                 // The request stays in the buffer and is scanned again.
-                Outcome::Later(_) => return Some(Progress::Suspended(outcome)),
+                Outcome::Later(delay) => {
+                    return Some(Progress::Suspended(Outcome::Later(
+                        self.read_ahead_of(delay, bytes),
+                    )));
+                }
                 Outcome::Deferred(_) => {
                     commands.add(1);
                     self.input.advance(bytes);
@@ -166,6 +179,25 @@ impl<S: Stream> Connection<S> {
             return Some(Progress::Close);
         }
         self.needs_flush().then_some(Progress::Flush)
+    }
+
+    /// Adds the cold values of the requests from this offset on to a load.
+    #[cold]
+    fn read_ahead_of(&self, mut delay: Delay, mut start: usize) -> Delay {
+        let (mut scanner, database) = (Scanner::new(), self.session.origin.database);
+        let end = self.input.len().min(start + AHEAD_BYTES);
+        for _ in 0..ahead::REQUESTS_MAX {
+            let rest = &self.input[start..end];
+            if delay.is_load()
+                && let Ok(Some(bytes)) = scanner.scan(rest, &Limits::default())
+                && ahead::add_request(&self.node, &mut delay, database, scanner.request(rest))
+            {
+                start += bytes;
+            } else {
+                break;
+            }
+        }
+        delay
     }
 
     fn needs_flush(&self) -> bool {

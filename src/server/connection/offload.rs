@@ -38,6 +38,7 @@ impl<S: Stream> Connection<S> {
             keepable,
         };
         let deferred = retry(&node, &mut long, Thread::Offloaded(needs)).await?;
+        self.session.outstanding.loads.unpin();
         self.suspend(deferred.map_or(Outcome::Replied, Outcome::Deferred))
             .await
     }

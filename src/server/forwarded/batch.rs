@@ -12,6 +12,7 @@ use bytes::Bytes;
 use coterie_protocol::internal::batch::Call;
 use coterie_protocol::{PartitionId, Request};
 use smallvec::SmallVec;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::replies::Reply;
@@ -23,6 +24,7 @@ use crate::cluster::transport::{CallId, Inbound};
 use crate::executor::admission::permissions;
 use crate::executor::attempt::{Outcome, attempt_prepared};
 use crate::executor::batch::Batch;
+use crate::executor::cold::ahead;
 use crate::executor::delay::Delay;
 use crate::executor::offload::{Haste, needs};
 use crate::executor::prefetch::{Prepared, prepare};
@@ -245,7 +247,13 @@ impl ForwardedBatch {
     }
 
     /// Goes on from a stop to the end, however long that takes. `None` if a request has panicked, or nobody waits any more.
-    pub async fn finish(mut self: Box<Self>, node: Arc<Node>, mut stop: Stop) -> Option<Box<Self>> {
+    /// Drops `on_time` once it waits for the disk tier.
+    pub async fn finish(
+        mut self: Box<Self>,
+        node: Arc<Node>,
+        mut stop: Stop,
+        mut on_time: Option<oneshot::Sender<()>>,
+    ) -> Option<Box<Self>> {
         loop {
             match stop {
                 Stop::Done => return Some(self),
@@ -255,7 +263,9 @@ impl ForwardedBatch {
                         continue;
                     }
                 }
-                Stop::Later(delay) => {
+                Stop::Later(mut delay) => {
+                    on_time.take_if(|_| delay.is_for_tier(&node));
+                    self.read_ahead(&node, &mut delay);
                     self.commit(&node).await;
                     delay.over(&node).await;
                     self = self.execute_alone(&node).await?;
@@ -266,6 +276,20 @@ impl ForwardedBatch {
                 return None;
             }
             stop = self.run_here(&node);
+        }
+    }
+
+    /// Adds the cold values of the later requests to a load.
+    fn read_ahead(&self, node: &Node, delay: &mut Delay) {
+        for index in (self.next() + 1..self.count).take(ahead::REQUESTS_MAX) {
+            if !ahead::add_request(
+                node,
+                delay,
+                self.session.origin.database,
+                self.call.request(index),
+            ) {
+                break;
+            }
         }
     }
 
@@ -314,6 +338,7 @@ impl ForwardedBatch {
             session: self.session,
             sent_ms: 0,
             place: None,
+            on_time: None,
             to: self.to.clone(),
             out: self.out,
         };

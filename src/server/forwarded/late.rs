@@ -4,8 +4,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+use super::request::LATE_AFTER;
 use crate::cluster::transport::{Inbound, Service};
 use crate::executor::forward::time_limit::time_limit;
 use crate::node::Node;
@@ -59,12 +60,26 @@ impl LateTasks {
     }
 }
 
-/// Tells while there are long commands or key locks, and for the time limit of their replies. A disk that hangs is not waited for.
+/// Waits for a script or a transaction until it has taken too long, or the sender of `late` is dropped.
+pub(super) async fn unless_late<T>(
+    late: oneshot::Receiver<()>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = timeout(LATE_AFTER, work) => done.ok(),
+        _ = late => None,
+    }
+}
+
+/// Tells while there are long commands, key locks or back pressure, and for the time limit of their replies.
+/// A disk that hangs is not waited for.
 async fn tell(connection: Weak<Arc<Inbound>>, node: Arc<Node>, room: Arc<Semaphore>) {
     let mut until = Instant::now();
     while let Some(connection) = connection.upgrade().filter(|it| it.is_open()) {
         // Without room, the message that releases a lock may be held up too, and has to time out.
         if node.long_commands.is_any()
+            || node.engine.tiering().must_wait()
             || node.distributed.may_hold_locks() && room.available_permits() > 0
         {
             until = Instant::now() + time_limit(&node, 0);

@@ -18,9 +18,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use coterie_protocol::internal::batch::{Call, queue_of};
 use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
 
 use crate::cluster::replication::wire::{self, ExecuteHead};
 use crate::cluster::transport::{CallId, Inbound, Service};
@@ -38,9 +37,9 @@ use crate::node::clients::Client;
 use crate::node::tracking::Writer;
 use batch::{ForwardedBatch, Stop};
 use lanes::Lanes;
-use late::LateTasks;
+use late::{LateTasks, unless_late};
 use replies::{Replies, Reply};
-use request::{Executed, Forwarded, LATE_AFTER};
+use request::{Executed, Forwarded};
 use threads::Threads;
 
 /// Maximum number of calls that wait in one queue. Beyond it, their node is disconnected.
@@ -172,6 +171,7 @@ impl Dispatcher<'_> {
                 place: place.map(|id| (self.places.clone(), id)),
                 to,
                 out: Vec::new(),
+                on_time: None,
             };
             match admit(node, &mut forwarded, &head) {
                 Ok(()) => self.execute(forwarded).await,
@@ -222,8 +222,9 @@ impl Dispatcher<'_> {
         from: Arc<Inbound>,
     ) -> Option<Box<ForwardedBatch>> {
         let (node, may_be_short) = (self.node.clone(), matches!(stop, Stop::Switch));
-        let mut finishing = Box::pin(batch.finish(node.clone(), stop));
-        if may_be_short && let Ok(done) = timeout(LATE_AFTER, &mut finishing).await {
+        let (on_time, late) = oneshot::channel();
+        let mut finishing = Box::pin(batch.finish(node.clone(), stop, Some(on_time)));
+        if may_be_short && let Some(done) = unless_late(late, &mut finishing).await {
             return done;
         }
         let answer = async move {
@@ -312,11 +313,13 @@ impl Dispatcher<'_> {
     async fn execute_unit(&mut self, mut forwarded: Forwarded) {
         let (node, from) = (self.node.clone(), forwarded.to.0.clone());
         let claim = forwarded.claim(&node);
+        let (on_time, late) = oneshot::channel();
+        forwarded.on_time = Some(on_time);
         let mut executing = Box::pin(async move {
             let executed = forwarded.execute(&node).await;
             (forwarded, executed)
         });
-        if let Ok((forwarded, executed)) = timeout(LATE_AFTER, &mut executing).await {
+        if let Some((forwarded, executed)) = unless_late(late, &mut executing).await {
             return self.reply(forwarded, executed);
         }
         let (node, turn) = (self.node.clone(), self.lanes.join(&claim));

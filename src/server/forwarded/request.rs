@@ -1,11 +1,13 @@
 //! Executes one request that another node has forwarded, without holding up its thread.
 
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::internal::LATE_VERSION;
 use coterie_protocol::{OwnedRequest, PartitionId};
+use tokio::sync::oneshot;
 use tokio::task::JoinError;
 use tokio::time::timeout;
 
@@ -46,6 +48,8 @@ pub(super) struct Forwarded {
     pub place: Option<(Arc<Places>, u64)>,
     pub to: (Arc<Inbound>, CallId),
     pub out: Vec<u8>,
+    /// Dropped once it waits for the disk tier, which makes it late.
+    pub on_time: Option<oneshot::Sender<()>>,
 }
 
 /// Where the reply to a request is.
@@ -99,13 +103,17 @@ impl Forwarded {
     /// Executes it on this thread.
     ///
     /// # Errors
-    /// It takes long, or has to wait for a long command or record. Nothing was done.
+    /// It takes long, or has to wait for a long command, a long record or the disk tier. Nothing was done.
     pub async fn execute_short(&mut self, node: &Arc<Node>) -> Result<Executed, Delay> {
         if self.place.is_some() {
             return match self.long_command(node) {
                 Some(end) => Err(Delay::Behind(end)),
                 None if self.locked_partition(node).is_some() => Err(Delay::Aside(None)),
-                None if node.distributed.may_hold_locks() => Err(Delay::EarlierReplies),
+                None if node.distributed.may_hold_locks()
+                    || node.engine.store().may_have_stubs() =>
+                {
+                    Err(Delay::EarlierReplies)
+                }
                 None => Ok(Box::pin(self.execute(node)).await),
             };
         }
@@ -282,6 +290,12 @@ impl Retry for Forwarded {
         };
         outcome.map_or(Ok(Executed::Lost), executed)
     }
+
+    async fn wait(&mut self, node: &Arc<Node>, delay: Delay) -> ControlFlow<Executed> {
+        self.on_time.take_if(|_| delay.is_for_tier(node));
+        delay.over(node).await;
+        ControlFlow::Continue(())
+    }
 }
 
 /// A request that holds up the later ones of its node, and so gives up rather than wait for long.
@@ -292,7 +306,7 @@ impl Retry for Short<'_> {
 
     async fn attempt(&mut self, node: &Arc<Node>, _: &Thread) -> Result<Self::Done, Delay> {
         match executed(self.0.attempt_here(node)) {
-            Err(delay) if delay.is_for_long_command() => Ok(Err(delay)),
+            Err(delay) if delay.is_for_long_command() || delay.is_for_tier(node) => Ok(Err(delay)),
             other => other.map(Ok),
         }
     }

@@ -1,0 +1,88 @@
+//! Makes cold values readable for as long as a transaction holds their locks.
+
+use std::cell::{Cell, RefCell};
+
+use coterie_protocol::DatabaseId;
+
+use super::Transaction;
+use crate::store::cold::{ColdError, Wait};
+use crate::tier::Loaded;
+
+/// Size of the loaded values that stay in memory from one command of a transaction to the next.
+const KEPT_BYTES_MAX: usize = 16 << 20;
+
+/// State of a transaction that has met cold values.
+#[derive(Default)]
+pub(super) struct Loading {
+    reads_under_locks: Cell<bool>,
+    bytes: Cell<usize>,
+    /// Whether it has read so much that nothing may stay loaded: what is locked can't be spilled.
+    is_scan: bool,
+    pins: RefCell<Vec<Loaded>>,
+}
+
+impl Transaction<'_> {
+    fn loading(&self) -> &Loading {
+        self.loading.get_or_init(Box::default)
+    }
+
+    /// Returns whether a value may have to be loaded before it is used.
+    #[inline(always)]
+    pub(crate) fn may_have_stubs(&self) -> bool {
+        self.engine.store.may_have_stubs()
+    }
+
+    /// Lets its thread wait for the disk.
+    pub(crate) fn read_under_locks(&mut self) {
+        self.loading().reads_under_locks.set(true);
+    }
+
+    pub(crate) fn reads_under_locks(&self) -> bool {
+        (self.loading.get()).is_some_and(|it| it.reads_under_locks.get())
+    }
+
+    /// Makes the value of a key readable, at least for the current command.
+    pub(crate) fn load(&mut self, database: DatabaseId, key: &[u8]) -> Result<(), ColdError> {
+        let wait = match self.reads_under_locks() {
+            true => Wait::Block,
+            false => Wait::No,
+        };
+        let (index, moment) = (self.guard(key), &self.moment);
+        let used = (moment.touch && !self.loading().is_scan).then_some(&moment.access);
+        self.guards[index].load(database, key, moment.now_ms, wait, used)
+    }
+
+    /// Replaces a loaded stub by its value.
+    pub(crate) fn promote(&mut self, database: DatabaseId, key: &[u8]) -> Result<(), ColdError> {
+        let index = self.guard(key);
+        self.guards[index].promote(database, key, Wait::No)
+    }
+
+    /// Counts a use of a value that is in memory.
+    #[inline]
+    pub(crate) fn count_hit(&mut self) {
+        self.guards[0].count_hit();
+    }
+
+    /// Keeps a block of a list or stream in memory, at least for the current command.
+    pub(crate) fn pin(&self, block: Loaded) {
+        self.count_loaded(block.len());
+        self.loading().pins.borrow_mut().push(block);
+    }
+
+    pub(crate) fn count_loaded(&self, bytes: usize) {
+        self.loading().bytes.update(|sum| sum + bytes);
+    }
+
+    /// Frees what earlier commands have loaded if that is much, so that a script can read more than fits in memory.
+    pub(crate) fn limit_loaded(&mut self) {
+        if let Some(loading) = self.loading.get_mut()
+            && loading.bytes.get() > KEPT_BYTES_MAX
+        {
+            loading.bytes.set(0);
+            loading.is_scan = true;
+            loading.pins.get_mut().clear();
+            self.guards.iter_mut().for_each(|guard| guard.unload());
+        }
+    }
+}
