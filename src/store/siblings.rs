@@ -85,10 +85,7 @@ impl Entry {
     /// Returns the values of a string with their stamps, newest first. A plain string has one, and other types none.
     pub(crate) fn siblings(&self) -> Vec<(Stamp, &[u8])> {
         if self.kind() == Kind::String {
-            // The entry's own stamp also changes with the expiry.
-            let written = self.metadata().and_then(|metadata| metadata.kind);
-            let stamp = written.map_or(self.stamp(), |(stamp, _)| stamp);
-            return vec![(stamp, self.value())];
+            return vec![(self.written_stamp(), self.value())];
         }
         let collection = self.own_collection().filter(|_| self.has_siblings());
         let fields = collection.into_iter().flat_map(Collection::iter);
@@ -97,5 +94,19 @@ impl Entry {
             .collect();
         all.sort_unstable_by_key(|(stamp, _)| std::cmp::Reverse(*stamp));
         all
+    }
+
+    /// Returns only their stamps, which a cold string has in memory.
+    pub(crate) fn sibling_stamps(&self) -> Vec<Stamp> {
+        match self.kind() {
+            Kind::String => vec![self.written_stamp()],
+            _ => self.siblings().into_iter().map(|it| it.0).collect(),
+        }
+    }
+
+    /// The entry's own stamp also changes with the expiry.
+    fn written_stamp(&self) -> Stamp {
+        let written = self.metadata().and_then(|metadata| metadata.kind);
+        written.map_or(self.stamp(), |(stamp, _)| stamp)
     }
 }

@@ -82,7 +82,7 @@ impl Transaction<'_> {
             loading.bytes.set(0);
             loading.is_scan = true;
             loading.pins.get_mut().clear();
-            self.guards.iter_mut().for_each(|guard| guard.unload());
+            self.guards.iter_mut().for_each(|guard| guard.unload_all());
         }
     }
 }

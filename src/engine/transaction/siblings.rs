@@ -27,7 +27,7 @@ impl Transaction<'_> {
     /// Returns the stamps of a string's values, newest first.
     pub(crate) fn sibling_stamps(&self, database: DatabaseId, key: &[u8]) -> Vec<Stamp> {
         let all = self.find(database, key).into_iter();
-        all.flat_map(Entry::siblings).map(|it| it.0).collect()
+        all.flat_map(Entry::sibling_stamps).collect()
     }
 
     /// Returns the latest version that the partition of a key has seen.
@@ -185,7 +185,7 @@ impl Transaction<'_> {
         let Some(entry) = found.filter(|entry| entry.kind() == Kind::String) else {
             return;
         };
-        let (stamp, at) = (entry.siblings()[0].0, entry.expire_at());
+        let (stamp, at) = (entry.sibling_stamps()[0], entry.expire_at());
         // A value that the same record deletes need not be logged again.
         let value = match seen.contains(&stamp) {
             true => Vec::new(),

@@ -135,8 +135,14 @@ impl Partition {
         Ok(())
     }
 
+    /// Counts the use of a value that has no stub.
+    #[inline]
+    pub(crate) fn count_hit(&mut self) {
+        self.cold.hits += 1;
+    }
+
     /// Drops the values that were loaded for the holder of the lock.
-    pub(in crate::store) fn unload_all(&mut self) {
+    pub(crate) fn unload_all(&mut self) {
         for (database, key) in std::mem::take(&mut self.cold.loaded) {
             self.convert(database, &key, |entry| {
                 entry.edit_stub(|stub| stub.loaded = None)
