@@ -84,6 +84,7 @@ fn compare_sequences(subject: Server, protocol: Protocol, config: Config) {
     if let Err(failure) = result {
         panic!("{failure}");
     }
+    subject.check_cold_reads();
 }
 
 /// Turns off active expiry: `DBSIZE` counts expired keys until they are removed, which two servers would do at

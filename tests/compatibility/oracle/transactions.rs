@@ -172,6 +172,7 @@ fn compare_transactions(subject: Server, protocol: Protocol, config: Config) {
     if let Err(failure) = result {
         panic!("{failure}");
     }
+    subject.check_cold_reads();
 }
 
 #[test]

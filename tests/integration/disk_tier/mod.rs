@@ -1,6 +1,7 @@
 //! The disk tier: servers whose values are on disk.
 
 mod backups;
+mod commands;
 mod imports;
 mod in_memory;
 mod limits;
