@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 use crate::clock::Clock;
 use crate::lock::{Mutex, MutexGuard, place};
 use crate::store::Store;
-use crate::tier::{self, Address, Loaded, LocalFiles, Tier};
+use crate::tier::{self, Address, Loaded, LocalFiles, ReadError, Tier};
 use collect::Collector;
 use pressure::Pressure;
 use retired::Retired;
@@ -193,8 +193,15 @@ impl Tiering {
 
     /// As [`Tiering::preload`], for threads that may block.
     pub fn preload_blocking(&self, addresses: &[Address]) -> Vec<Loaded> {
-        let results = self.tier.read_all(addresses);
-        results.into_iter().flatten().collect()
+        self.read_all(addresses).into_iter().flatten().collect()
+    }
+
+    /// The same with the failures, in the order of the addresses.
+    pub fn read_all(&self, addresses: &[Address]) -> Vec<Result<Loaded, ReadError>> {
+        if !crate::tier::may_block() {
+            (self.source.blocking_reads).fetch_add(addresses.len() as u64, Relaxed);
+        }
+        self.tier.read_all(addresses)
     }
 
     /// Returns state and counters. Locks no partition.

@@ -120,19 +120,19 @@ fn fetch(
     if missing.addresses.is_empty() {
         return Ok(Vec::new());
     }
-    let tier = node.engine.tiering().tier();
+    let tiering = node.engine.tiering();
     if missing.bytes > COMMAND_BYTES_MIN
         && (1..missing.bytes as u64).contains(&node.config.load().maxmemory)
     {
         return Err(TOO_MUCH);
     }
     if transaction.reads_under_locks() {
-        return Ok(tier.read_all(&missing.addresses));
+        return Ok(tiering.read_all(&missing.addresses));
     }
     let cached: Option<_> = missing
         .addresses
         .iter()
-        .map(|it| tier.loaded(*it).map(Ok))
+        .map(|it| tiering.tier().loaded(*it).map(Ok))
         .collect();
     cached.ok_or_else(|| miss(missing))
 }
