@@ -20,6 +20,8 @@ pub(crate) struct Load {
     tier: Arc<Tier>,
     pub missing: Missing,
     results: Results,
+    /// The loads of earlier requests, which may have some of the values already.
+    earlier: Vec<Results>,
 }
 
 impl Load {
@@ -27,6 +29,7 @@ impl Load {
         self.missing.addresses.sort_unstable();
         self.missing.addresses.dedup();
         let _ = (self.results).set(self.tier.load_all(&self.missing.addresses).await);
+        drop(self.earlier);
     }
 }
 
@@ -56,13 +59,19 @@ pub(crate) struct Loads {
 }
 
 impl Loads {
+    /// Prepares a load, after the miss is counted.
     pub fn begin(&mut self, tier: Arc<Tier>, missing: Missing) -> Load {
+        let earlier = match self.request.misses {
+            1 => std::mem::take(&mut self.pins),
+            _ => Vec::new(),
+        };
         let results = Results::default();
         self.pins.push(results.clone());
         Load {
             tier,
             missing,
             results,
+            earlier,
         }
     }
 

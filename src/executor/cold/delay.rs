@@ -34,9 +34,6 @@ pub(crate) fn after_miss(
     // A failed read is repeated under the locks, where its error becomes the reply of the right command.
     loads.request.reads_under_locks |=
         !is_short || missing.addresses.is_empty() || loads.has_failed(missing);
-    if loads.request.misses == 0 {
-        loads.unpin();
-    }
     loads.request.misses = loads.request.misses.saturating_add(1);
     if !loads.request.reads_under_locks {
         let tier = node.engine.tiering().tier().clone();

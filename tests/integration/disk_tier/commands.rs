@@ -1,12 +1,13 @@
 //! Commands on cold values: their replies, what they read, and their errors.
 
+use coterie_client::{Client, Commands};
 use coterie_harness::scripts::{Script, compare_all};
 use coterie_harness::{
-    Cluster, Connection, Link, Options, Program, Protocol, Server, Setup, api, cold, split_line,
+    Cluster, Connection, Link, Options, Program, Protocol, Setup, api, cold, site, split_line,
     wait_until,
 };
 
-use super::{assert_never_blocked, damage, noise, reads, spill, tiered, tiered_cluster};
+use super::{assert_never_blocked, damage, noise, reads, spill, tiered_cluster};
 
 /// Follows a chain of undeclared keys to its end.
 const WALK: &str = r#"EVAL "redis.call('INCR', 'walks') local k = ARGV[1] while redis.call('EXISTS', k) == 1 do k = redis.pcall('GET', k) end return k" 0"#;
@@ -46,7 +47,7 @@ fn recorded_replies_are_the_same() {
 
 #[test]
 fn commands_read_only_what_they_need_and_only_once() {
-    let server = Server::start(tiered().flag("partitions", "4"));
+    let (server, page) = site::server(&[cold::FLAGS[0], cold::FLAGS[1], ("partitions", "4")]);
     let client = &mut server.connect();
     last(
         client,
@@ -102,6 +103,10 @@ fn commands_read_only_what_they_need_and_only_once() {
     for calls in ["_eval:calls=2,", "_incr:calls=2,", "_get:calls=9,"] {
         assert!(statistics.contains(calls), "{statistics}");
     }
+
+    spill(client);
+    // The id is "h" in Base64.
+    assert_eq!(page.json("/api/value?id=aA")["rows"][0][1], "v");
 
     // More than one load takes, and more than a transaction keeps.
     let value = "v".repeat(900_000);
@@ -188,6 +193,12 @@ fn commands_span_leaders_and_merge() {
         ("LCS c d", "d"),
         ("COPY t z REPLACE; RENAME m x; LLEN x", ":2"),
     ]);
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let native = Client::connect(crate::native::options(&cluster, &[0, 1]))
+            .await
+            .unwrap();
+        assert_eq!(native.database(0).get("d").await.unwrap().unwrap(), b"end");
+    });
     cluster.set_policy("1", "consistency available");
     cluster.wait_until_merging(true);
     check(&[

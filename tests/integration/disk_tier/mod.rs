@@ -8,6 +8,7 @@ mod limits;
 mod monitoring;
 mod replicas;
 mod restarts;
+mod slow_reads;
 mod value_store;
 
 use std::os::unix::fs::FileExt;

@@ -1,0 +1,164 @@
+//! A disk that a test holds up: values are read together, and other clients don't wait for them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
+
+use coterie::ValueStore;
+use coterie::config::{Config, Loaded};
+use coterie::tier::PendingRead;
+use coterie_client::{Batch, Commands};
+use coterie_harness::{Connection, Options, Program, Protocol, Server, free_port, wait_until};
+use tokio::runtime::Runtime;
+use tokio::sync::RwLock;
+
+use super::{assert_never_blocked, reads, spill};
+
+/// Files in memory, whose asynchronous reads wait while the gate is locked.
+#[derive(Clone, Default)]
+struct Disk {
+    files: Arc<Mutex<BTreeMap<u32, Vec<u8>>>>,
+    gate: Arc<RwLock<()>>,
+    started: Arc<AtomicUsize>,
+}
+
+impl ValueStore for Disk {
+    fn append(&self, file: u32, _: u64, bytes: &[u8]) -> io::Result<()> {
+        self.files
+            .lock()
+            .unwrap()
+            .entry(file)
+            .or_default()
+            .extend(bytes);
+        Ok(())
+    }
+
+    fn sync(&self, _: u32) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn read(&self, file: u32, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        Ok(self.files.lock().unwrap()[&file][offset as usize..][..length].to_vec())
+    }
+
+    fn start_read(&self, file: u32, offset: u64, length: usize) -> Option<PendingRead> {
+        self.started.fetch_add(1, SeqCst);
+        let disk = self.clone();
+        Some(Box::pin(async move {
+            let _open = disk.gate.read().await;
+            disk.read(file, offset, length)
+        }))
+    }
+
+    fn remove(&self, file: u32) -> io::Result<()> {
+        self.files.lock().unwrap().remove(&file);
+        Ok(())
+    }
+
+    fn list(&self) -> io::Result<Vec<(u32, u64)>> {
+        let files = self.files.lock().unwrap();
+        Ok(files
+            .iter()
+            .map(|(file, bytes)| (*file, bytes.len() as u64))
+            .collect())
+    }
+}
+
+impl Disk {
+    /// Checks that `begin` has this many reads pending at once, and that another client is served meanwhile.
+    fn hold<T>(&self, count: usize, other: &mut Connection, begin: impl FnOnce() -> T) -> T {
+        let _closed = self.gate.blocking_write();
+        self.started.store(0, SeqCst);
+        let begun = begin();
+        wait_until("all reads are pending", || {
+            self.started.load(SeqCst) >= count
+        });
+        other.expect_ok("SET hot 1");
+        assert_eq!(other.run("GET hot").text(), "1");
+        begun
+    }
+}
+
+fn connect(port: u16) -> Connection {
+    Connection::open(port, Protocol::Resp2).unwrap()
+}
+
+fn check_requests(disk: &Disk, port: u16, leader: &mut Connection) {
+    let (mut client, mut other) = (connect(port), connect(port));
+    for (lines, count, reply) in [
+        ("GET a\nGET b\nGET c\n", 3, "3"),
+        ("MGET a b c\n", 3, "[1, 2, 3]"),
+        ("MULTI\nGET a\nINCRBY b 0\nEXEC\n", 2, "[1, :2]"),
+        ("EVAL \"return redis.call('GET', KEYS[2])\" 2 a b\n", 2, "2"),
+        ("EVAL \"return redis.call('GET', 'c')\" 0\n", 1, "3"),
+        ("BLMOVE l l LEFT LEFT 0\n", 1, "x"),
+    ] {
+        spill(leader);
+        disk.hold(count, &mut other, || client.send(lines.as_bytes()).unwrap());
+        let replies = Vec::from_iter(lines.lines().map(|_| client.read().to_string()));
+        assert_eq!(replies.last().unwrap().replace('"', ""), reply);
+    }
+}
+
+#[test]
+fn cold_requests_read_together_and_hold_up_nobody() {
+    let (directory, disk, runtime) = (
+        tempfile::tempdir().unwrap(),
+        Disk::default(),
+        Runtime::new().unwrap(),
+    );
+    let (port, cluster_port) = (free_port(), free_port());
+    let flags = format!(
+        "--port {port} --cluster-port {cluster_port} --enable-debug-command yes --log-segment-size 4mb --threads 1 \
+         --partitions 1 --failure-timeout-ms 20000 --write-timeout-ms 10000 --disk-tier yes --maxmemory 100gb"
+    );
+    let Ok(Loaded::Run(config)) = Config::load(flags.split(' ').map(Into::into), []) else {
+        panic!("{flags}");
+    };
+    let builder = coterie::Node::builder()
+        .config(*config)
+        .directory(directory.path())
+        .value_store(disk.clone());
+    let node = runtime.block_on(async { builder.start().unwrap() });
+    let leader = &mut connect(port);
+    leader.expect_ok("MSET a 1 b 2 c 3");
+    leader.run("RPUSH l x");
+    check_requests(&disk, port, leader);
+
+    spill(leader);
+    let (database, batch) = (
+        node.database(0),
+        Batch::new().command(&["GET", "a"]).command(&["GET", "b"]),
+    );
+    let call = disk.hold(2, leader, || {
+        runtime.spawn(async move { database.batch(batch).await })
+    });
+    assert!(runtime.block_on(call).unwrap().iter().all(Result::is_ok));
+
+    let (before, misses) = (reads(leader), leader.info("disk_tier_misses"));
+    (0..20).for_each(|_| assert_eq!(leader.run("GET c").text(), "3"));
+    assert!(
+        reads(leader) > before && leader.info("disk_tier_misses") < misses + 10,
+        "repeated hits promote"
+    );
+
+    let follower = Server::start(
+        Options::new(Program::Subject)
+            .flag("cluster-port", &free_port().to_string())
+            .flag("partitions", "1")
+            .flag("failure-timeout-ms", "20000")
+            .flag("write-timeout-ms", "10000")
+            .flag("join", &format!("127.0.0.1:{port}")),
+    );
+    wait_until("it follows", || {
+        let state = follower.connect().run("CLUSTER INFO").text();
+        state.contains("cluster_known_nodes:2")
+            && state.contains("cluster_moving_partitions:0")
+            && leader.run("WAIT 1 10").integer() == Some(1)
+    });
+    check_requests(&disk, follower.port(), leader);
+    assert_never_blocked(leader);
+    runtime.block_on(node.stop()).unwrap();
+}
