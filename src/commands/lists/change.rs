@@ -1,19 +1,22 @@
 //! Changes at any position of a list: `LSET`, `LREM`, `LTRIM`, `LINSERT`.
 
 use super::removal::Removal;
-use super::{index_of, indices, integer, list};
+use super::search::for_each_match;
+use super::{End, index_of, indices, integer, list};
 use crate::commands::value::list_of;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{Kind, Position, insert_changes};
+use crate::store::{Kind, insert_changes};
 
 /// `LSET`: replaces the element at an index.
 pub fn lset(call: &mut Call<'_, '_>) -> CommandResult {
     let (key, value) = (call.request.arg(1), call.request.arg(3));
     let index = integer(call, 2);
+    let loader = call.loader();
     let list = list(call)?.ok_or(CommandError::NoSuchKey)?;
     let index = index_of(index?, list.len());
+    loader.load_at(list, index.map_or(0..0, |it| it..it + 1))?;
     let found = index.and_then(|index| list.position_at(index));
     let position = found.ok_or(CommandError::line("ERR index out of range"))?;
     let kind = Kind::List;
@@ -39,23 +42,26 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
         Ok(0) | Err(_) => usize::MAX,
         Ok(limit) => limit,
     };
-    let positions = match list(call)? {
-        None => Vec::new(),
-        Some(list) if count < 0 => matching(list.compared(value).rev(), limit),
-        Some(list) => matching(list.compared(value), limit),
-    };
+    let loader = call.loader();
+    let end = if count < 0 { End::Right } else { End::Left };
+    let mut positions = Vec::new();
+    if let Some(list) = list(call)? {
+        for_each_match(
+            loader,
+            list,
+            value,
+            (end, usize::MAX),
+            &mut |_, position| {
+                positions.push(position);
+                positions.len() < limit
+            },
+        )?;
+    }
     let mut removal = Removal::new(call);
     positions.iter().for_each(|position| removal.add(*position));
     removal.make(call, call.request.arg(1), "lrem")?;
     call.reply.integer(positions.len() as i64);
     Ok(())
-}
-
-/// Returns the positions of the first `limit` elements that match.
-fn matching(elements: impl Iterator<Item = (Position, bool)>, limit: usize) -> Vec<Position> {
-    let matching = elements.filter(|(_, is_equal)| *is_equal);
-    let positions = matching.map(|(position, _)| position);
-    positions.take(limit).collect()
 }
 
 /// `LTRIM`: removes the elements outside a range of indices.
@@ -68,8 +74,8 @@ pub fn ltrim(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     };
     let kept = indices(first, last, list.len());
-    removal.add_range(list, 0..kept.start);
-    removal.add_range(list, kept.end..list.len());
+    removal.add_range(list, 0..kept.start)?;
+    removal.add_range(list, kept.end..list.len())?;
     if kept.len() == list.len() {
         // As in Redis, the command counts as a change even if no element is removed.
         call.transaction.note_change(key);
@@ -89,16 +95,29 @@ pub fn linsert(call: &mut Call<'_, '_>) -> CommandResult {
         () if place.eq_ignore_ascii_case(b"after") => 1,
         () => return Err(CommandError::Syntax),
     };
+    let loader = call.loader();
     let actor = call.transaction.actor();
     let Some(list) = list_of(call.transaction.get(call.database, key))? else {
         call.reply.integer(0);
         return Ok(());
     };
-    let Some(index) = list.compared(pivot).position(|(_, is_equal)| is_equal) else {
+    let mut found = None;
+    for_each_match(
+        loader,
+        list,
+        pivot,
+        (End::Left, usize::MAX),
+        &mut |index, _| {
+            found = Some(index);
+            false
+        },
+    )?;
+    let Some(index) = found else {
         call.reply.integer(-1);
         return Ok(());
     };
     let length = list.len();
+    list.load_for_insertion(index + behind, |indices| loader.load_at(list, indices))?;
     let changes = insert_changes(Some(list), index + behind, &[value], actor);
     let effects: Vec<Effect<'_>> = changes.iter().map(|change| change.effect(key)).collect();
     call.reserve(&effects, 0)?;

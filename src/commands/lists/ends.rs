@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::removal::Removal;
 use super::{End, list, removed};
 use crate::commands::value::list_of;
+use crate::executor::cold::shelves::Loader;
 use crate::executor::offload::Haste;
 use crate::executor::spec::Positions;
 use crate::executor::{Call, CommandError, CommandResult};
@@ -130,11 +131,12 @@ fn pop_argument(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         _ => return Err(CommandError::Arity(request_name(end).into())),
     };
     let key = request.arg(1);
+    let loader = call.loader();
     let list = list_of(call.transaction.get(call.database, key))?;
     if let Some(count) = count {
         return pop_many(call, key, end, count);
     }
-    let position = write_end(call.reply, call.haste, list, end)?;
+    let position = write_end(call.reply, call.haste, loader, list, end)?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -149,8 +151,9 @@ fn request_name(end: End) -> &'static str {
 
 /// Removes the element at an end of the list at a key, and writes it to the reply.
 pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
+    let loader = call.loader();
     let list = list_of(call.transaction.peek(call.database, key))?;
-    let position = write_end(call.reply, call.haste, list, end)?;
+    let position = write_end(call.reply, call.haste, loader, list, end)?;
     remove_end(call, key, end, position);
     Ok(())
 }
@@ -159,10 +162,11 @@ pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
 fn write_end(
     reply: &mut ReplyWriter<'_>,
     haste: &Haste,
+    loader: Loader<'_>,
     list: Option<ListView<'_>>,
     end: End,
 ) -> Result<Option<Position>, CommandError> {
-    let Some((position, value)) = list.and_then(|list| list.value_at(end.index(list.len()))) else {
+    let Some((position, value)) = list.map_or(Ok(None), |list| end.element(loader, list))? else {
         reply.null();
         return Ok(None);
     };
@@ -182,6 +186,7 @@ pub fn remove_end(call: &mut Call<'_, '_>, key: &[u8], end: End, position: Optio
 
 /// Removes up to `count` elements at an end of the list at a key, and writes them as an array, the outermost first.
 pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> CommandResult {
+    let loader = call.loader();
     let mut removal = Removal::new(call);
     let Some(list) = list_of(call.transaction.peek(call.database, key))? else {
         call.reply.null_array();
@@ -189,17 +194,15 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
     };
     let count = count.min(list.len());
     call.haste.allow_part(list, count)?;
-    let indices = match end {
-        End::Left => 0..count,
-        End::Right => list.len() - count..list.len(),
-    };
+    let indices = end.indices(count, list.len());
+    loader.load_next(list, indices.clone(), end.inward())?;
     let values = list.values_at(indices.clone());
     call.reply.array(count);
     match end {
         End::Left => values.for_each(|value| call.reply.bulk(&value)),
         End::Right => values.rev().for_each(|value| call.reply.bulk(&value)),
     }
-    removal.add_range(list, indices);
+    removal.add_range(list, indices)?;
     removal.make(call, key, request_name(end))
 }
 

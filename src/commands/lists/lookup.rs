@@ -3,8 +3,10 @@
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
-use super::{index_of, indices, integer, list};
+use super::search::for_each_match;
+use super::{End, index_of, indices, integer, list};
 use crate::commands::value::list_of;
+use crate::executor::cold::shelves::{Direction, Loader};
 use crate::executor::offload::{BULK_BYTES, Haste};
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{ListView, Weighed};
@@ -19,6 +21,7 @@ pub fn llen(call: &mut Call<'_, '_>) -> CommandResult {
 /// `LRANGE`: returns the elements between two indices.
 pub fn lrange(call: &mut Call<'_, '_>) -> CommandResult {
     let (first, last) = (integer(call, 2)?, integer(call, 3)?);
+    let loader = call.loader();
     let entry = call.transaction.get(call.database, call.request.arg(1));
     let Some(list) = list_of(entry)? else {
         call.reply.array(0);
@@ -31,18 +34,25 @@ pub fn lrange(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.reserve(range.len() * each);
     }
     call.reply.array(range.len());
-    list.values_at(range)
-        .for_each(|value| call.reply.bulk(&value));
-    Ok(())
+    loader.read(list, range, Direction::Forward, |part, indices| {
+        part.values_at(indices)
+            .for_each(|value| call.reply.bulk(&value));
+        Ok(!call.reply.has_overflowed())
+    })
 }
 
 /// `LINDEX`: returns the element at an index.
 pub fn lindex(call: &mut Call<'_, '_>) -> CommandResult {
     let index = integer(call, 2);
+    let loader = call.loader();
     let entry = call.transaction.get(call.database, call.request.arg(1));
     // An invalid index is an error only if the list exists.
     let value = match list_of(entry)? {
-        Some(list) => index_of(index?, list.len()).and_then(|index| list.value_at(index)),
+        Some(list) => {
+            let index = index_of(index?, list.len());
+            loader.load_at(list, index.map_or(0..0, |it| it..it + 1))?;
+            index.and_then(|index| list.value_at(index))
+        }
         None => None,
     };
     call.haste
@@ -110,25 +120,32 @@ impl Search {
     }
 
     /// Returns the indices of the matching elements.
-    fn run(&self, list: ListView<'_>, wanted: &[u8]) -> Vec<usize> {
-        let equal = list.compared(wanted).map(|(_, is_equal)| is_equal);
-        if !self.backwards {
-            return self.matching(equal);
-        }
-        let mut indices = self.matching(equal.rev());
-        for index in &mut indices {
-            *index = list.len() - 1 - *index;
-        }
-        indices
-    }
-
-    /// Returns the positions of matches within `values`.
-    fn matching(&self, values: impl Iterator<Item = bool>) -> Vec<usize> {
-        let looked_at = values.take(self.looked_at).enumerate();
-        let matching = looked_at.filter(|(_, is_equal)| *is_equal);
-        let skipped = usize::try_from(self.skipped).unwrap_or(usize::MAX);
-        let matching = matching.skip(skipped).take(self.count.unwrap_or(1));
-        matching.map(|(index, _)| index).collect()
+    fn run(
+        &self,
+        loader: Loader<'_>,
+        list: ListView<'_>,
+        wanted: &[u8],
+    ) -> Result<Vec<usize>, CommandError> {
+        let end = if self.backwards {
+            End::Right
+        } else {
+            End::Left
+        };
+        let (mut matches, mut indices) = (0, Vec::new());
+        for_each_match(
+            loader,
+            list,
+            wanted,
+            (end, self.looked_at),
+            &mut |distance, _| {
+                matches += 1;
+                if matches > self.skipped {
+                    indices.push(end.index(list.len()).abs_diff(distance));
+                }
+                indices.len() < self.count.unwrap_or(1)
+            },
+        )?;
+        Ok(indices)
     }
 }
 
@@ -136,8 +153,9 @@ impl Search {
 pub fn lpos(call: &mut Call<'_, '_>) -> CommandResult {
     let wanted = call.request.arg(2);
     let search = Search::parse(call.request.skip(3))?;
+    let loader = call.loader();
     let found = match list(call)? {
-        Some(list) => search.run(list, wanted),
+        Some(list) => search.run(loader, list, wanted)?,
         None => Vec::new(),
     };
     match (search.count, found.first()) {

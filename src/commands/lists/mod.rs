@@ -6,6 +6,7 @@ mod change;
 mod ends;
 mod lookup;
 mod removal;
+mod search;
 mod table;
 mod transfer;
 
@@ -17,9 +18,10 @@ pub use blocking_table::COMMANDS as BLOCKING_COMMANDS;
 pub use table::COMMANDS;
 
 use super::value::list_of;
+use crate::executor::cold::shelves::{Direction, Loader};
 use crate::executor::{Call, CommandError};
 use crate::store::effect::Effect;
-use crate::store::{Kind, ListView};
+use crate::store::{Kind, ListView, Position, Text};
 
 /// An end of a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +46,34 @@ impl End {
             End::Left => 0,
             End::Right => length.saturating_sub(1),
         }
+    }
+
+    /// Returns the direction away from this end.
+    fn inward(self) -> Direction {
+        match self {
+            End::Left => Direction::Forward,
+            End::Right => Direction::Backward,
+        }
+    }
+
+    /// Returns the indices of the `count` outermost elements.
+    fn indices(self, count: usize, length: usize) -> Range<usize> {
+        match self {
+            End::Left => 0..count.min(length),
+            End::Right => length.saturating_sub(count)..length,
+        }
+    }
+
+    /// Returns the element at this end, for a pop.
+    #[inline(always)]
+    fn element<'l>(
+        self,
+        loader: Loader<'_>,
+        list: ListView<'l>,
+    ) -> Result<Option<(Position, Text<'l>)>, CommandError> {
+        let index = self.index(list.len());
+        loader.load_next(list, index..index + 1, self.inward())?;
+        Ok(list.value_at(index))
     }
 }
 

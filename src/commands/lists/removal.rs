@@ -5,22 +5,25 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 use super::removed;
+use crate::executor::cold::shelves::Loader;
 use crate::executor::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
 use crate::store::{Kind, ListView, Position};
 
 /// Elements that are to be removed.
-pub struct Removal {
+pub struct Removal<'c> {
+    loader: Loader<'c>,
     takes_bulk: bool,
     /// First and last position of each run of neighbours.
     runs: SmallVec<[(Position, Position); 2]>,
 }
 
-impl Removal {
+impl<'c> Removal<'c> {
     /// Begins with no element.
-    pub fn new(call: &Call<'_, '_>) -> Self {
+    pub fn new(call: &Call<'c, '_>) -> Self {
         Removal {
+            loader: call.loader(),
             takes_bulk: call.transaction.takes_bulk(),
             runs: SmallVec::new(),
         }
@@ -32,14 +35,23 @@ impl Removal {
     }
 
     /// Adds the elements at these indices.
-    pub fn add_range(&mut self, list: ListView<'_>, indices: Range<usize>) {
-        let mut positions = list.positions_at(indices);
+    pub fn add_range(&mut self, list: ListView<'_>, indices: Range<usize>) -> CommandResult {
         if !self.takes_bulk {
-            positions.for_each(|position| self.add(position));
-        } else if let Some(first) = positions.next() {
+            self.loader.load_at(list, indices.clone())?;
+            list.positions_at(indices)
+                .for_each(|position| self.add(position));
+        } else if !indices.is_empty() {
+            let ends = [indices.start, indices.end - 1];
+            for index in ends
+                .into_iter()
+                .filter(|it| (1..list.len() - 1).contains(it))
+            {
+                self.loader.load_at(list, index..index + 1)?;
+            }
             self.runs
-                .push((first, positions.next_back().unwrap_or(first)));
+                .extend(list.position_at(ends[0]).zip(list.position_at(ends[1])));
         }
+        Ok(())
     }
 
     /// Removes the elements from the list at a key, and sends `event` if there are any.
@@ -61,6 +73,7 @@ impl Removal {
                 },
             });
         let effects: SmallVec<[Effect<'_>; 2]> = effects.collect();
+        call.load_shelves_for(call.database, &effects)?;
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);
         call.notify_taken(EventClasses::LIST, event, key);

@@ -36,6 +36,7 @@ fn answer(call: &mut Call<'_, '_>, ends: (End, End)) -> CommandResult {
 pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool, CommandError> {
     let (source, destination) = (call.request.arg(1), call.request.arg(2));
     let database = call.database;
+    let loader = call.loader();
     let entry = call.transaction.get(database, source);
     if call.patience.ignores(source, entry) {
         return Ok(false);
@@ -43,7 +44,7 @@ pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool,
     let Some(list) = list_of(entry)? else {
         return Ok(false);
     };
-    let found = list.value_at(from.index(list.len()));
+    let found = from.element(loader, list)?;
     let value = found.map(|(_, value)| value).unwrap_or_default();
     call.haste.allow_bytes(value.len())?;
     let value = value.to_vec();

@@ -30,6 +30,7 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     let merges = call.transaction.is_replicated();
     let actor = merges.then(|| call.transaction.actor().0);
     let key = request.arg(1);
+    let loader = call.loader();
     let stream = stream(call.transaction, call.database, key)?;
     if stream.is_none() && options.must_exist {
         call.reply.null();
@@ -46,7 +47,11 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     let id = id_of(options.id, last_id, now_ms, actor)?;
     let value = encode(fields)?;
     let added = Some((id, &value[..]));
-    let whole = Whole { stream, added };
+    let whole = Whole {
+        stream,
+        added,
+        loader,
+    };
     let choose =
         |trim| Removal::choose(&whole, &trim, &call.node.config.load(), merges, call.haste);
     let removal = options.trim.map(choose).transpose()?;

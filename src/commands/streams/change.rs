@@ -83,7 +83,7 @@ impl Change {
     /// Applies the changes to the stream at a key. Without changes it does nothing.
     ///
     /// # Errors
-    /// The log has no room for the changes.
+    /// The log has no room for the changes, or they need a shelf that is not loaded.
     pub fn make(self, call: &mut Call<'_, '_>, key: &[u8]) -> CommandResult {
         if self.0.is_empty() {
             return Ok(());
@@ -106,6 +106,13 @@ impl Change {
             Part::Trim(below) => Effect::StreamTrim { key, below: *below },
         });
         let effects: Vec<Effect<'_>> = effects.collect();
+        if self
+            .0
+            .iter()
+            .any(|part| matches!(part, Part::Delete(_) | Part::Trim(_)))
+        {
+            call.load_shelves_for(call.database, &effects)?;
+        }
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);
         Ok(())

@@ -11,6 +11,7 @@ use super::id::{first_of_range, id};
 use super::release::delivered_again;
 use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
+use crate::executor::cold::shelves::Loader;
 use crate::executor::{Call, CommandError, CommandResult, Haste};
 use crate::store::{Fields, Group, PendingState, StreamId, StreamView};
 
@@ -87,11 +88,13 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
         true => call.node.now_ms().max(now_ms),
         false => now_ms,
     };
+    let loader = call.loader();
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let (mut claim, last_id) = Claim::parse(request, now_ms)?;
     claim
         .terms
         .allow_reply(call.haste, stream, claim.ids.len())?;
+    loader.load_ids(stream, claim.ids.iter().copied())?;
     // The clocks of clients may differ a little: a time in the future means now.
     claim.terms.delivered_ms = claim.terms.delivered_ms.min(latest_ms);
     let mut change = Change::default();
@@ -259,6 +262,7 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
         ids_only,
         ..Terms::new(now_ms, min_idle_ms)
     };
+    let loader = call.loader();
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let attempts = count.saturating_mul(ATTEMPTS);
     (call.haste).allow_elements(attempts.min(group.pending().len()))?;
@@ -268,6 +272,7 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
         consumer,
         terms,
         haste: call.haste,
+        loader,
         change: Change::default(),
     };
     let has_claimed = walk.run(group, stream, first, count, call.reply)?;
@@ -302,6 +307,7 @@ struct Walk<'a> {
     consumer: &'a [u8],
     terms: Terms,
     haste: &'a Haste,
+    loader: Loader<'a>,
     change: Change,
 }
 
@@ -325,7 +331,7 @@ impl Walk<'_> {
             let Some((&id, state)) = pending.next() else {
                 break;
             };
-            let Some(fields) = stream.fields(id) else {
+            let Some(fields) = self.loader.fields(stream, id)? else {
                 self.change.settle(self.name, id);
                 deleted.push(id);
                 continue;

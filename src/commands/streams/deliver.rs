@@ -16,8 +16,9 @@ use super::reply::{write_claimed, write_entry, write_id};
 use super::{no_group, stream};
 use crate::commands::value::stream_of;
 use crate::executor::blocking::Patience;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::{Group, Kind, Pending, PendingState, StreamId, StreamView};
+use crate::executor::cold::shelves::{Direction, Loader};
+use crate::executor::{Call, CommandError, CommandResult, Haste};
+use crate::store::{Group, Kind, Pending, PendingState, Shelved, StreamId, StreamView};
 
 /// Least time until a client that waits with `CLAIM` looks again, so that short idle times don't keep it busy.
 const LOOKS_APART: Duration = Duration::from_millis(100);
@@ -68,7 +69,15 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
         min_idle_ms: reading.min_idle_ms,
         limit: reading.limit(patience),
         is_7_0,
+        haste: call.haste,
+        loader: call.loader(),
     };
+    if wanted.len() > 1 && call.transaction.may_have_stubs() {
+        // A damaged shelf must fail the command before the first stream is changed.
+        for (index, wanted) in wanted.iter().enumerate() {
+            delivery.load_key(call, reading.key(request, index), *wanted)?;
+        }
+    }
     // Entries are written to a buffer first: `deliver` needs the whole call, to which the reply belongs.
     let mut written = Vec::new();
     let mut out = call.reply.part(&mut written);
@@ -137,6 +146,8 @@ struct Delivery<'a> {
     min_idle_ms: Option<u64>,
     limit: usize,
     is_7_0: bool,
+    haste: &'a Haste,
+    loader: Loader<'a>,
 }
 
 impl Delivery<'_> {
@@ -159,16 +170,8 @@ impl Delivery<'_> {
             return Ok(false);
         };
         let last_delivered = group.state().last_delivered;
-        let is_behind = stream
-            .last_entry()
-            .is_some_and(|(last, _)| last > last_delivered);
-        let mut idle = Vec::new();
-        if wanted == Wanted::New
-            && let Some(min_idle_ms) = self.min_idle_ms
-        {
-            call.haste.allow_elements(group.pending().len())?;
-            idle = self.longest_idle(group, stream, now_ms.checked_sub(min_idle_ms));
-        }
+        let is_behind = stream.top_id() > last_delivered;
+        let idle = self.load(group, stream, wanted, now_ms)?;
         let attempt = Attempt::new(group, self.group, self.consumer);
         if wanted == Wanted::New && !is_behind && idle.is_empty() {
             // An entry wakes all consumers that wait, and must not cost a write for each.
@@ -211,6 +214,60 @@ impl Delivery<'_> {
         Ok(true)
     }
 
+    fn load_key(&self, call: &Call<'_, '_>, key: &[u8], wanted: Wanted) -> CommandResult {
+        let entry = call
+            .transaction
+            .find(call.database, key)
+            .filter(|it| it.has_cold_shelves());
+        if let Some(stream) = entry.and_then(|it| it.stream())
+            && let Some(group) = stream.group(self.group)
+        {
+            self.load(group, stream, wanted, call.transaction.now_ms())?;
+        }
+        Ok(())
+    }
+
+    /// Loads the entries to deliver. Returns those among them that `CLAIM` takes.
+    fn load<'g>(
+        &self,
+        group: &'g Group,
+        stream: StreamView<'_>,
+        wanted: Wanted,
+        now_ms: u64,
+    ) -> Result<Vec<(StreamId, &'g Pending)>, CommandError> {
+        let (loader, mut idle) = (self.loader, Vec::new());
+        if let (Wanted::New, Some(min_idle_ms)) = (wanted, self.min_idle_ms) {
+            self.haste.allow_elements(group.pending().len())?;
+            idle = self.longest_idle(group, stream, now_ms.checked_sub(min_idle_ms))?;
+        }
+        match wanted {
+            Wanted::History(after) => loader.load_ids(stream, self.history(group, after))?,
+            Wanted::New if stream.cold_blocks().is_some() => {
+                let new = loader.indices_after(
+                    stream,
+                    group.state().last_delivered,
+                    self.limit - idle.len(),
+                )?;
+                loader.load_next(stream, new, Direction::Forward)?;
+                loader.load(stream.cold_for_mark())?;
+            }
+            _ => {}
+        }
+        Ok(idle)
+    }
+
+    /// Returns the ids of the consumer's pending entries that are delivered again.
+    fn history(&self, group: &Group, after: StreamId) -> impl Iterator<Item = StreamId> {
+        let above = (Bound::Excluded(after), Bound::Unbounded);
+        let ids = group
+            .consumer(self.consumer)
+            .into_iter()
+            .flat_map(move |it| it.pending().range(above));
+        ids.copied()
+            .filter(move |id| is_held(group, *id))
+            .take(self.limit)
+    }
+
     /// Returns the pending entries that were last delivered no later than `until_ms` and still exist, the oldest
     /// deliveries first.
     fn longest_idle<'g>(
@@ -218,12 +275,12 @@ impl Delivery<'_> {
         group: &'g Group,
         stream: StreamView<'_>,
         until_ms: Option<u64>,
-    ) -> Vec<(StreamId, &'g Pending)> {
+    ) -> Result<Vec<(StreamId, &'g Pending)>, CommandError> {
         // Once it is full, only a delivery before its latest one gets in, so most entries cost one comparison.
         let mut oldest = BinaryHeap::new();
         let mut until_ms = until_ms;
         for (id, pending) in group.pending() {
-            if Some(pending.delivered_ms) > until_ms || stream.fields(*id).is_none() {
+            if Some(pending.delivered_ms) > until_ms || self.loader.fields(stream, *id)?.is_none() {
                 continue;
             }
             oldest.push((pending.delivered_ms, *id));
@@ -235,8 +292,9 @@ impl Delivery<'_> {
             }
         }
         let ids = oldest.into_sorted_vec().into_iter();
-        ids.filter_map(|(_, id)| Some((id, group.pending().get(&id)?)))
-            .collect()
+        Ok(ids
+            .filter_map(|(_, id)| Some((id, group.pending().get(&id)?)))
+            .collect())
     }
 
     /// Returns the time until an entry may be idle for long enough; `None` without `CLAIM`. No change of the key tells
@@ -322,12 +380,7 @@ impl Delivery<'_> {
         change: &mut Change,
     ) -> usize {
         let mut count = 0;
-        let ids = group.consumer(self.consumer).into_iter();
-        let ids = ids.flat_map(|consumer| {
-            let above = (Bound::Excluded(after), Bound::Unbounded);
-            consumer.pending().range(above)
-        });
-        for &id in ids.filter(|id| is_held(group, **id)).take(self.limit) {
+        for id in self.history(group, after) {
             count += 1;
             let Some(fields) = stream.fields(id) else {
                 // The entry was deleted: only its id is returned.

@@ -6,6 +6,7 @@ use super::change::Change;
 use super::id::{between, first_of_range, id, last_of_range};
 use super::reply::write_entries;
 use super::{integer, stream};
+use crate::executor::cold::shelves::Direction;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
 use crate::store::{StreamId, StreamView};
@@ -19,16 +20,21 @@ pub fn xlen(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// `XRANGE`: returns the entries between two ids.
 pub fn xrange(call: &mut Call<'_, '_>) -> CommandResult {
-    range(call, (2, 3), false)
+    range(call, (2, 3), Direction::Forward)
 }
 
 /// `XREVRANGE`: returns the entries between two ids, the last first.
 pub fn xrevrange(call: &mut Call<'_, '_>) -> CommandResult {
-    range(call, (3, 2), true)
+    range(call, (3, 2), Direction::Backward)
 }
 
 /// Writes the entries between the ids at these two arguments.
-fn range(call: &mut Call<'_, '_>, (first, last): (usize, usize), reverse: bool) -> CommandResult {
+fn range(
+    call: &mut Call<'_, '_>,
+    (first, last): (usize, usize),
+    direction: Direction,
+) -> CommandResult {
+    let loader = call.loader();
     let request = call.request;
     let first = first_of_range(request.arg(first))?;
     let last = last_of_range(request.arg(last))?;
@@ -50,21 +56,21 @@ fn range(call: &mut Call<'_, '_>, (first, last): (usize, usize), reverse: bool) 
         return Ok(());
     }
     let (first, last) = between(first, last);
-    let (indices, count) = (stream.indices(first, last), count.unwrap_or(usize::MAX));
-    call.haste.allow_part(stream, indices.len().min(count))?;
-    let entries = stream.entries(indices);
-    if reverse {
-        write_entries(call.reply, entries.rev().take(count));
-    } else {
-        write_entries(call.reply, entries.take(count));
-    }
-    Ok(())
+    let all = loader.indices(stream, first, last)?;
+    let count = all.len().min(count.unwrap_or(usize::MAX));
+    call.haste.allow_part(stream, count)?;
+    let indices = match direction {
+        Direction::Forward => all.start..all.start + count,
+        Direction::Backward => all.end - count..all.end,
+    };
+    write_entries(call.reply, loader, stream, indices, direction)
 }
 
 /// `XDEL`: deletes entries by id.
 pub fn xdel(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
+    let loader = call.loader();
     // In a replicated database, missing entries are deleted too: another replica may have them already.
     let is_replicated = call.transaction.is_replicated();
     let Some(stream) = stream(call.transaction, call.database, key)? else {
@@ -73,11 +79,12 @@ pub fn xdel(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let named = request.iter().skip(2).map(id);
     let named: BTreeSet<StreamId> = named.collect::<Result<_, _>>()?;
+    loader.load_ids(stream, named.iter().copied())?;
     let is_here = |id: &StreamId| stream.fields(*id).is_some();
     let here: BTreeSet<StreamId> = named.iter().copied().filter(is_here).collect();
     let mut change = Change::default();
     if let Some(last) = here.last() {
-        let mut mark = stream.mark();
+        let mut mark = loader.mark(stream)?;
         mark.max_deleted_id = mark.max_deleted_id.max(*last);
         change.mark(&mark);
     }
@@ -121,18 +128,19 @@ pub fn xsetid(call: &mut Call<'_, '_>) -> CommandResult {
         }
         at += 2;
     }
+    let loader = call.loader();
     // Redis 7.0 accepts an id below a deleted one, so a source or a file (client 0) may send it.
     let is_replayed = call.node.following.is_on() || call.transaction.moment().client == 0;
     let Some(stream) = stream(call.transaction, call.database, key)? else {
         return Err(CommandError::NoSuchKey);
     };
-    let mut mark = stream.mark();
+    let mut mark = loader.mark(stream)?;
     if last_id < mark.max_deleted_id && !is_replayed && !call.node.acts_as_redis_7_0() {
         return refusal(
             "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
         );
     }
-    if stream.last_entry().is_some_and(|(last, _)| last_id < last) {
+    if last_id < stream.top_id() {
         return refusal(
             "ERR The ID specified in XSETID is smaller than the target stream top item",
         );

@@ -8,7 +8,7 @@ use crate::commands::help::{help, wrong_subcommand};
 use crate::executor::{Call, CommandError, CommandResult, Control};
 use crate::node::Node;
 use crate::store::events::EventClasses;
-use crate::store::{Attribute, ConsumerState, GroupState, StreamMark, StreamView};
+use crate::store::{Attribute, ConsumerState, GroupState, StreamId, StreamMark, StreamView};
 
 const HELP: &[&str] = &[
     "CREATE <key> <groupname> <id|$> [option]",
@@ -83,6 +83,7 @@ pub fn create(call: &mut Call<'_, '_>) -> CommandResult {
     let options = options(call, true)?;
     let request = call.request;
     let (key, name) = (request.arg(2), request.arg(3));
+    let loader = call.loader();
     let stream = stream(call.transaction, call.database, key)?;
     if stream.is_none() && !options.makes_stream {
         return Err(NO_STREAM);
@@ -91,11 +92,7 @@ pub fn create(call: &mut Call<'_, '_>) -> CommandResult {
         return Err(wrong_subcommand("XGROUP", request.arg(1)));
     }
     let last_delivered = match c_text(request.arg(4)) {
-        b"$" => {
-            stream
-                .map_or(StreamMark::default(), StreamView::mark)
-                .last_id
-        }
+        b"$" => stream.map_or(StreamId::MIN, StreamView::last_id),
         _ => id(request.arg(4))?,
     };
     if stream.is_some_and(|stream| stream.group(name).is_some()) {
@@ -103,6 +100,12 @@ pub fn create(call: &mut Call<'_, '_>) -> CommandResult {
             "BUSYGROUP Consumer Group name already exists",
         ));
     }
+    loader.load(
+        options
+            .entries_read
+            .and(stream)
+            .and_then(StreamView::cold_for_mark),
+    )?;
     let state = GroupState {
         last_delivered,
         entries_read: options.entries_read(stream, call.node),
@@ -122,6 +125,7 @@ pub fn create(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn setid(call: &mut Call<'_, '_>) -> CommandResult {
     let options = options(call, false)?;
     let (request, node) = (call.request, call.node);
+    let loader = call.loader();
     let (key, name) = (request.arg(2), request.arg(3));
     let stream = existing(call)?;
     if stream.group(name).is_none() {
@@ -134,6 +138,7 @@ pub fn setid(call: &mut Call<'_, '_>) -> CommandResult {
         b"$" => stream.last_id(),
         _ => id_or_end(request.arg(4), 0)?,
     };
+    loader.load(options.entries_read.and(stream.cold_for_mark()))?;
     let state = GroupState {
         last_delivered,
         entries_read: options.entries_read(Some(stream), node),

@@ -202,6 +202,7 @@ pub fn xidmprecord(call: &mut Call<'_, '_>) -> CommandResult {
     let (key, producer, message) = (request.arg(1), request.arg(2), request.arg(3));
     let now_ms = call.transaction.now_ms();
     let id = id(request.arg(4))?;
+    let loader = call.loader();
     let stream = stream(call.transaction, call.database, key)?.ok_or(CommandError::NoSuchKey)?;
     if producer.is_empty() {
         return refusal("ERR producer ID must be non-empty");
@@ -209,7 +210,7 @@ pub fn xidmprecord(call: &mut Call<'_, '_>) -> CommandResult {
     if message.is_empty() {
         return refusal("ERR idempotent ID must be non-empty");
     }
-    if stream.fields(id).is_none() {
+    if loader.fields(stream, id)?.is_none() {
         return refusal("ERR No such message in stream");
     }
     let name = Producers::name(producer, message);

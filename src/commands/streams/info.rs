@@ -7,6 +7,7 @@ use super::reply::{write_entries, write_entry, write_id};
 use super::{idempotence, integer, no_group_of_key, release, stream};
 use crate::commands::help::{help, wrong_subcommand};
 use crate::engine::Transaction;
+use crate::executor::cold::shelves::{Direction, Loader};
 use crate::executor::{Call, CommandError, CommandResult, Control};
 use crate::lua::RedisVersion;
 use crate::store::{Consumer, Group, Idempotence, StreamView};
@@ -64,7 +65,9 @@ fn active_ms(consumer: &Consumer) -> Option<u64> {
 
 /// `XINFO GROUPS`: lists the groups of a stream.
 pub fn groups(call: &mut Call<'_, '_>) -> CommandResult {
+    let loader = call.loader();
     let stream = existing(call.transaction, call.database, call.request.arg(2))?;
+    loader.load(stream.cold_for_mark())?;
     let progress = Progress::of(stream, call.node.acts_as_redis_7_0());
     let reply = &mut *call.reply;
     reply.array(stream.groups().count());
@@ -118,12 +121,14 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
         _ => return wrong(),
     };
     let now_ms = call.transaction.now_ms();
+    let loader = call.loader();
     let node = call.node.config.load().stream_node_max_entries;
     let stream = existing(call.transaction, call.database, key)?;
     let shown = full.map_or(2, |count| if count == 0 { stream.len() } else { count });
     // As many pending entries are shown, which need not be in the stream any more.
     call.haste.allow_elements(shown)?;
     call.haste.allow_part(stream, shown.min(stream.len()))?;
+    loader.load(stream.cold_for_mark())?;
     let reply = &mut *call.reply;
     // Clients such as go-redis refuse fields that they don't know. So those of a later version than the reported one are
     // shown only for streams that use its features.
@@ -136,10 +141,13 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
         idempotence::describe(reply, stream.producers(), &state, now_ms);
     }
     match full {
-        None => write_ends(reply, stream),
+        None => {
+            loader.load_ids(stream, stream.id_at(0).into_iter().chain([stream.top_id()]))?;
+            write_ends(reply, stream);
+        }
         // `COUNT 0` shows all entries.
-        Some(0) => write_full(reply, stream, usize::MAX, version),
-        Some(count) => write_full(reply, stream, count, version),
+        Some(0) => write_full(reply, loader, stream, usize::MAX, version)?,
+        Some(count) => write_full(reply, loader, stream, count, version)?,
     }
     Ok(())
 }
@@ -162,7 +170,7 @@ fn write_numbers(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>, node: u64)
     reply.bulk(b"entries-added");
     reply.integer(mark.entries_added as i64);
     reply.bulk(b"recorded-first-entry-id");
-    write_id(reply, stream.entry(0).map(|(id, _)| id).unwrap_or_default());
+    write_id(reply, stream.id_at(0).unwrap_or_default());
 }
 
 /// Returns how many nodes Redis would store the entries in, if none was deleted between them.
@@ -192,13 +200,20 @@ fn write_ends(reply: &mut ReplyWriter<'_>, stream: StreamView<'_>) {
 
 fn write_full(
     reply: &mut ReplyWriter<'_>,
+    loader: Loader<'_>,
     stream: StreamView<'_>,
     count: usize,
     version: RedisVersion,
-) {
+) -> CommandResult {
     let progress = Progress::of(stream, version.is_before_7_2());
     reply.bulk(b"entries");
-    write_entries(reply, stream.entries(0..stream.len()).take(count));
+    write_entries(
+        reply,
+        loader,
+        stream,
+        0..count.min(stream.len()),
+        Direction::Forward,
+    )?;
     reply.bulk(b"groups");
     reply.array(stream.groups().count());
     for (name, group) in stream.groups() {
@@ -230,6 +245,7 @@ fn write_full(
             write_consumer(reply, group, name, consumer, count);
         }
     }
+    Ok(())
 }
 
 fn write_consumer(

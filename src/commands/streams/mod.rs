@@ -11,6 +11,7 @@ mod group_table;
 mod id;
 mod idempotence;
 mod info;
+mod loading;
 mod nodes;
 mod pending;
 mod progress;

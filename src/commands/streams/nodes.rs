@@ -87,7 +87,7 @@ impl Seen {
         };
         let known = FIRST_NODES.with_borrow(|seen| seen[Seen::slot(unread.place)]);
         if let Some(known) = known.filter(|known| known.name() == unread.name())
-            && of.id(known.last.0) == Some(known.last.1)
+            && of.loaded_id(known.last.0) == Some(known.last.1)
         {
             let last = unread.last;
             return Seen { last, ..known };

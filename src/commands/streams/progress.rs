@@ -20,7 +20,7 @@ impl Progress {
         Progress {
             mark: stream.mark(),
             length: stream.len() as u64,
-            first: stream.entry(0).map_or(StreamId::MIN, |(id, _)| id),
+            first: stream.id_at(0).unwrap_or_default(),
             is_7_0,
         }
     }

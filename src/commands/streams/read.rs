@@ -1,6 +1,6 @@
 //! `XREAD` and the arguments that it shares with `XREADGROUP`.
 
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::time::Duration;
 
 use coterie_protocol::text::parse_i64;
@@ -11,6 +11,7 @@ use super::reply::{write_entries, write_streams};
 use super::stream;
 use crate::commands::value::stream_of;
 use crate::executor::blocking::{Patience, Wait};
+use crate::executor::cold::shelves::Direction;
 use crate::executor::spec::Positions;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::{Kind, StreamId, StreamView};
@@ -208,7 +209,7 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         after.push(match super::c_text(reading.id(request, index)) {
             b"$" => stream.map_or(StreamId::MIN, StreamView::last_id),
             // In an empty stream, the entry that is last after a wait.
-            b"+" => stream.and_then(|stream| stream.last_entry()?.0.previous()).unwrap_or_default(),
+            b"+" => stream.and_then(|stream| stream.top_id().previous()).unwrap_or_default(),
             b">" => {
                 return Err(CommandError::line(
                     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
@@ -218,6 +219,7 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         });
     }
     let limit = reading.limit(patience);
+    let loader = call.loader();
     let (transaction, database) = (&mut *call.transaction, call.database);
     let served = write_streams(call.reply, 0..after.len(), |reply, index| {
         let key = reading.key(request, index);
@@ -227,13 +229,13 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         let Some(stream) = stream(transaction, database, key)? else {
             return Ok(false);
         };
-        let new = stream.indices(Bound::Excluded(after[index]), Bound::Unbounded);
+        let new = loader.indices_after(stream, after[index], limit)?;
         if new.is_empty() {
             return Ok(false);
         }
-        call.haste.allow_part(stream, new.len().min(limit))?;
+        call.haste.allow_part(stream, new.len())?;
         reply.bulk(key);
-        write_entries(reply, stream.entries(new).take(limit));
+        write_entries(reply, loader, stream, new, Direction::Forward)?;
         Ok::<bool, CommandError>(true)
     })?;
     if served {

@@ -96,6 +96,7 @@ fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
     let is_replicated = call.transaction.is_replicated();
+    let loader = call.loader();
     let found = stream(call.transaction, call.database, key)?;
     let (references, ids) = options(request, 2 + usize::from(group.is_some()))?;
     call.reply.array(ids.len());
@@ -104,6 +105,10 @@ fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
         ids.for_each(|_| call.reply.integer(NOT_FOUND));
         return Ok(());
     };
+    loader.load_ids(
+        stream,
+        ids.clone().filter_map(|at| id(request.arg(at)).ok()),
+    )?;
     let mut deletion = Deletion {
         stream,
         references,
@@ -122,7 +127,7 @@ fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
         ..
     } = deletion;
     if let Some(last) = gone.last() {
-        let mut mark = stream.mark();
+        let mut mark = loader.mark(stream)?;
         mark.max_deleted_id = mark.max_deleted_id.max(*last);
         change.mark(&mark);
     }

@@ -127,8 +127,13 @@ impl Release {
 pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let (key, name) = (request.arg(1), request.arg(2));
+    let loader = call.loader();
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let release = Release::parse(request)?;
+    loader.load_ids(
+        stream,
+        release.ids.iter().copied().filter(|_| release.force),
+    )?;
     let mut released = BTreeMap::new();
     let mut count = 0;
     for &id in &release.ids {

@@ -5,9 +5,10 @@ use super::references::{References, is_needed};
 use super::trim::{Keep, Trim};
 use super::whole::Whole;
 use crate::config::Config;
-use crate::executor::CommandError;
+use crate::executor::cold::shelves::Direction;
 use crate::executor::offload::Haste;
-use crate::store::{StreamId, StreamView};
+use crate::executor::{CommandError, CommandResult};
+use crate::store::{Shelved, StreamId, StreamView};
 
 /// Entries to remove.
 #[derive(Default)]
@@ -29,7 +30,19 @@ impl Removal {
         merges: bool,
         haste: &Haste,
     ) -> Result<Self, CommandError> {
-        let leading = whole.count(trim, config);
+        let removal = Removal::of(whole, trim, whole.count(trim, config)?, merges, haste)?;
+        removal.load(whole)?;
+        Ok(removal)
+    }
+
+    /// Chooses them, given the number that would go without regard to groups.
+    fn of(
+        whole: &Whole<'_>,
+        trim: &Trim,
+        leading: usize,
+        merges: bool,
+        haste: &Haste,
+    ) -> Result<Self, CommandError> {
         let grouped = whole.stream.filter(|stream| {
             leading > 0 && trim.references != References::Keep && stream.groups().next().is_some()
         });
@@ -51,19 +64,35 @@ impl Removal {
                 ..Removal::default()
             });
         }
-        let mut scattered = acknowledged(whole, stream, trim.keep, leading, haste)?;
+        let (mut scattered, at_start) = acknowledged(whole, stream, trim.keep, leading, haste)?;
         // A cut would also take what another replica adds below it, which no group has read.
-        let at_start = scattered
-            .iter()
-            .enumerate()
-            .take_while(|(index, id)| !merges && whole.id(*index) == Some(**id));
-        let leading = at_start.count();
+        let leading = if merges { 0 } else { at_start };
         scattered.drain(..leading);
         Ok(Removal {
             leading,
             scattered,
             settles: false,
         })
+    }
+
+    /// Loads what [`Removal::make`] and the mark need.
+    fn load(&self, whole: &Whole<'_>) -> CommandResult {
+        let Some(stream) = whole
+            .stream
+            .filter(|it| self.count() > 0 && it.cold_blocks().is_some())
+        else {
+            return Ok(());
+        };
+        whole.load(self.leading - usize::from(self.settles)..self.leading + 1)?;
+        if self.settles
+            && let Some(last) = whole.id(self.leading - 1)
+        {
+            let pending = stream
+                .groups()
+                .flat_map(|(_, group)| group.pending().range(..=last));
+            whole.loader.load_ids(stream, pending.map(|(id, _)| *id))?;
+        }
+        Ok(())
     }
 
     /// Returns the number of entries.
@@ -91,31 +120,49 @@ impl Removal {
     }
 }
 
-/// Returns the ids of the first `count` entries that no group needs and that `keep` lets go.
+/// Returns the ids of the first `count` entries that no group needs and that `keep` lets go, and how many of them
+/// are at the start of the stream.
 fn acknowledged(
     whole: &Whole<'_>,
     stream: StreamView<'_>,
     keep: Keep,
     count: usize,
     haste: &Haste,
-) -> Result<Vec<StreamId>, CommandError> {
+) -> Result<(Vec<StreamId>, usize), CommandError> {
     let read_by_all = stream
         .groups()
         .map(|(_, group)| group.state().last_delivered)
         .min();
-    let entries = stream.entries(0..stream.len()).chain(whole.added());
-    let mut ids = Vec::new();
-    for (index, (id, _)) in entries.enumerate() {
+    let (mut ids, mut seen, mut at_start) = (Vec::new(), 0, 0);
+    let mut goes_on = |id: StreamId| -> Result<bool, CommandError> {
         if ids.len() == count
             || Some(id) > read_by_all
             || matches!(keep, Keep::From(first) if id >= first)
         {
-            break;
+            return Ok(false);
         }
-        haste.allow_elements(index)?;
+        haste.allow_elements(seen)?;
         if !is_needed(stream, id, None) {
+            at_start += usize::from(ids.len() == seen);
             ids.push(id);
         }
-    }
-    Ok(ids)
+        seen += 1;
+        Ok(true)
+    };
+    whole.loader.search(
+        stream,
+        0..stream.len(),
+        Direction::Forward,
+        |part, indices| {
+            for (id, _) in part.entries(indices) {
+                if !goes_on(id)? {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        },
+    )?;
+    // If an entry has ended the search, this higher id does too.
+    whole.added.map(|(id, _)| goes_on(id)).transpose()?;
+    Ok((ids, at_start))
 }

@@ -1,9 +1,13 @@
 //! Ids and entries in replies.
 
+use std::ops::Range;
+
 use coterie_protocol::{ReplyWriter, RespVersion};
 use smallvec::SmallVec;
 
-use crate::store::{Fields, StreamId};
+use crate::executor::CommandResult;
+use crate::executor::cold::shelves::{Direction, Loader};
+use crate::store::{Fields, StreamId, StreamView};
 
 /// Writes an id as a bulk string, `ms-sequence`.
 pub fn write_id(reply: &mut ReplyWriter<'_>, id: StreamId) {
@@ -40,18 +44,23 @@ fn write_parts(reply: &mut ReplyWriter<'_>, (id, fields): (StreamId, Fields<'_>)
     fields.for_each(|text| reply.bulk(text));
 }
 
-/// Writes entries as one array.
-pub fn write_entries<'a>(
+/// Writes the entries at these indices, which must exist, as one array.
+pub fn write_entries(
     reply: &mut ReplyWriter<'_>,
-    entries: impl Iterator<Item = (StreamId, Fields<'a>)>,
-) {
-    let mark = reply.begin_array();
-    let mut count = 0;
-    for entry in entries {
-        write_entry(reply, entry);
-        count += 1;
-    }
-    reply.end_array(mark, count);
+    loader: Loader<'_>,
+    stream: StreamView<'_>,
+    indices: Range<usize>,
+    direction: Direction,
+) -> CommandResult {
+    reply.array(indices.len());
+    loader.read(stream, indices, direction, |part, indices| {
+        let entries = part.entries(indices);
+        match direction {
+            Direction::Forward => entries.for_each(|entry| write_entry(reply, entry)),
+            Direction::Backward => entries.rev().for_each(|entry| write_entry(reply, entry)),
+        }
+        Ok(!reply.has_overflowed())
+    })
 }
 
 /// Writes a reply with the entries of several streams: an array of pairs in RESP2, a map in RESP3. `write` writes the
@@ -59,7 +68,7 @@ pub fn write_entries<'a>(
 /// was written; if none was, the reply is unchanged.
 pub fn write_streams<E>(
     reply: &mut ReplyWriter<'_>,
-    indices: std::ops::Range<usize>,
+    indices: Range<usize>,
     mut write: impl FnMut(&mut ReplyWriter<'_>, usize) -> Result<bool, E>,
 ) -> Result<bool, E> {
     let start = reply.mark();

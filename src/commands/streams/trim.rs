@@ -14,9 +14,10 @@ use super::removal::Removal;
 use super::stream;
 use super::whole::Whole;
 use crate::config::Config;
+use crate::executor::cold::shelves::is_short;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::StreamId;
 use crate::store::events::EventClasses;
+use crate::store::{Shelved, StreamId};
 
 /// Maximum number of nodes that one command removes without `LIMIT`.
 const NODES_FREED_MAX: u64 = 100;
@@ -181,14 +182,14 @@ fn parse_trim(request: Request<'_>, at: usize) -> Result<(Trim, usize), CommandE
 
 impl Whole<'_> {
     /// Returns how many entries to remove from the start.
-    pub fn count(&self, trim: &Trim, config: &Config) -> usize {
+    pub fn count(&self, trim: &Trim, config: &Config) -> Result<usize, CommandError> {
         let count = match trim.keep {
             Keep::Length(length) => (self.len() as u64).saturating_sub(length) as usize,
             Keep::From(id) => {
                 let below = Bound::Excluded(id);
-                let there = self
-                    .stream
-                    .map_or(0..0, |s| s.indices(Bound::Unbounded, below));
+                let there = self.stream.map_or(Ok(0..0), |it| {
+                    self.loader.indices(it, Bound::Unbounded, below)
+                })?;
                 there.len() + usize::from(self.added.is_some_and(|(added, _)| added < id))
             }
         };
@@ -204,17 +205,28 @@ impl Whole<'_> {
             _ => count,
         };
         // With regard to groups, Redis looks at each entry, and so does not keep nodes whole.
-        match trim.is_approximate && trim.references == References::Keep && most > 0 {
-            true => self.count_in_nodes(most, config),
-            false => most,
+        if !trim.is_approximate
+            || trim.references != References::Keep
+            || most == 0
+            || most == self.len()
+        {
+            return Ok(most);
         }
+        let read = 0..most + AHEAD + 1;
+        if self
+            .stream
+            .and_then(Shelved::cold_blocks)
+            .is_some_and(|it| !is_short(it, read.clone()))
+        {
+            // Agreeing with Redis to the entry is not worth reading all that is dropped.
+            return Ok(most - most % config.stream_node_max_entries.max(1) as usize);
+        }
+        self.load(read)?;
+        Ok(self.count_in_nodes(most, config))
     }
 
     /// Returns how many of the first `most` entries are in whole nodes.
     fn count_in_nodes(&self, most: usize, config: &Config) -> usize {
-        if most == self.len() {
-            return most;
-        }
         let limits = Limits::of(config);
         let (Some(stream), Some(first)) = (self.stream, self.entry(0)) else {
             return 0;
@@ -266,6 +278,7 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
     let key = call.request.arg(1);
     let config = call.node.config.load();
     let merges = call.transaction.is_replicated();
+    let loader = call.loader();
     let found = stream(call.transaction, call.database, key)?;
     let (Some(stream), Some(trim)) = (found, options.trim) else {
         call.reply.integer(0);
@@ -274,6 +287,7 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
     let whole = Whole {
         stream: Some(stream),
         added: None,
+        loader,
     };
     let removal = Removal::choose(&whole, &trim, &config, merges, call.haste)?;
     let count = removal.count();

@@ -33,7 +33,11 @@ pub(in crate::commands) fn has_reply(
     };
     let is_idle_until = |until_ms| {
         let mut pending = group.pending().iter();
-        pending.any(|(id, it)| it.delivered_ms <= until_ms && stream.fields(*id).is_some())
+        // The request itself finds out whether an entry on disk exists.
+        let may_exist = |id| {
+            stream.cold_with(id).is_some_and(|it| !it.is_loaded()) || stream.fields(id).is_some()
+        };
+        pending.any(|(id, it)| it.delivered_ms <= until_ms && may_exist(*id))
     };
     let until_ms = reading
         .min_idle_ms
@@ -42,5 +46,5 @@ pub(in crate::commands) fn has_reply(
 }
 
 fn has_entry_after(stream: StreamView<'_>, id: StreamId) -> bool {
-    stream.last_entry().is_some_and(|(last, _)| last > id)
+    stream.top_id() > id
 }

@@ -1,6 +1,10 @@
 //! A stream as it will be once `XADD` has added its entry.
 
-use crate::store::{Fields, StreamId, StreamMark, StreamView};
+use std::ops::Range;
+
+use crate::executor::CommandResult;
+use crate::executor::cold::shelves::Loader;
+use crate::store::{Fields, Shelved, StreamId, StreamMark, StreamView};
 
 /// A stream to be trimmed: its entries, followed by the one that `XADD` is about to add.
 pub struct Whole<'a> {
@@ -8,6 +12,7 @@ pub struct Whole<'a> {
     pub stream: Option<StreamView<'a>>,
     /// The entry about to be added, with its encoded fields.
     pub added: Option<(StreamId, &'a [u8])>,
+    pub loader: Loader<'a>,
 }
 
 impl Whole<'_> {
@@ -40,6 +45,23 @@ impl Whole<'_> {
     }
 
     pub fn id(&self, index: usize) -> Option<StreamId> {
-        self.entry(index).map(|(id, _)| id)
+        let there = self.stream.and_then(|stream| stream.id_at(index));
+        there.or(self.added.map(|(id, _)| id))
+    }
+
+    /// The same, but `None` if that needs a read from disk.
+    pub fn loaded_id(&self, index: usize) -> Option<StreamId> {
+        let blocks = self.stream.and_then(Shelved::cold_blocks);
+        blocks
+            .is_none_or(|it| it.cold_at(index..index + 1).all(|it| it.is_loaded()))
+            .then(|| self.id(index))?
+    }
+
+    /// Loads the mark, and the entries at these indices.
+    pub fn load(&self, indices: Range<usize>) -> CommandResult {
+        self.stream.map_or(Ok(()), |stream| {
+            self.loader.load(stream.cold_for_mark())?;
+            self.loader.load_at(stream, indices)
+        })
     }
 }

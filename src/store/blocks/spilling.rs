@@ -32,10 +32,8 @@ impl Blocks {
         &self,
         indices: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = &ColdShelf> {
-        let end = indices.end.min(self.len());
-        let numbers = (self.has_cold() && indices.start < end)
-            .then(|| Some(self.shelf_at(indices.start)?.0..self.shelf_at(end - 1)?.0 + 1));
-        self.shelves[numbers.flatten().unwrap_or_default()]
+        let ends = self.has_cold().then(|| self.ends_of(indices)).flatten();
+        self.shelves[ends.map_or(0..0, |[first, last]| first.0..last.0 + 1)]
             .iter()
             .filter_map(Shelf::cold)
     }
@@ -61,24 +59,43 @@ impl Blocks {
             .cold()
     }
 
-    /// Numbers of the shelves with any of the elements at these indices, each with the indices of all its elements.
-    pub(crate) fn spans(&self, indices: Range<usize>) -> Vec<(usize, Range<usize>)> {
-        let Some((first, within)) = self.shelf_at(indices.start).filter(|_| !indices.is_empty())
-        else {
-            return Vec::new();
-        };
-        let mut end = indices.start - within;
-        let all = self
-            .shelves
-            .iter()
-            .enumerate()
-            .skip(first)
-            .map(|(number, shelf)| {
-                end += shelf.len;
-                (number, end - shelf.len..end)
+    /// Numbers of the shelves with any of the elements at these indices, each with the indices of those within it.
+    pub(crate) fn spans(
+        &self,
+        indices: Range<usize>,
+        is_reversed: bool,
+    ) -> impl Iterator<Item = (usize, Range<usize>)> {
+        let mut all = self
+            .ends_of(indices)
+            .into_iter()
+            .flat_map(move |[first, last]| {
+                (first.0..=last.0).map(move |number| {
+                    let start = if number == first.0 { first.1 } else { 0 };
+                    let end = if number == last.0 {
+                        last.1 + 1
+                    } else {
+                        self.shelves[number].len
+                    };
+                    (number, start..end)
+                })
             });
-        all.take_while(|(_, span)| span.start < indices.end)
-            .collect()
+        std::iter::from_fn(move || {
+            if is_reversed {
+                all.next_back()
+            } else {
+                all.next()
+            }
+        })
+    }
+
+    /// [`Blocks::shelf_at`] of the first and the last element at these indices.
+    fn ends_of(&self, indices: Range<usize>) -> Option<[(usize, usize); 2]> {
+        let last = indices
+            .end
+            .min(self.len())
+            .checked_sub(1)
+            .filter(|last| *last >= indices.start)?;
+        Some([self.shelf_at(indices.start)?, self.shelf_at(last)?])
     }
 
     /// Number of shelves.

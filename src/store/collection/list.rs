@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
+use std::convert::Infallible;
 use std::ops::Range;
 
 use coterie_protocol::Actor;
@@ -154,6 +155,29 @@ impl<'a> ListView<'a> {
         self.position_at(index).map(Position::order)
     }
 
+    /// Numbers of the elements before and after these.
+    fn orders_around(self, indices: &Range<usize>) -> (Option<i64>, Option<i64>) {
+        let before = indices.start.checked_sub(1);
+        (
+            before.and_then(|it| self.order_at(it)),
+            self.order_at(indices.end),
+        )
+    }
+
+    /// Calls `load` with the indices of the elements that [`insert_changes`] reads for one value.
+    pub(crate) fn load_for_insertion<E>(
+        self,
+        index: usize,
+        load: impl Fn(Range<usize>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        load(index.saturating_sub(1)..index + 1)?;
+        let (low, high) = self.orders_around(&(index..index));
+        match orders(low, high, 1) {
+            Some(_) => Ok(()),
+            None => window_around(self, index, 1, load).map(drop),
+        }
+    }
+
     #[inline(always)]
     fn block_at(self, index: usize) -> Option<(BlockView<'a>, usize)> {
         match self.0 {
@@ -293,22 +317,30 @@ fn renumbered<'v>(
     let Some(list) = list else {
         return SmallVec::new();
     };
-    let order = |index: usize| list.order_at(index);
+    let Ok(window) = window_around(list, index, values.len(), |_| Ok::<(), Infallible>(()));
+    let (low, high) = list.orders_around(&window);
+    match orders(low, high, window.len() + values.len()).filter(|_| window.len() < list.len()) {
+        Some(orders) => moved(list, window, index, values, orders, actor),
+        None => renumbered_all(list, index, values, actor),
+    }
+}
+
+/// Returns the indices of the elements that move for `added` new ones. Calls `load` with those that it is about to read.
+fn window_around<E>(
+    list: ListView<'_>,
+    index: usize,
+    added: usize,
+    load: impl Fn(Range<usize>) -> Result<(), E>,
+) -> Result<Range<usize>, E> {
     let mut reach = NEIGHBOURS;
     loop {
         let window = index.saturating_sub(reach)..index.saturating_add(reach).min(list.len());
-        let (low, high) = (
-            window.start.checked_sub(1).and_then(order),
-            order(window.end),
-        );
-        let count = window.len() + values.len();
-        if low.is_none() && high.is_none() {
-            return renumbered_all(list, index, values, actor);
-        }
-        if is_wide(low, high, count)
-            && let Some(orders) = orders(low, high, count)
+        load(window.start.saturating_sub(1)..window.end + 1)?;
+        let ((low, high), count) = (list.orders_around(&window), window.len() + added);
+        if window.len() == list.len()
+            || is_wide(low, high, count) && orders(low, high, count).is_some()
         {
-            return moved(list, window, index, values, orders, actor);
+            return Ok(window);
         }
         reach *= 2;
     }
@@ -376,81 +408,4 @@ fn renumbered_all<'v>(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::Collection;
-    use super::*;
-    use proptest::prelude::*;
-
-    #[test]
-    fn insertions_at_one_place_move_few_elements() {
-        let mut list = Collection::plain(Kind::List, 1);
-        let mut changes = 0;
-        let mut insert = |list: &mut Collection, index: usize| {
-            for change in
-                insert_changes(Some(ListView(Form::Object(list))), index, &[b"v"], Actor(1))
-            {
-                changes += 1;
-                match change.effect(b"k") {
-                    Effect::ElementSet { element, value, .. } => list.set(element, value),
-                    Effect::ElementDelete { element, .. } => list.remove(element),
-                    effect => panic!("{effect:?}"),
-                }
-            }
-        };
-        const LENGTH: usize = 5_000;
-        (0..LENGTH).for_each(|index| insert(&mut list, index));
-        (0..LENGTH).for_each(|_| insert(&mut list, LENGTH / 2));
-        assert_eq!(list.len(), 2 * LENGTH);
-        assert!(changes < 60 * LENGTH, "{changes} changes");
-    }
-
-    #[test]
-    fn a_list_at_both_ends_of_the_positions_takes_more() {
-        let mut list = Collection::plain(Kind::List, 1);
-        list.set(&[0; 10], b"a");
-        list.set(&[0xff; 10], b"b");
-        for change in insert_changes(Some(ListView(Form::Object(&list))), 2, &[b"c"], Actor(1)) {
-            match change {
-                ListChange::Set(position, value) => list.set(position.as_bytes(), &value),
-                ListChange::Delete(position) => list.remove(&position),
-            }
-        }
-        assert!(
-            ListView(Form::Object(&list))
-                .values()
-                .map(|it| it.to_vec())
-                .eq([b"a", b"b", b"c"])
-        );
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
-
-        #[test]
-        fn insertions_are_those_of_a_vector(
-            steps in prop::collection::vec((any::<prop::sample::Index>(), 1..4usize, any::<bool>(), 0..3u16), 1..200),
-        ) {
-            let (mut list, mut plain) = (Collection::plain(Kind::List, 1), Vec::<Vec<u8>>::new());
-            for (number, (at, count, same_place, actor)) in steps.iter().enumerate() {
-                let index = if *same_place { plain.len() / 2 } else { at.index(plain.len() + 1) };
-                let values: Vec<Vec<u8>> = (0..*count).map(|n| format!("{number}:{n}").into_bytes()).collect();
-                let values: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
-                for change in insert_changes(Some(ListView(Form::Object(&list))), index, &values, Actor(*actor)) {
-                    match change.effect(b"k") {
-                        Effect::ElementSet { element, value, .. } => list.set(element, value),
-                        Effect::ElementDelete { element, .. } => list.remove(element),
-                        effect => panic!("{effect:?}"),
-                    }
-                    prop_assert!(!list.is_empty());
-                }
-                let view = ListView(Form::Object(&list));
-                for (is_front, end) in [(true, 0), (false, view.len())] {
-                    let pushed = ListChange::Set(view.position_beyond(is_front, Actor(1)).unwrap(), b"v".into());
-                    prop_assert_eq!(&insert_changes(Some(view), end, &[b"v"], Actor(1))[0], &pushed);
-                }
-                plain.splice(index..index, values.iter().map(|value| value.to_vec()));
-                prop_assert!(ListView(Form::Object(&list)).values().eq(plain.iter().map(|value| value[..].into())));
-            }
-        }
-    }
-}
+mod tests;

@@ -1,0 +1,221 @@
+//! Loads those shelves of a long list or stream that a handler is about to use. It asks before its first change.
+
+use std::ops::Range;
+
+use coterie_protocol::DatabaseId;
+
+use super::delay::LOAD_BYTES_MAX;
+use super::{check_size, miss, unreadable};
+use crate::engine::Transaction;
+use crate::engine::loads::Missing;
+use crate::executor::{Call, CommandError, CommandResult};
+use crate::node::Node;
+use crate::store::cold::{ColdError, Wait};
+use crate::store::effect::Effect;
+use crate::store::{Blocks, ColdShelf, Part, Shelved};
+
+/// The order in which a command goes through elements.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Forward,
+    Backward,
+}
+
+/// Loads shelves while a view borrows the transaction. Its errors are a miss, an unreadable shelf, or too many for memory.
+#[derive(Clone, Copy)]
+pub(crate) struct Loader<'n> {
+    node: &'n Node,
+    may_block: bool,
+}
+
+impl<'c> Call<'c, '_> {
+    #[inline]
+    pub(crate) fn loader(&self) -> Loader<'c> {
+        Loader::of(self.node, self.transaction)
+    }
+
+    /// Loads the shelves that some effects on one key change.
+    #[inline]
+    pub(crate) fn load_shelves_for(
+        &self,
+        database: DatabaseId,
+        effects: &[Effect<'_>],
+    ) -> CommandResult {
+        let key = effects
+            .first()
+            .filter(|_| self.transaction.may_have_stubs())
+            .and_then(Effect::key);
+        match key
+            .and_then(|key| self.transaction.find(database, key))
+            .filter(|it| it.has_cold_shelves())
+        {
+            Some(entry) => self
+                .loader()
+                .load(effects.iter().flat_map(|it| entry.cold_shelves_for(it))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns whether a worker may go through the cold shelves with these elements.
+pub(crate) fn is_short(blocks: &Blocks, indices: Range<usize>) -> bool {
+    blocks
+        .cold_at(indices)
+        .map(ColdShelf::bytes)
+        .try_fold(LOAD_BYTES_MAX, usize::checked_sub)
+        .is_some()
+}
+
+impl<'n> Loader<'n> {
+    #[inline]
+    pub fn of(node: &'n Node, transaction: &Transaction<'_>) -> Self {
+        Loader {
+            node,
+            may_block: transaction.reads_under_locks(),
+        }
+    }
+
+    /// Loads shelves for the rest of the command.
+    #[inline]
+    pub fn load<'s>(self, shelves: impl IntoIterator<Item = &'s ColdShelf>) -> CommandResult {
+        let shelves = Vec::from_iter(shelves.into_iter().filter(|it| !it.is_loaded()));
+        if shelves.is_empty() {
+            Ok(())
+        } else {
+            self.load_missing(shelves)
+        }
+    }
+
+    #[cold]
+    fn load_missing(self, mut shelves: Vec<&ColdShelf>) -> CommandResult {
+        shelves.sort_unstable_by_key(|it| it.address());
+        shelves.dedup_by_key(|it| it.address());
+        check_size(self.node, shelves.iter().map(|it| it.bytes()).sum())?;
+        let mut missing = Missing::default();
+        for shelf in shelves {
+            match shelf.load(if self.may_block {
+                Wait::Block
+            } else {
+                Wait::No
+            }) {
+                Err(ColdError::NotLoaded(address)) => {
+                    missing.addresses.push(address);
+                    missing.bytes += shelf.bytes();
+                }
+                loaded => loaded.map_err(|error| unreadable(shelf.key(), error))?,
+            }
+        }
+        if missing.addresses.is_empty() {
+            Ok(())
+        } else {
+            Err(miss(missing))
+        }
+    }
+
+    /// Loads the elements at these indices.
+    #[inline]
+    pub fn load_at<'v>(self, view: impl Shelved<'v>, indices: Range<usize>) -> CommandResult {
+        view.cold_blocks()
+            .map_or(Ok(()), |it| self.load(it.cold_at(indices)))
+    }
+
+    /// The same for a consumer, whose next shelf is read ahead.
+    #[inline]
+    pub fn load_next<'v>(
+        self,
+        view: impl Shelved<'v>,
+        indices: Range<usize>,
+        direction: Direction,
+    ) -> CommandResult {
+        view.cold_blocks().map_or(Ok(()), |it| {
+            self.load_with_read_ahead(it, indices, direction)
+        })
+    }
+
+    #[inline(never)]
+    fn load_with_read_ahead(
+        self,
+        blocks: &Blocks,
+        indices: Range<usize>,
+        direction: Direction,
+    ) -> CommandResult {
+        let is_backward = direction == Direction::Backward;
+        let shelves = Vec::from_iter(blocks.cold_at(indices));
+        let farthest = if is_backward {
+            shelves.first()
+        } else {
+            shelves.last()
+        };
+        let entered = farthest.copied().filter(|it| !it.is_loaded());
+        self.load(shelves)?;
+        if let Some(next) = entered.and_then(|it| blocks.cold_beside(it, is_backward)) {
+            next.read_ahead();
+        }
+        Ok(())
+    }
+
+    /// Like [`Loader::search`], for a command that is going to visit all these elements.
+    #[inline]
+    pub fn read<'v, V: Shelved<'v>>(
+        self,
+        view: V,
+        indices: Range<usize>,
+        direction: Direction,
+        visit: impl FnMut(V::View<'_>, Range<usize>) -> Result<bool, CommandError>,
+    ) -> CommandResult {
+        match view.cold_blocks() {
+            Some(blocks) if is_short(blocks, indices.clone()) => {
+                self.load_with_read_ahead(blocks, indices.clone(), direction)?
+            }
+            Some(_) if !self.may_block => return Err(miss(Missing::default())),
+            _ => {}
+        }
+        self.search(view, indices, direction, visit)
+    }
+
+    /// Visits the elements at these indices in parts, as long as `visit` returns `true`. It gets a view and indices within
+    /// that. A long search keeps only one cold shelf in memory at a time.
+    #[inline]
+    pub fn search<'v, V: Shelved<'v>>(
+        self,
+        view: V,
+        indices: Range<usize>,
+        direction: Direction,
+        mut visit: impl FnMut(V::View<'_>, Range<usize>) -> Result<bool, CommandError>,
+    ) -> CommandResult {
+        match view.cold_blocks() {
+            None => visit(view.whole(), indices).map(drop),
+            Some(blocks) => self.search_shelves(blocks, indices, direction, &mut |part, within| {
+                visit(V::part(part), within)
+            }),
+        }
+    }
+
+    fn search_shelves(
+        self,
+        blocks: &Blocks,
+        indices: Range<usize>,
+        direction: Direction,
+        visit: &mut VisitPart<'_>,
+    ) -> CommandResult {
+        let mut cold_bytes = 0;
+        for (number, within) in blocks.spans(indices, direction == Direction::Backward) {
+            let cold = blocks.cold_shelf(number);
+            if !self.may_block {
+                cold_bytes += cold.map_or(0, ColdShelf::bytes);
+                if cold_bytes > LOAD_BYTES_MAX {
+                    return Err(miss(Missing::default()));
+                }
+                self.load(cold)?;
+            }
+            let shelf = (blocks.read_shelf(number, Wait::Block))
+                .map_err(|error| unreadable(cold.map(ColdShelf::key).unwrap_or_default(), error))?;
+            if !visit(&Part::of(shelf), within)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+type VisitPart<'f> = dyn FnMut(&Part, Range<usize>) -> Result<bool, CommandError> + 'f;
