@@ -18,7 +18,7 @@ pub fn count_keys(node: &Node) -> Option<usize> {
 
 /// The same for those with cold values.
 pub fn count_cold(node: &Node) -> Option<ColdTotals> {
-    let mut totals = ColdTotals::default();
+    let mut totals = node.engine.store().shelf_totals();
     if node.engine.store().may_have_stubs() {
         visit_halves(node, |partition| totals.add(partition.cold_totals()))?;
     }

@@ -7,7 +7,7 @@ use crate::store::cold::ColdTotals;
 
 /// Returns the section's fields.
 pub fn tier(node: &Node, data: &dyn View) -> Vec<Field> {
-    let mut totals = ColdTotals::default();
+    let mut totals = node.engine.store().shelf_totals();
     let store = node.engine.store();
     for id in store.ids().filter(|_| store.may_have_stubs()) {
         data.look_at_all(id, &mut |partition| totals.add(partition.cold_totals()));

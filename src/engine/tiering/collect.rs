@@ -116,6 +116,14 @@ impl Engine {
                 });
             });
         }
+        let shelves = self
+            .store
+            .shelf_source()
+            .map(|it| it.live_bytes())
+            .unwrap_or_default();
+        for counted in &mut files {
+            counted.live += shelves.get(&counted.file.id).unwrap_or(&0);
+        }
         (files, stub_bytes)
     }
 

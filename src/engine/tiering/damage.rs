@@ -85,10 +85,16 @@ impl Engine {
         };
         let (mut sweep, mut found) = (Sweep::default(), Vec::new());
         while sweep.next((&self.store, lock), &mut found, |it| {
-            it.cold_address().filter(is_hit)
+            let all = it
+                .cold_shelves()
+                .map(|shelf| shelf.address())
+                .chain(it.cold_address());
+            Some(Vec::from_iter(all.filter(is_hit))).filter(|hit| !hit.is_empty())
         }) {
-            for (found, address) in found.drain(..) {
-                self.mark_damaged(&found.key, address);
+            for (found, addresses) in found.drain(..) {
+                addresses
+                    .into_iter()
+                    .for_each(|it| self.mark_damaged(&found.key, it));
             }
         }
     }

@@ -1,7 +1,9 @@
 //! Loads all cold values back into memory after the tier was turned off.
 
+use super::shelves::for_each_shelved;
 use super::sweep::{Found, Lock, Sweep};
 use crate::engine::Engine;
+use crate::store::ColdShelf;
 use crate::store::cold::Wait;
 use crate::tier::Address;
 
@@ -39,7 +41,7 @@ impl Engine {
                 });
                 if !has_more {
                     drain.sweep = Sweep::default();
-                    return false;
+                    return self.drain_shelves();
                 }
             }
         }
@@ -58,5 +60,38 @@ impl Engine {
             let _ = partition.promote(found.database, &found.key, Wait::Block);
         }
         true
+    }
+
+    /// Loads some shelves of lists and streams. Returns whether it did.
+    fn drain_shelves(&self) -> bool {
+        let (store, mut shelves, mut bytes) = (&self.store, Vec::new(), 0);
+        for_each_shelved(
+            (store, &|id| Some(store.lock(id))),
+            &mut |partition, found| {
+                let all = partition
+                    .find_shelved(found.database, &found.key)
+                    .into_iter()
+                    .flat_map(|it| it.cold_shelves());
+                let mut readable = all.filter(|it| it.address() != ColdShelf::LOST);
+                while bytes < BATCH_BYTES
+                    && let Some(shelf) = readable.next()
+                {
+                    bytes += shelf.bytes();
+                    shelves.push((found.key.clone(), shelf.address()));
+                }
+            },
+        );
+        let mut has_worked = false;
+        for (key, address) in shelves {
+            match self.tiering.tier.read(address) {
+                Ok(_loaded) => {
+                    has_worked |= store
+                        .lock(store.partition_of(&key))
+                        .promote_shelf(&key, address)
+                }
+                Err(_) => self.mark_damaged(&key, address),
+            }
+        }
+        has_worked
     }
 }

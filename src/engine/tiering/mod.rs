@@ -13,6 +13,7 @@ mod pressure;
 mod replicas;
 mod retired;
 mod settings;
+mod shelves;
 mod source;
 mod spill;
 mod sweep;

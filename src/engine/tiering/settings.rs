@@ -125,7 +125,7 @@ impl Engine {
         if next.disk_tier || next.maxmemory == 0 || !self.store.may_have_stubs() {
             return Ok(());
         }
-        let mut cold = 0;
+        let mut cold = self.store.shelf_totals().value_bytes;
         for id in self.store.ids() {
             (self.store).look_at_all(id, &mut |half| cold += half.cold_totals().value_bytes);
         }

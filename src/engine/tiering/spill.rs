@@ -13,10 +13,10 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use super::Tiering;
 use super::disk::Output;
 use super::pressure::margin;
+use super::shelves::{self, Ends, Outgoing};
 use super::sweep::{Found, Lock, Sweep};
 use crate::clock::Clock;
 use crate::engine::Engine;
-use crate::store::cold::ValueCopy;
 use crate::store::{AccessClock, Entry, Store};
 use crate::tier::RECORD_BYTES_MAX;
 
@@ -28,6 +28,8 @@ const BATCH_BYTES: u64 = 2 << 20;
 const CHOICE_MIN: usize = 16;
 /// Number of values that are copied or replaced under one lock.
 const KEYS_PER_LOCK: usize = 32;
+/// Number of long lists and streams that are visited for each batch, on average.
+const SHELVED_PER_BATCH: usize = 256;
 /// Spilling stops when less than one part in this many of the memory could be spilled, since a sweep would gain too little.
 const SPILLABLE_FRACTION: u64 = 10;
 
@@ -56,6 +58,14 @@ enum Eligible {
 /// Returns the bytes of an entry that may go.
 #[inline]
 fn spillable(entry: &Entry, eligible: Eligible) -> Option<u64> {
+    if entry.goes_by_shelf() {
+        return match eligible {
+            _ if entry.key().len() > RECORD_BYTES_MAX / 2 => None,
+            Eligible::All => Ends::Go.spillable(entry),
+            Eligible::Worthwhile => Ends::GoIfLarge.spillable(entry),
+            Eligible::Loaded => None,
+        };
+    }
     let bytes = entry.spillable_bytes()?;
     let fits = entry.key().len() + bytes <= RECORD_BYTES_MAX / 2;
     let may_be_written = match eligible {
@@ -77,9 +87,30 @@ pub(super) struct Spiller {
     seen_bytes: u64,
     /// Whether the last round has found too little.
     is_scarce: bool,
+    /// Number of batches until the long lists and streams are visited again.
+    shelves_due: usize,
 }
 
 impl Spiller {
+    /// Returns the lists and streams that are partly on disk, and have grown since. Their middle goes before any value.
+    fn middles(&mut self, data: (&Store, Lock<'_, '_>), bytes: u64) -> Vec<Candidate> {
+        let (mut candidates, mut visited) = (Vec::new(), 0);
+        if let Some(left) = self.shelves_due.checked_sub(1) {
+            self.shelves_due = left;
+            return candidates;
+        }
+        shelves::for_each_shelved(data, &mut |partition, found| {
+            let entry = partition.find_shelved(found.database, &found.key);
+            let size = entry.and_then(|it| Ends::Stay.spillable(it));
+            candidates.extend(size.map(|size| (found, (size, 0))));
+            visited += 1;
+        });
+        self.shelves_due = visited / SHELVED_PER_BATCH;
+        candidates.sort_by_key(|(_, (size, _))| Reverse(*size));
+        candidates.truncate(batch_len(&candidates, bytes));
+        candidates
+    }
+
     /// Moves the hand over about `bytes` of values, at most to the end of its round.
     fn stretch(
         &mut self,
@@ -126,6 +157,14 @@ fn shortage(data: (&Store, Lock<'_, '_>), eligible: Eligible, bytes: u64) -> Opt
 
 /// Keeps the coldest eighth, and up to a third if more are just as cold, but little more than `bytes_max`.
 fn keep_coldest(candidates: &mut Vec<Candidate>, clock: &AccessClock, bytes_max: u64) {
+    // The middle of a long queue is cold, however hot its key is.
+    if let Some(long) = candidates
+        .iter()
+        .position(|(_, (size, _))| *size > *WORTHWHILE.end() as u64)
+    {
+        candidates.swap(0, long);
+        return candidates.truncate(1);
+    }
     let coldness = |(_, (_, access)): &Candidate| clock.coldness(*access);
     candidates.sort_by_key(|it| Reverse(coldness(it)));
     let least = candidates.get(candidates.len() / 8).map_or(0, coldness);
@@ -146,19 +185,31 @@ fn batch_len(candidates: &[Candidate], bytes: u64) -> usize {
 }
 
 /// Copies values, and unloads those that are on disk already.
-fn copy(lock: Lock<'_, '_>, candidates: &[Candidate]) -> Vec<(PartitionId, Vec<ValueCopy>)> {
+fn copy<'c>(
+    tiering: &Tiering,
+    lock: Lock<'_, '_>,
+    candidates: &'c [Candidate],
+    ends: Ends,
+) -> Vec<(PartitionId, Vec<Outgoing<'c>>)> {
     let runs = candidates.chunk_by(|(one, _), (other, _)| one.partition == other.partition);
-    let copy_run = |run: &[Candidate]| {
+    let copy_run = |run: &'c [Candidate]| {
         let id = run[0].0.partition;
         let (mut partition, mut copies) = (lock(id)?, Vec::with_capacity(run.len()));
         let mut garbage = Vec::new();
         for (found, _) in run {
             partition.show(partition.half_of(found.database));
-            copies.extend(partition.copy_value(found.database, &found.key));
+            match tiering.copy_shelves(&mut partition, found, ends, BATCH_BYTES) {
+                Some(shelves) => copies.extend(shelves),
+                None => copies.extend(
+                    partition
+                        .copy_value(found.database, &found.key)
+                        .filter(|it| it.key.len() + it.bytes.len() <= RECORD_BYTES_MAX)
+                        .map(Outgoing::Value),
+                ),
+            }
             garbage.append(&mut partition.take_garbage());
         }
         drop(partition);
-        copies.retain(|it: &ValueCopy| it.key.len() + it.bytes.len() <= RECORD_BYTES_MAX);
         Some((id, copies))
     };
     let runs = runs.flat_map(|run| run.chunks(KEYS_PER_LOCK));
@@ -184,6 +235,12 @@ impl Tiering {
             ),
             _ => (Eligible::Loaded, bytes, margin(limit)),
         };
+        let middles = spiller.middles((store, lock), bytes);
+        if room > 0 && !middles.is_empty() {
+            return self
+                .write(&mut spiller, lock, &middles, Ends::Stay)
+                .map(Spilled::Bytes);
+        }
         if spiller.is_scarce {
             if let Some(outcome) = shortage((store, lock), eligible, scarce_bytes) {
                 return Ok(outcome);
@@ -194,7 +251,7 @@ impl Tiering {
         let now_ms = self.clock.get().unwrap_or(&Clock::System).now_ms();
         let clock = AccessClock::new(now_ms, self.settings().lfu);
         keep_coldest(&mut candidates, &clock, bytes);
-        self.write(&mut spiller, lock, &candidates)
+        self.write(&mut spiller, lock, &candidates, Ends::GoIfLarge)
             .map(Spilled::Bytes)
     }
 
@@ -204,10 +261,15 @@ impl Tiering {
         spiller: &mut Spiller,
         lock: Lock<'_, '_>,
         candidates: &[Candidate],
+        ends: Ends,
     ) -> io::Result<u64> {
-        let runs = copy(lock, candidates);
+        let runs = copy(self, lock, candidates, ends);
         let copies = runs.iter().flat_map(|(_, copies)| copies);
-        let records: Vec<_> = copies.map(|it| (&it.key[..], &it.bytes[..])).collect();
+        let records: Vec<_> = copies.map(Outgoing::record).collect();
+        let records: Vec<_> = records
+            .iter()
+            .map(|(key, value)| (*key, &value[..]))
+            .collect();
         if records.is_empty() {
             return Ok(0);
         }
@@ -222,8 +284,8 @@ impl Tiering {
                 continue;
             };
             for (copy, address) in copies.iter().zip(own) {
-                partition.show(partition.half_of(copy.database));
-                installed += u64::from(partition.install_stub(copy, *address));
+                partition.show(partition.half_of(copy.database()));
+                installed += u64::from(copy.install(&mut partition, *address));
                 garbage.append(&mut partition.take_garbage());
             }
         }
@@ -239,6 +301,9 @@ impl Engine {
     /// Spills one batch if memory is short, and tells waiting writers. No lock may be held.
     pub(crate) fn spill_some(&self) -> Spilled {
         let (tiering, room) = (&self.tiering, self.room_for_values());
+        if tiering.has_loaded_too_much(&self.store) {
+            shelves::unload_all((&self.store, &|id| self.store.lock_briefly(id)));
+        }
         let used = tiering.pressure.used();
         let outcome = match tiering.spill_batch(&self.store, room) {
             Ok(Spilled::Stuck) if room <= 0 && self.reclaims_space() => Spilled::Busy,
@@ -293,10 +358,15 @@ impl Engine {
                 let room = u64::try_from(self.room_for_values());
                 let room = room.map_err(|_| io::ErrorKind::StorageFull)?;
                 let length = batch_len(&candidates, BATCH_BYTES.min(room));
-                tiering.write(&mut spiller, lock, &candidates[..length])?;
-                candidates.drain(..length);
+                tiering.write(&mut spiller, lock, &candidates[..length], Ends::Go)?;
+                // A long list takes several batches.
+                let (left, _) = &mut candidates[length - 1].1;
+                *left = left.saturating_sub(BATCH_BYTES);
+                let done = length - usize::from(*left > 0);
+                candidates.drain(..done);
             }
         }
+        shelves::unload_all((store, lock));
         tiering.tier.clear_cache();
         Ok(())
     }

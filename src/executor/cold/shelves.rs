@@ -105,6 +105,10 @@ impl<'n> Loader<'n> {
                 loaded => loaded.map_err(|error| unreadable(shelf.key(), error))?,
             }
         }
+        let engine = &self.node.engine;
+        if engine.tiering().has_loaded_too_much(engine.store()) {
+            engine.tiering().spiller_waker().wake();
+        }
         if missing.addresses.is_empty() {
             Ok(())
         } else {
@@ -149,7 +153,7 @@ impl<'n> Loader<'n> {
         let entered = farthest.copied().filter(|it| !it.is_loaded());
         self.load(shelves)?;
         if let Some(next) = entered.and_then(|it| blocks.cold_beside(it, is_backward)) {
-            next.read_ahead();
+            self.node.engine.tiering().read_ahead(next);
         }
         Ok(())
     }

@@ -90,11 +90,6 @@ impl ColdShelf {
         self.try_blocks(wait).map(drop)
     }
 
-    /// Begins to read the shelf into the cache, without waiting.
-    pub fn read_ahead(&self) {
-        self.source.values.read_ahead(self.address());
-    }
-
     fn try_blocks(&self, wait: Wait) -> Result<&Arc<Vec<Block>>, ColdError> {
         if let Some(blocks) = self.loaded.get() {
             return Ok(blocks);

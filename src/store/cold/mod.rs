@@ -62,9 +62,6 @@ pub(crate) trait ColdSource: Send + Sync {
     /// Returns the bytes of the [`ValueCopy`] that was written at an address.
     fn read(&self, address: Address, key: &[u8], wait: Wait) -> Result<Bytes, ColdError>;
 
-    /// Begins to read a value that is likely to be needed soon.
-    fn read_ahead(&self, _address: Address) {}
-
     /// Keeps a file from being deleted, if the source deletes any.
     fn pin(&self, _file: FileId) -> Option<FilePin> {
         None

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Version};
 
-use super::{ColdError, Stub, Summary, Wait};
+use super::{ColdError, ColdTotals, Stub, Summary, Wait};
 use crate::store::blocks::{
     BlockView, Blocks, ColdShelf, ShelfCopy, ShelfSource, Shelves, name_of,
 };
@@ -109,6 +109,21 @@ impl Entry {
 }
 
 impl Store {
+    /// The share of shelves in the statistics, which partitions don't count. Each lost shelf counts as a damaged value.
+    pub(crate) fn shelf_totals(&self) -> ColdTotals {
+        self.shelf_source()
+            .map_or_else(ColdTotals::default, |source| {
+                let mut files = source.live_bytes();
+                ColdTotals {
+                    keys: source.keys().len() as u64,
+                    damaged: files.remove(&ColdShelf::LOST.file).unwrap_or(0),
+                    stored_bytes: files.values().sum(),
+                    value_bytes: source.value_bytes() as u64,
+                    ..ColdTotals::default()
+                }
+            })
+    }
+
     /// The accounts of all cold shelves; `None` without a source of cold values.
     pub(crate) fn shelf_source(&self) -> Option<&Arc<ShelfSource>> {
         self.cold.shelves.get()
@@ -129,7 +144,7 @@ pub(super) fn damaged(kind: Kind) -> Stub {
 impl Partition {
     /// Returns the entry of a key if it has cold shelves, expired or not.
     #[inline]
-    pub(super) fn find_shelved(&self, database: DatabaseId, key: &[u8]) -> Option<&Entry> {
+    pub(crate) fn find_shelved(&self, database: DatabaseId, key: &[u8]) -> Option<&Entry> {
         self.cold
             .shared
             .shelves
