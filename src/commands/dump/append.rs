@@ -44,7 +44,7 @@ impl Continuation {
                 Some(stream),
             ) => {
                 // Parts may overlap.
-                let last = stream.last_entry().map_or(StreamId::MIN, |(id, _)| id);
+                let last = stream.top_id();
                 elements.retain(|(id, ..)| StreamId::from_bytes(id) > last);
                 (
                     stream.len(),

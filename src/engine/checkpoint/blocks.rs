@@ -41,6 +41,8 @@ const STUBS: u8 = 6;
 const STAMPED_STUBS: u8 = 7;
 /// Form of a block that contains another one.
 const COMPRESSED: u8 = 8;
+/// Form of a block whose entries are the stubs of the next shelves of a list or stream.
+const SHELVES: u8 = 9;
 /// Size of the largest block that is compressed.
 const COMPRESSED_BYTES_MAX: usize = 16 << 20;
 
@@ -52,6 +54,17 @@ pub(super) fn begin_stubs(partition: &Partition, database: DatabaseId, block: &m
         STUBS
     });
     block.extend_from_slice(&database.0.to_le_bytes());
+}
+
+/// Begins a block for cold shelves.
+pub(super) fn begin_shelves(database: DatabaseId, block: &mut Vec<u8>) {
+    block.push(SHELVES);
+    block.extend_from_slice(&database.0.to_le_bytes());
+}
+
+/// Returns whether a block is one of those.
+pub(in crate::engine) fn has_shelves(block: &[u8]) -> bool {
+    block.first() == Some(&SHELVES)
 }
 
 /// Returns a smaller block with the same content, if there is one.
@@ -200,6 +213,9 @@ pub(in crate::engine) fn restore_block(
             partition.restore_stub(it.database, it.effects, it.version, it.access, access)?;
             partition.clock().observe(it.version);
             Ok(())
+        }),
+        SHELVES => decode_block(rest, |it| {
+            partition.restore_shelf(it.database, it.effects, it.version, it.access)
         }),
         COMPRESSED => match compression::decompress(rest, COMPRESSED_BYTES_MAX) {
             Ok(inner) if inner.first() != Some(&COMPRESSED) => {

@@ -3,6 +3,8 @@
 //! Recovery replays the log over a partition from the version at which its walk began. So the checkpoint must have
 //! everything that existed then, in its state at any moment since, unless the log records its removal.
 
+mod shelves;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -304,6 +306,10 @@ impl<'a> Walk<'a, '_> {
                 if entry.is_stub() {
                     self.stubs.add(&partition, database, entry);
                     break;
+                }
+                if let Some(snapshot) = shelves::Snapshot::of(entry) {
+                    drop(partition);
+                    return self.write_shelves(database, key, snapshot);
                 }
                 if replaced > MOST_REPLACED || !entry.is_collection_above(COLLECTION_BYTES) {
                     encode_whole(&partition, (database, entry, is_live), &mut self.block);

@@ -6,7 +6,7 @@ use std::iter::Peekable;
 use coterie_protocol::{PartitionId, Stamp, Version};
 
 use super::{Loader, Loading, RecoveryError};
-use crate::engine::checkpoint::restore_block;
+use crate::engine::checkpoint::{has_shelves, restore_block};
 use crate::engine::replicated::{Marks, split_received};
 use crate::engine::sections::{self, Section};
 use crate::engine::tiering::Tiering;
@@ -90,6 +90,10 @@ impl Load<'_> {
     fn restore(&self, checkpoint: &Checkpoint, id: PartitionId) -> Result<u64, RecoveryError> {
         let mut entries = 0;
         checkpoint.visit(id, |block| {
+            if has_shelves(block) {
+                // Lost shelves outlast the tier and its files.
+                self.tiering.attach(self.store);
+            }
             let count = self.step(|| {
                 restore_block(
                     &mut Loading::new(self.store, id).partition,

@@ -144,6 +144,11 @@ impl Tiering {
         Ok(Arc::new(tiering))
     }
 
+    /// Lets a store have cold values, even if the tier is off.
+    pub fn attach(&self, store: &Store) {
+        self.source.attach(store);
+    }
+
     /// Applies settings. Locks no partition.
     pub fn configure(&self, settings: TierSettings) {
         *self.settings.lock() = settings;

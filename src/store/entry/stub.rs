@@ -83,7 +83,7 @@ impl Entry {
             (Some(summary), _) => summary.value_bytes as usize,
             (_, Some(Form::Small(small))) => small.bytes(),
             (_, Some(Form::Object(collection))) if !self.has_siblings() => {
-                collection.allocated_bytes()
+                collection.allocated_bytes() + self.cold_shelf_bytes()
             }
             _ => self.value().len(),
         }
