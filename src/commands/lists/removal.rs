@@ -9,7 +9,7 @@ use crate::executor::cold::shelves::Loader;
 use crate::executor::{Call, CommandResult};
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
-use crate::store::{Kind, ListView, Position};
+use crate::store::{Kind, ListView, Position, Shelved};
 
 /// Elements that are to be removed.
 pub struct Removal<'c> {
@@ -42,12 +42,10 @@ impl<'c> Removal<'c> {
                 .for_each(|position| self.add(position));
         } else if !indices.is_empty() {
             let ends = [indices.start, indices.end - 1];
-            for index in ends
-                .into_iter()
-                .filter(|it| (1..list.len() - 1).contains(it))
-            {
-                self.loader.load_at(list, index..index + 1)?;
-            }
+            self.loader.load(
+                ends.into_iter()
+                    .filter_map(|it| list.cold_blocks()?.cold_for_name_at(it)),
+            )?;
             self.runs
                 .extend(list.position_at(ends[0]).zip(list.position_at(ends[1])));
         }

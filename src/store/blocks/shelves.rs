@@ -166,12 +166,17 @@ impl Blocks {
         })
     }
 
-    /// The name of the element at an index. Those at the ends need no cold shelf.
+    /// The name of the element at an index. Those at the ends of a cold shelf need no read.
     #[inline]
     pub fn name_at(&self, index: usize) -> Option<u128> {
-        match index == 0 || index == self.len.wrapping_sub(1) {
-            true => self.end(index == 0),
-            false => self.get(index).map(|item| item.name),
+        match part_at(&self.shelves, self.len, index, |shelf| shelf.len)? {
+            _ if index >= self.len => None,
+            (shelf, 0) => Some(shelf.first()),
+            (shelf, within) if within + 1 == shelf.len => Some(shelf.last()),
+            (shelf, within) => {
+                let (block, within) = part_at(shelf.blocks(), shelf.len, within, Block::len)?;
+                Some(block.view().get(within)?.name)
+            }
         }
     }
 

@@ -51,6 +51,13 @@ impl Blocks {
         self.cold_with(name).filter(|cold| cold.stub.first < name)
     }
 
+    /// The cold shelf that [`Blocks::name_at`] reads.
+    pub(crate) fn cold_for_name_at(&self, index: usize) -> Option<&ColdShelf> {
+        let (number, within) = self.shelf_at(index)?;
+        self.cold_shelf(number)
+            .filter(|_| (1..self.shelves[number].len - 1).contains(&within))
+    }
+
     /// The shelf after or before another, if it is cold.
     pub(crate) fn cold_beside(&self, other: &ColdShelf, is_before: bool) -> Option<&ColdShelf> {
         let number = self.shelf_with(other.stub.first);

@@ -1,12 +1,17 @@
 //! Blocks against a sorted map, and their encoding.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::*;
+use crate::lock::Mutex;
+use crate::store::cold::{ColdError, ColdSource, Wait};
 use crate::store::encode_fields;
+use crate::tier::Address;
 
 type Model = BTreeMap<u128, Vec<u8>>;
 
@@ -120,6 +125,7 @@ fn compare((blocks, model): &(Blocks, Model)) {
     );
     for number in 0..=NUMBERS {
         let (name, index) = (name(blocks.kind(), number), usize::from(number));
+        assert_eq!(blocks.name_at(index), all.get(index).map(|it| it.0));
         assert_eq!(blocks.get(index).map(owned).as_ref(), all.get(index));
         assert_eq!(
             blocks.find(name).map(|item| owned(item).1).as_ref(),
@@ -129,6 +135,55 @@ fn compare((blocks, model): &(Blocks, Model)) {
             blocks.count_below(name),
             all.partition_point(|(other, _)| *other < name)
         );
+    }
+}
+
+/// Records by their offsets.
+#[derive(Default)]
+struct Disk(Mutex<Vec<Bytes>>);
+
+impl ColdSource for Disk {
+    fn read(&self, address: Address, _: &[u8], _: Wait) -> Result<Bytes, ColdError> {
+        Ok(self.0.lock()[address.offset as usize].clone())
+    }
+}
+
+impl Disk {
+    fn write(&self, copy: &ShelfCopy) -> Address {
+        let mut records = self.0.lock();
+        records.push(copy.encode().into());
+        Address {
+            file: 1,
+            offset: records.len() as u32 - 1,
+            size: 1,
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 4))]
+
+    #[test]
+    fn spilling_changes_nothing(kind in kind(), edits in prop::collection::vec((edit(), 1..4usize), 1..30)) {
+        let disk = Arc::new(Disk::default());
+        let source = ShelfSource::new(disk.clone());
+        let mut present = (Blocks::new(kind), Model::new());
+        let mut snapshot = present.clone();
+        for (edit, nth) in edits {
+            let copies = Vec::from_iter(present.0.copies(0).step_by(nth));
+            apply(edit, &mut present, &mut snapshot);
+            for copy in &copies {
+                present.0.install(copy, disk.write(copy), b"key", &source);
+            }
+            present.0.unload();
+            present.0.check();
+            prop_assert_eq!(present.0.len(), present.1.len());
+        }
+        compare(&present);
+        compare(&snapshot);
+        drop((present, snapshot));
+        prop_assert!(source.live_bytes().is_empty() && source.keys().is_empty());
+        prop_assert_eq!((source.value_bytes(), source.loaded_bytes()), (0, 0));
     }
 }
 

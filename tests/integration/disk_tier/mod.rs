@@ -10,6 +10,7 @@ mod replicas;
 mod restarts;
 mod slow_reads;
 mod value_store;
+mod queues;
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
