@@ -1,6 +1,6 @@
 //! `OBJECT`: encoding, use and references of a key's value.
 
-use super::value::encoding_name;
+use super::value::{encoding_name, may_fit_listpack};
 use crate::config::MaxmemoryPolicy;
 use crate::executor::spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys,
@@ -135,12 +135,18 @@ fn help(control: &mut Control<'_, '_>) -> CommandResult {
 }
 
 fn encoding(call: &mut Call<'_, '_>) -> CommandResult {
+    let loader = call.loader();
     let config = call.node.config.load();
     match call
         .transaction
         .peek_quietly(call.database, call.request.arg(2))
     {
-        Some(entry) => call.reply.bulk(encoding_name(entry, &config).as_bytes()),
+        Some(entry) => {
+            if may_fit_listpack(entry) {
+                loader.load_whole(entry)?;
+            }
+            call.reply.bulk(encoding_name(entry, &config).as_bytes());
+        }
         None => call.reply.null(),
     }
     Ok(())

@@ -90,11 +90,19 @@ pub fn encoding_name(entry: &Entry, config: &Config) -> &'static str {
             _ => "skiplist",
         },
         Kind::List => match entry.list() {
-            Some(list) if !is_7_0 && fits_listpack(list, config) => "listpack",
+            Some(list) if !is_7_0 && may_fit_listpack(entry) && fits_listpack(list, config) => {
+                "listpack"
+            }
             _ => "quicklist",
         },
         Kind::Stream => "stream",
     }
+}
+
+/// Returns whether a key is a list whose encoding depends on its elements, which must then be loaded.
+pub(super) fn may_fit_listpack(entry: &Entry) -> bool {
+    // The largest listpack has 64 KiB.
+    entry.kind() == Kind::List && entry.cold_shelf_bytes() <= 1 << 20
 }
 
 /// Returns whether a list fits into one listpack now.

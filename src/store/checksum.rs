@@ -23,9 +23,14 @@ impl Checksum {
 
     /// Returns the checksum of a value and its expiry, without the fields that have expired by `now_ms`.
     pub fn of_value(entry: &Entry, now_ms: u64) -> Self {
+        Self::try_of_value(entry, now_ms).expect("the shelves are readable")
+    }
+
+    /// The same for an entry that may have cold shelves. Blocks for those.
+    pub(crate) fn try_of_value(entry: &Entry, now_ms: u64) -> Result<Self, ColdError> {
         let mut hash = Xxh3::new();
-        add_value(&mut hash, entry, now_ms).expect("the shelves are readable");
-        Checksum::of(&hash)
+        add_value(&mut hash, entry, now_ms)?;
+        Ok(Checksum::of(&hash))
     }
 
     /// Like [`Checksum::of_value`], with the key and its database.

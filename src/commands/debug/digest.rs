@@ -28,7 +28,10 @@ fn add(
         let entry = partition
             .resident(entry, Wait::Block)
             .map_err(|error| unreadable(entry.key(), error))?;
-        total.add(Checksum::of_entry(database, &entry, now_ms));
+        total.add(
+            Checksum::try_of_entry(database, &entry, now_ms)
+                .map_err(|error| unreadable(entry.key(), error))?,
+        );
     }
     Ok(())
 }
@@ -151,6 +154,9 @@ fn digest_of_value(
     key: &[u8],
 ) -> Result<Checksum, CommandError> {
     let now_ms = transaction.now_ms();
-    Ok(peek(transaction, database, key)?
-        .map_or_else(Checksum::default, |entry| Checksum::of_value(entry, now_ms)))
+    peek(transaction, database, key)?
+        .map_or(Ok(Checksum::default()), |entry| {
+            Checksum::try_of_value(entry, now_ms)
+        })
+        .map_err(|error| unreadable(key, error))
 }

@@ -240,9 +240,11 @@ fn describe(
     let mut serialized = 0;
     match entry.visible_kind() {
         Kind::String => serialized = serialized_length(entry.value()),
-        _ => entry.for_each_element(|element, value, _| {
-            serialized += serialized_length(element) + serialized_length(value);
-        }),
+        _ => entry
+            .try_for_each_element(|element, value, _| {
+                serialized += serialized_length(element) + serialized_length(value);
+            })
+            .map_err(|error| unreadable(key, error))?,
     }
     Ok(format!(
         "Value at:{:p} refcount:1 encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{}",

@@ -22,9 +22,11 @@ pub use table::COMMANDS;
 fn dump(call: &mut Call<'_, '_>) -> CommandResult {
     let config = call.node.config.load();
     let now_ms = call.transaction.now_ms();
+    let loader = call.loader();
     match call.transaction.get(call.database, call.request.arg(1)) {
         None => call.reply.null(),
         Some(entry) => {
+            loader.load_whole(entry)?;
             let is_compact = is_held_compactly(entry, &config);
             let payload = match config.redis_version.is_before_7_2() {
                 true => rdb::encode(entry, is_compact),

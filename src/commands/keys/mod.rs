@@ -240,6 +240,7 @@ fn copy_value(
 ) -> CommandResult {
     let entry = call.transaction.find(call.database, from);
     let entry = entry.ok_or(CommandError::NoSuchKey)?;
+    call.loader().load_whole(entry)?;
     let mut encoded = Vec::with_capacity(entry.allocated_bytes());
     if entry.kind() != Kind::String {
         Effect::Delete { key: to }.encode(&mut encoded);

@@ -55,11 +55,13 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
     let is_confined = call.transaction.is_replicated() || !call.transaction.covers_everything();
     let mut options = Options::parse(request, may_store, is_confined)?;
     let key = request.arg(1);
+    let loader = call.loader();
     let found = call.transaction.get(database, key);
     let kind = found.map(Entry::kind);
     if !matches!(kind, None | Some(Kind::List | Kind::Set | Kind::SortedSet)) {
         return Err(CommandError::WrongType);
     }
+    found.map_or(Ok(()), |entry| loader.load_whole(entry))?;
     // The order of a set's members differs between nodes, so a result that must be the same everywhere is sorted.
     if kind == Some(Kind::Set)
         && options.keeps_order

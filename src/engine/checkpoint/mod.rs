@@ -32,7 +32,9 @@ const WORK: Duration = Duration::from_micros(500);
 /// Longest rest. A longer burst has mostly waited for the disk or the core.
 const REST_MAX: Duration = Duration::from_millis(4);
 
-pub(super) use blocks::{DAMAGED, begin_plain, encode_entry, has_shelves, restore_block, restore_plain};
+pub(super) use blocks::{
+    DAMAGED, begin_plain, encode_entry, has_shelves, restore_block, restore_plain,
+};
 pub(super) use manifest::Manifest;
 pub(super) use walk::{Sink, write_partition};
 

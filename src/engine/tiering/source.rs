@@ -131,6 +131,7 @@ impl ColdSource for Source {
 
 impl Tiering {
     /// Has the stub of a damaged record marked soon. May be called under a partition's lock.
+    #[cfg(test)]
     pub fn report_damage(&self, key: &[u8], address: Address) {
         self.source.report(key, address);
     }

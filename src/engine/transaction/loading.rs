@@ -58,6 +58,12 @@ impl Transaction<'_> {
         self.guards[index].promote(database, key, Wait::No)
     }
 
+    /// Frees the shelves of a list or stream that earlier commands have loaded.
+    pub(crate) fn unload_shelves(&mut self, database: DatabaseId, key: &[u8]) {
+        let index = self.guard(key);
+        self.guards[index].unload_shelves(database, key);
+    }
+
     /// Counts a use of a value that is in memory.
     #[inline]
     pub(crate) fn count_hit(&mut self) {

@@ -5,6 +5,7 @@
 
 pub(crate) mod ahead;
 pub(crate) mod delay;
+pub(crate) mod shelves;
 
 use coterie_protocol::{DatabaseId, Request};
 use smallvec::SmallVec;
@@ -15,7 +16,7 @@ use crate::engine::Transaction;
 use crate::engine::loads::Missing;
 use crate::node::Node;
 use crate::store::cold::ColdError;
-use crate::tier::{Address, Loaded, ReadError};
+use crate::tier::{Loaded, ReadError};
 
 /// Size of the values that one command may load however low `maxmemory` is.
 const COMMAND_BYTES_MIN: usize = 64 << 20;
@@ -60,6 +61,16 @@ pub(crate) fn load_declared(
     let mut stubs = SmallVec::<[&[u8]; 4]>::new();
     for_each_value(spec, request, |key| match transaction.find(database, key) {
         Some(entry) if entry.is_stub() => stubs.push(key),
+        // The spiller can't unload them while a script holds the key.
+        Some(entry)
+            if entry.has_cold_shelves()
+                && node
+                    .engine
+                    .tiering()
+                    .has_loaded_too_much(node.engine.store()) =>
+        {
+            transaction.unload_shelves(database, key)
+        }
         Some(_) => transaction.count_hit(),
         None => {}
     });
@@ -121,11 +132,7 @@ fn fetch(
         return Ok(Vec::new());
     }
     let tiering = node.engine.tiering();
-    if missing.bytes > COMMAND_BYTES_MIN
-        && (1..missing.bytes as u64).contains(&node.config.load().maxmemory)
-    {
-        return Err(TOO_MUCH);
-    }
+    check_size(node, missing.bytes)?;
     if transaction.reads_under_locks() {
         return Ok(tiering.read_all(&missing.addresses));
     }
@@ -137,6 +144,13 @@ fn fetch(
     cached.ok_or_else(|| miss(missing))
 }
 
+fn check_size(node: &Node, bytes: usize) -> CommandResult {
+    match bytes > COMMAND_BYTES_MIN && (1..bytes as u64).contains(&node.config.load().maxmemory) {
+        true => Err(TOO_MUCH),
+        false => Ok(()),
+    }
+}
+
 fn miss(missing: Missing) -> CommandError {
     CommandError::Blocked(Box::new(Wait::for_values(missing)))
 }
@@ -145,7 +159,12 @@ fn miss(missing: Missing) -> CommandError {
 pub(crate) fn unreadable(key: &[u8], error: ColdError) -> CommandError {
     let name = key[..key.len().min(NAMED_BYTES_MAX)].escape_ascii();
     let line = match error {
-        ColdError::NotLoaded(address) => return miss(blocks([address])),
+        ColdError::NotLoaded(address) => {
+            return miss(Missing {
+                addresses: vec![address],
+                bytes: address.size as usize,
+            });
+        }
         ColdError::Damaged => format!(
             "DAMAGED The value of key '{name}' is damaged on disk. Overwrite or delete the key, or restore it from a backup."
         ),
@@ -156,34 +175,9 @@ pub(crate) fn unreadable(key: &[u8], error: ColdError) -> CommandError {
     CommandError::Line(line.into())
 }
 
-/// Takes the stored size of values for their size in memory.
-fn blocks(addresses: impl IntoIterator<Item = Address>) -> Missing {
-    let addresses = Vec::from_iter(addresses);
-    let bytes = addresses.iter().map(|it| it.size as usize).sum();
-    Missing { addresses, bytes }
-}
-
 impl Call<'_, '_> {
     /// Loads the values of distinct keys that the command does not declare, before anything is changed.
     pub(crate) fn load_values(&mut self, database: DatabaseId, keys: &[&[u8]]) -> CommandResult {
         load_values(self.node, self.transaction, self.haste, database, keys)
-    }
-
-    /// Loads blocks of a list or stream, before anything is changed.
-    pub(crate) fn load(
-        &self,
-        key: &[u8],
-        addresses: impl IntoIterator<Item = Address>,
-    ) -> CommandResult {
-        for read in fetch(self.node, self.transaction, blocks(addresses))? {
-            self.transaction.pin(read.map_err(|error| match error {
-                ReadError::Damaged(address) => {
-                    self.node.engine.tiering().report_damage(key, address);
-                    unreadable(key, ColdError::Damaged)
-                }
-                other => unreadable(key, ColdError::Unavailable(other.to_string())),
-            })?);
-        }
-        Ok(())
     }
 }

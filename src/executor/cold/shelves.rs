@@ -6,13 +6,15 @@ use coterie_protocol::DatabaseId;
 
 use super::delay::LOAD_BYTES_MAX;
 use super::{check_size, miss, unreadable};
-use crate::engine::Transaction;
 use crate::engine::loads::Missing;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::node::Node;
 use crate::store::cold::{ColdError, Wait};
 use crate::store::effect::Effect;
-use crate::store::{Blocks, ColdShelf, Part, Shelved};
+use crate::store::{Blocks, ColdShelf, Entry, Part, Shelved};
+
+/// How often a whole value is in memory while a command copies it: loaded, encoded, logged and applied.
+const COPIES: usize = 4;
 
 /// The order in which a command goes through elements.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +33,10 @@ pub(crate) struct Loader<'n> {
 impl<'c> Call<'c, '_> {
     #[inline]
     pub(crate) fn loader(&self) -> Loader<'c> {
-        Loader::of(self.node, self.transaction)
+        Loader {
+            node: self.node,
+            may_block: self.transaction.reads_under_locks(),
+        }
     }
 
     /// Loads the shelves that some effects on one key change.
@@ -66,13 +71,17 @@ pub(crate) fn is_short(blocks: &Blocks, indices: Range<usize>) -> bool {
         .is_some()
 }
 
-impl<'n> Loader<'n> {
-    #[inline]
-    pub fn of(node: &'n Node, transaction: &Transaction<'_>) -> Self {
-        Loader {
-            node,
-            may_block: transaction.reads_under_locks(),
+impl Loader<'_> {
+    /// Loads all shelves of a key, for a command that copies it.
+    pub fn load_whole(self, entry: &Entry) -> CommandResult {
+        if !entry.has_cold_shelves() {
+            return Ok(());
         }
+        check_size(self.node, COPIES * entry.cold_shelf_bytes())?;
+        if entry.cold_shelf_bytes() > LOAD_BYTES_MAX && !self.may_block {
+            return Err(miss(Missing::default()));
+        }
+        self.load(entry.cold_shelves())
     }
 
     /// Loads shelves for the rest of the command.

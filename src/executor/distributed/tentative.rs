@@ -11,6 +11,7 @@ use crate::executor::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
 use crate::executor::reply::write_failure;
 use crate::executor::reply_limit::{self, Budget};
 use crate::executor::{Call, CommandError, CommandResult, Flags, Handler, Patience, table};
+use crate::store::effect::Effects;
 use crate::store::intents::{Changes, Event, KeySet, Staged};
 use crate::store::{Entry, Kind};
 
@@ -238,9 +239,18 @@ pub(super) fn load_for_replay(
     key: &[u8],
     staged: &Staged,
 ) -> CommandResult {
-    match staged.replaces || staged.effects.is_empty() {
+    match staged.replaces || staged.effects.is_empty() || !call.transaction.may_have_stubs() {
         true => Ok(()),
-        false => call.load_values(database, &[key]),
+        false => {
+            call.load_values(database, &[key])?;
+            let effects = Effects::new(database, &staged.effects)
+                .map_while(Result::ok)
+                .map(|it| it.1);
+            call.load_shelves_for(
+                database,
+                &Vec::from_iter(effects.filter(|it| it.key() == Some(key))),
+            )
+        }
     }
 }
 
@@ -297,6 +307,7 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
         match extent {
             Extent::Whole(source) if *source == database => {
                 call.haste.allow_bytes(entry.allocated_bytes())?;
+                call.loader().load_whole(entry)?;
                 entry.encode_as(key, true, &mut copy.effects);
             }
             Extent::Subset {

@@ -46,10 +46,6 @@ impl Shelves {
         self.0.front()?.cold()
     }
 
-    pub fn next_address(&self) -> Option<crate::tier::Address> {
-        self.next_cold().map(ColdShelf::address)
-    }
-
     /// Drops the next shelf. Returns whether there are more.
     pub fn skip(&mut self) -> bool {
         self.0.pop_front();

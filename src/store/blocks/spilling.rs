@@ -105,11 +105,6 @@ impl Blocks {
         Some([self.shelf_at(indices.start)?, self.shelf_at(last)?])
     }
 
-    /// Number of shelves.
-    pub(crate) fn shelf_count(&self) -> usize {
-        self.shelves.len()
-    }
-
     /// The shelf with a number, if it is cold.
     pub(crate) fn cold_shelf(&self, number: usize) -> Option<&ColdShelf> {
         self.shelves.get(number)?.cold()

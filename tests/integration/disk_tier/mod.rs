@@ -6,11 +6,11 @@ mod imports;
 mod in_memory;
 mod limits;
 mod monitoring;
+mod queues;
 mod replicas;
 mod restarts;
 mod slow_reads;
 mod value_store;
-mod queues;
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
