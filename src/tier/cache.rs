@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use hashbrown::HashMap;
@@ -22,7 +22,6 @@ pub struct Loaded(Arc<Value>);
 
 struct Value {
     record: Record,
-    hits: AtomicU32,
     total_bytes: Arc<AtomicUsize>,
 }
 
@@ -43,11 +42,6 @@ impl Loaded {
 
     pub fn key(&self) -> &[u8] {
         self.0.record.key()
-    }
-
-    /// Counts a use, and returns the number of uses since the value was read.
-    pub fn hit(&self) -> u32 {
-        self.0.hits.fetch_add(1, Relaxed).saturating_add(1)
     }
 }
 
@@ -128,7 +122,6 @@ impl Cache {
         self.total_bytes.fetch_add(bytes, Relaxed);
         let loaded = Loaded(Arc::new(Value {
             record,
-            hits: AtomicU32::new(0),
             total_bytes: self.total_bytes.clone(),
         }));
         if shard.values.len() >= shard.purge_at {

@@ -25,7 +25,6 @@ pub struct Writer {
     tier: Arc<Tier>,
     file_bytes: u32,
     open: Option<(FilePin, Batch)>,
-    compresses: bool,
     /// That of the open file, or of the next one.
     dictionary: Option<Arc<Dictionary>>,
     trainer: Trainer,
@@ -39,7 +38,6 @@ impl Tier {
             tier: self.clone(),
             file_bytes: file_bytes.min(FILE_BYTES_MAX),
             open: None,
-            compresses: true,
             dictionary: None,
             trainer: Trainer::default(),
             misses: 0,
@@ -48,10 +46,6 @@ impl Tier {
 }
 
 impl Writer {
-    pub fn set_compression(&mut self, is_on: bool) {
-        self.compresses = is_on;
-    }
-
     /// Appends keys with their values. They are readable on return, and durable after [`Tier::sync`].
     pub fn append(&mut self, records: &[(&[u8], &[u8])]) -> io::Result<Vec<Address>> {
         if records
@@ -111,7 +105,7 @@ impl Writer {
     }
 
     fn uses_dictionaries(&self) -> bool {
-        self.compresses && self.file_bytes >= DICTIONARY_FILE_BYTES_MIN
+        self.file_bytes >= DICTIONARY_FILE_BYTES_MIN
     }
 
     /// Ends the open file if there is a better dictionary, or if the file can't be synced.
@@ -157,9 +151,6 @@ impl Writer {
     }
 
     fn compress(&mut self, value: &[u8]) -> Option<(Kind, Vec<u8>)> {
-        if !self.compresses {
-            return None;
-        }
         // Zstandard skips through large incompressible values by itself.
         if value.len() > SMALL_VALUE_BYTES {
             return Some((Kind::Compressed, compress_with(value, None)?));
