@@ -286,8 +286,11 @@ const CHECKPOINT_REST: u32 = 10;
 pub async fn checkpoint(node: Arc<Node>) {
     let mut ticks = clock::ticks(Duration::from_secs(1));
     loop {
+        // A backup gives up its turn only for a moment between two partitions, which a tick would rarely meet.
+        let mut turn = node.engine.checkpoints().finished();
         tokio::select! {
             _ = ticks.tick() => {}
+            _ = turn.changed() => {}
             () = node.engine.log().wait_until_short() => {}
             () = node.engine.tiering().checkpoint_wanted() => {}
         }
