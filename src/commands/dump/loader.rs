@@ -11,6 +11,7 @@ use crate::engine::{Moment, Scope, Transaction};
 use crate::executor::call::bytes_max;
 use crate::node::Node;
 use crate::rdb::file::{FileError, Item, Key};
+use crate::store::cold::UnreadableKey;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::{PREFETCH_KEYS, Prefetch};
 use crate::wal::{Log, NoRoom};
@@ -33,6 +34,8 @@ pub enum NotLoaded {
     Clustered,
     #[error(transparent)]
     Part(#[from] Mismatch),
+    #[error(transparent)]
+    Unreadable(UnreadableKey),
 }
 
 /// A key with the place where it belongs.
@@ -166,6 +169,10 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
 fn put_part(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
     let part = key.value().map_err(NotLoaded::Damaged)?;
     let database = transaction.moment().database;
+    transaction.read_under_locks();
+    transaction
+        .load(database, &key.name)
+        .map_err(|error| NotLoaded::Unreadable(UnreadableKey::new(database, &key.name, error)))?;
     let entry = transaction.peek(database, &key.name);
     let more = Continuation::new(entry, key.elements_before(), part, Actor::default())?;
     Ok(more.map_or(Put::Stored, |more| {
