@@ -7,13 +7,9 @@ use coterie_protocol::DatabaseId;
 use super::blocks::{begin_stubs, encode_entry};
 use super::manifest::Manifest;
 use crate::engine::Engine;
-use crate::store::cold::{ColdSource, Wait};
+use crate::store::cold::{PinnedQueue, UnreadableKey};
 use crate::store::{Entry, Partition};
-use crate::tier::FilePin;
 use crate::wal::checkpoint::CheckpointError;
-
-/// Size of the values that are read at once, unless one is larger.
-const READ_BYTES: usize = 1 << 20;
 
 pub(super) struct Stubs<'a> {
     engine: &'a Engine,
@@ -22,7 +18,7 @@ pub(super) struct Stubs<'a> {
     /// Block of the current database's stubs; empty if it is not begun.
     pub block: Vec<u8>,
     /// Copies of stubs whose values are read or decompressed after the unlock.
-    unread: Vec<(Entry, Option<FilePin>)>,
+    unread: PinnedQueue,
 }
 
 impl<'a> Stubs<'a> {
@@ -31,68 +27,42 @@ impl<'a> Stubs<'a> {
             engine,
             manifest,
             block: Vec::new(),
-            unread: Vec::new(),
+            unread: PinnedQueue::default(),
         }
     }
 
     pub fn clear(&mut self) {
         self.block.clear();
-        self.unread.clear();
+        self.unread = PinnedQueue::default();
     }
 
     /// Takes a stub of a locked partition.
     pub fn add(&mut self, partition: &Partition, database: DatabaseId, stub: &Entry) {
-        let address = stub.cold_address();
-        match &mut self.manifest {
-            Some(manifest) => {
-                address
-                    .into_iter()
-                    .for_each(|address| manifest.add(address));
-                if self.block.is_empty() {
-                    begin_stubs(partition, database, &mut self.block);
-                }
-                encode_entry((stub.version(), stub.access()), &mut self.block, |block| {
-                    partition.encode_stub(database, stub, block);
-                });
-            }
-            None => {
-                let pin = address.and_then(|it| self.engine.tiering().tier().pin(it.file));
-                self.unread.push((stub.duplicate(), pin));
-            }
+        let Some(manifest) = &mut self.manifest else {
+            return self.unread.push(partition.pin(database, stub));
+        };
+        if let Some(address) = stub.cold_address() {
+            manifest.add(address);
         }
-    }
-
-    pub fn has_unread(&self) -> bool {
-        !self.unread.is_empty()
-    }
-
-    /// Returns some of the unread stubs as entries with values. Blocks on the disk.
-    pub fn read_some(
-        &mut self,
-        source: Option<&dyn ColdSource>,
-    ) -> Result<Vec<Entry>, CheckpointError> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        while bytes < READ_BYTES
-            && let Some(next) = self.unread.pop()
-        {
-            bytes += next.0.value_bytes();
-            batch.push(next);
+        if self.block.is_empty() {
+            begin_stubs(partition, database, &mut self.block);
         }
-        let addresses = Vec::from_iter(batch.iter().filter_map(|(stub, _)| stub.missing()));
-        let _loaded = self.engine.tiering().preload_blocking(&addresses);
-        let read = batch.iter().map(|(stub, _)| {
-            let entry = stub.to_resident(source, self.engine.store.seed(), Wait::Block);
-            entry.map_err(|error| self.unreadable(stub.key(), &error))
+        encode_entry((stub.version(), stub.access()), &mut self.block, |block| {
+            partition.encode_stub(database, stub, block);
         });
-        read.collect()
     }
 
-    pub fn unreadable(&self, key: &[u8], error: &dyn std::error::Error) -> CheckpointError {
-        let key = key[..key.len().min(100)].escape_ascii();
+    /// Returns the next unread stub as an entry with its value. Blocks on the disk.
+    pub fn read(&mut self) -> Result<Option<(DatabaseId, Entry)>, CheckpointError> {
+        let read = self.unread.read(&self.engine.store);
+        read.map_err(|key| self.unreadable(key))
+    }
+
+    pub fn unreadable(&self, key: UnreadableKey) -> CheckpointError {
         CheckpointError::Io {
             action: "reading a cold value in",
             path: self.engine.checkpoints.directory.clone(),
-            source: io::Error::other(format!("key \"{key}\": {error}")),
+            source: io::Error::other(key),
         }
     }
 }

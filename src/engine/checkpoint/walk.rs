@@ -221,17 +221,14 @@ impl<'a> Walk<'a, '_> {
             for key in large {
                 self.write_large(database, &key)?;
             }
-            while self.stubs.has_unread() {
-                self.write_values(database)?;
-            }
+            self.write_values()?;
         }
         self.write_block()
     }
 
-    /// Writes some keys whose values were not at hand in their slice, as they were then.
-    fn write_values(&mut self, database: DatabaseId) -> Result<(), Interruption> {
-        let source = self.lock()?.cold_source().cloned();
-        for entry in self.stubs.read_some(source.as_deref())? {
+    /// Writes the keys whose values were not at hand in their slice, as they were then.
+    fn write_values(&mut self) -> Result<(), Interruption> {
+        while let Some((database, entry)) = self.stubs.read()? {
             let partition = self.lock()?;
             self.begin_block(&partition, database);
             if partition.is_replicated() {

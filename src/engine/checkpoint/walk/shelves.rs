@@ -4,6 +4,7 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::{BLOCK_BYTES, Interruption, Walk};
 use crate::engine::checkpoint::blocks::{begin_plain, begin_shelves, encode_entry};
+use crate::store::cold::UnreadableKey;
 use crate::store::{ColdShelf, Entry, Shelves};
 
 pub(super) struct Snapshot {
@@ -62,7 +63,10 @@ impl Walk<'_, '_> {
                     let read = encode_entry(about, &mut self.block, |block| {
                         shelves.encode_next(key, true, block)
                     });
-                    has_more = read.map_err(|error| self.stubs.unreadable(key, &error))?;
+                    has_more = read.map_err(|error| {
+                        self.stubs
+                            .unreadable(UnreadableKey::new(database, key, error))
+                    })?;
                 }
             }
             self.write_block()?;
