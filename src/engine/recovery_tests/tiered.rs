@@ -175,6 +175,27 @@ impl History {
         reclaimed
     }
 
+    /// Returns a change of a list or stream that is long enough to be spilled in parts.
+    fn change_of_long_key(&mut self) -> Step {
+        let (key, first) = (
+            self.rng.random_range(0..2u8),
+            self.rng.random_range(0..60u8),
+        );
+        let kind = [store::Kind::List, store::Kind::Stream][usize::from(key)];
+        let elements = (first..first + 20)
+            .map(|it| (it, 300 + usize::from(first)))
+            .collect();
+        let kind = match self.rng.random_bool(0.7) {
+            true => Kind::Set { kind, elements },
+            false => Kind::Cut(first, first + 20),
+        };
+        Step::One(Change {
+            database: 0,
+            key,
+            kind,
+        })
+    }
+
     fn step(&mut self, machine: &Machine, world: &mut World<'_>) {
         let engine = world.engine.clone();
         match self.rng.random_range(0..100) {
@@ -197,6 +218,7 @@ impl History {
                 }
                 engine.collect_some().unwrap();
             }
+            50..60 => world.take(&self.change_of_long_key()),
             _ => world.take(&step().new_tree(&mut self.runner).unwrap().current()),
         }
         self.left = self.left.saturating_sub(1);

@@ -33,6 +33,7 @@ pub(super) struct Long {
     /// The number and bytes of the nodes in a stream's first part. The last part repeats them, because the state of
     /// consumer groups in old files depends on the first entry.
     head: (u64, Vec<u8>),
+    head_entries: usize,
 }
 
 impl Long {
@@ -54,6 +55,7 @@ impl Long {
             nodes_left: nodes,
             last_id: StreamId::MIN,
             head: (0, Vec::new()),
+            head_entries: 0,
         }
     }
 
@@ -71,13 +73,17 @@ impl Long {
         encoded.extend_from_slice(bytes);
         let (elements, has_groups) = match (is_list(part.kind), nodes_left) {
             (true, _) => (self.count_values(&encoded)?, false),
-            (false, 0) => (0, true),
+            (false, 0) => (
+                self.count_entries(part.kind, &encoded, self.head_entries)?,
+                true,
+            ),
             (false, _) => {
-                if part.elements_before() == 0 {
-                    self.head = (nodes, bytes.to_vec());
-                }
                 part.kind = kinds::STREAM_LISTPACKS;
-                (self.end_stream(&mut encoded)?, false)
+                let entries = self.end_stream(&mut encoded)?;
+                if part.elements_before() == 0 {
+                    (self.head, self.head_entries) = ((nodes, bytes.to_vec()), entries as usize);
+                }
+                (entries, false)
             }
         };
         self.key.preceding = Some(part.elements_before() + elements);
@@ -97,21 +103,26 @@ impl Long {
         }
     }
 
-    /// Completes nodes to a stream that ends with them. Returns the number of their entries.
-    fn end_stream(&mut self, encoded: &mut Vec<u8>) -> Read<u64> {
-        let nodes_end = encoded.len();
-        put_end(0, StreamId::new(u64::MAX, u64::MAX), encoded);
-        let Value::Elements { elements, .. } = self.decode(kinds::STREAM_LISTPACKS, encoded)?
-        else {
+    /// Counts the entries behind the `repeated` ones, and checks that they follow those of the earlier parts.
+    fn count_entries(&mut self, kind: u8, encoded: &[u8], repeated: usize) -> Read<u64> {
+        let Value::Elements { elements, .. } = self.decode(kind, encoded)? else {
             return Err(DecodeError::Malformed);
         };
-        if let Some((first, last)) = elements.first().zip(elements.last()) {
+        let new = elements.get(repeated..).unwrap_or_default();
+        if let Some((first, last)) = new.first().zip(new.last()) {
             if StreamId::from_bytes(&first.0) <= self.last_id {
                 return Err(DecodeError::Malformed);
             }
             self.last_id = StreamId::from_bytes(&last.0);
         }
-        let count = elements.len() as u64;
+        Ok(new.len() as u64)
+    }
+
+    /// Completes nodes to a stream that ends with them. Returns the number of their entries.
+    fn end_stream(&mut self, encoded: &mut Vec<u8>) -> Read<u64> {
+        let nodes_end = encoded.len();
+        put_end(0, StreamId::new(u64::MAX, u64::MAX), encoded);
+        let count = self.count_entries(kinds::STREAM_LISTPACKS, encoded, 0)?;
         encoded.truncate(nodes_end);
         put_end(self.key.elements_before() + count, self.last_id, encoded);
         Ok(count)
@@ -122,5 +133,89 @@ impl Long {
 fn put_end(length: u64, last_id: StreamId, out: &mut Vec<u8>) {
     for number in [length, last_id.ms, last_id.sequence, 0] {
         put_number(number, out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{FileError, FileReader, Item, Problem};
+    use super::*;
+    use crate::rdb::listpack::Builder;
+    use crate::rdb::write::put_string;
+
+    const NODES: u64 = 100;
+
+    fn file(kind: u8, node: impl Fn(u64, &mut Vec<u8>), end: &[u8]) -> Vec<u8> {
+        let mut file = [&b"REDIS0010"[..], &[kind, 1, b'k']].concat();
+        put_number(NODES, &mut file);
+        (1..=NODES).for_each(|number| node(number, &mut file));
+        [&file[..], end, &[0xff], &[0; 8]].concat()
+    }
+
+    /// Returns a stream of Redis 6, with one entry in each node and a group in the middle.
+    fn stream(ms_of: fn(u64) -> u64) -> Vec<u8> {
+        let node = |number: u64, out: &mut Vec<u8>| {
+            let mut pack = Builder::new();
+            for item in [1, 0, 1, 7, 0, 2, 0, 0, 8, 4] {
+                pack.push_number(item);
+            }
+            put_string(&StreamId::new(ms_of(number), 0).to_bytes(), out);
+            put_string(&pack.finish(), out);
+        };
+        let end = [0x40, 100, 0x40, 100, 0, 1, 1, b'g', 50, 0, 0, 0];
+        file(kinds::STREAM_LISTPACKS, node, &end)
+    }
+
+    /// Reads a file that arrives byte by byte.
+    fn read(file: &[u8], is_in_parts: bool) -> Result<Vec<(u64, Value)>, FileError> {
+        let (mut reader, mut parts) = (FileReader::in_parts(is_in_parts), Vec::new());
+        for end in 0..=file.len() {
+            for item in reader.read_all(&file[reader.offset() as usize..end])?.1 {
+                match item {
+                    Item::Key(key) => parts.push((key.elements_before(), key.value()?)),
+                    _ => return Ok(parts),
+                }
+            }
+        }
+        Err(reader.truncated(&[]))
+    }
+
+    #[test]
+    fn a_list_comes_in_order_and_without_empty_parts() {
+        let node = |number: u64, out: &mut Vec<u8>| {
+            let mut pack = Builder::new();
+            if number == 40 || number == 70 {
+                pack.push_number(number as i64);
+            }
+            out.push(2);
+            put_string(&pack.finish(), out);
+        };
+        let part = |before, value: &str| (before, Value::List(vec![value.into()]));
+        let parts = read(&file(kinds::LIST_QUICKLIST_2, node, &[]), true);
+        assert_eq!(parts.unwrap(), [part(0, "40"), part(1, "70")]);
+    }
+
+    #[test]
+    fn the_last_part_of_a_stream_has_the_state_of_the_whole() {
+        let [whole, parts] = [false, true].map(|it| read(&stream(|ms| ms), it).unwrap());
+        assert_eq!(Vec::from_iter(parts.iter().map(|it| it.0)), [0, 32, 64, 96]);
+        let attributes = |value: &Value| match value {
+            Value::Elements { attributes, .. } => attributes.clone(),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(attributes(&parts[3].1), attributes(&whole[0].1));
+    }
+
+    #[test]
+    fn ids_that_go_back_between_parts_are_damage() {
+        let in_the_middle = stream(|ms| ms - u64::from(ms == 33));
+        let at_the_end = stream(|ms| ms - u64::from(ms == 97));
+        for file in [in_the_middle, at_the_end] {
+            let error = read(&file, true).unwrap_err();
+            assert_eq!(
+                (error.problem, error.key),
+                (Problem::Malformed, Some((0, b"k".to_vec())))
+            );
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use coterie_harness::{Cluster, Connection, Options, Program, Server, encode_command, wait_until};
 
-use super::noise;
+use super::{assert_never_blocked, noise, spill, tiered};
 
 /// The strings, the list and the stream each have this many values, and so exceed the memory.
 const COUNT: usize = 1280;
@@ -137,4 +137,41 @@ fn data_beyond_memory_is_taken_in_within_the_limit() {
     source.kill();
     source.restart_with(|it| *it = options(true));
     check("restart", &source);
+}
+
+#[test]
+fn a_part_is_appended_once_and_only_in_its_place() {
+    let server = Server::start(tiered());
+    let mut client = server.connect();
+    client.run("RPUSH list a b");
+    client.run("XADD stream 1-1 f v");
+    let part = client.run("DUMP list");
+    let mut append = |key: &str, length: &str| {
+        spill(&mut client);
+        client.call(&[
+            &b"COTERIE.BACKUP"[..],
+            b"APPEND",
+            key.as_bytes(),
+            length.as_bytes(),
+            part.bytes().unwrap(),
+        ])
+    };
+    for (key, length) in [
+        ("list", "2"),
+        ("list", "2"),
+        ("list", "4"),
+        ("expired", "2"),
+    ] {
+        assert!(append(key, length).is_ok());
+    }
+    for (key, length) in [("list", "7"), ("stream", "1")] {
+        assert!(append(key, length).is_error("ERR the payload does not continue"));
+    }
+    let values = client.run("LRANGE list 0 -1").items();
+    assert_eq!(
+        String::from_iter(values.iter().map(|it| it.text())),
+        "ababab"
+    );
+    assert_eq!(client.run("DBSIZE").integer(), Some(2));
+    assert_never_blocked(&mut client);
 }
