@@ -41,6 +41,8 @@ pub struct History {
     /// Number of beginnings and ends so far. It orders those of one millisecond, too.
     events: u64,
     pub now: Ms,
+    /// Whether the run damages values on disk.
+    pub has_damage: bool,
     /// For each call: its node, when it began, and when it ended.
     pub times: Vec<(usize, Range<Ms>)>,
     /// The calls of each pipeline, in their order.
@@ -230,6 +232,7 @@ impl Visitor {
                 Some("NOREPLICAS" | "CLUSTERDOWN" | "TRYAGAIN") => {
                     Outcome::Refused(data.to_string())
                 }
+                Some("DAMAGED") if history.has_damage => Outcome::Refused(data.to_string()),
                 _ => panic!("call {number} is answered {data}"),
             },
             Frame::Null if call.writes => Outcome::Refused(CHANGED.to_owned()),

@@ -75,6 +75,8 @@ impl Tiering {
 #[derive(Default)]
 pub(crate) struct ColdCollections {
     addresses: Vec<Address>,
+    /// The key of each address.
+    keys: Vec<Vec<u8>>,
     /// Their size in memory.
     pub bytes: u64,
     pub is_damaged: bool,
@@ -157,6 +159,7 @@ impl Engine {
                 } else {
                     entry.cold_shelf_bytes()
                 } as u64,
+                keys: Vec::new(),
                 is_damaged: entry.is_damaged(),
             })
         };
@@ -164,11 +167,12 @@ impl Engine {
         let (mut sweep, mut found) = (Sweep::from_partition(id), Vec::new());
         while sweep.partition(store) == Some(id) {
             sweep.next((store, lock), &mut found, describe);
-            for (_, one) in found
+            for (found, one) in found
                 .drain(..)
                 .filter(|it| databases.contains(it.0.database))
             {
                 all.addresses.extend(one.addresses);
+                all.keys.resize(all.addresses.len(), found.key.into_vec());
                 all.bytes += one.bytes;
                 all.is_damaged |= one.is_damaged;
             }
@@ -187,6 +191,11 @@ impl Engine {
         for addresses in cold.addresses.chunks(256) {
             self.block_for_memory();
             loaded.extend(self.tiering.preload_blocking(addresses));
+        }
+        for (key, &address) in cold.keys.iter().zip(&cold.addresses) {
+            if self.tiering.tier.loaded(address).is_none() {
+                self.tiering.report_damage(key, address);
+            }
         }
         (!cold.is_damaged && loaded.len() == cold.addresses.len()).then_some(loaded)
     }

@@ -130,8 +130,7 @@ impl ColdSource for Source {
 }
 
 impl Tiering {
-    /// Has the stub of a damaged record marked soon. May be called under a partition's lock.
-    #[cfg(test)]
+    /// Has a record checked soon, and its stub marked if it is damaged. May be called under a partition's lock.
     pub fn report_damage(&self, key: &[u8], address: Address) {
         self.source.report(key, address);
     }

@@ -166,7 +166,7 @@ pub(crate) fn unreadable(key: &[u8], error: ColdError) -> CommandError {
             });
         }
         ColdError::Damaged => format!(
-            "DAMAGED The value of key '{name}' is damaged on disk. Overwrite or delete the key, or restore it from a backup."
+            "DAMAGED The value of key '{name}' is damaged on disk. Unless another replica repairs it, overwrite or delete the key, or restore it from a backup."
         ),
         ColdError::Unavailable(reason) => format!(
             "IOERR The value of key '{name}' can't be read from disk at the moment: {reason}"

@@ -44,6 +44,7 @@ impl World {
     /// Damages values on one or two replicas at a time, while clients change them. No term may end because of that.
     pub fn run_damage(mut self) -> Result<Vec<Call>, String> {
         self.warm_up()?;
+        self.history.lock().has_damage = true;
         let terms = self.terms();
         for _ in 0..6 {
             for key in KEYS {

@@ -165,6 +165,15 @@ fn a_replica_joins_with_a_list_that_exceeds_its_memory_and_a_lost_value() {
     assert!(joined.run("GET lost").is_error("DAMAGED"));
     write(&mut writer(&cluster, 0), "SET", "lost", b"found");
     cluster.wait_until_replicas_agree(2);
+
+    // The list would have to stay in memory.
+    assert!(
+        !client
+            .run("COTERIE.POLICY SET 0 consistency available")
+            .is_error("")
+    );
+    cluster.wait_for_log(cluster.only_leader(), &["remain linearizable"]);
+    assert_eq!(client.info("merging_partitions"), 0);
     at_each(&cluster, assert_never_blocked);
 }
 

@@ -49,12 +49,16 @@ pub async fn run(replication: Arc<Replication>) {
         timer
             .tick_fast_if(replication.engine.store().is_merging())
             .await;
-        let (at_once, closed_first) = replication.due();
-        if !at_once.is_empty() && Instant::now() >= postponed_until {
-            match replication.fits_memory(&at_once).await {
-                true => replication.change_over(at_once).await,
-                false => postponed_until = Instant::now() + POSTPONED_FOR,
-            }
+        let (mut at_once, closed_first) = replication.due();
+        if Instant::now() >= postponed_until && !replication.fits_memory(&at_once).await {
+            postponed_until = Instant::now() + POSTPONED_FOR;
+        }
+        if Instant::now() < postponed_until {
+            // Partitions that have switched already must still be opened for writes.
+            at_once.retain(|due| replication.engine.modes_in(due.partition).0 == due.merged);
+        }
+        if !at_once.is_empty() {
+            replication.change_over(at_once).await;
         }
         let mut is_done = true;
         for (holders, due) in closed_first {

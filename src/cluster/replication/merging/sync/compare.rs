@@ -8,7 +8,7 @@ use super::message::{Answer, KeyDigest, Leaves, Omitted, Request};
 use super::{Replication, Summary, SyncError};
 use crate::cluster::replication::peers::Peer;
 use crate::engine::preloading::Window;
-use crate::store::cold::Wait;
+use crate::store::cold::{ColdError, Wait};
 use crate::store::effect::Stamped;
 use crate::store::{Databases, PartitionGuard};
 use xxhash_rust::xxh3::xxh3_64;
@@ -117,9 +117,11 @@ impl Replication {
             if era(&guard, engine.store().databases()) != joined {
                 return None;
             }
-            omitted.is_unreadable |= guard
-                .try_encode_state(*database, key, Wait::No, &mut states)
-                .is_err();
+            let encoded = guard.try_encode_state(*database, key, Wait::No, &mut states);
+            if let Err(ColdError::NotLoaded(address)) = encoded {
+                engine.tiering().report_damage(key, address);
+            }
+            omitted.is_unreadable |= encoded.is_err();
         }
         Some((joined, states, omitted))
     }
