@@ -81,9 +81,9 @@ impl Transaction<'_> {
     }
 
     /// Frees what earlier commands have loaded if that is much, so that a script can read more than fits in memory.
-    pub(crate) fn limit_loaded(&mut self) {
+    pub(crate) fn limit_loaded(&mut self, coming_bytes: usize) {
         if let Some(loading) = self.loading.get_mut()
-            && loading.bytes.get() > KEPT_BYTES_MAX
+            && loading.bytes.get() + coming_bytes > KEPT_BYTES_MAX
         {
             loading.bytes.set(0);
             loading.is_scan = true;

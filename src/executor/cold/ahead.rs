@@ -68,7 +68,8 @@ pub(crate) fn pin_commands<'r>(
     database: DatabaseId,
     commands: &mut dyn Iterator<Item = (&'r CommandSpec, Request<'r>)>,
 ) -> Result<usize, CommandError> {
-    transaction.limit_loaded();
+    // Each value is pinned, and then decoded.
+    transaction.limit_loaded(2 * LOAD_BYTES_MAX);
     let (mut missing, mut count, mut has_room) = (Missing::default(), 0, true);
     while has_room && let Some((spec, request)) = commands.next() {
         for_each_value(spec, request, |key| {

@@ -40,10 +40,14 @@ fn for_each_value<'r>(spec: &CommandSpec, request: Request<'r>, visit: impl FnMu
             .intersects(Flags::TWO_PHASE | Flags::BEFORE_WRITE) => {}
         [] | [_] => spec.keys.of(request).for_each(visit),
         _ => {
-            let used = accesses(spec, request)
-                .into_iter()
-                .filter(|it| is_used(it.1));
-            used.map(|it| request.arg(it.0)).for_each(visit);
+            // In a malformed request, specifications may find keys that are not locked.
+            let mut unused = accesses(spec, request);
+            unused.retain(|it| !is_used(it.1));
+            let used = spec
+                .keys
+                .positions(request)
+                .filter(|at| unused.iter().all(|it| it.0 != *at));
+            used.map(|at| request.arg(at)).for_each(visit);
         }
     }
 }
@@ -57,7 +61,7 @@ pub(crate) fn load_declared(
     database: DatabaseId,
     (spec, request): (&CommandSpec, Request<'_>),
 ) -> CommandResult {
-    transaction.limit_loaded();
+    transaction.limit_loaded(0);
     let mut stubs = SmallVec::<[&[u8]; 4]>::new();
     for_each_value(spec, request, |key| match transaction.find(database, key) {
         Some(entry) if entry.is_stub() => stubs.push(key),

@@ -87,6 +87,7 @@ fn commands_read_only_what_they_need_and_only_once() {
             1,
         ),
         ("SORT l BY w* GET w*", "[8, 9]", 3),
+        ("ZUNIONSTORE d 2 a", "-ERR syntax error", 0),
         ("LCS d f", "e", 2),
         (
             "ITEM.FUNCTION SET one 'return 1'; ITEM.CALL_RO one h",

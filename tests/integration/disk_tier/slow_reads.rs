@@ -95,6 +95,7 @@ fn check_requests(disk: &Disk, port: u16, leader: &mut Connection) {
         ("EVAL \"return redis.call('GET', 'c')\" 0\n", 1, "3"),
         ("BLMOVE l l LEFT LEFT 0\n", 1, "x"),
     ] {
+        println!("{lines:?} at {port}");
         spill(leader);
         disk.hold(count, &mut other, || client.send(lines.as_bytes()).unwrap());
         let replies = Vec::from_iter(lines.lines().map(|_| client.read().to_string()));
