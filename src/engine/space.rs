@@ -1,6 +1,6 @@
 //! Estimates the disk space of the next checkpoint from the data in memory. The log leaves this space free.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::lock::Mutex;
 
@@ -18,6 +18,8 @@ pub(super) struct Expected {
     last: Mutex<Last>,
     /// Number of bytes that the running checkpoint has written so far.
     written: AtomicU64,
+    /// Whether the last one may have had stubs for values that were in memory.
+    had_stubs: AtomicBool,
 }
 
 /// Size of the last checkpoint, in bytes.
@@ -46,6 +48,7 @@ impl Expected {
             memory,
             last: Mutex::default(),
             written: AtomicU64::new(0),
+            had_stubs: AtomicBool::new(false),
         }
     }
 
@@ -56,10 +59,18 @@ impl Expected {
 
     /// Returns the bytes that the next checkpoint needs, or that the running one still needs.
     pub(super) fn bytes(&self) -> u64 {
-        let bytes = self.size();
+        let bytes = match self.had_stubs.load(Ordering::Relaxed) {
+            // Those values may all have changed since, while memory has stayed the same.
+            true => self.size().max(self.memory.bytes() as u64),
+            false => self.size(),
+        };
         let written = self.written.load(Ordering::Relaxed);
         // More than what is left to write, since data may grow meanwhile.
         bytes.saturating_sub(written) + bytes / 8 + LEAST
+    }
+
+    pub(super) fn note_stubs(&self, had_stubs: bool) {
+        self.had_stubs.store(had_stubs, Ordering::Relaxed);
     }
 
     pub(super) fn note_written(&self, bytes: u64) {
@@ -131,6 +142,15 @@ mod tests {
                 "{bytes}"
             );
         }
+    }
+
+    #[test]
+    fn one_of_stubs_does_not_lower_the_space_for_the_next() {
+        let expected = expected();
+        expected.note_written(MEMORY / 50);
+        expected.note_stubs(true);
+        expected.end(true);
+        assert!(expected.bytes() > MEMORY);
     }
 
     #[test]

@@ -177,6 +177,7 @@ impl Engine {
         let result = self
             .write_checkpoint(rest)
             .map_err(|error| Arc::<str>::from(error.to_string()));
+        checkpoints.expected.note_stubs(self.store.may_have_stubs());
         checkpoints.expected.end(result.is_ok());
         let mut status = checkpoints.status.lock();
         status.last_duration = Some(began.elapsed());
@@ -223,6 +224,7 @@ impl Engine {
             if let Err(error) = self.log.give_back() {
                 tracing::warn!(%error, "can't remove recycled segments");
             }
+            self.write_back(partition);
             walk::write_listing(self, partition, &mut writer, Some(&mut manifest), rest)?;
             writer.end_partition()?;
             self.checkpoints.expected.note_written(writer.position());

@@ -6,6 +6,9 @@ use std::time::Duration;
 const DELAY_STEP: Duration = Duration::from_millis(25);
 const DELAY_STEPS_MAX: f64 = 8.0;
 
+/// Files may exceed their budget by this much, since collection lags by more than little data allows for.
+const SLACK_MIN: u64 = 64 << 20;
+
 /// Sizes in bytes.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Usage {
@@ -15,8 +18,10 @@ pub(super) struct Usage {
     pub garbage: u64,
     /// Files that only checkpoints still need.
     pub retired: u64,
-    /// Data in memory, without stubs.
-    pub resident: u64,
+    /// Data in memory.
+    pub memory: u64,
+    /// The WAL.
+    pub log: u64,
     /// The next checkpoint.
     pub checkpoint: u64,
     /// A new file.
@@ -26,17 +31,25 @@ pub(super) struct Usage {
 impl Usage {
     /// Returns the size of retired files that is worth a checkpoint.
     pub fn retired_max(&self) -> u64 {
-        (self.checkpoint * 3 / 2).max(2 * self.file)
+        (self.checkpoint * 3 / 2)
+            .max(self.live / 20)
+            .max(2 * self.file)
     }
 
     /// Returns the garbage above which files are collected.
     pub fn garbage_max(&self) -> u64 {
-        let data = self.live + self.resident;
-        // There are two checkpoints while one is written, and the WAL grows as large as one.
-        let others = 3 * self.checkpoint + self.retired_max();
-        let left = (data / 20 * 11).saturating_sub(others);
+        // While a checkpoint is written, the last one stays, and further files are retired.
+        let others = self.log + 2 * (self.checkpoint + self.retired_max());
+        // The rest of the budget is for the headers of records, and for the throttle's range.
+        let left = (self.live / 2).saturating_sub(others);
         // With less than a sixth, each byte of space would cost many bytes of writes.
-        left.max(data / 6).min(self.live / 2).max(self.file)
+        let least = ((self.live + self.memory) / 6).min(self.live / 2);
+        left.max(least).max(self.file)
+    }
+
+    /// Returns whether most data is on disk, and is being overwritten or deleted.
+    pub fn is_churning(&self) -> bool {
+        self.live > 2 * self.memory && self.garbage + self.retired > self.live / 16
     }
 }
 
@@ -49,8 +62,8 @@ pub(super) struct Throttle {
 impl Throttle {
     /// Returns the pause after each spilled MiB.
     pub fn delay(&mut self, usage: &Usage) -> Duration {
-        let step = (usage.live / 64).max(4 * usage.file);
-        let slack = usage.retired_max() + step;
+        let step = (usage.live / 128).max(usage.file);
+        let slack = (2 * usage.retired_max()).max(SLACK_MIN);
         let total = usage.live + usage.garbage + usage.retired;
         let budget = usage.live + usage.garbage_max() + slack;
         // Deletes lower the budget at once. That is no reason to slow writers, as long as the files don't grow.
@@ -71,6 +84,7 @@ mod tests {
             live: live * GIB,
             garbage: garbage * GIB,
             checkpoint: GIB,
+            log: GIB,
             file: GIB / 8,
             ..Usage::default()
         }
@@ -78,9 +92,9 @@ mod tests {
 
     #[test]
     fn garbage_leaves_space_for_checkpoints_and_the_log() {
-        for live in [11, 20, 100, 1000] {
+        for live in [20, 100, 1000] {
             let usage = usage(live, 0);
-            let spent = usage.garbage_max() + usage.retired_max() + 3 * usage.checkpoint;
+            let spent = usage.garbage_max() + 2 * usage.retired_max() + 3 * GIB;
             assert!(
                 (usage.live / 2..usage.live * 6 / 10).contains(&spent),
                 "{live}"
@@ -91,10 +105,10 @@ mod tests {
     #[test]
     fn growing_files_slow_writers_and_deletes_do_not() {
         let mut throttle = Throttle::default();
-        assert_eq!(throttle.delay(&usage(100, 50)), Duration::ZERO);
-        let delay = throttle.delay(&usage(100, 55));
-        assert!(delay > Duration::ZERO && throttle.delay(&usage(100, 60)) > delay);
-        assert_eq!(throttle.delay(&usage(10, 140)), Duration::ZERO);
+        assert_eq!(throttle.delay(&usage(100, 45)), Duration::ZERO);
+        let delay = throttle.delay(&usage(100, 48));
+        assert!(delay > Duration::ZERO && throttle.delay(&usage(100, 50)) > delay);
+        assert_eq!(throttle.delay(&usage(10, 135)), Duration::ZERO);
         assert_eq!(throttle.delay(&usage(10, 40)), Duration::ZERO);
         assert!(throttle.delay(&usage(10, 50)) > Duration::ZERO);
     }

@@ -96,19 +96,17 @@ impl Engine {
         Ok(self.drain_some(&mut collector.drain) || self.plan(collector)?)
     }
 
-    /// Counts the live bytes of all files, and the memory of stubs.
+    /// Counts the live bytes of all files.
     ///
     /// A closed file gets no new stubs, and stubs never change their partition. Undo state and narrowed keys are back when
     /// the partition can be locked. So a closed file that no partition addresses at its turn is unused for good.
-    fn count_live(&self) -> (Vec<Counted>, u64) {
+    fn count_live(&self) -> Vec<Counted> {
         let spiller = self.tiering.lock_spiller();
         let files = self.tiering.tier.files().into_iter();
         drop(spiller);
         let mut files: Vec<_> = files.map(|file| Counted { file, live: 0 }).collect();
-        let mut stub_bytes = 0;
         for id in self.store.ids() {
             self.store.look_at_all(id, &mut |half| {
-                stub_bytes += half.cold_totals().stub_bytes;
                 half.live_bytes(|file, bytes| {
                     if let Ok(index) = files.binary_search_by_key(&file, |it| it.file.id) {
                         files[index].live += bytes;
@@ -124,16 +122,17 @@ impl Engine {
         for counted in &mut files {
             counted.live += shelves.get(&counted.file.id).unwrap_or(&0);
         }
-        (files, stub_bytes)
+        files
     }
 
     /// Deletes unused files, asks for a checkpoint and chooses the next victim, as far as each is due. Returns whether a file
     /// was deleted, closed or chosen.
     fn plan(&self, collector: &mut Collector) -> io::Result<bool> {
         let tiering = &self.tiering;
-        let (mut files, stub_bytes) = self.count_live();
+        let mut files = self.count_live();
         let mut usage = Usage {
-            resident: tiering.pressure.used().saturating_sub(stub_bytes),
+            memory: tiering.pressure.used(),
+            log: self.log.status().bytes_on_disk,
             checkpoint: self.checkpoints.expected.size(),
             file: tiering.file_bytes(),
             ..Usage::default()
@@ -144,6 +143,7 @@ impl Engine {
         }
         usage.live = files.iter().map(|it| it.live).sum();
         usage.garbage = files.iter().map(Counted::garbage).sum();
+        tiering.writes_back.store(usage.is_churning(), Relaxed);
         let is_short = self.room_for_values() < tiering.reserve().cast_signed();
         let is_due = is_short || usage.garbage > usage.garbage_max();
         has_worked |= self.choose_victim(collector, files, &usage, is_due);

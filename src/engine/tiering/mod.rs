@@ -20,6 +20,7 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 mod waker;
+mod write_back;
 
 use std::io;
 use std::path::Path;
@@ -73,6 +74,8 @@ pub(crate) struct Tiering {
     has_unsaved_repairs: AtomicBool,
     /// The pause after each spilled MiB that lets garbage collection catch up, in microseconds.
     delay_micros: AtomicU64,
+    /// Whether checkpoints write values back.
+    writes_back: AtomicBool,
     is_full: AtomicBool,
     is_closed: AtomicBool,
     spilled_values: AtomicU64,
@@ -131,6 +134,7 @@ impl Tiering {
             checkpoint_wanted: Notify::new(),
             has_unsaved_repairs: AtomicBool::new(false),
             delay_micros: AtomicU64::new(0),
+            writes_back: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             spilled_values: AtomicU64::new(0),

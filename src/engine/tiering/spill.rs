@@ -17,13 +17,13 @@ use super::shelves::{self, Ends, Outgoing};
 use super::sweep::{Found, Lock, Sweep};
 use crate::clock::Clock;
 use crate::engine::Engine;
-use crate::store::{AccessClock, Entry, Store};
-use crate::tier::RECORD_BYTES_MAX;
+use crate::store::{AccessClock, Entry, Partition, Store};
+use crate::tier::{Address, RECORD_BYTES_MAX};
 
 /// A smaller value saves little beside its stub, and a larger one takes too long to copy under a lock.
 pub(super) const WORTHWHILE: RangeInclusive<usize> = 128..=8 << 20;
 /// Bytes that are written at once.
-const BATCH_BYTES: u64 = 2 << 20;
+pub(super) const BATCH_BYTES: u64 = 2 << 20;
 /// A stretch has at least this many values to choose from.
 const CHOICE_MIN: usize = 16;
 /// Number of values that are copied or replaced under one lock.
@@ -175,7 +175,7 @@ fn keep_coldest(candidates: &mut Vec<Candidate>, clock: &AccessClock, bytes_max:
 }
 
 /// Returns how many candidates it takes to reach `bytes`.
-fn batch_len(candidates: &[Candidate], bytes: u64) -> usize {
+pub(super) fn batch_len(candidates: &[Candidate], bytes: u64) -> usize {
     let mut sum = 0;
     let last = candidates.iter().position(|(_, (size, _))| {
         sum += size;
@@ -220,10 +220,13 @@ impl Tiering {
     /// Spills one batch if memory is short. The files may grow by `room` bytes.
     pub(super) fn spill_batch(&self, store: &Store, room: i64) -> io::Result<Spilled> {
         let mut spiller = self.lock_spiller();
-        if !self.pressure.is_high() {
+        if !self.is_on() {
             return Ok(Spilled::Idle);
         }
         self.source.attach(store);
+        if !self.pressure.is_high() {
+            return Ok(Spilled::Idle);
+        }
         let lock: Lock<'_, '_> = &|id| store.lock_briefly(id);
         let limit = self.pressure.limit();
         let bytes = margin(limit).min(BATCH_BYTES);
@@ -263,6 +266,24 @@ impl Tiering {
         candidates: &[Candidate],
         ends: Ends,
     ) -> io::Result<u64> {
+        self.write_with(
+            spiller,
+            lock,
+            candidates,
+            ends,
+            |copy, partition, address| copy.install(partition, address),
+        )
+    }
+
+    /// The same with another way to replace a value.
+    pub(super) fn write_with(
+        &self,
+        spiller: &mut Spiller,
+        lock: Lock<'_, '_>,
+        candidates: &[Candidate],
+        ends: Ends,
+        install: fn(&Outgoing<'_>, &mut Partition, Address) -> bool,
+    ) -> io::Result<u64> {
         let runs = copy(self, lock, candidates, ends);
         let copies = runs.iter().flat_map(|(_, copies)| copies);
         let records: Vec<_> = copies.map(Outgoing::record).collect();
@@ -285,7 +306,7 @@ impl Tiering {
             };
             for (copy, address) in copies.iter().zip(own) {
                 partition.show(partition.half_of(copy.database()));
-                installed += u64::from(copy.install(&mut partition, *address));
+                installed += u64::from(install(copy, &mut partition, *address));
                 garbage.append(&mut partition.take_garbage());
             }
         }

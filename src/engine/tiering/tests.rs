@@ -239,3 +239,19 @@ fn the_scrub_finds_damage_and_read_errors_destroy_nothing() {
     assert_eq!(scrubbed(), [(DATABASE, vec![0; 4])]);
     assert!((1..20).all(|key| world.check(key).is_some()));
 }
+
+#[test]
+fn a_checkpoint_amid_garbage_has_stubs_for_values_that_stay_in_memory() {
+    let world = World::new();
+    let engine = &world.engine;
+    world.fill(0..500);
+    world.delete(0..60);
+    world.collect();
+    let before = engine.store().allocated_bytes();
+    engine
+        .checkpoint(engine.checkpoints().claim().unwrap())
+        .unwrap();
+    assert!(engine.checkpoints().status().last_bytes.unwrap() < MEMORY / 4);
+    assert!(engine.store().allocated_bytes() >= before);
+    (60..500).for_each(|key| _ = world.check(key));
+}

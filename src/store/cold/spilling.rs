@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use coterie_protocol::{DatabaseId, Version};
 
-use super::{Stub, Summary, Wait};
+use super::{Stub, Summary, Value, Wait};
 use crate::store::register::Content;
 use crate::store::{Entry, Kind, Partition, PartitionGuard};
 use crate::tier::Address;
@@ -67,6 +67,19 @@ impl Partition {
     /// Replaces a value by the address of its copy, unless it has changed. Returns whether it did.
     pub(crate) fn install_stub(&mut self, copy: &ValueCopy, address: Address) -> bool {
         self.install(copy, Some(address), None)
+    }
+
+    /// The same, but the stub stays loaded.
+    pub(crate) fn install_loaded(&mut self, copy: &ValueCopy, address: Address) -> bool {
+        // The old value goes first, so that the new one can take its place in the allocator.
+        let is_installed = self.install_stub(copy, address);
+        if is_installed {
+            let value = Value::decode(copy.kind, Bytes::copy_from_slice(&copy.bytes), self.seed);
+            self.convert(copy.database, &copy.key, |entry| {
+                entry.edit_stub(|stub| stub.loaded = value)
+            });
+        }
+        is_installed
     }
 
     /// The same with the copy as a Zstandard frame.

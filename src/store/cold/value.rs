@@ -26,7 +26,7 @@ pub(in crate::store) enum Value {
 }
 
 impl Value {
-    fn decode(kind: Kind, bytes: Bytes, seed: u64) -> Option<Value> {
+    pub(super) fn decode(kind: Kind, bytes: Bytes, seed: u64) -> Option<Value> {
         if kind == Kind::String {
             return Some(Value::Text(bytes));
         }
