@@ -82,7 +82,7 @@ pub(crate) fn admit(
         return Ok(Some(Delay::Pause(until_ms)));
     }
     if node.engine.store().may_have_stubs()
-        && let delay @ Some(_) = resources::delay_for_tier(node, session, flags)
+        && let delay @ Some(_) = resources::delay_for_tier(node, session, spec, flags)
     {
         return Ok(delay);
     }

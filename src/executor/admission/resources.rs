@@ -7,7 +7,7 @@ use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
 use crate::executor::routing::router::{MOVING, routing_keys};
 use crate::executor::session::{Session, multi};
-use crate::executor::spec::{CommandSpec, Flags};
+use crate::executor::spec::{Categories, CommandSpec, Flags, Plain};
 use crate::executor::{CommandError, CommandResult};
 use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
@@ -54,12 +54,20 @@ pub(crate) fn check_resources(
 
 /// Holds a command behind blocked clients that wait for cold values, or a writer until spilling has caught up.
 #[inline]
-pub(super) fn delay_for_tier(node: &Node, session: &Session, flags: Flags) -> Option<Delay> {
+pub(super) fn delay_for_tier(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    flags: Flags,
+) -> Option<Delay> {
     if session.outstanding.woken.is_some() && !session.origin.forwarded {
         return Some(Delay::EarlierReplies);
     }
     // Even a command that only removes elements brings its value back into memory.
-    (flags.is_write() && node.engine.tiering().must_wait()).then(|| Delay::Room(0))
+    let only_deletes_keys =
+        || spec.categories.contains(Categories::KEYSPACE) && matches!(spec.plain, Plain::Always);
+    (flags.is_write() && node.engine.tiering().must_wait() && !only_deletes_keys())
+        .then(|| Delay::Room(0))
 }
 
 /// Returns whether the log has room for `earlier_bytes` and more than [`record_bytes`], without a look at the arguments.

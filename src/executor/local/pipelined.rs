@@ -248,8 +248,8 @@ impl<R: Role> Series<'_, R> {
         next.partition == done.partition
             && next.command.spec.flags.contains(Flags::FAST)
             && transaction.changed_bytes() < SHARED_BYTES_MAX
-            // Memory is counted at the unlock.
-            && self.batch.config.maxmemory == 0
+            // Memory is counted at the unlock, which is early enough for spilling.
+            && (self.batch.config.maxmemory == 0 || self.node.engine.tiering().keeps_limit())
             && transaction.is_unobserved()
             && (self.node.engine.waited_keys().is_empty() || !transaction.has_changes() || !self.is_waited_for(*done))
             && self.role.shares_route(self.session, self.batch, next)
