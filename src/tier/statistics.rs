@@ -16,10 +16,7 @@ pub(super) struct Counters {
     read_nanoseconds: AtomicU64,
     read_durations: Histogram,
     pub pool_reads: AtomicU64,
-    pub written_values: AtomicU64,
     pub written_bytes: AtomicU64,
-    pub raw_bytes: AtomicU64,
-    pub compressed_bytes: AtomicU64,
     pub dictionaries: AtomicU64,
 }
 
@@ -53,13 +50,8 @@ pub struct Statistics {
     pub pool_reads: u64,
     /// Total duration of the reads, with queueing and decompression.
     pub read_micros: u64,
-    pub written_values: u64,
     /// Includes relocated records, headers and padding.
     pub written_bytes: u64,
-    /// Length of the written values before compression.
-    pub raw_bytes: u64,
-    /// Their length after it.
-    pub compressed_bytes: u64,
     pub dictionaries: u64,
     read_durations: Vec<(u64, u64)>,
 }
@@ -84,10 +76,7 @@ impl Tier {
             damaged_reads: counters.damaged_reads.load(Relaxed),
             pool_reads: counters.pool_reads.load(Relaxed),
             read_micros: counters.read_nanoseconds.load(Relaxed) / 1000,
-            written_values: counters.written_values.load(Relaxed),
             written_bytes: counters.written_bytes.load(Relaxed),
-            raw_bytes: counters.raw_bytes.load(Relaxed),
-            compressed_bytes: counters.compressed_bytes.load(Relaxed),
             dictionaries: counters.dictionaries.load(Relaxed),
             read_durations,
         }

@@ -59,22 +59,10 @@ impl Writer {
         }
         self.prepare();
         let mut addresses = Vec::with_capacity(records.len());
-        let (mut raw, mut compressed) = (0, 0);
         for (key, value) in records {
-            let address = self.push_value(key, value)?;
-            raw += value.len();
-            compressed += address.size as usize - HEADER_BYTES - key.len();
-            addresses.push(address);
+            addresses.push(self.push_value(key, value)?);
         }
         self.flush()?;
-        let counters = &self.tier.counters;
-        counters
-            .written_values
-            .fetch_add(records.len() as u64, Relaxed);
-        counters.raw_bytes.fetch_add(raw as u64, Relaxed);
-        counters
-            .compressed_bytes
-            .fetch_add(compressed as u64, Relaxed);
         Ok(addresses)
     }
 

@@ -72,11 +72,7 @@ async fn a_dictionary_is_trained_and_stays_with_its_files() {
 fn incompressible_values_pause_compression_until_others_come() {
     let (_, tier, mut writer) = in_memory();
     append(&mut writer, &noise(1100, 1000));
-    let statistics = tier.statistics();
-    assert_eq!(
-        (statistics.dictionaries, statistics.compressed_bytes),
-        (0, 1_100_000)
-    );
+    assert_eq!(tier.statistics().dictionaries, 0);
     let addresses = append(&mut writer, &vec![vec![7; 1000]; 100]);
     let plain = addresses.iter().filter(|it| it.size > 1000).count();
     assert!((1..13).contains(&plain), "{plain}");
