@@ -31,7 +31,10 @@ impl Partition {
             };
             let context = replica.context(database);
             self.make_keyspace(database);
-            for entry in old.into_entries() {
+            for mut entry in old.into_entries() {
+                if entry.has_cold_parts() && entry.kind() != Kind::String {
+                    self.require_to_merge(&mut entry);
+                }
                 let key = entry.key().to_vec();
                 let hash = self.hash(&key);
                 let entry = if replicated {

@@ -1,6 +1,6 @@
 //! Brings cold values back: for a read, or for an effect that changes them.
 
-use coterie_protocol::DatabaseId;
+use coterie_protocol::{DatabaseId, Version};
 use smallvec::SmallVec;
 
 use super::{ColdError, ColdSource, Stub, Wait};
@@ -197,22 +197,21 @@ impl Partition {
 
     /// The same for an entry on its way to the merging half. Only strings are stubs there, so a damaged one becomes a string.
     pub(in crate::store) fn require_to_merge(&self, entry: &mut Entry) {
-        if entry.has_cold_shelves() {
-            if entry
+        let loaded = match entry.is_stub() {
+            true => (entry.read_value(self.source(), self.seed, Wait::Required))
+                .map(|value| entry.promote(value)),
+            false => entry
                 .cold_shelves()
-                .any(|it| it.load(Wait::Required).is_err())
-            {
-                entry.set_stub(super::shelves::damaged(Kind::String));
-            }
+                .try_for_each(|it| it.load(Wait::Required).map(drop)),
+        };
+        if loaded.is_ok() {
             return;
         }
-        match entry.read_value(self.source(), self.seed, Wait::Required) {
-            Ok(value) => entry.promote(value),
-            Err(_) => entry.edit_stub(|stub| {
-                stub.damage();
-                stub.summary.kind = Kind::String;
-            }),
+        if entry.kind() != Kind::String {
+            // It must lose to the collection at other replicas: two types with one stamp would delete each other.
+            entry.set_version(Version(entry.version().0.saturating_sub(1)));
         }
+        entry.set_stub(super::shelves::damaged(Kind::String));
     }
 
     /// Returns an entry in a form whose value can be read, and changes nothing.

@@ -208,6 +208,34 @@ fn another_replica_repairs_a_damaged_counter() {
 }
 
 #[test]
+fn a_lost_hash_that_begins_to_merge_is_repaired_and_deletes_nothing() {
+    for is_switch in [true, false] {
+        let [mut sound, mut lost] = [false, true].map(|is_lost| {
+            let (mut partition, disk) = spilled(field(b"f"));
+            if is_lost {
+                disk.lose_all();
+            }
+            let keyspace = is_switch.then(|| partition.take_keyspace(DATABASE).unwrap());
+            partition.set_replicated(true);
+            if let Some(keyspace) = keyspace {
+                partition.take_in(DATABASE, keyspace, Some(Version::new(9, 0)));
+            }
+            partition
+        });
+        assert!(entry(&lost).is_damaged());
+        let send = |from: &Partition, to: &mut Partition| {
+            let mut state = Vec::new();
+            from.encode_state(DATABASE, KEY, &mut state);
+            to.merge_state(&state, None, 0, &clock()).unwrap();
+            assert_eq!(entry(to).hash().unwrap().len(), 1);
+        };
+        send(&sound, &mut lost);
+        send(&lost, &mut sound);
+        assert_eq!(lost.digest(DATABASE, KEY), sound.digest(DATABASE, KEY));
+    }
+}
+
+#[test]
 fn a_polled_stream_keeps_its_watched_version() {
     let [group, consumer] =
         [Attribute::Group(b"g"), Attribute::Consumer(b"g", b"c")].map(|it| it.encode());
