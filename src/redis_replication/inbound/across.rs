@@ -16,9 +16,11 @@ use crate::rdb;
 
 /// Replies with the expiry of a key, or 0, and its value; with nothing if it is missing.
 pub(crate) fn whole(call: &mut Call<'_, '_>) -> CommandResult {
+    let loader = call.loader();
     match call.transaction.peek(call.database, call.request.arg(1)) {
         None => call.reply.array(0),
         Some(entry) => {
+            loader.load_whole(entry)?;
             call.reply.array(2);
             call.reply
                 .bulk(entry.expire_at().unwrap_or(0).to_string().as_bytes());
