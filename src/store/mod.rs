@@ -515,9 +515,11 @@ impl std::ops::DerefMut for PartitionGuard<'_> {
 }
 
 impl PartitionGuard<'_> {
-    /// Widens a narrowed lock, tells Redis replicas and the watchers of expired keys, and unloads cold values.
+    /// Unloads cold values, widens a narrowed lock, and tells Redis replicas and the watchers of expired keys.
     #[cold]
     fn hand_over(&mut self) {
+        // Freeing a large collection takes long, so the lock stays narrow meanwhile.
+        self.halves.all_mut().for_each(Partition::unload_all);
         if let Some(rest) = self.rest {
             self.widen(rest);
         }
@@ -525,7 +527,6 @@ impl PartitionGuard<'_> {
             self.drain_tap();
         }
         for half in self.halves.all_mut() {
-            half.unload_all();
             if !half.departed.is_empty() {
                 let keys = std::mem::take(&mut half.departed);
                 let which = if half.is_replicated() {

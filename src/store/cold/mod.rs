@@ -102,8 +102,8 @@ impl Cold {
         }
     }
 
-    pub fn join(&mut self, part: &mut Cold) {
-        self.loaded.append(&mut part.loaded);
+    pub fn join(&mut self, part: &Cold) {
+        debug_assert!(part.loaded.is_empty());
         self.hits += part.hits;
         self.misses += part.misses;
     }

@@ -66,7 +66,7 @@ const FREE_ELEMENTS_MAX: usize = 64;
 /// A key with its value, expiry and metadata.
 pub struct Entry(NonNull<u8>);
 
-// SAFETY: an entry owns its allocation and everything it points to, and shares nothing.
+// SAFETY: an entry owns its allocation and everything it points to. A stub shares its value, but is `Send` and `Sync`.
 unsafe impl Send for Entry {}
 // SAFETY: `&Entry` only reads.
 unsafe impl Sync for Entry {}

@@ -8,6 +8,13 @@ use crate::store::collection::{Form, Small};
 use crate::store::effect::Kind;
 use crate::tier::Address;
 
+// The unsafe code relies on these. Only its length tells a summary from a pointer.
+const _: () = {
+    const fn can_be_shared<T: Send + Sync>() {}
+    can_be_shared::<Stub>();
+    assert!(Summary::BYTES != size_of::<usize>());
+};
+
 impl Entry {
     /// Allocates a stub; the value of the parts is ignored.
     pub(in crate::store) fn with_stub(parts: &Parts<'_>, stub: Stub) -> Self {
