@@ -394,7 +394,7 @@ parameters! {
         /// Number of keys sampled for each eviction. Larger values are more accurate and slower.
         maxmemory_samples: u32 = "5", integer(1, i32::MAX as i64), Live;
         /// Size in bytes above which values in memory are compressed with Zstandard, in the background. With 0, none
-        /// are, and those that were are expanded.
+        /// are, and those that were are expanded as far as they fit.
         compress_values_above: u64 = "0", memory(0, LARGEST), Live;
         /// How slowly a key's LFU counter grows. Larger values need more accesses.
         lfu_log_factor: u32 = "10", natural(), Live;

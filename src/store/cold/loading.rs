@@ -118,7 +118,8 @@ impl Partition {
         };
         let value = entry.read_value(self.source(), self.seed, wait)?;
         let stays = entry.summary().is_some_and(|it| it.was_read)
-            && used.is_some_and(|clock| clock.is_recent(entry.access()));
+            && used.is_some_and(|clock| clock.is_recent(entry.access()))
+            && (entry.compressed().is_none() || self.cold.shared.reserve_copy(entry.value_bytes()));
         match entry.cold_address() {
             Some(_) => self.cold.misses += u64::from(used.is_some()),
             None => self.cold.hits += u64::from(used.is_some()),

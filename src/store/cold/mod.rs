@@ -17,7 +17,7 @@ mod tests;
 mod usage;
 mod value;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicIsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -79,6 +79,16 @@ pub(super) struct Shared {
     source: OnceLock<Arc<dyn ColdSource>>,
     shelves: OnceLock<Arc<ShelfSource>>,
     may_have_stubs: AtomicBool,
+    /// Bytes that further expanded copies of compressed values may take.
+    room_for_copies: AtomicIsize,
+}
+
+impl Shared {
+    /// Takes room for an expanded copy, if there is enough.
+    fn reserve_copy(&self, bytes: usize) -> bool {
+        let (room, bytes) = (&self.room_for_copies, bytes as isize);
+        room.load(Ordering::Relaxed) >= bytes && room.fetch_sub(bytes, Ordering::Relaxed) >= bytes
+    }
 }
 
 /// A partition's state besides the stubs themselves.
@@ -117,6 +127,12 @@ impl Store {
             .shelves
             .get_or_init(|| ShelfSource::new(source.clone()));
         self.cold.may_have_stubs.store(true, Ordering::Relaxed);
+    }
+
+    /// Lets reads leave expanded copies of this many more bytes beside compressed values.
+    pub(crate) fn allow_copies(&self, bytes: u64) {
+        let bytes = bytes.try_into().unwrap_or(isize::MAX);
+        self.cold.room_for_copies.store(bytes, Ordering::Relaxed);
     }
 
     /// Whether there is a source, or has ever been a stub.

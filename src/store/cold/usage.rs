@@ -23,6 +23,8 @@ pub(crate) struct ColdTotals {
     pub compressed_bytes: u64,
     /// Their size before.
     pub expanded_bytes: u64,
+    /// Size of the expanded copies that are kept beside them.
+    pub copy_bytes: u64,
     /// Number of keys that clients have read without the disk tier.
     pub hits: u64,
     /// Number of those that came from it.
@@ -49,6 +51,7 @@ impl ColdTotals {
         self.compressed += other.compressed;
         self.compressed_bytes += other.compressed_bytes;
         self.expanded_bytes += other.expanded_bytes;
+        self.copy_bytes += other.copy_bytes;
         self.hits += other.hits;
         self.misses += other.misses;
     }
@@ -101,6 +104,9 @@ impl Usage {
             add(&mut totals.compressed, 1);
             add(&mut totals.compressed_bytes, frame.len());
             add(&mut totals.expanded_bytes, summary.value_bytes as usize);
+            if !entry.is_cold() {
+                add(&mut totals.copy_bytes, summary.value_bytes as usize);
+            }
         } else {
             add(&mut totals.damaged, 1);
         }
