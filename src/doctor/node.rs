@@ -26,7 +26,7 @@ const CHECKS: &[Check] = &[
     tier::room,
     tier::memory,
     tier::latency,
-    tier::hit_rate,
+    tier::summary,
     pause,
     certificate,
     password,

@@ -6,7 +6,7 @@ use super::finding::Severity::{Failure, Note, Warning};
 use super::resources::is_near;
 use super::text::size;
 
-/// Fewer reads say little about the disk or the workload.
+/// Fewer reads say little about the disk.
 const READS_MIN: usize = 10_000;
 /// An SSD stays far below this.
 const SLOW_MICROSECONDS: usize = 20_000;
@@ -87,17 +87,18 @@ pub fn latency(name: &str, facts: &Facts) -> Option<Finding> {
     })
 }
 
-pub fn hit_rate(name: &str, facts: &Facts) -> Option<Finding> {
-    let [hits, misses, on_disk] = ["hits", "misses", "disk_bytes"].map(|it| number(facts, it));
-    (misses >= READS_MIN && misses > hits).then(|| {
-        let percent = hits.saturating_mul(100) / hits.saturating_add(misses);
+pub fn summary(name: &str, facts: &Facts) -> Option<Finding> {
+    let [hits, misses, on_disk, p99] =
+        ["hits", "misses", "disk_bytes", "read_p99_usec"].map(|it| number(facts, it));
+    (number(facts, "keys") > 0).then(|| {
+        let percent = 100 - misses.saturating_mul(100) / hits.saturating_add(misses).max(1);
         let ratio = facts.server.text("disk_tier_compression_ratio").parse().unwrap_or(1.0f64);
-        let on_disk = size(on_disk as u64);
+        let (on_disk, p99_ms) = (size(on_disk as u64), p99 as f64 / 1000.0);
         Note.of(
-            "tier-hit-rate",
+            "disk-tier",
             format!(
-                "{name} has found only {percent}% of the requested values in memory. It has {on_disk} on disk, \
-                 compressed {ratio:.1} to 1."
+                "{name} has {on_disk} of value files, compressed {ratio:.1} to 1. Its hit rate is {percent}%, and the p99 of \
+                 its reads from disk is {p99_ms:.1} ms."
             ),
             "If reads are too slow, raise maxmemory until the frequently used values fit.",
         )

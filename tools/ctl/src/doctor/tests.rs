@@ -127,7 +127,7 @@ fn what_fails_now_or_soon_is_found() {
         (tiered, "disk_tier_read_errors:3", "warning tier-errors", "3 of its reads"),
         (tiered, "disk_tier_max_size:100 disk_tier_disk_bytes:95", "warning tier-full", "95 B"),
         (tiered, "disk_tier_read_p99_usec:30000", "warning tier-slow", "30 ms"),
-        (tiered, "disk_tier_hits:10000 disk_tier_misses:30000", "note tier-hit-rate", "25%"),
+        (tiered, "disk_tier_keys:1 disk_tier_hits:1 disk_tier_misses:3", "note disk-tier", "25%"),
         (cache, "disk_tier_full:1", "warning tier-full", "no room"),
         (cache, "disk_tier_memory_full:1", "warning tier-memory", "can't move"),
         (replica, "master_lag_ms:-1", "note replica", "refuses writes"),
