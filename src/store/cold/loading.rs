@@ -203,7 +203,7 @@ impl Partition {
                 .map(|value| entry.promote(value)),
             false => entry
                 .cold_shelves()
-                .try_for_each(|it| it.load(Wait::Required).map(drop)),
+                .try_for_each(|it| it.load(Wait::Required)),
         };
         if loaded.is_ok() {
             return;
