@@ -120,14 +120,13 @@ fn commands_answer_as_in_memory_also_after_crashes() {
 }
 
 #[test]
-fn replicas_follow_and_are_refilled() {
-    let setup = tiered_cluster(Setup::new(3, Link::Loopback)).flag("stream-node-max-entries", "4");
+fn a_replica_follows_and_a_new_one_is_filled() {
+    let setup = tiered_cluster(Setup::new(2, Link::Loopback)).flag("stream-node-max-entries", "4");
     let (plain, mut cluster) = (plain(), Cluster::start(setup.sharded()));
-    let mut twins = Twins::new(&plain, Vec::from_iter((0..3).map(|it| cluster.client(it))));
+    let mut twins = Twins::new(&plain, Vec::from_iter((0..2).map(|it| cluster.client(it))));
     twins.round();
-    cluster.wait_until_replicas_agree(3);
-    cluster.kill(2);
-    cluster.restart_empty(2);
+    cluster.wait_until_replicas_agree(2);
+    cluster.add();
     cluster.wait_until_replicas_agree(3);
     assert_never_blocked(&mut twins.nodes[0]);
 }
