@@ -48,18 +48,26 @@ fn commands() -> Vec<Vec<Vec<u8>>> {
     commands
 }
 
-fn state(client: &mut Connection) -> [String; 4] {
-    [
-        "DEBUG DIGEST",
-        "XPENDING stream g",
-        "XLEN stream",
-        "PEXPIRETIME list",
-    ]
-    .map(|line| {
-        let reply = client.run(line);
-        assert!(!reply.is_error(""), "{line}: {reply}");
-        reply.to_string()
-    })
+/// The digest of the stream would include the times of its consumer, which a replay changes.
+fn state(client: &mut Connection) -> Vec<Vec<u8>> {
+    let strings = String::from_iter((1..=COUNT).map(|n| format!(" {n}")));
+    let digests = format!("DEBUG DIGEST-VALUE hash list{strings}");
+    let pages = (0..COUNT)
+        .step_by(16)
+        .map(|n| format!("XRANGE stream {} {}", n + 1, n + 16));
+    let lines = pages.chain([
+        digests,
+        "XPENDING stream g".into(),
+        "PEXPIRETIME list".into(),
+    ]);
+    let replies = lines.map(|line| {
+        let (reply, bytes) = client
+            .try_call_raw(&Vec::from_iter(line.split(' ')))
+            .unwrap();
+        assert!(!reply.is_error(""), "{reply}");
+        bytes
+    });
+    replies.collect()
 }
 
 fn peak_bytes(server: &Server) -> usize {
@@ -97,7 +105,7 @@ fn data_beyond_memory_is_taken_in_within_the_limit() {
         let peak = peak_bytes(server);
         println!("{way}: {peak} of {allowed} bytes");
         assert!(peak < allowed, "{way}");
-        assert_eq!(state(&mut server.connect()), expected, "{way}");
+        assert!(state(&mut server.connect()) == expected, "{way}");
     };
 
     let folder = tempfile::tempdir().unwrap();
