@@ -1,13 +1,14 @@
 //! Chooses the shelves of long lists and streams that go to disk, and limits those that reads bring back.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use coterie_protocol::DatabaseId;
 
 use super::Tiering;
 use super::sweep::{Found, Lock};
 use crate::seams::has_threads;
-use crate::store::cold::ValueCopy;
+use crate::store::cold::{ValueCopy, Wait};
 use crate::store::{ColdShelf, Entry, Partition, ShelfCopy, Store};
 use crate::tier::Address;
 
@@ -153,14 +154,19 @@ impl Tiering {
             .is_some_and(|it| it.loaded_bytes() as u64 > most)
     }
 
-    /// Begins to read a shelf into the cache, if that can keep it.
-    pub fn read_ahead(&self, shelf: &ColdShelf) {
-        let is_useful = !shelf.is_loaded() && shelf.bytes() <= self.settings().cache_bytes();
-        if is_useful
+    /// Begins to load a shelf in the background. The cache of values may be too small to keep it.
+    pub fn read_ahead(&self, shelf: &Arc<ColdShelf>) {
+        if !self.spills_always()
             && has_threads()
+            && shelf.begin_read_ahead()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(self.preload(vec![shelf.address()]));
+            let (read, shelf) = (self.preload(vec![shelf.address()]), shelf.clone());
+            runtime.spawn(async move {
+                let _pin = read.await;
+                // The command that needs the shelf meets any error again.
+                let _ = shelf.load(Wait::No);
+            });
         }
     }
 }

@@ -152,17 +152,18 @@ impl Loader<'_> {
         indices: Range<usize>,
         direction: Direction,
     ) -> CommandResult {
-        let is_backward = direction == Direction::Backward;
         let shelves = Vec::from_iter(blocks.cold_at(indices));
-        let farthest = if is_backward {
-            shelves.first()
-        } else {
-            shelves.last()
+        self.load(shelves.iter().copied())?;
+        let (farthest, step) = match direction {
+            Direction::Forward => (shelves.last(), 1),
+            Direction::Backward => (shelves.first(), -1),
         };
-        let entered = farthest.copied().filter(|it| !it.is_loaded());
-        self.load(shelves)?;
-        if let Some(next) = entered.and_then(|it| blocks.cold_beside(it, is_backward)) {
-            self.node.engine.tiering().read_ahead(next);
+        if let Some(farthest) = farthest {
+            // A right guess shows that the reader is sequential.
+            let depth: isize = if farthest.is_read_ahead() { 2 } else { 1 };
+            for next in (1..=depth).filter_map(|it| blocks.cold_beside(farthest, it * step)) {
+                self.node.engine.tiering().read_ahead(next);
+            }
         }
         Ok(())
     }

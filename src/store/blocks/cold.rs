@@ -3,6 +3,7 @@
 //! The record has the key of the list or stream. Its value is the blocks as they are in memory, each behind its length as
 //! a varint.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use super::{Block, BlockView, ShelfSource, varint};
@@ -31,6 +32,7 @@ pub(crate) struct ColdShelf {
     source: Arc<ShelfSource>,
     /// Counted by the source, since readers can't update the memory account of the key.
     loaded: OnceLock<Arc<Vec<Block>>>,
+    is_read_ahead: AtomicBool,
 }
 
 impl ColdShelf {
@@ -49,6 +51,7 @@ impl ColdShelf {
             key,
             source,
             loaded,
+            is_read_ahead: AtomicBool::new(false),
         }
     }
 
@@ -83,6 +86,15 @@ impl ColdShelf {
 
     pub fn is_loaded(&self) -> bool {
         self.loaded.get().is_some()
+    }
+
+    pub fn is_read_ahead(&self) -> bool {
+        self.is_read_ahead.load(Relaxed)
+    }
+
+    /// Returns whether the caller is the one to read it ahead.
+    pub fn begin_read_ahead(&self) -> bool {
+        !self.is_loaded() && !self.is_read_ahead.swap(true, Relaxed)
     }
 
     /// Loads the blocks, which then stay at least as long as the key is locked.

@@ -58,12 +58,19 @@ impl Blocks {
             .filter(|_| (1..self.shelves[number].len - 1).contains(&within))
     }
 
-    /// The shelf after or before another, if it is cold.
-    pub(crate) fn cold_beside(&self, other: &ColdShelf, is_before: bool) -> Option<&ColdShelf> {
-        let number = self.shelf_with(other.stub.first);
-        self.shelves
-            .get(number.checked_add_signed(if is_before { -1 } else { 1 })?)?
-            .cold()
+    /// The shelf at a distance after or before another, if it is cold.
+    pub(crate) fn cold_beside(
+        &self,
+        other: &ColdShelf,
+        distance: isize,
+    ) -> Option<&Arc<ColdShelf>> {
+        let number = self
+            .shelf_with(other.stub.first)
+            .checked_add_signed(distance)?;
+        match &self.shelves.get(number)?.contents {
+            Contents::Resident(_) => None,
+            Contents::Cold(cold) => Some(cold),
+        }
     }
 
     /// Numbers of the shelves with any of the elements at these indices, each with the indices of those within it.

@@ -199,11 +199,23 @@ fn queues_outgrow_memory_and_are_drained_without_writes() {
         }
     }
     assert_eq!(client.info("disk_tier_spilled_values"), spilled);
-    let before = reads(client);
-    client.run("XRANGE s 1200 + COUNT 1");
-    wait_until("the next shelf is read ahead", || {
-        reads(client) >= before + 2
-    });
+    assert_never_blocked(client);
+}
+
+#[test]
+fn the_next_shelf_is_read_ahead_and_kept() {
+    let server = Server::start(tiered().flag("maxmemory", "100mb"));
+    let (client, noise) = (&mut server.connect(), noise(4, 2 * VALUE_BYTES));
+    client.run("RPUSH l a b c d");
+    spill(client);
+    client.call(&[&b"RPUSH"[..], b"l", &noise]);
+    spill(client);
+    client.expect_ok("CONFIG SET disk-tier-spill pressure");
+    spill(client);
+    client.run("LPOP l");
+    wait_until("both shelves are read", || reads(client) == 2);
+    assert!(client.run("RPOP l").bytes() == Some(&noise[..]));
+    assert_eq!(reads(client), 2);
     assert_never_blocked(client);
 }
 
