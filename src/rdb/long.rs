@@ -12,6 +12,8 @@ use crate::store::{Entry, Fields, Kind, Shelves, StreamId, StreamMark};
 #[derive(Clone, Copy, Default)]
 pub(super) struct Encoded {
     elements: usize,
+    /// Size of the elements that were read, before any compression.
+    bytes: usize,
     /// Number of listpacks of a stream, or of elements of a list.
     pub strings: u64,
     first: Option<StreamId>,
@@ -75,6 +77,7 @@ impl Pass {
         let encoded = &mut self.encoded;
         self.shelves.visit_next(|element: &[u8], value: &[u8]| {
             self.unread -= 1;
+            encoded.bytes += element.len() + value.len();
             let Some(node) = &mut self.node else {
                 if let Some(out) = &mut out {
                     put_number(value.len() as u64, out);
@@ -132,7 +135,9 @@ impl<'a> Payloads<'a> {
             return Ok(encode_exact(entry));
         };
         let mut strings = Vec::new();
-        while pass.advance(Some(&mut strings))? && strings.len() <= self.part_bytes {}
+        while pass.advance(Some(&mut strings))?
+            && (strings.is_empty() || pass.encoded.bytes <= self.part_bytes)
+        {}
         let (encoded, is_stream) = (std::mem::take(&mut pass.encoded), pass.node.is_some());
         let mut out = vec![if is_stream {
             kinds::STREAM_LISTPACKS_3

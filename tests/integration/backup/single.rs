@@ -209,10 +209,11 @@ fn a_base_comes_in_parts_and_begins_again_after_a_swap() {
 }
 
 #[test]
-fn a_backup_and_a_restore_can_do_without_the_subcommands_for_parts() {
+fn a_long_stream_goes_in_parts_unless_their_subcommands_are_denied() {
     let (original, target, backup) = (server(), server(), Backup::new());
     let (client, element) = (&mut original.connect(), "x".repeat(2000));
-    client.call(&[vec!["RPUSH", "long"], vec![&element[..]; 600]].concat());
+    // Compressed, it would be smaller than a part.
+    client.pipeline(&vec![vec!["XADD", "long", "*", "field", &element]; 600]);
     run(client, &["ACL SETUSER default -coterie.backup|snapshot"]);
     run(
         &mut target.connect(),
@@ -221,4 +222,12 @@ fn a_backup_and_a_restore_can_do_without_the_subcommands_for_parts() {
     backup.run("backup", original.port());
     backup.run("restore", target.port());
     assert_eq!(digest(&mut target.connect()), digest(client));
+    let target_client = &mut target.connect();
+    run(
+        target_client,
+        &["FLUSHALL", "ACL SETUSER default +@all", "CONFIG RESETSTAT"],
+    );
+    backup.run("restore", target.port());
+    let statistics = target_client.run("INFO commandstats").text();
+    assert!(statistics.contains("coterie.backup|append"), "{statistics}");
 }
