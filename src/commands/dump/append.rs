@@ -3,7 +3,7 @@
 use coterie_protocol::Actor;
 use coterie_protocol::text::parse_u64;
 
-use super::positioned;
+use super::{decode, positioned};
 use crate::commands::keys::{Copied, Value};
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::rdb;
@@ -71,8 +71,7 @@ pub fn append(call: &mut Call<'_, '_>) -> CommandResult {
     let (request, database) = (call.request, call.database);
     let key = request.arg(2);
     let length = parse_u64(request.arg(3)).ok_or(CommandError::NotInteger)?;
-    let part = rdb::verified(request.arg(4)).and_then(rdb::decode);
-    let (part, actor) = (part.map_err(CommandError::err)?, call.transaction.actor());
+    let (part, actor) = (decode(call, request.arg(4))?, call.transaction.actor());
     let entry = call.transaction.peek(database, key);
     if let Some(more) = Continuation::new(entry, length, part, actor).map_err(CommandError::err)? {
         let effects = more.effects(key);

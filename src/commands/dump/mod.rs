@@ -12,7 +12,7 @@ use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
 use crate::config::Config;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::rdb::{self, DecodeError};
+use crate::rdb;
 use crate::store::effect::{Effect, Kind, StringEncoding};
 use crate::store::events::EventClasses;
 use crate::store::{AccessClock, Entry, ListChange, ListView, insert_changes, siblings};
@@ -116,8 +116,7 @@ fn restore(call: &mut Call<'_, '_>) -> CommandResult {
     if ttl < 0 {
         return Err(CommandError::line("ERR Invalid TTL value, must be >= 0"));
     }
-    let value = rdb::verified(request.arg(3)).and_then(rdb::decode);
-    let value = value.map_err(refused)?;
+    let value = decode(call, request.arg(3))?;
     // A backup's siblings follow its policy at once, and a partition that is still strict would drop them.
     call.keeps_siblings()?;
     let now_ms = call.transaction.now_ms();
@@ -213,6 +212,19 @@ fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) ->
     Some(Value::Collection(Kind::List, elements, Vec::new()))
 }
 
-fn refused(error: DecodeError) -> CommandError {
-    CommandError::err(error)
+/// Decodes a payload. A short one can have enough elements to make the command a long one.
+fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<rdb::Value, CommandError> {
+    let value = rdb::verified(payload)
+        .and_then(rdb::decode)
+        .map_err(CommandError::err)?;
+    call.haste.allow_elements(match &value {
+        rdb::Value::String(_) => 0,
+        rdb::Value::List(values) => values.len(),
+        rdb::Value::Elements {
+            elements,
+            attributes,
+            ..
+        } => elements.len() + attributes.len(),
+    })?;
+    Ok(value)
 }

@@ -183,3 +183,16 @@ fn a_part_is_appended_once_and_only_in_its_place() {
     assert_eq!(client.run("DBSIZE").integer(), Some(2));
     assert_never_blocked(&mut client);
 }
+
+#[test]
+fn a_short_part_with_many_elements_is_offloaded() {
+    let server = Server::start(options(false));
+    let mut client = server.connect();
+    client.add_numbers("RPUSH", "list", 20_000);
+    let part = client.run("DUMP list");
+    client.call(&[&b"SET"[..], b"part", part.bytes().unwrap()]);
+    let restore =
+        r#"EVAL "redis.call('RESTORE', 'copy', 0, redis.call('GET', 'part'))" 2 copy part"#;
+    server.during(&mut client, restore, |_| {});
+    assert_eq!(client.run("LLEN copy").integer(), Some(20_000));
+}
