@@ -18,14 +18,14 @@ use crate::lock::Mutex;
 /// Larger values gain little from a dictionary.
 pub(super) const SMALL_VALUE_BYTES: usize = 16 << 10;
 /// Space of a dictionary in a file, with its header and padding.
-const SLOT_BYTES: usize = 32 << 10;
+pub(super) const SLOT_BYTES: usize = 32 << 10;
 /// A file begins with its dictionary twice, or one bad sector would take all its values.
-const COPIES: usize = 2;
+pub(super) const COPIES: usize = 2;
 pub(super) const SAMPLE_BYTES: usize = 1 << 20;
 /// Bytes of small values between two trainings.
 const TRAINING_INTERVAL: usize = 512 << 20;
 /// Files share a dictionary until the data changes, so few are in use.
-const CACHED_MAX: usize = 128;
+pub(super) const CACHED_MAX: usize = 128;
 
 /// A dictionary for compression.
 pub(super) struct Dictionary {

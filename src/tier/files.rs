@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::address::{FILE_BYTES_MAX, FileId};
 use super::cache::Cache;
-use super::dictionary::Dictionaries;
+use super::dictionary::{COPIES, Dictionaries, SLOT_BYTES};
 use super::pool::Pools;
 use super::statistics::Counters;
 use super::value_store::ValueStore;
@@ -39,7 +39,8 @@ pub(super) struct File {
     pub bytes: AtomicU32,
     synced_bytes: AtomicU32,
     pub is_open: AtomicBool,
-    has_failed: AtomicBool,
+    sync_has_failed: AtomicBool,
+    pub dictionary_is_damaged: AtomicBool,
     /// The hash of its dictionary, once that is known.
     pub dictionary: OnceLock<u128>,
 }
@@ -59,7 +60,9 @@ impl FilePin {
             id: self.0.id,
             is_open: self.0.is_open.load(SeqCst),
             bytes: self.0.bytes.load(SeqCst),
-            has_failed: self.0.has_failed.load(SeqCst),
+            dictionary_bytes: self.0.dictionary.get().map_or(0, |_| COPIES * SLOT_BYTES) as u32,
+            has_failed: self.0.sync_has_failed.load(SeqCst)
+                || self.0.dictionary_is_damaged.load(SeqCst),
         }
     }
 }
@@ -68,9 +71,11 @@ impl FilePin {
 pub struct FileInfo {
     pub id: FileId,
     pub bytes: u32,
+    /// The part of `bytes` that its dictionary takes. After a restart, it is 0 until that has been read.
+    pub dictionary_bytes: u32,
     /// A writer may still append to it.
     pub is_open: bool,
-    /// A sync has failed, so its records become durable only by being relocated.
+    /// Its records must be relocated, because a sync has failed or a copy of its dictionary is damaged.
     pub has_failed: bool,
 }
 
@@ -155,13 +160,13 @@ impl Tier {
         let mut durable = Vec::new();
         for FilePin(file) in self.pin_all() {
             // A second sync could succeed although the system has dropped the data.
-            let bytes = match file.has_failed.load(SeqCst) {
+            let bytes = match file.sync_has_failed.load(SeqCst) {
                 true => file.synced_bytes.load(SeqCst),
                 false => file.bytes.load(SeqCst),
             };
             if bytes > file.synced_bytes.load(SeqCst) {
                 let synced = self.store.sync(file.id);
-                synced.inspect_err(|_| file.has_failed.store(true, SeqCst))?;
+                synced.inspect_err(|_| file.sync_has_failed.store(true, SeqCst))?;
                 file.synced_bytes.fetch_max(bytes, SeqCst);
             }
             if bytes > 0 {

@@ -3,10 +3,12 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use super::address::{Address, FileId};
+use super::dictionary::COPIES;
 use super::files::{FilePin, Tier};
-use super::record::{HEADER_BYTES, Header, Record};
+use super::record::{HEADER_BYTES, Header, Kind, Record};
 use super::value_store::{BLOCK_BYTES, is_loss};
 
 const READ_AHEAD: u32 = 1 << 20;
@@ -32,6 +34,7 @@ pub struct Scan {
     buffer_start: u32,
     /// Reading ahead has failed up to here, perhaps for a single bad sector.
     suspect_until: u32,
+    dictionary_copies: usize,
 }
 
 impl Tier {
@@ -45,6 +48,7 @@ impl Tier {
             buffer: Vec::new(),
             buffer_start: 0,
             suspect_until: 0,
+            dictionary_copies: 0,
         })
     }
 }
@@ -82,6 +86,14 @@ impl Scan {
             .unwrap_or_default())
     }
 
+    /// No stub addresses a dictionary, so its damage would otherwise show only when its values are lost.
+    fn check_dictionary(&mut self, kind: Kind) {
+        self.dictionary_copies += usize::from(kind == Kind::Dictionary);
+        if kind == Kind::CompressedWithDictionary && self.dictionary_copies < COPIES {
+            self.file.0.dictionary_is_damaged.store(true, SeqCst);
+        }
+    }
+
     fn record_here(&mut self) -> io::Result<Option<Record>> {
         let (file, offset) = (self.file.0.id, self.position);
         let Some(Header { size, .. }) = Header::parse(self.peek(HEADER_BYTES as u32)?, offset)
@@ -105,6 +117,7 @@ impl Iterator for Scan {
                 Ok(Some(_)) if self.position > start => break,
                 Ok(Some(record)) => {
                     self.position += record.address().size;
+                    self.check_dictionary(record.kind);
                     if record.kind.is_value() {
                         return Some(Scanned::Record(record));
                     }

@@ -42,10 +42,11 @@ impl Counted {
 
     /// Returns how much it is worth collecting; `None` if its garbage may be just padding and a dictionary.
     fn priority(&self) -> Option<u64> {
-        let share = self.garbage() * 1024 / u64::from(self.file.bytes.max(1));
+        let gain = (self.garbage()).saturating_sub(self.file.dictionary_bytes.into());
+        let share = gain * 1024 / u64::from(self.file.bytes.max(1));
         match self.file.has_failed {
             true => Some(u64::MAX),
-            false => (share >= 1024 / 8 && self.garbage() > 8 << 10).then_some(share),
+            false => (share >= 1024 / 8 && gain > 8 << 10).then_some(share),
         }
     }
 }
@@ -224,5 +225,25 @@ impl Engine {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Its copy would have a dictionary too, and be collected in turn.
+    #[test]
+    fn a_file_is_not_collected_for_its_dictionary() {
+        let file = FileInfo {
+            id: 1,
+            bytes: 128 << 10,
+            dictionary_bytes: 64 << 10,
+            is_open: false,
+            has_failed: false,
+        };
+        let priority = |live| Counted { file, live }.priority();
+        assert_eq!(priority(62 << 10), None);
+        assert!(priority(30 << 10).is_some());
     }
 }

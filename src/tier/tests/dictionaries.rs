@@ -1,7 +1,7 @@
 //! Compression of small values.
 
 use super::*;
-use crate::tier::dictionary::SAMPLE_BYTES;
+use crate::tier::dictionary::{CACHED_MAX, Dictionary, SAMPLE_BYTES};
 
 fn orders(ids: std::ops::Range<usize>) -> Vec<Vec<u8>> {
     let order = |id: usize| {
@@ -76,4 +76,36 @@ fn incompressible_values_pause_compression_until_others_come() {
     let addresses = append(&mut writer, &vec![vec![7; 1000]; 100]);
     let plain = addresses.iter().filter(|it| it.size > 1000).count();
     assert!((1..13).contains(&plain), "{plain}");
+}
+
+/// Appends a value to a new file, with itself as the dictionary.
+fn append_with_dictionary(tier: &Arc<Tier>, value: &[u8]) -> Address {
+    *tier.dictionaries.current.lock() = Dictionary::new(value.to_vec()).map(Arc::new);
+    let address = append(&mut tier.writer(FILE_BYTES_MAX), &[value.to_vec()])[0];
+    assert!((address.size as usize) < value.len());
+    address
+}
+
+#[test]
+fn a_scan_marks_a_file_whose_dictionary_is_damaged() {
+    let (store, tier, _) = in_memory();
+    for (offset, has_failed) in [(100, true), (20_000, false), ((32 << 10) + 100, true)] {
+        let address = append_with_dictionary(&tier, &noise(1, 500)[0]);
+        store.damage(address.file, offset);
+        assert_eq!(scan(&tier, address.file).0.len(), 1);
+        let file = tier.files().pop().unwrap();
+        assert_eq!(file.has_failed, has_failed);
+        assert_eq!(file.dictionary_bytes, address.offset);
+        assert!(tier.sync().unwrap().contains(&(file.id, file.bytes)));
+    }
+}
+
+#[test]
+fn an_evicted_dictionary_is_read_again() {
+    let (_, tier, _) = in_memory();
+    let values = noise(CACHED_MAX + 1, 500);
+    let addresses = Vec::from_iter(values.iter().map(|it| append_with_dictionary(&tier, it)));
+    assert!(addresses.iter().all(|&it| tier.read(it).is_ok()));
+    assert!(tier.dictionaries.cached(&tier.pin(1).unwrap()).is_none());
+    assert_reads(&tier, &addresses, &values);
 }
