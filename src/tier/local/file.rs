@@ -140,8 +140,13 @@ impl Buffer {
         if filled < self.wanted.end {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        self.memory.truncate(self.blocks.start + self.wanted.end);
-        self.memory.drain(..self.blocks.start + self.wanted.start);
+        let wanted = self.blocks.start + self.wanted.start..self.blocks.start + self.wanted.end;
+        // Loads are limited by the size of their values, and the blocks around a small one are many times that.
+        if wanted.len() < self.memory.len() / 8 * 7 {
+            return Ok(self.memory[wanted].to_vec());
+        }
+        self.memory.truncate(wanted.end);
+        self.memory.drain(..wanted.start);
         Ok(self.memory)
     }
 }

@@ -3,19 +3,21 @@
 use std::fs;
 
 use futures_util::FutureExt;
+use tokio::runtime::{Builder, Runtime};
 
 use super::*;
 use crate::tier::{LocalFiles, allow_ring};
 use crate::wal::{Files, SystemFiles};
 
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
 /// Runs on a thread of its own, since a thread has one ring for life.
 fn on_worker(work: impl Future<Output = ()> + Send + 'static) {
     let thread = std::thread::spawn(|| {
         allow_ring();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        runtime.unwrap().block_on(work);
+        runtime().block_on(work);
     });
     thread.join().unwrap();
 }
@@ -35,6 +37,7 @@ fn small_values_need_no_other_thread_where_there_is_a_ring() {
             tier.read(addresses[0]).unwrap();
             let before = tier.statistics().pool_reads;
             let loaded = tier.load_all(&addresses).await.into_iter();
+            assert!(tier.memory_bytes() < 300 * 1000 + 2 * 210_000);
             assert!(Vec::from_iter(loaded.map(|it| it.unwrap().to_vec())) == values);
             let expected = if has_ring && direct_io && io_uring {
                 2
@@ -89,4 +92,21 @@ fn descriptors_are_bounded_and_truncated_files_are_damaged() {
         assert!(addresses.iter().all(|it| tier.remove(it.file).unwrap()));
         assert_eq!(open_files(), 0);
     });
+}
+
+#[test]
+fn the_pool_takes_over_from_a_ring_that_has_ended() {
+    let directory = tempfile::tempdir().unwrap();
+    let tier = Tier::open(Arc::new(LocalFiles::new(directory.path().into(), 4))).unwrap();
+    let values = noise(3, 700);
+    let addresses = append(&mut tier.writer(FILE_BYTES_MAX), &values);
+    let thread = std::thread::spawn(move || {
+        allow_ring();
+        // The first read opens the file, and the second the ring, which ends with its runtime.
+        for (address, value) in addresses.into_iter().zip(values) {
+            let loaded = runtime().block_on(tier.load(address));
+            assert_eq!(loaded.unwrap().to_vec(), value);
+        }
+    });
+    thread.join().unwrap();
 }
