@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 
 /// The offset and the length of each append are multiples of this.
 pub const BLOCK_BYTES: usize = 4096;
@@ -15,7 +16,8 @@ pub type PendingRead = Pin<Box<dyn Future<Output = io::Result<Vec<u8>>> + Send>>
 /// at its start, the node removes all files that the directory's checkpoint does not list.
 ///
 /// All methods but [`start_read`](Self::start_read) may block. They are called concurrently, but a file gets one append
-/// at a time, and is not in use when it is removed. [`conformance::check`](super::conformance::check) tests a store.
+/// at a time, and only dropped reads can be pending when it is removed. A panic may abort the process.
+/// [`conformance::check`](super::conformance::check) tests a store.
 pub trait ValueStore: Send + Sync + 'static {
     /// Appends to a file whose length is `offset`, or creates it if that is 0. The bytes are readable on return.
     ///
@@ -53,6 +55,37 @@ pub trait ValueStore: Send + Sync + 'static {
     /// Returns how many more bytes fit, if that is known. The node then keeps room for garbage collection.
     fn free_bytes(&self) -> Option<u64> {
         None
+    }
+}
+
+/// Lets a program choose its store at run time, or keep it for the next start of the node.
+impl<S: ValueStore + ?Sized> ValueStore for Arc<S> {
+    fn append(&self, file: u32, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        S::append(self, file, offset, bytes)
+    }
+
+    fn sync(&self, file: u32) -> io::Result<()> {
+        S::sync(self, file)
+    }
+
+    fn read(&self, file: u32, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        S::read(self, file, offset, length)
+    }
+
+    fn start_read(&self, file: u32, offset: u64, length: usize) -> Option<PendingRead> {
+        S::start_read(self, file, offset, length)
+    }
+
+    fn remove(&self, file: u32) -> io::Result<()> {
+        S::remove(self, file)
+    }
+
+    fn list(&self) -> io::Result<Vec<(u32, u64)>> {
+        S::list(self)
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        S::free_bytes(self)
     }
 }
 

@@ -17,11 +17,11 @@ fn the_built_in_stores_conform() {
         };
         check(open(), |_| Ok(open())).unwrap();
     }
-    let restart = |store: MemoryStore| {
+    let restart = |store: Arc<MemoryStore>| {
         store.lose_power();
         Ok(store)
     };
-    check(MemoryStore::default(), restart).unwrap();
+    check(Arc::new(MemoryStore::default()), restart).unwrap();
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
