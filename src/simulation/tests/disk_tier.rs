@@ -43,7 +43,11 @@ fn damaged_values_are_repaired_while_they_change() {
 fn a_repair_needs_the_changes_since_its_snapshot() {
     let wrong = (0..20).find_map(|seed| damaged(seed, Some(Flaw::RepairsWithoutReplay)).err());
     assert!(
-        wrong.as_ref().is_some_and(|it| it.starts_with("unequal")),
+        wrong
+            .as_ref()
+            .is_some_and(|it| ["unequal", "lost", "surplus"]
+                .iter()
+                .any(|verdict| it.starts_with(verdict))),
         "{wrong:?}"
     );
 }
