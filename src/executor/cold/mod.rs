@@ -64,7 +64,7 @@ pub(crate) fn load_declared(
     transaction.limit_loaded(0);
     let mut stubs = SmallVec::<[&[u8]; 4]>::new();
     for_each_value(spec, request, |key| match transaction.find(database, key) {
-        Some(entry) if entry.is_stub() => stubs.push(key),
+        Some(entry) if entry.is_cold() => stubs.push(key),
         // The spiller can't unload them while a script holds the key.
         Some(entry)
             if entry.has_cold_shelves()

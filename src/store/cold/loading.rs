@@ -136,7 +136,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Counts the use of a value that has no stub.
+    /// Counts the use of a value that is in memory.
     #[inline]
     pub(crate) fn count_hit(&mut self) {
         self.cold.hits += 1;

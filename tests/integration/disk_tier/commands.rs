@@ -203,7 +203,10 @@ fn commands_span_leaders_and_merge() {
     cluster.set_policy("1", "consistency available");
     cluster.wait_until_merging(true);
     check(&[
-        ("SELECT 1; SET a 1; SET b x; SET c x; SET d x", "+OK"),
+        (
+            "SELECT 1; COTERIE.CONSISTENCY WRITE all; SET a 1; SET b x; SET c x; SET d x",
+            "+OK",
+        ),
         ("INCR a", ":2"),
         ("APPEND b y; GET b", "xy"),
     ]);

@@ -88,7 +88,8 @@ fn connect(port: u16) -> Connection {
 fn check_requests(disk: &Disk, port: u16, leader: &mut Connection) {
     let (mut client, mut other) = (connect(port), connect(port));
     for (lines, count, reply) in [
-        ("GET a\nGET b\nGET c\n", 3, "3"),
+        // Reading ahead skips a partition that happens to be locked.
+        ("GET a\nGET b\nGET c\n", 2, "3"),
         ("MGET a b c\n", 3, "[1, 2, 3]"),
         ("MULTI\nGET a\nINCRBY b 0\nEXEC\n", 2, "[1, :2]"),
         ("EVAL \"return redis.call('GET', KEYS[2])\" 2 a b\n", 2, "2"),
@@ -113,7 +114,7 @@ fn cold_requests_read_together_and_hold_up_nobody() {
     let (port, cluster_port) = (free_port(), free_port());
     let flags = format!(
         "--port {port} --cluster-port {cluster_port} --enable-debug-command yes --log-segment-size 4mb --threads 1 \
-         --partitions 1 --failure-timeout-ms 20000 --write-timeout-ms 10000 --disk-tier yes --maxmemory 100gb"
+         --partitions 4 --layout single --failure-timeout-ms 20000 --write-timeout-ms 10000 --disk-tier yes --maxmemory 100gb"
     );
     let Ok(Loaded::Run(config)) = Config::load(flags.split(' ').map(Into::into), []) else {
         panic!("{flags}");
@@ -131,7 +132,10 @@ fn cold_requests_read_together_and_hold_up_nobody() {
     spill(leader);
     let (database, batch) = (
         node.database(0),
-        Batch::new().command(&["GET", "a"]).command(&["GET", "b"]),
+        Batch::new()
+            .command(&["GET", "a"])
+            .command(&["GET", "b"])
+            .command(&["LLEN", "l"]),
     );
     let call = disk.hold(2, leader, || {
         runtime.spawn(async move { database.batch(batch).await })
@@ -148,7 +152,8 @@ fn cold_requests_read_together_and_hold_up_nobody() {
     let follower = Server::start(
         Options::new(Program::Subject)
             .flag("cluster-port", &free_port().to_string())
-            .flag("partitions", "1")
+            .flag("partitions", "4")
+            .flag("layout", "single")
             .flag("failure-timeout-ms", "20000")
             .flag("write-timeout-ms", "10000")
             .flag("join", &format!("127.0.0.1:{port}")),
@@ -158,7 +163,10 @@ fn cold_requests_read_together_and_hold_up_nobody() {
         state.contains("cluster_known_nodes:2")
             && state.contains("cluster_moving_partitions:0")
             && leader.run("WAIT 1 10").integer() == Some(1)
+            && leader.info("led_partitions") == 4
     });
+    // Until the follower knows the new term, it retries requests one by one.
+    follower.connect().expect_ok("MSET a 1 b 2 c 3");
     check_requests(&disk, follower.port(), leader);
     assert_never_blocked(leader);
     runtime.block_on(node.stop()).unwrap();
