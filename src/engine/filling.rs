@@ -66,9 +66,9 @@ impl Engine {
         from: (DatabaseId, u64),
     ) -> Option<(Piece, Deferred)> {
         let mut guard = self.store.lock(partition);
-        let (mut piece, deferred, large) = self.begin_piece(&guard, term, from)?;
+        let (mut piece, mut deferred, large) = self.begin_piece(&guard, term, from)?;
         if !large.is_empty() {
-            self.add_large(&mut guard, &large, &mut piece);
+            self.add_large(&mut guard, &large, &mut piece, &mut deferred);
         }
         Some((piece, deferred))
     }
@@ -110,13 +110,18 @@ impl Engine {
         guard: &mut PartitionGuard<'e>,
         large: &[Vec<u8>],
         piece: &mut Piece,
+        deferred: &mut Deferred,
     ) {
         let keys: Vec<&[u8]> = large.iter().map(Vec::as_slice).collect();
         self.store.narrow(guard, &keys, false);
         self.long_commands.locked();
         for key in keys {
-            let entry = guard.find(piece.database, key, 0);
-            put_entry(entry.expect("a locked key stays"), &mut piece.block);
+            let entry = guard
+                .find(piece.database, key, 0)
+                .expect("a locked key stays");
+            if !deferred.add(guard, entry) {
+                put_entry(entry, &mut piece.block);
+            }
         }
     }
 
@@ -134,10 +139,10 @@ impl Engine {
         begin_plain(database, &mut block);
         let mut deferred = Deferred::new(database);
         let to = guard.scan_entries(database, from, |entry| {
-            match entry.allocated_bytes() > LONG_PIECE_BYTES {
-                _ if deferred.add(guard, entry) => {}
-                true => large.push(entry.key().to_vec()),
-                false => put_entry(entry, &mut block),
+            if is_large(entry) {
+                large.push(entry.key().to_vec());
+            } else if !deferred.add(guard, entry) {
+                put_entry(entry, &mut block);
             }
             block.len() > SLICE_BYTES || !large.is_empty() || deferred.is_full()
         });
@@ -226,6 +231,11 @@ impl Engine {
         }
         is_filled
     }
+}
+
+/// Returns whether an entry takes long to add to a piece. Even a deferred stream encodes its pending entries under the lock.
+pub(super) fn is_large(entry: &Entry) -> bool {
+    !entry.is_stub() && entry.allocated_bytes() > LONG_PIECE_BYTES
 }
 
 pub(super) fn put_entry(entry: &Entry, block: &mut Vec<u8>) {

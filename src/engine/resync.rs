@@ -10,11 +10,11 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::checkpoint::{begin_plain, encode_entry};
 use super::deferred::Deferred;
-use super::filling::{SLICE_BYTES, put_entry};
+use super::filling::{SLICE_BYTES, is_large, put_entry};
 use super::history::LoggedChange;
 use super::long_commands::Needs;
 use super::ordered::numbers;
-use super::{Engine, LONG_PIECE_BYTES, Piece};
+use super::{Engine, Piece};
 use crate::order::{PartitionCopy, Position, State, Term};
 use crate::store::effect::{Effect, Effects, MalformedEffect, encode_database};
 use crate::wal::RecordHeader;
@@ -282,10 +282,8 @@ impl Engine {
                 Effect::Delete { key: &key }.encode(block)
             });
             match guard.find(database, &key, 0) {
+                Some(entry) if is_large(entry) => large.push(key.into_vec()),
                 Some(entry) if deferred.add(&guard, entry) => {}
-                Some(entry) if entry.allocated_bytes() > LONG_PIECE_BYTES => {
-                    large.push(key.into_vec())
-                }
                 Some(entry) => put_entry(entry, &mut block),
                 None => {}
             }
@@ -306,7 +304,7 @@ impl Engine {
         if !large.is_empty() {
             let running = self.long_commands.begin(Needs::Some(vec![partition]));
             running.enter();
-            self.add_large(&mut guard, &large, &mut piece);
+            self.add_large(&mut guard, &large, &mut piece, &mut deferred);
             drop(guard);
         }
         Some((piece, deferred))

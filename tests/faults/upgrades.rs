@@ -184,3 +184,35 @@ fn siblings_wait_for_the_last_upgrade_and_then_keep_older_nodes_out() {
     let log = Server::try_start(older).err().expect("a refusal");
     assert!(log.contains("upgrade it first"), "{log}");
 }
+
+#[test]
+fn an_older_node_is_filled_with_long_lists_and_streams() {
+    let options = Options::new(Program::Subject).flag("partitions", "4");
+    let first = Server::start(options.clone().flag("layout", "sharded"));
+    let mut client = first.connect();
+    for index in 100..300 {
+        let value = index.to_string().repeat(3000);
+        client.call(&["RPUSH", "list", &value]);
+        client.call(&["XADD", "stream", "*", "field", &value]);
+    }
+    client.run("EXPIRE list 1000");
+    client.expect_ok("XGROUP CREATE stream group 0");
+    client.run("XREADGROUP GROUP group reader COUNT 3 STREAMS stream >");
+    let reads = [
+        "LRANGE list 0 -1",
+        "PEXPIRETIME list",
+        "XRANGE stream - +",
+        "XPENDING stream group",
+    ];
+    let expected = reads.map(|it| client.run(it));
+
+    let mut older = options.flag("join", &format!("127.0.0.1:{}", first.port()));
+    older.executable = Some(server_in("COTERIE_TEST_OLDER"));
+    let second = Server::start(older);
+    wait_for(&second, "CLUSTER INFO", "cluster_size:2");
+    let mut local = second.connect();
+    local.expect_ok("COTERIE.CONSISTENCY READ one");
+    wait_until("the copy", || {
+        client.info("resync_full") >= 4 && reads.map(|it| local.run(it)) == expected
+    });
+}

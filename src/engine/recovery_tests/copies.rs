@@ -10,7 +10,7 @@ use crate::engine::replicated_world::{Command, make};
 use crate::engine::{Engine, Scope, StartBody};
 use crate::order::{Position, Term};
 use crate::store::Known;
-use crate::store::effect::{Effect, OperationId, OperationKind};
+use crate::store::effect::{Effect, Kind, OperationId, OperationKind};
 use crate::wal::LogOffset;
 
 const KEY: &[u8] = b"key";
@@ -138,4 +138,27 @@ fn a_start_that_is_sent_again_leaves_a_copy_short() {
     assert!(copy.copy_of(partition).is_short());
     copy.caught_up(partition, TERM);
     assert!(!copy.copy_of(partition).is_short());
+}
+
+#[test]
+fn a_long_list_is_left_to_a_long_command_and_still_sent_by_shelf() {
+    let directory = tempfile::tempdir().unwrap();
+    let leader = replica(directory.path(), LEADER);
+    let (id, from) = (leader.store().partition_of(KEY), (DatabaseId::DEFAULT, 0));
+    leader.promise(id, TERM).unwrap();
+    leader.lead(id, TERM, Position::ZERO, &[]).unwrap();
+    for name in 1..=300u128 {
+        let effect = Effect::ElementSet {
+            kind: Kind::List,
+            key: KEY,
+            element: &(name << 16).to_be_bytes()[6..],
+            value: &[name as u8; 8000],
+        };
+        let mut guard = leader.store().lock(id);
+        let version = guard.version().successor();
+        guard.apply(from.0, &effect, version, &leader.access_at(START_MS));
+    }
+    assert!(leader.next_short_piece(id, TERM, from).is_err());
+    let (piece, deferred) = leader.next_long_piece(id, TERM, from)().unwrap();
+    assert!(piece.block.len() < 8000 && !deferred.is_empty());
 }
