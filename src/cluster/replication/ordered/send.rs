@@ -175,7 +175,13 @@ impl Sending<'_> {
                 .piece
                 .as_ref()
                 .is_some_and(|piece| piece.at <= reader.position());
+            // Pings wait behind the shelves of a list as they do behind the parts of a batch.
+            let is_shelf = self
+                .piece
+                .as_ref()
+                .is_some_and(|it| it.from == it.to.unwrap_or(u64::MAX));
             if self.in_flight_bytes > self.replication.window.bytes()
+                || is_shelf && self.in_flight_bytes > PARTS_BYTES
                 || self.in_flight.len() >= WINDOW_BATCHES
             {
                 changed.await;
@@ -234,7 +240,8 @@ impl Sending<'_> {
         let (batches, batch) = batches.next(limit).await?;
         if let Some(Unsent { body, end, about }) = batch {
             self.paused_until = (body.len() < SMALL_BYTES).then(|| Instant::now() + PAUSE);
-            self.send(body, end, about).await?;
+            self.send(body, end, about, self.sent_before.is_some())
+                .await?;
         }
         Ok(batches)
     }
@@ -251,7 +258,7 @@ impl Sending<'_> {
             synced: routes.has_durabilities(),
             ..About::default()
         };
-        self.send(body, end, about).await
+        self.send(body, end, about, true).await
     }
 
     /// Tells the peer that it has all that earlier connections have brought, and in which terms. Only a term that goes on
@@ -274,20 +281,22 @@ impl Sending<'_> {
             caught_up: true,
             ..About::default()
         };
-        self.send(body, end, about).await
+        self.send(body, end, about, false).await
     }
 
+    /// Sends a batch. Only one that helps the peer catch up is compressed, since commits wait for the others.
     async fn send(
         &mut self,
         mut body: Vec<u8>,
         end: LogOffset,
         mut about: About,
+        catches_up: bool,
     ) -> Result<(), Ended> {
         about.gap = std::mem::take(&mut self.gap);
         about.everywhere = self.replication.engine.everywhere();
         wire::end_batch(end, about, &mut body);
         if body.len() < parts::CUT_FROM_BYTES || self.link.status().version < PARTS_VERSION {
-            return self.send_frame(&body).await;
+            return self.send_frame(&body, catches_up).await;
         }
         for part in parts::cut(&body) {
             // Other frames wait behind the parts that are under way.
@@ -302,7 +311,7 @@ impl Sending<'_> {
                 }
                 changed.await;
             }
-            self.send_frame(&part).await?;
+            self.send_frame(&part, catches_up).await?;
         }
         // The last part stands for all of it, since the peer takes that long to acknowledge it.
         if let Some(last) = self.in_flight.back_mut() {
@@ -314,9 +323,8 @@ impl Sending<'_> {
         Ok(())
     }
 
-    async fn send_frame(&mut self, body: &[u8]) -> Result<(), Ended> {
-        // The stream to a replica that is in sync stays uncompressed, since commits wait for it.
-        let compressed = match self.sent_before.is_some() || !self.peer.lacks.is_empty() {
+    async fn send_frame(&mut self, body: &[u8], catches_up: bool) -> Result<(), Ended> {
+        let compressed = match catches_up {
             true => compress(body, self.link.status().version).await,
             false => None,
         };

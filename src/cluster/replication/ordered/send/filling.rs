@@ -172,7 +172,7 @@ impl Sending<'_> {
             if self.replication.engine.store().promised(partition) == (term, true) {
                 (self.piece, self.filling) = (Some(piece), Some(filling));
             }
-            return self.send(body, end, About::default()).await;
+            return self.send(body, end, About::default(), true).await;
         }
         filling.next = match piece.to {
             Some(to) => (piece.database, to),
@@ -197,6 +197,6 @@ impl Sending<'_> {
             self.filling = Some(filling);
         }
 
-        self.send(body, end, About::default()).await
+        self.send(body, end, About::default(), true).await
     }
 }
