@@ -108,14 +108,17 @@ impl Replication {
     /// Compares those of some partitions with a peer that it shares, and makes them equal.
     ///
     /// # Errors
-    /// The peer does not answer.
+    /// The peer does not answer, or a value that differs is unreadable.
     pub(in crate::cluster::replication) async fn compare_with(
         &self,
         peer: &Peer,
         partitions: &[PartitionId],
     ) -> Result<(), SyncError> {
         let shared = self.shared_with(peer, partitions.iter().copied());
-        self.compare_all(peer, &shared).await.map(drop)
+        match self.compare_all(peer, &shared).await? == shared {
+            true => Ok(()),
+            false => Err(SyncError::Unreadable),
+        }
     }
 
     /// Compares partitions with a peer. Returns those that are equal now, or have been made so.
@@ -134,7 +137,7 @@ impl Replication {
         let Answer::Roots(differing) = self.ask_sync(peer, &Request::Roots { roots }).await? else {
             return Err(SyncError::Malformed);
         };
-        let mut result = Ok(partitions.to_vec());
+        let mut equal = partitions.to_vec();
         for partition in &differing {
             // It may have moved meanwhile.
             let both = OWN | peer.bit();
@@ -143,8 +146,8 @@ impl Replication {
                 let version = self.engine.store().lock_merging(*partition).version();
                 let summary = match self.compare(peer, *partition, version).await {
                     // One lost value must not keep the other partitions apart.
-                    Err(error @ SyncError::Unreadable) => {
-                        result = Err(error);
+                    Err(SyncError::Unreadable) => {
+                        equal.retain(|it| it != partition);
                         continue;
                     }
                     compared => compared?,
@@ -156,7 +159,7 @@ impl Replication {
                     .fetch_add(summary.settled, Ordering::Relaxed);
             }
         }
-        result
+        Ok(equal)
     }
 
     /// One round: every shared partition with every live peer, then the horizons of partitions this node is the
@@ -167,7 +170,8 @@ impl Replication {
             let shared = self.shared_with(&peer, (0..count).map(PartitionId));
             let gaps = peer.gaps();
             match self.compare_all(&peer, &shared).await {
-                Ok(_) => peer.close_gaps(gaps),
+                Ok(equal) if equal == shared => peer.close_gaps(gaps),
+                Ok(_) => {}
                 Err(error) => {
                     tracing::debug!(peer = %peer.id, %error, "anti-entropy repair did not finish")
                 }
