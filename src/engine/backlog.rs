@@ -181,11 +181,11 @@ impl Engine {
             let mut effects = Effects::new(change.database, effects).flatten();
             effects.any(|(database, effect)| guard.takes_long(database, &effect))
         };
-        let pinned = self.pin_for(&guard, change.database, effects);
-        let is_long = checked.effects > EFFECTS_MAX
-            || pinned.is_none()
-            || checked.may_take_long && has_long_effect();
-        if is_long && has_threads() {
+        let is_long = checked.effects > EFFECTS_MAX || checked.may_take_long && has_long_effect();
+        let pinned = (!is_long)
+            .then(|| self.pin_for(&guard, change.database, effects))
+            .flatten();
+        if pinned.is_none() && has_threads() {
             return Err(TakesLong);
         }
         Ok(Ok(self.follow_checked(guard, change, effects, None)))

@@ -201,11 +201,11 @@ impl Engine {
             part.checked.may_take_long
                 && effects.any(|(database, it)| guard.takes_long(database, &it))
         };
+        let effects: u64 = parts.iter().map(|part| part.checked.effects).sum();
         let pinned: Option<Vec<_>> = (parts.iter().zip(&guards))
-            .filter(|_| self.store.may_have_stubs())
+            .filter(|_| self.store.may_have_stubs() && effects <= EFFECTS_MAX)
             .map(|(part, guard)| self.pin_for(guard, part.change.database, part.effects))
             .collect();
-        let effects: u64 = parts.iter().map(|part| part.checked.effects).sum();
         if has_threads()
             && (effects > EFFECTS_MAX
                 || pinned.is_none()

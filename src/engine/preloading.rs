@@ -16,6 +16,8 @@ const WINDOW_BYTES_MIN: u64 = 256 << 10;
 const WINDOW_BYTES_MAX: u64 = 4 << 20;
 /// Longer effects take too long to search on the thread of the links. The thread that applies them loads their values.
 const SEARCHED_BYTES_MAX: usize = 1 << 20;
+/// The same holds for the edits of a record beyond this number.
+const SEARCHED_EDITS_MAX: usize = 1024;
 /// A value can be spilled or moved while others are loaded. One that is missing this often is probably unreadable.
 const ATTEMPTS_MAX: usize = 8;
 
@@ -28,7 +30,7 @@ pub(crate) struct Missing {
 }
 
 /// Returns those of some effects that depend on the value of their key.
-pub(super) fn edits(
+pub(crate) fn edits(
     database: DatabaseId,
     effects: &[u8],
 ) -> impl Iterator<Item = (DatabaseId, Effect<'_>)> {
@@ -208,7 +210,7 @@ impl Engine {
             }
             return;
         }
-        let mut edits = edits(database, effects).peekable();
+        let mut edits = edits(database, effects).take(SEARCHED_EDITS_MAX).peekable();
         if let Some(mut guard) = edits.peek().and_then(|_| self.lock_to_search(id)) {
             for (database, effect) in edits {
                 guard.show(guard.half_of(database));

@@ -148,20 +148,27 @@ impl Replication {
             return true;
         };
         let (engine, merged) = (self.engine.clone(), due.merged.clone());
-        aside(move || {
-let (mut bytes, mut is_damaged) = (0, false);
-for cold in engine.store().ids().map(|id| engine.cold_collections(id, &merged)) {
-bytes += cold.bytes;
-is_damaged |= cold.is_damaged;
-}
-// They grow by the stamps of their elements.
-let limit = engine.tiering().settings().memory_bytes / 4;
-let fits = !is_damaged && (limit == 0 || bytes <= limit);
-if !fits {
-tracing::warn!(bytes, is_damaged, "databases remain linearizable: their collections on disk are damaged or exceed a quarter of maxmemory");
-}
-fits
-}).await
+        let (bytes, is_damaged) = aside(move || {
+            let all = engine
+                .store()
+                .ids()
+                .map(|id| engine.cold_collections(id, &merged));
+            all.fold((0, false), |(bytes, is_damaged), it| {
+                (bytes + it.bytes, is_damaged || it.is_damaged)
+            })
+        })
+        .await;
+        // They grow by the stamps of their elements.
+        let limit = self.engine.tiering().settings().memory_bytes / 4;
+        let fits = !is_damaged && (limit == 0 || bytes <= limit);
+        if !fits {
+            tracing::warn!(
+                bytes,
+                is_damaged,
+                "databases remain linearizable: their collections on disk are damaged or exceed a quarter of maxmemory"
+            );
+        }
+        fits
     }
 
     /// Has databases change over in partitions that this node leads. What begins to merge takes writes once that is committed.

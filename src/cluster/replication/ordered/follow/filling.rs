@@ -7,6 +7,7 @@ use super::{Follower, news_of};
 use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::ordered::wire::News;
 use crate::cluster::replication::wire::Malformed;
+use crate::engine::preloading::edits;
 use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
 use crate::order::{Position, Term};
 use crate::store::effect::{Effect, Effects};
@@ -64,7 +65,9 @@ impl Follower {
             self.source.disconnect();
             return Ok(None);
         }
-        let logged = self.fill(partition, bytes, move |engine| {
+        let may_read = self.source.replication.engine.store().may_have_stubs()
+            && edits(change.database, &effects).next().is_some();
+        let logged = self.fill(partition, bytes, may_read, move |engine| {
             let (end, is_there) = ((change.end, change.everywhere), |place| place < filled);
             let about = (change.version, partition, change.database);
             engine.follow(change.from, end, about, &effects, Some((term, &is_there)))
@@ -84,13 +87,14 @@ impl Follower {
         &mut self,
         partition: PartitionId,
         bytes: usize,
+        may_read: bool,
         work: impl FnOnce(&Engine) -> R + Send + 'static,
     ) -> R {
         self.await_backlog(partition).await;
         let engine = self.source.replication.engine.clone();
         if bytes > LONG_PIECE_BYTES {
             self.source.acknowledge().await;
-        } else if !engine.store().may_have_stubs() {
+        } else if !may_read {
             return work(&engine);
         }
         aside(move || {
@@ -112,9 +116,10 @@ impl Follower {
             return Ok(None);
         }
         let bytes = block.len();
+        let may_read = self.source.replication.engine.store().may_have_stubs();
         let take = move |engine: &Engine| engine.take_piece(partition, term, range, &block);
         let logged = self
-            .fill(partition, bytes, take)
+            .fill(partition, bytes, may_read, take)
             .await
             .map_err(|_| Malformed)?;
         if logged.is_some() {
