@@ -37,7 +37,10 @@ pub(super) fn start(node: &Arc<Node>) -> io::Result<()> {
         due: Instant::now() + FIRST_SCRUB,
         pass: None,
     };
-    let step = Box::new(move |node: &Node| collect(node).min(scrubbing.step(node)));
+    let step = Box::new(move |node: &Node| {
+        let pause = collect(node);
+        pause.min(scrubbing.step(node, pause.is_zero()))
+    });
     spawn("tier-collect", node, Tiering::collector_waker, step)
 }
 
@@ -158,7 +161,7 @@ struct Scrubbing {
 }
 
 impl Scrubbing {
-    fn step(&mut self, node: &Node) -> Duration {
+    fn step(&mut self, node: &Node, is_collecting: bool) -> Duration {
         let (rate, now) = (node.engine.tiering().settings().scrub_rate, Instant::now());
         if std::mem::replace(&mut self.rate, rate) != rate {
             self.due = now;
@@ -174,6 +177,10 @@ impl Scrubbing {
             match pass.step(&node.engine) {
                 Some(bytes) => self.due += Duration::from_secs_f64(bytes as f64 / rate as f64),
                 None => (self.pass, self.due) = (None, now + SCRUB_INTERVAL),
+            }
+            // Writers may depend on garbage collection, so a fast scrub takes turns with it.
+            if is_collecting {
+                break;
             }
         }
         match self.due.checked_duration_since(now) {

@@ -19,6 +19,7 @@ struct State {
     delay: Duration,
     fails_reads: bool,
     fails_syncs: bool,
+    fails_removals: bool,
 }
 
 #[derive(Clone, Default)]
@@ -61,6 +62,10 @@ impl MemoryStore {
 
     pub fn fail_syncs(&self, fails: bool) {
         self.0.lock().fails_syncs = fails;
+    }
+
+    pub fn fail_removals(&self, fails: bool) {
+        self.0.lock().fails_removals = fails;
     }
 
     /// Inverts a byte.
@@ -128,7 +133,11 @@ impl ValueStore for MemoryStore {
     }
 
     fn remove(&self, file: u32) -> io::Result<()> {
-        self.0.lock().files.remove(&file);
+        let mut state = self.0.lock();
+        if state.fails_removals {
+            return Err(io::Error::other("an injected failure"));
+        }
+        state.files.remove(&file);
         Ok(())
     }
 

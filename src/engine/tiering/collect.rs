@@ -138,9 +138,12 @@ impl Engine {
             file: tiering.file_bytes(),
             ..Usage::default()
         };
-        let mut has_worked = false;
+        let (mut has_worked, mut failure) = (false, None);
         for unused in files.extract_if(.., |it| it.live == 0 && !it.file.is_open) {
-            has_worked |= tiering.retire(&unused.file, &mut usage)?;
+            match tiering.retire(&unused.file, &mut usage) {
+                Ok(is_gone) => has_worked |= is_gone,
+                Err(error) => failure = Some(error),
+            }
         }
         usage.live = files.iter().map(|it| it.live).sum();
         usage.garbage = files.iter().map(Counted::garbage).sum();
@@ -164,7 +167,8 @@ impl Engine {
             0
         };
         tiering.delay_micros.store(delay, Relaxed);
-        Ok(has_worked)
+        // A file that can't be deleted must not hold up the others.
+        failure.filter(|_| !has_worked).map_or(Ok(has_worked), Err)
     }
 
     /// Chooses the emptiest file, or closes the open ones if only they have garbage. Returns whether it did either.
@@ -180,13 +184,17 @@ impl Engine {
         (collector.tried).retain(|_, at| collector.counts - *at < RETRY_COUNTS);
         files.retain(|it| !collector.tried.contains_key(&it.file.id));
 
+        let room = self.room_for_values() + tiering.reserve().cast_signed();
+        let free = self.free_for_values();
         let may_go = |it: &&Counted| {
-            (is_due || it.file.has_failed)
-                && it.priority().is_some()
-                && self.has_room_to_move(it, usage)
+            // Beyond the reserve, as after the limit was lowered, only one file at a time is moved. A failed file can't wait
+            // for the checkpoint that frees others, since it may prevent it.
+            let may_exceed = usage.retired == 0 || it.file.has_failed;
+            let fits = room >= it.live.cast_signed() || may_exceed && free >= it.live;
+            (is_due || it.file.has_failed) && it.priority().is_some() && fits
         };
         let closed = files.iter().filter(|it| !it.file.is_open);
-        if let Some(victim) = closed.max_by_key(|it| it.priority()).filter(may_go) {
+        if let Some(victim) = closed.filter(may_go).max_by_key(|it| it.priority()) {
             let id = victim.file.id;
             collector.victim = tiering.tier.scan(id).map(|scan| (id, scan));
         } else if files
@@ -199,13 +207,6 @@ impl Engine {
             return true;
         }
         collector.victim.is_some()
-    }
-
-    fn has_room_to_move(&self, victim: &Counted, usage: &Usage) -> bool {
-        let room = self.room_for_values() + self.tiering.reserve().cast_signed();
-        // Beyond the reserve, as after the limit was lowered, only one file at a time is moved.
-        room >= victim.live.cast_signed()
-            || usage.retired == 0 && self.free_for_values() >= victim.live
     }
 
     /// Copies the records that stubs still address, and points the stubs to the copies.

@@ -105,6 +105,19 @@ impl World {
         entry.cold_address()
     }
 
+    /// Writes up to 30 keys to a closed file of their own, and returns its number.
+    fn fill_file(&self, keys: Range<u32>) -> u32 {
+        self.fill(keys.clone());
+        self.engine.spill_all().unwrap();
+        self.engine.tiering.lock_spiller().output.close();
+        self.check(keys.start).unwrap().file
+    }
+
+    fn leave_free(&self, bytes: u64) {
+        let used = self.engine.tiering.statistics().files.file_bytes;
+        self.disk.set_capacity(Some(used + bytes));
+    }
+
     /// Collects all that is due, and returns the files that are left.
     fn collect(&self) -> Vec<u32> {
         while self.engine.collect_some().unwrap() {}
@@ -254,4 +267,36 @@ fn a_checkpoint_amid_garbage_has_stubs_for_values_that_stay_in_memory() {
     assert!(engine.checkpoints().status().last_bytes.unwrap() < MEMORY / 4);
     assert!(engine.store().allocated_bytes() >= before);
     (60..500).for_each(|key| _ = world.check(key));
+}
+
+#[test]
+fn other_files_make_room_for_one_whose_sync_has_failed() {
+    let world = World::new();
+    let tier = world.engine.tiering.tier();
+    let sparse = world.fill_file(0..30);
+    tier.sync().unwrap();
+    let failed = world.fill_file(30..60);
+    world.disk.fail_syncs(true);
+    assert!(tier.sync().is_err());
+    world.delete(0..28);
+    world.leave_free(48 << 10);
+    let left = world.collect();
+    assert!(!left.contains(&sparse) && !left.contains(&failed));
+    assert!((28..60).all(|key| world.check(key).is_some()));
+}
+
+#[test]
+fn a_file_that_cannot_be_deleted_holds_up_no_other() {
+    let world = World::new();
+    world.fill_file(0..30);
+    let sparse = world.fill_file(30..60);
+    world.delete(0..59);
+    world.leave_free(48 << 10);
+    world.disk.fail_removals(true);
+    while world.engine.collect_some().unwrap_or(false) {}
+    assert!(world.engine.collect_some().is_err());
+    let moved = world.check(59).unwrap().file;
+    assert_ne!(moved, sparse);
+    world.disk.fail_removals(false);
+    assert_eq!(world.collect(), [moved]);
 }
