@@ -95,30 +95,40 @@ impl Engine {
     }
 
     fn room_on_disk(&self) -> i64 {
-        // Deletes need the WAL, which must not need a checkpoint for each segment.
-        let for_log = match self.tiering.local_files {
-            Some(_) => SEGMENTS_AHEAD * u64::from(self.segment_bytes),
-            None => 0,
-        };
-        excess(self.free_for_values(), for_log + self.tiering.reserve())
+        let in_store = excess(self.free_in_store(), self.tiering.reserve());
+        in_store.min(self.room_beside_log())
     }
 
-    /// Returns the bytes that can be used without stopping the WAL or the next checkpoint. If that is unknown, a write itself
-    /// reports a full disk.
+    fn room_beside_log(&self) -> i64 {
+        // Deletes need the WAL, which must not need a checkpoint for each segment.
+        let for_log = SEGMENTS_AHEAD * u64::from(self.segment_bytes);
+        excess(self.free_beside_log(), for_log + self.tiering.reserve())
+    }
+
+    /// Returns the bytes that garbage collection can use. If that is unknown, a write itself reports a full disk.
     pub(super) fn free_for_values(&self) -> u64 {
-        let free = match self.tiering.local_files {
-            Some(_) => self.log.give_back().and_then(|()| self.log.headroom()).ok(),
-            None => self.tiering.tier.free_bytes(),
-        };
+        self.free_beside_log().min(self.free_in_store())
+    }
+
+    fn free_in_store(&self) -> u64 {
+        self.tiering.tier.free_bytes().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the bytes that can be used without stopping the WAL or the next checkpoint. This limits local files even on
+    /// another mount, since mounts can share a pool.
+    fn free_beside_log(&self) -> u64 {
+        if self.tiering.local_files.is_none() {
+            return u64::MAX;
+        }
+        let free = self.log.give_back().and_then(|()| self.log.headroom());
         free.unwrap_or(u64::MAX)
     }
 
     /// Returns whether the WAL has segments that a checkpoint would free, and values need their space.
     pub(super) fn needs_log_space(&self) -> bool {
-        self.tiering.local_files.is_some()
-            && self.tiering.pressure.is_high()
+        self.tiering.pressure.is_high()
             && self.checkpoints.status().log_start.segment() < self.log.appended().segment()
-            && self.room_on_disk() <= 0
+            && self.room_beside_log() <= 0
     }
 
     /// Works for space on a full disk. Returns whether some is coming, so that writers should wait for it.

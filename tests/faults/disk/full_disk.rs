@@ -9,7 +9,7 @@ const MOUNT: &str = r#"mount -t tmpfs -o size="$SIZE" none "$DATA" && head -c 24
 
 /// Starts a server on a small file system that only its process sees. A file in it takes half of the room.
 fn on_small_disk(options: Options, directory: &Path) -> Server {
-    on_disk_of("48m", options, directory)
+    on_disk_of("48m", options.dir(directory), directory)
 }
 
 fn on_disk_of(size: &str, options: Options, directory: &Path) -> Server {
@@ -18,15 +18,15 @@ fn on_disk_of(size: &str, options: Options, directory: &Path) -> Server {
     let launcher = [
         "unshare", "-m", "env", &data, &size, "sh", "-c", MOUNT, "sh",
     ];
-    Server::start(options.dir(directory).launcher(&launcher))
+    Server::start(options.launcher(&launcher))
 }
 
 fn make_room(server: &Server) {
-    let ballast = format!(
-        "/proc/{}/root{}/ballast",
-        server.pid(),
-        server.dir().display()
-    );
+    make_room_in(server, &server.dir());
+}
+
+fn make_room_in(server: &Server, mount: &Path) {
+    let ballast = format!("/proc/{}/root{}/ballast", server.pid(), mount.display());
     fs::remove_file(ballast).expect("the ballast can be removed");
 }
 
@@ -203,12 +203,20 @@ fn writes_over_the_same_keys_go_on_for_ever() {
 
 #[test]
 fn a_disk_full_of_cold_values_serves_reads_and_deletes_and_frees_space() {
+    fill_with_cold_values("96m", "");
+    fill_with_cold_values("64m", "values");
+}
+
+/// The small disk is mounted on a folder of the data directory.
+fn fill_with_cold_values(size: &str, folder: &str) {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let options = Options::new(Program::Subject)
         .flag("log-segment-size", "1mb")
         .flag("disk-tier", "yes")
         .flag("maxmemory", "16mb");
-    let server = on_disk_of("96m", options, temporary.path());
+    let mount = temporary.path().join(folder);
+    fs::create_dir_all(&mount).expect("a mount point");
+    let server = on_disk_of(size, options.dir(temporary.path()), &mount);
     let (mut client, mut admin) = (server.connect(), server.connect());
     let word = |index: u64| xxhash_rust::xxh3::xxh3_64(&index.to_le_bytes()).to_le_bytes();
     let noise: Vec<u8> = (0..10_000).flat_map(word).collect();
@@ -235,7 +243,7 @@ fn a_disk_full_of_cold_values_serves_reads_and_deletes_and_frees_space() {
         }
     };
     fill(count..count * 3 / 2);
-    make_room(&server);
+    make_room_in(&server, &mount);
     fill(count * 3 / 2..count * 2);
     for key in (0..count * 2).step_by(4) {
         assert!(admin.run(&format!("GET {key}")).bytes() == Some(value(key)));
