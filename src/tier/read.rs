@@ -24,7 +24,7 @@ const PENDING_MAX: usize = 64;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The checksum is wrong, or the file is too short or missing.
+    /// The checksum is wrong, or the file is too short or has never existed.
     #[error("the record at {0} is damaged")]
     Damaged(Address),
     /// The address is outdated, because garbage collection has removed the file.

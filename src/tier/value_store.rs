@@ -33,8 +33,8 @@ pub trait ValueStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`NotFound`](io::ErrorKind::NotFound) if the file does not exist, and
-    /// [`UnexpectedEof`](io::ErrorKind::UnexpectedEof) if it is too short. These two mean that the value is lost. All
-    /// other errors count as transient.
+    /// [`UnexpectedEof`](io::ErrorKind::UnexpectedEof) if it is too short. Only the latter means that the value is lost.
+    /// All other errors count as transient.
     fn read(&self, file: u32, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
     /// Starts a [`read`](Self::read) without blocking, on a thread that serves clients. Many reads are pending at once,
@@ -89,10 +89,7 @@ impl<S: ValueStore + ?Sized> ValueStore for Arc<S> {
     }
 }
 
-/// Returns whether the error of a read is permanent.
+/// Returns whether the error of a read is permanent. A missing file may return, as when its disk is mounted again.
 pub(super) fn is_loss(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
-    )
+    error.kind() == io::ErrorKind::UnexpectedEof
 }

@@ -8,7 +8,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use super::sweep::{Lock, Sweep};
 use crate::engine::Engine;
 use crate::store::View;
-use crate::tier::{Address, FileId, Record, Scan, Scanned};
+use crate::tier::{Address, FileId, ReadError, Record, Scan, Scanned};
 
 /// Bytes of a file that are read in one step.
 const STEP_BYTES: usize = 1 << 20;
@@ -109,8 +109,16 @@ impl Engine {
 
     /// Marks a stub if a further read confirms the damage, since the stub loses its address for good.
     pub(super) fn mark_damaged(&self, key: &[u8], address: Address) {
-        let source = &self.tiering.source;
-        if source.may_give_up(address)
+        let (source, tier) = (&self.tiering.source, &self.tiering.tier);
+        // A cached value replaces its stub instead, so it must stay loaded until the partition is locked.
+        let cached = tier.loaded(address);
+        let is_lost = || {
+            matches!(
+                tier.read(address),
+                Err(ReadError::Damaged(_) | ReadError::Removed(_))
+            )
+        };
+        if (cached.is_some() || is_lost())
             && (self.store.lock(self.store.partition_of(key))).mark_damaged(key, address)
         {
             let key = key[..key.len().min(128)].escape_ascii();

@@ -53,15 +53,6 @@ impl Source {
         store.set_cold_source(self.clone());
     }
 
-    /// Returns whether a further read confirms that a record is damaged, or its value can be saved from the cache.
-    pub fn may_give_up(&self, address: Address) -> bool {
-        self.tier.loaded(address).is_some()
-            || matches!(
-                self.tier.read(address),
-                Err(ReadError::Damaged(_) | ReadError::Removed(_))
-            )
-    }
-
     fn report(&self, key: &[u8], address: Address) {
         let mut reported = self.reported.lock();
         if reported.len() < REPORTS_MAX {

@@ -10,7 +10,7 @@ use crate::engine::recovery_tests::{moment, wait_for_room};
 use crate::engine::{Engine, EngineOptions, Scope};
 use crate::store::cold::Wait;
 use crate::store::effect::{Effect, StringEncoding};
-use crate::tier::MemoryStore;
+use crate::tier::{MemoryStore, ValueStore};
 use crate::wal;
 
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;
@@ -245,6 +245,13 @@ fn the_scrub_finds_damage_and_read_errors_destroy_nothing() {
     world.collect();
     assert!(scrubbed().is_empty());
     world.disk.fail_reads(false);
+
+    for (file, length) in world.disk.list().unwrap() {
+        let bytes = world.disk.read(file, 0, length as usize).unwrap();
+        world.disk.remove(file).unwrap();
+        assert!(scrubbed().is_empty());
+        world.disk.append(file, 0, &bytes).unwrap();
+    }
 
     let address = world.check(0).unwrap();
     engine.tiering.tier.clear_cache();
