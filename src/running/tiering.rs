@@ -144,6 +144,9 @@ fn collect(node: &Node) -> Duration {
     if !tiering.wants_checkpoint() && tiering.tier().files().is_empty() {
         return SLEEP_MAX;
     }
+    if !tiering.is_on() {
+        tiering.set_overhead(node.lasting_overhead());
+    }
     match node.engine.collect_some() {
         Ok(true) => Duration::ZERO,
         Ok(false) => (began.elapsed() * REST_FACTOR).clamp(COUNT_INTERVAL, 5 * COUNT_INTERVAL),

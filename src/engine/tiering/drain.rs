@@ -5,7 +5,7 @@ use super::sweep::{Found, Lock, Sweep};
 use crate::engine::Engine;
 use crate::store::ColdShelf;
 use crate::store::cold::Wait;
-use crate::tier::Address;
+use crate::tier::{Address, ReadError};
 
 /// Bytes of values that are read at once.
 const BATCH_BYTES: usize = 2 << 20;
@@ -22,7 +22,12 @@ impl Engine {
     pub(super) fn drain_some(&self, drain: &mut Drain) -> bool {
         let (tiering, store) = (&self.tiering, &self.store);
         let settings = tiering.settings();
-        if settings.is_on || (1..=tiering.pressure.used()).contains(&settings.memory_bytes) {
+        // Beyond this, keys would be evicted. The allocator rounds a size up by as much as a quarter.
+        let room = match settings.memory_bytes {
+            0 => usize::MAX,
+            limit => (tiering.pressure.room_below(limit) / 5 * 4) as usize,
+        };
+        if settings.is_on || room == 0 {
             return false;
         }
         if drain.found.is_empty() {
@@ -41,30 +46,40 @@ impl Engine {
                 });
                 if !has_more {
                     drain.sweep = Sweep::default();
-                    return self.drain_shelves();
+                    return self.drain_shelves(room);
                 }
             }
         }
-        let (mut keys, mut addresses, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut keys, mut addresses, mut bytes) = (Vec::new(), Vec::new(), 0usize);
         while bytes < BATCH_BYTES
-            && let Some((key, (address, size))) = drain.found.pop()
+            && let Some((key, (address, size))) =
+                drain.found.pop_if(|(_, (_, size))| bytes + *size <= room)
         {
             keys.push(key);
             addresses.push(address);
             bytes += size;
         }
-        let _loaded = tiering.preload_blocking(&addresses);
-        for found in keys {
-            let mut partition = store.lock_for(found.partition, found.database);
-            // Damage is reported by the read, and anything else is tried again in the next sweep.
-            let _ = partition.promote(found.database, &found.key, Wait::Block);
+        if keys.is_empty() {
+            drain.found.clear();
+            return false;
+        }
+        for (found, read) in keys.iter().zip(tiering.read_all(&addresses)) {
+            // A value that has moved or can't be read now is left to the next sweep.
+            match read {
+                Ok(_loaded) => {
+                    let mut partition = store.lock_for(found.partition, found.database);
+                    let _ = partition.promote(found.database, &found.key, Wait::No);
+                }
+                Err(ReadError::Damaged(address)) => self.mark_damaged(&found.key, address),
+                Err(_) => {}
+            }
         }
         true
     }
 
     /// Loads some shelves of lists and streams. Returns whether it did.
-    fn drain_shelves(&self) -> bool {
-        let (store, mut shelves, mut bytes) = (&self.store, Vec::new(), 0);
+    fn drain_shelves(&self, room: usize) -> bool {
+        let (store, mut shelves, mut bytes) = (&self.store, Vec::new(), 0usize);
         for_each_shelved(
             (store, &|id| Some(store.lock(id))),
             &mut |partition, found| {
@@ -75,6 +90,7 @@ impl Engine {
                 let mut readable = all.filter(|it| it.address() != ColdShelf::LOST);
                 while bytes < BATCH_BYTES
                     && let Some(shelf) = readable.next()
+                    && bytes + shelf.bytes() <= room
                 {
                     bytes += shelf.bytes();
                     shelves.push((found.key.clone(), shelf.address()));

@@ -61,6 +61,11 @@ impl Pressure {
         self.used.bytes() as u64
     }
 
+    /// Returns by how much the data may grow within this much memory.
+    pub fn room_below(&self, memory: u64) -> u64 {
+        memory.saturating_sub(self.used() + self.overhead.load(Relaxed))
+    }
+
     /// Returns whether values should be spilled.
     pub fn is_high(&self) -> bool {
         let limit = self.limit();

@@ -307,3 +307,24 @@ fn a_file_that_cannot_be_deleted_holds_up_no_other() {
     world.disk.fail_removals(false);
     assert_eq!(world.collect(), [moved]);
 }
+
+#[test]
+fn values_are_loaded_back_only_below_the_limit_for_eviction() {
+    let world = World::new();
+    let (tiering, store) = (world.engine.tiering(), world.engine.store());
+    world.fill(0..80);
+    world.engine.spill_all().unwrap();
+    tiering.configure(TierSettings {
+        is_on: false,
+        ..tiering.settings()
+    });
+    tiering.set_overhead(MEMORY / 2);
+    world.collect();
+    let used = store.allocated_bytes() as u64;
+    assert!((MEMORY / 4..=MEMORY / 2).contains(&used), "{used}");
+    tiering.set_overhead(0);
+    // This ends the sweep that has passed values over.
+    world.collect();
+    assert!(world.collect().is_empty());
+    assert!((0..80).all(|key| world.check(key).is_none()));
+}
