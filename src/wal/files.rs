@@ -27,7 +27,8 @@ pub trait File: Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Maps the first `length` bytes for writing; the file must be at least as long.
     fn map(&self, length: usize) -> io::Result<MmapRaw>;
-    /// Maps the first `length` bytes for reading; the file must be at least as long.
+    /// Maps the first `length` bytes for reading; the file must be at least as long. The map must be a shared one of the
+    /// file, since readers drop its pages and read them again.
     fn map_for_reading(&self, length: usize) -> io::Result<Mmap>;
     /// Gives an empty file this length and its disk space, without writing to it (`fallocate`).
     fn allocate(&self, _length: u64) -> io::Result<()> {

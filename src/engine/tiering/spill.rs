@@ -220,7 +220,7 @@ impl Tiering {
     /// Spills one batch if memory is short. The files may grow by `room` bytes.
     pub(super) fn spill_batch(&self, store: &Store, room: i64) -> io::Result<Spilled> {
         let mut spiller = self.lock_spiller();
-        if !self.is_on() {
+        if !self.is_on() || self.is_closed() {
             return Ok(Spilled::Idle);
         }
         self.source.attach(store);
