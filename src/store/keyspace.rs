@@ -147,7 +147,7 @@ impl Keyspace {
 
     /// Returns the entry of a key, without a search if it is still where it was just found.
     #[inline(always)]
-    fn find_again(&mut self, key: &[u8], hash: u64) -> Option<&mut Entry> {
+    pub(super) fn find_again(&mut self, key: &[u8], hash: u64) -> Option<&mut Entry> {
         let (last_hash, place) = self.last_found;
         if last_hash == hash && self.entries.at(place).is_some_and(|it| it.has_key(key)) {
             return self.entries.at_mut(place);

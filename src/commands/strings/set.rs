@@ -156,6 +156,29 @@ impl<'a> SetOptions<'a> {
 
 /// `GET`: returns the string at a key.
 pub fn get(call: &mut Call<'_, '_>) -> CommandResult {
+    match call.transaction.may_have_stubs() {
+        true => get_or_load(call),
+        false => get_loaded(call),
+    }
+}
+
+#[inline(never)]
+fn get_or_load(call: &mut Call<'_, '_>) -> CommandResult {
+    let (database, key) = (call.database, call.request.arg(1));
+    if let Some(value) = call.transaction.get_hot_string(database, key) {
+        call.haste.allow_bytes(value.len())?;
+        call.reply.bulk(value);
+        return Ok(());
+    }
+    let found = call.transaction.find(database, key);
+    if found.is_some_and(Entry::is_cold) {
+        call.load_values(database, &[key])?;
+    }
+    get_loaded(call)
+}
+
+#[inline(always)]
+fn get_loaded(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     match string_of(entry)? {
         Some(entry) => {
@@ -310,7 +333,7 @@ fn set_for(call: &mut Call<'_, '_>, form: TimeForm, command: &str) -> CommandRes
 /// `GETSET`: sets a key to a string, and returns the old one.
 pub fn getset(call: &mut Call<'_, '_>) -> CommandResult {
     call.transaction.count_lookups();
-    get(call)?;
+    get_loaded(call)?;
     store(call, call.request.arg(2), None);
     Ok(())
 }

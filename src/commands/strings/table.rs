@@ -93,7 +93,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         arity: 2,
         handler: Handler::Data(set::get),
         flags: READ_FAST,
-        key_specs: &[KeySpec::first(READS)],
+        key_specs: &[KeySpec::first(READS.union(KeyFlags::LOADED_BY_HANDLER))],
         docs: Docs {
             summary: "Returns the string at a key.",
             arguments: &[KEY],

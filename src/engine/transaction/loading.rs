@@ -52,6 +52,19 @@ impl Transaction<'_> {
         self.guards[index].load(database, key, moment.now_ms, wait, used)
     }
 
+    /// Like [`Transaction::get`] for a string that is in memory. Counts nothing for any other key.
+    #[inline]
+    pub(crate) fn get_hot_string(&mut self, database: DatabaseId, key: &[u8]) -> Option<&[u8]> {
+        if !self.wanted.is_nothing() {
+            self.note_departed();
+        }
+        let index = self.guard(key);
+        let touch = self.moment.touch.then_some(&self.moment.access);
+        let value = self.guards[index].get_hot_string(database, key, self.moment.now_ms, touch)?;
+        self.lookups.0 += 1;
+        Some(value)
+    }
+
     /// Replaces a loaded stub by its value.
     pub(crate) fn promote(&mut self, database: DatabaseId, key: &[u8]) -> Result<(), ColdError> {
         let index = self.guard(key);

@@ -62,6 +62,9 @@ pub(crate) fn load_declared(
     (spec, request): (&CommandSpec, Request<'_>),
 ) -> CommandResult {
     transaction.limit_loaded(0);
+    if matches!(spec.key_specs, [only] if only.flags.contains(KeyFlags::LOADED_BY_HANDLER)) {
+        return Ok(());
+    }
     let mut stubs = SmallVec::<[&[u8]; 4]>::new();
     for_each_value(spec, request, |key| match transaction.find(database, key) {
         Some(entry) if entry.is_cold() => stubs.push(key),

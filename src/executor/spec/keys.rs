@@ -208,6 +208,8 @@ bitflags! {
         const VARIABLE_FLAGS = 1 << 10;
         /// Uses only the existence, type, expiry or statistics of the key, so a cold value stays on disk. Not shown to clients.
         const METADATA = 1 << 11;
+        /// The handler loads a cold value itself, which saves a hot key one lookup. Not shown to clients.
+        const LOADED_BY_HANDLER = 1 << 12;
     }
 }
 

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{ColdError, ColdSource, Stub, Wait};
 use crate::store::effect::{Effect, Kind};
 use crate::store::partition::discard;
-use crate::store::{AccessClock, Entry, Partition};
+use crate::store::{AccessClock, Entry, Keyspace, Partition};
 use crate::tier::Address;
 
 /// An entry whose value can be read: the one in the table, or a temporary copy.
@@ -134,6 +134,28 @@ impl Partition {
             self.cold.loaded.push((database, SmallVec::from_slice(key)));
         }
         Ok(())
+    }
+
+    /// Returns a live string that is in memory. A cold key is not touched: [`Partition::load`] needs its previous use.
+    #[inline]
+    pub(crate) fn get_hot_string(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        now_ms: u64,
+        touch: Option<&AccessClock>,
+    ) -> Option<&[u8]> {
+        let (hash, touch) = (self.hash(key), touch.filter(|_| self.is_led()));
+        let keyspace = self.databases.get_mut(database.index())?.as_deref_mut()?;
+        let entry = keyspace.find_again(key, hash)?;
+        if entry.is_cold() || entry.kind() != Kind::String || entry.is_expired(now_ms) {
+            return None;
+        }
+        if let Some(clock) = touch {
+            Keyspace::touch(entry, clock);
+        }
+        self.cold.hits += 1;
+        Some(entry.value())
     }
 
     /// Counts the use of a value that is in memory.
