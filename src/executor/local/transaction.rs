@@ -481,7 +481,10 @@ impl<'u> Unit<'u> {
         out: &mut Vec<u8>,
     ) -> Result<(), CommandError> {
         let start = out.len();
-        show_script(self.node, self.session, command.spec, request);
+        self.commands = self.commands.saturating_add(1);
+        if !self.is_repeated() {
+            show_script(self.node, self.session, command.spec, request);
+        }
         match script(self, request, out) {
             Ok(()) => {}
             Err(
@@ -503,7 +506,11 @@ impl<'u> Unit<'u> {
             }
         }
         let bytes = out.len() - start;
-        finish(self.node, self.session, command, request, self.batch, bytes);
+        // Its end has a number of its own, since an earlier attempt may have missed in the middle of it.
+        self.commands = self.commands.saturating_add(1);
+        if !self.is_repeated() {
+            finish(self.node, self.session, command, request, self.batch, bytes);
+        }
         Ok(())
     }
 

@@ -104,6 +104,10 @@ fn commands_read_only_what_they_need_and_only_once() {
     for calls in ["_eval:calls=2,", "_incr:calls=2,", "_get:calls=9,"] {
         assert!(statistics.contains(calls), "{statistics}");
     }
+    let scripts = format!("CONFIG RESETSTAT; MULTI; EVAL 'return 1' 0; {WALK} e; EXEC");
+    expect(client, &scripts, "[:1, end]", 3);
+    let statistics = client.run("INFO commandstats").text();
+    assert!(statistics.contains("_eval:calls=2,"), "{statistics}");
 
     spill(client);
     // The id is "h" in Base64.
