@@ -208,6 +208,10 @@ fn attach(
             .transaction
             .find(database, key)
             .filter(|_| !staged.replaces);
+        // Garbage collection would not know of the address in a stub's copy.
+        if original.is_some_and(Entry::is_stub) {
+            return Ok(false);
+        }
         let bytes = original.map_or(0, Entry::allocated_bytes);
         if bytes > DUPLICATED_BYTES_MAX || staged.replayed_bytes < bytes.max(REPLAYED_BYTES_MIN) {
             return Ok(false);
