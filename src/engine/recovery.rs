@@ -154,32 +154,11 @@ pub(super) fn open(
     }
     let manifest = checkpoint.as_ref().map(Manifest::of).transpose()?;
     values::recover(&options.directory, &tiering, manifest.unwrap_or_default()).map_err(failed)?;
-    let load = Load {
-        store: &store,
-        tiering: &tiering,
-        marks: &marks,
-        access: AccessClock::new(Clock::System.now_ms(), lfu),
-        checkpoint: checkpoint.as_ref(),
-        log: &recovery,
-        threads: options.threads.max(1),
-        gate: crate::lock::RwLock::new(()),
-    };
-    let checkpoint_entries = load.run()?;
-    tiering.end_recovery().map_err(failed)?;
-    check_databases(&store, store.databases())?;
-    let summary = RecoverySummary {
-        checkpoint_entries,
-        records: recovery.record_count(),
-        torn_tail: recovery.torn_tail().map(ToString::to_string),
-    };
-    // While a recovery lives, old segments are not recycled.
-    drop(recovery);
     let expected = Arc::new(Expected::new(store.account()));
     let for_log = expected.clone();
-    log.keep_free(Box::new(move || for_log.bytes()));
-    let last_id = checkpoint.map_or(0, |c| c.id());
+    let last_id = checkpoint.as_ref().map_or(0, |c| c.id());
     let checkpoints = Checkpoints::new(
-        options.directory,
+        options.directory.clone(),
         has_local_values,
         start,
         last_id,
@@ -206,6 +185,26 @@ pub(super) fn open(
         lfu: crate::lock::Mutex::new(lfu),
         segment_bytes,
     };
+    let load = Load {
+        engine: &engine,
+        first_file: engine.tiering.tier().next_file(),
+        access: AccessClock::new(Clock::System.now_ms(), lfu),
+        checkpoint: checkpoint.as_ref(),
+        log: &recovery,
+        threads: options.threads.max(1),
+        gate: crate::lock::RwLock::new(()),
+    };
+    let checkpoint_entries = load.run()?;
+    engine.tiering.end_recovery().map_err(failed)?;
+    check_databases(&engine.store, engine.store.databases())?;
+    let summary = RecoverySummary {
+        checkpoint_entries,
+        records: recovery.record_count(),
+        torn_tail: recovery.torn_tail().map(ToString::to_string),
+    };
+    // While a recovery lives, old segments are not recycled.
+    drop(recovery);
+    engine.log.keep_free(Box::new(move || for_log.bytes()));
     if let Some(loss) = engine.log.loss() {
         engine.set_short(loss);
         // A repair may have left no trace of copies. Its note stays until the node knows whether it is one of several.

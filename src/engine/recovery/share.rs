@@ -7,14 +7,13 @@ use coterie_protocol::{PartitionId, Stamp, Version};
 
 use super::{Loader, Loading, RecoveryError};
 use crate::engine::checkpoint::{has_shelves, restore_block};
-use crate::engine::replicated::{Marks, split_received};
+use crate::engine::replicated::split_received;
 use crate::engine::sections::{self, Section};
-use crate::engine::tiering::Tiering;
-use crate::engine::{COORDINATED, EFFECTS, FOLLOWED, MANY, RECEIVED, effects_of};
+use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, MANY, RECEIVED, effects_of};
 use crate::lock::{RwLock, place};
 use crate::store::effect::Stamped;
-use crate::store::{AccessClock, Half, Store};
-use crate::tier::Address;
+use crate::store::{AccessClock, Half};
+use crate::tier::{Address, FileId};
 use crate::wal::checkpoint::Checkpoint;
 use crate::wal::{LogOffset, Record, Recovery};
 
@@ -23,9 +22,9 @@ const BATCH_BYTES: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
 
 /// The state that the threads of a recovery share.
 pub(super) struct Load<'a> {
-    pub store: &'a Store,
-    pub tiering: &'a Tiering,
-    pub marks: &'a Marks,
+    pub engine: &'a Engine,
+    /// The number of the first value file that recovery writes.
+    pub first_file: FileId,
     pub access: AccessClock,
     pub checkpoint: Option<&'a Checkpoint>,
     pub log: &'a Recovery,
@@ -38,8 +37,9 @@ impl Load<'_> {
     /// Loads all data, and returns the number of entries in the checkpoint. Each thread loads every n-th partition.
     pub fn run(&self) -> Result<u64, RecoveryError> {
         // Nothing measures the process yet, so this stands for its code, its buffers and fragmentation.
-        let memory = self.tiering.settings().memory_bytes;
-        self.tiering
+        let memory = self.engine.tiering.settings().memory_bytes;
+        self.engine
+            .tiering
             .set_overhead((memory / 16 + (16 << 20)).min(memory / 4));
         let entries = std::thread::scope(|scope| {
             let spawn = |turn| scope.spawn(move || self.load_share(turn));
@@ -51,7 +51,7 @@ impl Load<'_> {
             }
             Ok(entries)
         });
-        self.tiering.set_overhead(0);
+        self.engine.tiering.set_overhead(0);
         entries
     }
 
@@ -59,7 +59,7 @@ impl Load<'_> {
         crate::store::arena::join();
         let mut entries = 0;
         if let Some(checkpoint) = self.checkpoint {
-            for id in self.store.ids().skip(turn).step_by(self.threads) {
+            for id in self.engine.store.ids().skip(turn).step_by(self.threads) {
                 entries += self.restore(checkpoint, id)?;
             }
         }
@@ -77,12 +77,9 @@ impl Load<'_> {
         let shared = self.gate.read();
         let result = work();
         drop(shared);
-        if self.tiering.must_wait() {
+        if self.engine.tiering.must_wait() {
             let _alone = self.gate.write();
-            // The node has to start on a full disk, or nobody could delete keys.
-            if let Err(error) = self.tiering.make_room(self.store) {
-                tracing::warn!(%error, "can't move values to disk: recovery exceeds maxmemory");
-            }
+            self.engine.make_room_in_recovery(self.first_file);
         }
         result
     }
@@ -92,11 +89,11 @@ impl Load<'_> {
         checkpoint.visit(id, |block| {
             if has_shelves(block) {
                 // Lost shelves outlast the tier and its files.
-                self.tiering.attach(self.store);
+                self.engine.tiering.attach(&self.engine.store);
             }
             let count = self.step(|| {
                 restore_block(
-                    &mut Loading::new(self.store, id).partition,
+                    &mut Loading::new(&self.engine.store, id).partition,
                     block,
                     &self.access,
                 )
@@ -107,7 +104,7 @@ impl Load<'_> {
             })?;
             Ok::<(), RecoveryError>(())
         })?;
-        self.step(|| Loading::new(self.store, id).restored(self.start(id)));
+        self.step(|| Loading::new(&self.engine.store, id).restored(self.start(id)));
         Ok(entries)
     }
 
@@ -124,13 +121,18 @@ impl Load<'_> {
         records: &mut Peekable<impl Iterator<Item = Record<'r>>>,
         indexed: &mut LogOffset,
     ) -> Result<(), RecoveryError> {
-        let mut loader = Loader::new((self.store, self.access), self.marks, turn, self.threads);
+        let mut loader = Loader::new(
+            (&self.engine.store, self.access),
+            &self.engine.marks,
+            turn,
+            self.threads,
+        );
         for loading in loader.partitions.iter_mut().flatten() {
             loading.start = self.start(loading.partition.id());
         }
-        if self.store.may_have_stubs() {
+        if self.engine.store.may_have_stubs() {
             let (batch, addresses) = loader.take_batch(records);
-            let _loaded = self.tiering.preload_blocking(&addresses);
+            let _loaded = self.engine.tiering.preload_blocking(&addresses);
             batch
                 .iter()
                 .try_for_each(|record| loader.replay_indexed(record, indexed))?;

@@ -28,6 +28,7 @@ struct Disk {
     synced: Mutex<BTreeMap<u32, u64>>,
     removed: Mutex<Vec<u32>>,
     flaw: Option<Flaw>,
+    free_bytes: Mutex<Option<u64>>,
 }
 
 impl ValueStore for Disk {
@@ -59,6 +60,10 @@ impl ValueStore for Disk {
 
     fn list(&self) -> io::Result<Vec<(u32, u64)>> {
         self.files.list()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        *self.free_bytes.lock()
     }
 }
 
@@ -268,6 +273,36 @@ fn spill(world: &mut World<'_>, fill: u8) {
         kind,
     }));
     world.engine.spill_all().unwrap();
+}
+
+#[test]
+fn recovery_heeds_free_space_and_collects_its_garbage() {
+    let machine = Machine::new(None);
+    let mut world = machine.start(START_MS).unwrap();
+    for fill in 0..150u8 {
+        let kind = Kind::Put {
+            bytes: 20_000,
+            fill,
+            ttl: None,
+        };
+        // The first value stays, and has to be moved.
+        world.take(&Step::One(Change {
+            database: 0,
+            key: fill.min(1),
+            kind,
+        }));
+    }
+    let state = world.state();
+    world.engine.close().unwrap();
+    drop(world);
+
+    *machine.disk.free_bytes.lock() = Some(0);
+    assert!(machine.start(START_MS).unwrap().state() == state);
+    assert!(machine.disk.list().unwrap().is_empty());
+
+    *machine.disk.free_bytes.lock() = None;
+    assert!(machine.start(START_MS).unwrap().state() == state);
+    assert!(machine.disk.removed.lock().contains(&1));
 }
 
 #[test]

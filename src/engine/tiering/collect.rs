@@ -1,5 +1,7 @@
 //! Garbage collection: moves the live records out of the emptiest value file, and deletes files that nothing needs.
 
+mod recovering;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;

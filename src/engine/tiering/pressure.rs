@@ -1,6 +1,5 @@
 //! Back pressure: spilling begins a little below the memory limit, and writers wait above it.
 
-use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use tokio::sync::Notify;
 use super::waker::ThreadWaker;
 use super::{Spilled, Tiering};
 use crate::engine::Engine;
-use crate::store::{Account, Store};
+use crate::store::Account;
 
 /// Stands for no limit, and for not being stuck.
 const NONE: u64 = u64::MAX;
@@ -120,20 +119,6 @@ impl Tiering {
     /// Sets how many bytes of the memory limit are not available for data.
     pub fn set_overhead(&self, bytes: u64) {
         self.pressure.overhead.store(bytes, Relaxed);
-    }
-
-    /// Spills on this thread until memory is below its limit, nothing helps, or other threads hold all that would.
-    pub fn make_room(&self, store: &Store) -> io::Result<()> {
-        while self.must_wait() {
-            let used = self.pressure.used();
-            match self.spill_batch(store, self.room_below_cap()) {
-                Ok(Spilled::Bytes(_)) => {}
-                Ok(Spilled::Idle | Spilled::Busy) => break,
-                Err(error) if error.kind() != io::ErrorKind::StorageFull => return Err(error),
-                Ok(Spilled::Stuck) | Err(_) => self.pressure.set_stuck(Some(used)),
-            }
-        }
-        Ok(())
     }
 }
 
