@@ -17,6 +17,10 @@ pub(crate) const ZEROS_BYTES: u64 = 1 << 20;
 /// Address, length and offset of a direct write are multiples of this.
 pub(crate) const DIRECT_ALIGNMENT: usize = 4096;
 
+/// Keeps other crates from overriding a method.
+#[derive(Clone, Copy, Debug)]
+pub struct Sealed;
+
 /// An open file of the log.
 pub trait File: Send + Sync {
     /// The length in bytes.
@@ -30,6 +34,11 @@ pub trait File: Send + Sync {
     /// Maps the first `length` bytes for reading; the file must be at least as long. The map must be a shared one of the
     /// file, since readers drop its pages and read them again.
     fn map_for_reading(&self, length: usize) -> io::Result<Mmap>;
+    /// Whether those maps are known to be backed by the file. Other crates can't name the argument, so they can't claim it.
+    #[doc(hidden)]
+    fn has_shared_maps(&self, _: Sealed) -> bool {
+        false
+    }
     /// Gives an empty file this length and its disk space, without writing to it (`fallocate`).
     fn allocate(&self, _length: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
@@ -229,6 +238,10 @@ impl File for SystemFile {
 
     fn is_mapped_for_reading(&self) -> bool {
         self.0.try_lock().is_err() || self.0.unlock().is_err()
+    }
+
+    fn has_shared_maps(&self, _: Sealed) -> bool {
+        true
     }
 
     #[allow(unsafe_code)]

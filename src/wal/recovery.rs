@@ -14,14 +14,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use memmap2::Mmap;
-
 use super::FORMAT_VERSION;
 use super::error::OpenError;
 use super::files::Files;
 use super::offset::LogOffset;
 use super::record::{Class, Record};
-use super::resident::{FileBytes, Passed};
+use super::resident::{FileBytes, Mapped, Passed};
 use super::scan::{self, Entries, Later, Scan};
 use super::segment::{HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader};
 
@@ -71,7 +69,7 @@ pub(crate) type Lease = Arc<()>;
 pub struct SegmentReader {
     number: u32,
     path: PathBuf,
-    map: Mmap,
+    map: Mapped,
     from: u32,
     scan: Scan,
     _lease: Lease,
@@ -196,7 +194,7 @@ pub(crate) struct Request<'a> {
 struct Source {
     number: u32,
     path: PathBuf,
-    map: Mmap,
+    map: Mapped,
     header: Result<SegmentHeader, HeaderError>,
     from: u32,
 }
@@ -251,7 +249,7 @@ impl Request<'_> {
         let file = self.files.open_for_reading(path).map_err(io("opening"))?;
         let size = file.size().map_err(io("reading the size of"))?;
         let size = size.min(u64::from(u32::MAX)) as usize;
-        let map = file.map_for_reading(size).map_err(io("mapping"))?;
+        let map = Mapped::new(&*file, size).map_err(io("mapping"))?;
         let header = match SegmentHeader::decode(&map) {
             Err(HeaderError::Newer(found)) => {
                 return Err(OpenError::NewerFormat {
@@ -468,7 +466,7 @@ impl Request<'_> {
                 .open_for_reading(&source.path)
                 .map_err(io("opening"))?;
             let length = map.len().min(scan.end as usize);
-            map = file.map_for_reading(length).map_err(io("mapping"))?;
+            map = Mapped::new(&*file, length).map_err(io("mapping"))?;
         }
         Ok(SegmentReader {
             number: source.number,

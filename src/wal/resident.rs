@@ -1,8 +1,11 @@
 //! Unmaps the pages that a reader of a mapped file has passed, so that a long file does not count as resident memory.
 
+use std::io;
 use std::ops::{Deref, Range};
 
 use memmap2::{Mmap, UncheckedAdvice};
+
+use super::files::{File, Sealed};
 
 /// Distance after which the pages behind a reader are unmapped.
 const STEP_BYTES: usize = 1 << 20;
@@ -17,14 +20,40 @@ pub(crate) trait FileBytes: Deref<Target = [u8]> + Sync {
 
 impl FileBytes for Vec<u8> {}
 
-impl FileBytes for Mmap {
+/// A file that is mapped for reading.
+pub(crate) struct Mapped {
+    map: Mmap,
+    /// Another [`File`] may return an anonymous map, whose bytes a release would erase.
+    is_shared: bool,
+}
+
+impl Mapped {
+    pub(crate) fn new(file: &dyn File, length: usize) -> io::Result<Self> {
+        Ok(Mapped {
+            map: file.map_for_reading(length)?,
+            is_shared: file.has_shared_maps(Sealed),
+        })
+    }
+}
+
+impl Deref for Mapped {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &self.map
+    }
+}
+
+impl FileBytes for Mapped {
     fn release(&self, range: Range<usize>) {
         let length = range.end.min(self.len()).saturating_sub(range.start);
-        if length > 0 {
-            // SAFETY: the range lies within the map. `File::map_for_reading` returns a shared, read-only map of a file,
+        if self.is_shared && length > 0 {
+            // SAFETY: the range lies within the map, which is a shared, read-only map of a file,
             // so the next access finds the same bytes in the page cache or on the disk.
             let _ = unsafe {
-                self.unchecked_advise_range(UncheckedAdvice::DontNeed, range.start, length)
+                self.map
+                    .unchecked_advise_range(UncheckedAdvice::DontNeed, range.start, length)
             };
         }
     }
@@ -67,7 +96,7 @@ mod tests {
     use super::*;
     use crate::wal::{Files, SystemFiles};
 
-    fn resident_kib(map: &Mmap) -> usize {
+    fn resident_kib(map: &Mapped) -> usize {
         let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
         let start = format!("{:x}-", map.as_ptr().addr());
         let mut lines = maps.lines().skip_while(|line| !line.starts_with(&start));
@@ -76,12 +105,24 @@ mod tests {
     }
 
     #[test]
+    fn an_anonymous_map_keeps_its_bytes() {
+        let mut copy = memmap2::MmapMut::map_anon(4096).unwrap();
+        copy.fill(7);
+        let map = Mapped {
+            map: copy.make_read_only().unwrap(),
+            is_shared: false,
+        };
+        map.release(0..4096);
+        assert_eq!(map[0], 7);
+    }
+
+    #[test]
     fn passed_pages_leave_memory_and_stay_readable() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let content = vec![7; (8 << 20) + 5];
         std::fs::write(file.path(), &content).unwrap();
         let opened = SystemFiles.open_for_reading(file.path()).unwrap();
-        let map = opened.map_for_reading(content.len()).unwrap();
+        let map = Mapped::new(&*opened, content.len()).unwrap();
         let mut passed = Passed::new(&map, 0);
         for at in (0..map.len()).step_by(4000) {
             passed.reach(at);

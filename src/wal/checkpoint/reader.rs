@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use coterie_protocol::{PartitionId, Version};
-use memmap2::Mmap;
 
 use super::{
     BLOCK_HEADER_BYTES, CheckpointError, END_MAGIC, FOOTER_BYTES, FORMAT_VERSION, HEADER_BYTES,
@@ -12,7 +11,7 @@ use super::{
 };
 use crate::wal::files::{Files, SystemFiles};
 use crate::wal::offset::LogOffset;
-use crate::wal::resident::Passed;
+use crate::wal::resident::{Mapped, Passed};
 
 struct Part {
     start: Version,
@@ -25,7 +24,7 @@ struct Part {
 /// and every block when it is read.
 pub struct Checkpoint {
     path: PathBuf,
-    map: Mmap,
+    map: Mapped,
     id: u64,
     log_start: LogOffset,
     metadata: std::ops::Range<usize>,
@@ -93,7 +92,7 @@ impl Checkpoint {
             reason: reason.to_owned(),
         };
         let size = usize::try_from(size).map_err(|_| corrupt("it is too long"))?;
-        let map = file.map_for_reading(size).map_err(io("mapping"))?;
+        let map = Mapped::new(&*file, size).map_err(io("mapping"))?;
         match parse(&map) {
             Ok(parsed) => Ok(Self {
                 path: path.to_owned(),
