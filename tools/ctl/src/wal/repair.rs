@@ -31,8 +31,11 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
         for step in &steps {
             writeln!(output, "{step}")?;
         }
-        let replaced = value_files::repair(directory, steps.iter().any(moves_checkpoint))
-            .map_err(Error::Values)?;
+        // A missing checkpoint shows only in the segments that are moved away.
+        let has_moved = steps
+            .iter()
+            .any(|it| matches!(it, RepairStep::Moved { .. }));
+        let replaced = value_files::repair(directory, has_moved).map_err(Error::Values)?;
         for step in &replaced {
             writeln!(output, "{step}")?;
         }
@@ -55,8 +58,4 @@ pub fn run(arguments: &Arguments, output: &mut dyn Write) -> Result<ExitCode, Er
          file is replaced by an empty one\n{AFTERWARDS}"
     )?;
     Ok(ExitCode::FAILURE)
-}
-
-fn moves_checkpoint(step: &RepairStep) -> bool {
-    matches!(step, RepairStep::Moved { file, .. } if file.extension().is_some_and(|it| it == "ckpt"))
 }
