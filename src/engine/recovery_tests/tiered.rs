@@ -379,3 +379,10 @@ fn failed_starts_destroy_no_value() {
     }
     assert_eq!(machine.start(START_MS).unwrap().state(), state);
 }
+
+#[test]
+fn an_unrelated_file_named_values_stops_no_start() {
+    let directory = TempDir::new().unwrap();
+    fs::write(directory.path().join("values"), "notes").unwrap();
+    assert!(Engine::open(options(directory.path())).is_ok());
+}

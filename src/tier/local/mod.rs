@@ -136,7 +136,11 @@ impl ValueStore for LocalFiles {
 
     fn list(&self) -> io::Result<Vec<(u32, u64)>> {
         let names = match SystemFiles.list(&self.directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
+                Vec::new()
+            }
             names => names?,
         };
         let files = names.iter().filter_map(|name| number_of(name));
