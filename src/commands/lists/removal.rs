@@ -15,6 +15,8 @@ use crate::store::{Kind, ListView, Position, Shelved};
 pub struct Removal<'c> {
     loader: Loader<'c>,
     takes_bulk: bool,
+    /// Whether a single element is deleted as a range too, which drops a shelf of its own unread.
+    only_ranges: bool,
     /// First and last position of each run of neighbours.
     runs: SmallVec<[(Position, Position); 2]>,
 }
@@ -25,6 +27,7 @@ impl<'c> Removal<'c> {
         Removal {
             loader: call.loader(),
             takes_bulk: call.transaction.takes_bulk(),
+            only_ranges: false,
             runs: SmallVec::new(),
         }
     }
@@ -41,6 +44,7 @@ impl<'c> Removal<'c> {
             list.positions_at(indices)
                 .for_each(|position| self.add(position));
         } else if !indices.is_empty() {
+            self.only_ranges = list.cold_blocks().is_some();
             let ends = [indices.start, indices.end - 1];
             self.loader.load(
                 ends.into_iter()
@@ -62,7 +66,7 @@ impl<'c> Removal<'c> {
             .runs
             .iter()
             .map(|run| match (run.0.as_bytes(), run.1.as_bytes()) {
-                (first, last) if first == last => removed(key, first),
+                (first, last) if first == last && !self.only_ranges => removed(key, first),
                 (first, last) => Effect::RangeDelete {
                     kind,
                     key,

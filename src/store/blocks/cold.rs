@@ -71,6 +71,15 @@ impl ColdShelf {
         self.stub.address
     }
 
+    pub fn is_lost(&self) -> bool {
+        self.address() == Self::LOST
+    }
+
+    /// Name of the first element.
+    pub fn first(&self) -> u128 {
+        self.stub.first
+    }
+
     pub fn key(&self) -> &[u8] {
         &self.key
     }
@@ -94,7 +103,7 @@ impl ColdShelf {
 
     /// Returns whether the caller is the one to read it ahead.
     pub fn begin_read_ahead(&self) -> bool {
-        !self.is_loaded() && !self.is_read_ahead.swap(true, Relaxed)
+        !self.is_loaded() && !self.is_lost() && !self.is_read_ahead.swap(true, Relaxed)
     }
 
     /// Loads the blocks, which then stay at least as long as the key is locked.
@@ -129,7 +138,7 @@ impl ColdShelf {
         if let Some(blocks) = self.loaded.get() {
             return Ok(blocks.clone());
         }
-        if self.address() == Self::LOST {
+        if self.is_lost() {
             return Err(ColdError::Damaged);
         }
         let record = self.source.values.read(self.address(), &self.key, wait)?;

@@ -99,6 +99,12 @@ impl<'a> StreamView<'a> {
 
     /// The cold shelf that [`StreamView::mark`] reads.
     pub(crate) fn cold_for_mark(self) -> Option<&'a ColdShelf> {
+        self.cold_at_mark().filter(|it| !it.is_lost())
+    }
+
+    /// The cold shelf with entries from both before and after the mark was written.
+    #[inline]
+    pub(super) fn cold_at_mark(self) -> Option<&'a ColdShelf> {
         self.cold_blocks()?
             .cold_across(self.written_mark().last_id.next()?.name())
     }

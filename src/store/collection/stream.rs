@@ -351,7 +351,12 @@ impl<'a> StreamView<'a> {
     /// The mark, updated with the entries that were added since it was written.
     pub fn mark(self) -> StreamMark {
         let mut mark = self.written_mark();
-        let since = self.indices(Bound::Excluded(mark.last_id), Bound::Unbounded);
+        let from = match self.cold_at_mark() {
+            // This counts some entries twice, but without a mark not even a trim could remove the shelf.
+            Some(shelf) if shelf.is_lost() => Bound::Included(StreamId::of_name(shelf.first())),
+            _ => Bound::Excluded(mark.last_id),
+        };
+        let since = self.indices(from, Bound::Unbounded);
         mark.entries_added = mark.entries_added.saturating_add(since.len() as u64);
         mark.last_id = mark.last_id.max(self.top_id());
         mark

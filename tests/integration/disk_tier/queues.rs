@@ -307,3 +307,29 @@ fn a_damaged_shelf_fails_only_the_commands_that_need_it() {
     assert_eq!(innermost(&blocked.read()), b"v");
     assert_never_blocked(client);
 }
+
+#[test]
+fn a_trim_removes_a_damaged_shelf_with_one_element_or_with_the_mark() {
+    let server = Server::start(tiered());
+    let (client, needle) = (&mut server.connect(), noise(5, 2000));
+    client.run("RPUSH l a b c d");
+    for line in "MULTI|XADD s 1 f v|XADD s 2 f v|XSETID s 2|XADD s 3 f v".split('|') {
+        client.run(line);
+    }
+    client.call(&[&b"XADD"[..], b"s", b"4", b"f", &needle[..]]);
+    client.run("EXEC");
+    spill(client);
+    client.call(&[&b"LPUSH"[..], b"l", &needle[..]]);
+    client.run("XADD s 5 f last");
+    spill(client);
+    damage(&server.dir(), &needle[1000..1032]);
+    assert!(client.run("LPOP l").is_error("DAMAGED"));
+    assert!(client.run("XRANGE s - +").is_error("DAMAGED"));
+    wait_until("the damage is noted", || {
+        client.info("disk_tier_damaged_keys") == 2
+    });
+    client.expect_ok("LTRIM l 1 -1");
+    assert_eq!(innermost(&client.run("LPOP l")), b"a");
+    assert_eq!(client.run("XTRIM s MINID 5").integer(), Some(4));
+    assert_eq!(innermost(&client.run("XRANGE s - +")), b"last");
+}
