@@ -40,7 +40,7 @@ impl Loader<'_> {
         stream: StreamView<'_>,
         id: StreamId,
     ) -> Result<Option<Fields<'_>>, CommandError> {
-        self.load(stream.cold_with(id))?;
+        self.load_another(stream.cold_with(id))?;
         Ok(stream.fields(id))
     }
 

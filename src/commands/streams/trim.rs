@@ -219,7 +219,8 @@ impl Whole<'_> {
             .is_some_and(|it| !is_short(it, read.clone()))
         {
             // Agreeing with Redis to the entry is not worth reading all that is dropped.
-            return Ok(most - most % config.stream_node_max_entries.max(1) as usize);
+            let node = (config.stream_node_max_entries as usize).clamp(1, most);
+            return Ok(most - most % node);
         }
         self.load(read)?;
         Ok(self.count_in_nodes(most, config))

@@ -95,6 +95,18 @@ impl Loader<'_> {
         }
     }
 
+    /// Loads one of a series of shelves whose total size is not known beforehand.
+    #[inline]
+    pub fn load_another(self, shelf: Option<&ColdShelf>) -> CommandResult {
+        if self.may_block
+            && shelf.is_some_and(|it| !it.is_loaded())
+            && let Some(source) = self.node.engine.store().shelf_source()
+        {
+            check_size(self.node, source.loaded_bytes())?;
+        }
+        self.load(shelf)
+    }
+
     #[cold]
     fn load_missing(self, mut shelves: Vec<&ColdShelf>) -> CommandResult {
         shelves.sort_unstable_by_key(|it| it.address());

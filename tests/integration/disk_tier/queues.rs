@@ -333,3 +333,26 @@ fn a_trim_removes_a_damaged_shelf_with_one_element_or_with_the_mark() {
     assert_eq!(client.run("XTRIM s MINID 5").integer(), Some(4));
     assert_eq!(innermost(&client.run("XRANGE s - +")), b"last");
 }
+
+#[test]
+fn large_entries_are_claimed_within_memory_and_trimmed_within_a_limit() {
+    let server = Server::start(tiered());
+    let (client, value) = (&mut server.connect(), "x".repeat(1 << 20));
+    client.expect_ok("XGROUP CREATE s g 0 MKSTREAM");
+    for id in 1..=70 {
+        let id = id.to_string();
+        client.call(&["XADD", "s", id.as_str(), "f", value.as_str()]);
+        client.call(&["XCLAIM", "s", "g", "a", "0", id.as_str(), "FORCE", "JUSTID"]);
+    }
+    spill(client);
+    assert_eq!(client.run("XTRIM s MAXLEN ~ 9 LIMIT 2").integer(), Some(2));
+    client.expect_ok("CONFIG SET maxmemory 60mb");
+    assert!(client.run("XAUTOCLAIM s g b 3600000 0").is_error("OOM"));
+    assert_eq!(
+        client
+            .run("XAUTOCLAIM s g b 3600000 3 COUNT 1")
+            .items()
+            .len(),
+        3
+    );
+}
