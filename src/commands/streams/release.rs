@@ -130,10 +130,8 @@ pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
     let loader = call.loader();
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let release = Release::parse(request)?;
-    loader.load_ids(
-        stream,
-        release.ids.iter().copied().filter(|_| release.force),
-    )?;
+    // Both `FORCE` and a feed to Redis ask whether the entries exist.
+    loader.load_ids(stream, release.ids.iter().copied())?;
     let mut released = BTreeMap::new();
     let mut count = 0;
     for &id in &release.ids {

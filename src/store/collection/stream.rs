@@ -362,7 +362,7 @@ impl<'a> StreamView<'a> {
         mark
     }
 
-    pub(super) fn written_mark(self) -> StreamMark {
+    pub(in crate::store) fn written_mark(self) -> StreamMark {
         let attributes = self.0.attributes.as_ref();
         let value = attributes.and_then(|attributes| attributes.get(MARK));
         value.and_then(StreamMark::decode).unwrap_or_default()

@@ -4,8 +4,9 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use super::{About, count_before, digits};
-use crate::store::ListView;
+use crate::store::cold::Wait;
 use crate::store::effect::Effect;
+use crate::store::{ListView, Shelved};
 
 /// A value that no list has. Redis inserts and removes in the middle only by value, so the place gets this one first.
 static PLACEHOLDER: LazyLock<Vec<u8>> =
@@ -94,6 +95,13 @@ fn set(out: &mut About<'_>, list: ListView<'_>, place: Range<usize>, value: &[u8
     let index = place.start;
     if index == 0 && place.is_empty() {
         return out.join("LPUSH", &[value]);
+    }
+    // An insertion between two shelves has needed neither.
+    let shelf = list
+        .cold_blocks()
+        .and_then(|it| it.cold_at(index..index + 1).next());
+    if shelf.is_some_and(|it| it.load(Wait::Block).is_err()) {
+        return out.restate();
     }
     match list.value_at(index) {
         Some(_) if !place.is_empty() => out.say("LSET", &[&digits(index), value]),

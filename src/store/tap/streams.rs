@@ -1,13 +1,19 @@
 //! Finds the commands for a change of a stream or its consumer groups. Where Redis would refuse one, the key is sent whole.
 
 use super::{About, digits};
+use crate::store::cold::Wait;
 use crate::store::effect::Effect;
 use crate::store::{
-    Attribute, GroupState, PendingState, StreamId, StreamMark, StreamView, decode_fields,
+    Attribute, ColdShelf, GroupState, PendingState, StreamId, StreamMark, StreamView, decode_fields,
 };
 
 fn text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.sequence).into_bytes()
+}
+
+/// Returns `None` if a shelf can't be read. Commands have loaded it already, but replicated effects may not need it.
+fn load(shelf: Option<&ColdShelf>) -> Option<()> {
+    shelf.map_or(Some(()), |it| it.load(Wait::Block).ok())
 }
 
 pub(super) fn tell(out: &mut About<'_>, stream: Option<StreamView<'_>>, effect: &Effect<'_>) {
@@ -69,9 +75,9 @@ fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -
     };
     match attribute {
         Attribute::Mark => {
-            let (old, new) = (stream.mark(), StreamMark::decode(value)?);
+            let (old, new) = (stream.written_mark(), StreamMark::decode(value)?);
             // Newer servers refuse a last ID below one that they have deleted, which only a lowered mark can lead to.
-            if new.last_id < old.last_id || new.max_deleted_id < old.max_deleted_id {
+            if new.last_id < stream.last_id() || new.max_deleted_id < old.max_deleted_id {
                 return None;
             }
             // It comes before the entry that it counts, which Redis would then refuse.
@@ -84,8 +90,11 @@ fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -
                 Some(_) => "SETID",
                 // Newer servers would lower the count to what they know of.
                 None if out.marked().is_some() => return None,
-                None if state.entries_read > Some(stream.mark().entries_added) => return None,
-                None => "CREATE",
+                None if state.entries_read.is_none() => "CREATE",
+                None => {
+                    load(stream.cold_for_mark())?;
+                    (state.entries_read <= Some(stream.mark().entries_added)).then_some("CREATE")?
+                }
             };
             let id = text(state.last_delivered);
             out.group(subcommand, &[group, &id, b"ENTRIESREAD", &read]);
@@ -96,6 +105,7 @@ fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -
             }
         }
         Attribute::Pending(group, id) => {
+            load(stream.cold_with(id))?;
             stream.group(group).and(stream.fields(id))?;
             let state = PendingState::decode(value)?;
             let (id, time) = (text(id), digits(state.delivered_ms));

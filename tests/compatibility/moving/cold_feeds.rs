@@ -69,6 +69,12 @@ fn files_and_replicas_get_cold_values_and_cold_shelves() {
         "LTRIM list 20 -20",
         "XREADGROUP GROUP g c COUNT 150 STREAMS stream >",
         "XDEL stream 140",
+        // This leaves the mark inside a shelf.
+        "EVAL redis.call([[XADD]],KEYS[1],400,1,1)redis.call([[XSETID]],KEYS[1],400)redis.call([[XADD]],KEYS[1],401,1,1) 1 stream",
+        "XGROUP CREATE stream later 0",
+        "XREADGROUP GROUP later c COUNT 1 STREAMS stream >",
+        "XNACK stream later FAIL IDS 1 1",
+        "XGROUP DESTROY stream later",
         "XSETID stream 900",
         // A lowered ID has the whole stream sent.
         "XSETID stream 800",
