@@ -32,7 +32,7 @@ pub struct Reading {
     /// The offset from which the connection needs the log.
     needed: AtomicU64,
     unread: Mutex<Bytes>,
-    /// The unfinished base, and when its last part was prepared.
+    /// The unfinished base, and when the connection last fetched some of it.
     base: Mutex<Option<(PartitionId, BaseParts, Instant)>>,
 }
 
@@ -88,6 +88,10 @@ impl Reading {
 
     /// Takes the next piece of them; empty after the last one.
     pub fn next_piece(&self) -> Bytes {
+        // A part with a large value may take any time over a slow link.
+        if let Some((.., since)) = &mut *self.base.lock() {
+            *since = Instant::now();
+        }
         let mut unread = self.unread.lock();
         match unread.len() > PIECE_BYTES {
             true => unread.split_to(PIECE_BYTES),
@@ -107,5 +111,26 @@ async fn limit(node: Weak<Node>, reading: Weak<Reading>) {
             .base
             .lock()
             .take_if(|(.., since)| since.elapsed() > STALLED_AFTER);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::executor::attempt::tests::durable_node;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_base_is_given_up_only_when_nothing_is_fetched() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        let (reading, (walk, parts)) = (Reading::begin(&node), mpsc::channel(1));
+        reading.keep_base(PartitionId(0), parts);
+        reading.offer(vec![0; 4 * PIECE_BYTES]);
+        while !reading.next_piece().is_empty() {
+            tokio::time::sleep(STALLED_AFTER / 2).await;
+        }
+        assert!(!walk.is_closed());
+        tokio::time::sleep(STALLED_AFTER * 2).await;
+        assert!(walk.is_closed());
     }
 }
