@@ -66,27 +66,37 @@ impl Node {
         partitions: &[u16],
         mut take: impl FnMut(&[Change<'_>]) -> Result<(), BackupError>,
     ) -> Result<u64, BackupError> {
+        loop {
+            match self.read_batch((from, until), partitions, &mut take)? {
+                (next, true) => from = next,
+                (end, false) => return Ok(end),
+            }
+        }
+    }
+
+    /// The same for one batch. Also returns whether there are more.
+    pub fn read_batch(
+        &mut self,
+        (from, until): (u64, u64),
+        partitions: &[u16],
+        take: impl FnOnce(&[Change<'_>]) -> Result<(), BackupError>,
+    ) -> Result<(u64, bool), BackupError> {
         let mut wanted = vec!['0'; self.state.partitions.count().into()];
         for id in partitions {
             wanted[usize::from(*id)] = '1';
         }
         let wanted = String::from_iter(wanted);
-        loop {
-            let words = ["LOG", &from.to_string(), &until.to_string(), &wanted];
-            let (next, more, length) = ask(&mut self.client, &words, |it| {
-                Some((it.number("next")?, it.number("more")?, it.number("bytes")?))
-            })?;
-            let mut bytes = Vec::new();
-            fetch(&mut self.client, length, |chunk| {
-                bytes.extend_from_slice(chunk);
-                Ok(())
-            })?;
-            take(&decode(&bytes).ok_or_else(|| self.client.unexpected())?)?;
-            if more == 0 {
-                return Ok(next);
-            }
-            from = next;
-        }
+        let words = ["LOG", &from.to_string(), &until.to_string(), &wanted];
+        let (next, more, length) = ask(&mut self.client, &words, |it| {
+            Some((it.number("next")?, it.number("more")?, it.number("bytes")?))
+        })?;
+        let mut bytes = Vec::new();
+        fetch(&mut self.client, length, |chunk| {
+            bytes.extend_from_slice(chunk);
+            Ok(())
+        })?;
+        take(&decode(&bytes).ok_or_else(|| self.client.unexpected())?)?;
+        Ok((next, more != 0))
     }
 }
 

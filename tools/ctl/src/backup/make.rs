@@ -15,7 +15,7 @@ use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
 use super::generation::{FORMAT, FUNCTIONS, Generation, Manifest, Part, USERS};
 use super::log::{Bookmark, Bookmarks, Cursor};
-use super::nodes::{Cluster, Node, ask_topology, bytes_of};
+use super::nodes::{Cluster, Node, PAUSE, ask_topology, bytes_of};
 use super::policies::{self, Policy};
 use super::source::Source;
 use super::{files, times, users};
@@ -390,16 +390,20 @@ impl<'a> Run<'a> {
             let left: usize = sources.iter().map(|it| lacking(it).len()).sum();
             self.progress.show_steps(count - left, count);
             if left == 0 {
-                return Ok(());
+                return self.with_each(sources, |source| source.catch_up());
             }
             let mut bytes = 0;
             self.with_each(sources, |source| {
-                if let Some(id) = lacking(source).first() {
+                if let Some(id) = lacking(source).first().filter(|_| !source.is_behind()) {
                     bytes += source.take_base(*id, generation)?;
                 }
                 source.keep_up()
             })?;
             self.progress.add_bytes(bytes);
+            // A checkpoint on one node must not slow down the others.
+            if bytes == 0 && !sources.iter().any(|it| it.is_behind()) {
+                std::thread::sleep(PAUSE);
+            }
         }
     }
 

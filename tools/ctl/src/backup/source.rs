@@ -10,7 +10,7 @@ use super::error::BackupError;
 use super::files::Spool;
 use super::generation::{Origin, Part, file_of};
 use super::log::Cursor;
-use super::nodes::{Fields, Node, PAUSE, State, ask, fetch, is_unavailable};
+use super::nodes::{Fields, Node, State, ask, fetch, is_unavailable};
 use crate::client::ClientError;
 
 /// Interval at which all logs are fetched while bases are taken.
@@ -58,6 +58,8 @@ pub struct Source<'a> {
     /// Offset up to which all drafts have the log.
     position: u64,
     caught_up: Instant,
+    /// Offset up to which the log is being fetched, before the next base.
+    goal: Option<u64>,
     /// The base of which some parts have been fetched.
     base: Option<Spool>,
 }
@@ -74,6 +76,7 @@ impl<'a> Source<'a> {
             cursors,
             position,
             caught_up: Instant::now(),
+            goal: None,
             base: None,
         }
     }
@@ -96,7 +99,8 @@ impl<'a> Source<'a> {
                 self.position = self.position.min(part.end);
             }
         }
-        self.catch_up()
+        let end = State::ask(&mut self.node.client)?.end;
+        self.follow(end)
     }
 
     /// Whether the partition has a history that the log goes on with.
@@ -109,7 +113,6 @@ impl<'a> Source<'a> {
     pub fn take_base(&mut self, id: u16, generation: u32) -> Result<usize, BackupError> {
         let Some(part) = self.ask_for_base(id)? else {
             self.base = None;
-            std::thread::sleep(PAUSE);
             return Ok(0);
         };
         let mut spool = match self.base.take() {
@@ -155,25 +158,42 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Fetches the log from time to time, so that the node need not keep it.
+    /// Whether [`Source::keep_up`] has more to fetch before the next base.
+    pub fn is_behind(&self) -> bool {
+        self.goal.is_some()
+    }
+
+    /// Fetches the log from time to time, so that the node need not keep it. Each call is short, since the other nodes give up
+    /// their bases if nobody asks for them.
     pub fn keep_up(&mut self) -> Result<(), BackupError> {
         // The changes since a base began must follow it in its file. The node makes no checkpoint meanwhile.
-        if self.base.is_none() && self.caught_up.elapsed() >= CATCH_UP_EVERY {
-            self.catch_up()?;
-            self.caught_up = Instant::now();
+        if self.base.is_none() && !self.is_behind() && self.caught_up.elapsed() >= CATCH_UP_EVERY {
+            self.goal = Some(State::ask(&mut self.node.client)?.end);
+        }
+        let began = Instant::now();
+        while let Some(goal) = self.goal.filter(|_| began.elapsed() < CATCH_UP_EVERY) {
+            if !self.follow_batch(goal)? {
+                (self.goal, self.caught_up) = (None, Instant::now());
+            }
         }
         Ok(())
     }
 
-    fn catch_up(&mut self) -> Result<(), BackupError> {
-        let end = State::ask(&mut self.node.client)?.end;
-        self.follow(end)
+    /// Fetches what [`Source::keep_up`] has left, so that the cuts of all nodes follow each other closely.
+    pub fn catch_up(&mut self) -> Result<(), BackupError> {
+        self.goal.take().map_or(Ok(()), |goal| self.follow(goal))
     }
 
     fn follow(&mut self, until: u64) -> Result<(), BackupError> {
+        while self.follow_batch(until)? {}
+        Ok(())
+    }
+
+    /// Returns whether there are more batches.
+    fn follow_batch(&mut self, until: u64) -> Result<bool, BackupError> {
         // Partitions that have no base yet are read too, since their cursors must see every change.
         let range = (self.position, until);
-        self.position = self.node.read_log(range, &self.partitions, |changes| {
+        let (next, has_more) = self.node.read_batch(range, &self.partitions, |changes| {
             for change in changes {
                 if let Some(cursor) = self.cursors.get_mut(change.partition.index()) {
                     cursor.advance(change);
@@ -181,7 +201,8 @@ impl<'a> Source<'a> {
             }
             take_in(&mut self.drafts, changes)
         })?;
-        Ok(())
+        self.position = next;
+        Ok(has_more)
     }
 
     /// Ends the histories at the present. Returns those that the node vouches for, without their keys and digests.
