@@ -49,8 +49,9 @@ impl Checksum {
 
 /// Hashes the bytes of [`encode_exact`], without holding all of them.
 fn add_stream(hash: &mut Xxh3, entry: &Entry) -> Result<(), ColdError> {
-    let [Some(mut counting), Some(mut pass)] = [(); 2].map(|()| Pass::over(entry, Backlen::Padded))
-    else {
+    let cold = Some(entry).filter(|it| it.has_cold_shelves());
+    let begin = || Pass::over(cold?, Backlen::Padded);
+    let (Some(mut counting), Some(mut pass)) = (begin(), begin()) else {
         hash.update(&encode_exact(entry));
         return Ok(());
     };

@@ -59,6 +59,8 @@ fn a_partition_that_is_larger_than_the_memory_of_the_tool_has_each_moment() {
     spill(client);
     let (spilled, read) = (client.info("disk_tier_spilled_values"), reads(client));
     backup.run("backup --memory 1", port);
+    // A replay in memory has the same digests.
+    backup.run("backup --verify", 0);
     spill(client);
     assert_eq!(
         client.info("disk_tier_spilled_values"),
