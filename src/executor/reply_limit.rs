@@ -13,8 +13,7 @@ use rustix::process::{Resource, getrlimit};
 use crate::config::Config;
 use crate::node::Node;
 use crate::node::clients::Client;
-use crate::node::memory::total_system_bytes;
-use crate::node::resources::container_memory;
+use crate::node::usable_memory;
 
 /// The encoded error that replaces a reply.
 pub(crate) const TOO_LARGE: &[u8] =
@@ -29,7 +28,7 @@ const SMALL_BYTES: usize = 256;
 /// Memory that the process can get, in bytes.
 static MEMORY_BYTES: LazyLock<u64> = LazyLock::new(|| {
     let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
-    let memory = container_memory().unwrap_or_else(total_system_bytes);
+    let memory = usable_memory();
     memory.min(address_space)
 });
 

@@ -63,6 +63,7 @@ use latency::LatencyMonitor;
 use monitor::Monitors;
 use pause::Pause;
 use pubsub::{PubSub, Remote};
+pub use resources::usable_memory;
 pub use shutdowns::Shutdowns;
 use slowlog::SlowLog;
 use statistics::Statistics;

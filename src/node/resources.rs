@@ -28,6 +28,11 @@ impl Resources {
     }
 }
 
+/// Returns the memory of the process' container, or else of the machine, in bytes.
+pub fn usable_memory() -> u64 {
+    container_memory().unwrap_or_else(total_system_bytes)
+}
+
 /// Returns the memory limit of the process' cgroup, if that is below the memory of the machine.
 pub fn container_memory() -> Option<u64> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;

@@ -100,6 +100,13 @@ fn a_partition_that_is_larger_than_the_memory_of_the_tool_has_each_moment() {
         backup.path("missing").display()
     );
     backup.refuses(&line, 0, "Choose another --temp-dir");
+    let verify = backup.command("backup --verify --memory 1", 0);
+    let mut limited = coterie_harness::command("sh");
+    limited.args(["-c", r#"ulimit -f 0 && exec "$@""#, "sh"]);
+    limited.arg(verify.get_program()).args(verify.get_args());
+    let output = limited.output().expect("a shell");
+    let has_warned = String::from_utf8_lossy(&output.stderr).contains("replayed in memory");
+    assert!(output.status.success() && has_warned, "{output:?}");
     let files = std::fs::read_dir(backup.path("")).unwrap();
     assert_eq!(files.count(), 4, "more than three generations and the lock");
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coterie::engine::backup::{ConsistentCut, HistoryError, Rebuilt, Trace, UNFINISHED_RESTORE};
+use coterie::node::usable_memory;
 use coterie::store::{Checksum, Entry};
 use coterie_protocol::DatabaseId;
 
@@ -149,41 +150,60 @@ impl Chain {
         let history: Vec<_> = needed.filter_map(|it| it.items(partition)).collect();
         let files = history.iter().chain(&until.bridge);
         let sizes = files.clone().map(|(file, _)| file.uncompressed_bytes());
-        let mut rebuilt = self.begin(
-            part.databases,
-            until.at_ms,
-            sizes.fold(0, u64::saturating_add),
-        )?;
-        rebuilt.set_base_time(part.from_ms);
-        if let Some(cut) = until.cut {
-            rebuilt.end_at(cut, partition);
-        }
-        for (index, (file, path)) in files.enumerate() {
-            file.read_items(path, &mut |items| {
-                progress.add_bytes(items.len());
-                let taken = match index < history.len() {
-                    true => rebuilt.take_in(items, until.until_ms),
-                    false => rebuilt.take_in_bridge(items, until.until_ms),
-                };
-                taken.map_err(|error| not_replayed(path, error))
-            })?;
-        }
-        if let Some(cut) = until.cut {
-            let path = file_of(&last.path, partition);
-            rebuilt
-                .conclude(cut)
-                .map_err(|error| not_replayed(&path, error))?;
-        }
-        Ok(rebuilt)
+        let bytes = sizes.fold(0, u64::saturating_add);
+        self.with_room(part.databases, until.at_ms, bytes, |mut rebuilt| {
+            rebuilt.set_base_time(part.from_ms);
+            if let Some(cut) = until.cut {
+                rebuilt.end_at(cut, partition);
+            }
+            for (index, (file, path)) in files.clone().enumerate() {
+                file.read_items(path, &mut |items| {
+                    progress.add_bytes(items.len());
+                    let taken = match index < history.len() {
+                        true => rebuilt.take_in(items, until.until_ms),
+                        false => rebuilt.take_in_bridge(items, until.until_ms),
+                    };
+                    taken.map_err(|error| not_replayed(path, error))
+                })?;
+            }
+            if let Some(cut) = until.cut {
+                let path = file_of(&last.path, partition);
+                rebuilt
+                    .conclude(cut)
+                    .map_err(|error| not_replayed(&path, error))?;
+            }
+            Ok(rebuilt)
+        })
     }
 
-    /// Begins a partition whose history has this many bytes.
-    fn begin(&self, databases: u32, at_ms: u64, bytes: u64) -> Result<Rebuilt, BackupError> {
+    /// Has `fill` replay a history of this many bytes, in memory or with temporary files.
+    fn with_room(
+        &self,
+        databases: u32,
+        at_ms: u64,
+        bytes: u64,
+        mut fill: impl FnMut(Rebuilt) -> Result<Rebuilt, BackupError>,
+    ) -> Result<Rebuilt, BackupError> {
         let memory = u64::from(self.resources.memory) << 20;
         // Small elements take about twice as much in memory as in a history.
-        if bytes <= memory / 2 {
-            return Ok(Rebuilt::new(databases, at_ms));
+        let needed = bytes.saturating_mul(2);
+        if needed > memory {
+            match self.on_disk(databases, at_ms, memory).and_then(&mut fill) {
+                // A full or read-only disk must not prevent a restore that the machine can do without it.
+                Err(BackupError::Temporary(error))
+                    if self.resources.temp_dir.is_none() && needed <= usable_memory() / 2 =>
+                {
+                    eprintln!(
+                        "A partition is replayed in memory, since its temporary files failed: {error}"
+                    );
+                }
+                outcome => return outcome,
+            }
         }
+        fill(Rebuilt::new(databases, at_ms))
+    }
+
+    fn on_disk(&self, databases: u32, at_ms: u64, memory: u64) -> Result<Rebuilt, BackupError> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("coterie-temporary-");
         builder.permissions(Permissions::from_mode(0o700));
