@@ -1,6 +1,6 @@
 //! Items in both layouts, and in eventually consistent databases.
 
-use coterie_harness::{Cluster, Link, Setup};
+use coterie_harness::{Cluster, Link, Setup, cold};
 
 use super::{compute, fill, play, ranges, writes};
 
@@ -82,6 +82,10 @@ fn with_several_leaders() {
            ITEM.CALL_RO sum_amounts b
            EXEC => [[# nil nil 1] 599 1]"#,
     );
+    // Loading the following hashes from disk is a long command by itself.
+    if cold::is_requested() {
+        return;
+    }
     // Copying one of these hashes would be a long command, which would never get past its breakpoint.
     for key in ["a", "b"] {
         for field in ["x", "y", "z"] {
