@@ -68,7 +68,8 @@ const HELP: &[&str] = &[
     "STATE",
     "    Return the extent of the WAL and the partitions that this node leads.",
     "    Reply: a map of `run` (the run id), the numbers of `partitions` and `databases`, the",
-    "    offsets `oldest` and `end`, `restoring` (1 during an unfinished restore) and `led`.",
+    "    offsets `oldest` and `end`, `restoring` (1 during an unfinished restore), `led` and",
+    "    `tiered` (1 if the disk tier is on).",
     "TOPOLOGY",
     "    Return the same as COTERIE.TOPOLOGY, for users who may only run backup commands.",
     "    Reply: a topology map.",
@@ -111,6 +112,10 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
                 ("end", Field::Number(log.appended().to_u64())),
                 ("restoring", Field::Number(is_restoring.into())),
                 ("led", Field::Partitions(led)),
+                (
+                    "tiered",
+                    Field::Number(node.engine.tiering().is_on().into()),
+                ),
             ])
         }),
     ))

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use crate::Error;
 use crate::backup::BackupError;
 use crate::backup::destination::Destination;
-use crate::cluster::topology::text;
+use crate::backup::nodes::ask;
 use crate::output::{Question, write_json};
 use contents::{Contents, Reading};
 pub use failure::Failure;
@@ -99,11 +99,9 @@ fn import(arguments: &Arguments) -> Result<(Contents, u64), Failure> {
 
 /// Returns whether a list or stream may be larger than the target's memory.
 fn has_disk_tier(destination: &mut Destination) -> Result<bool, BackupError> {
-    let info = destination.attempt(|client| client.call(&["INFO", "tier"]))?;
-    Ok(info
-        .ok()
-        .and_then(|it| text(&it))
-        .is_some_and(|it| it.contains("disk_tier_enabled:1")))
+    let tiered =
+        destination.attempt(|client| ask(client, &["STATE"], |it| Some(it.number("tiered"))))?;
+    Ok(tiered == Ok(Some(1)))
 }
 
 /// Returns a text that tells this import from that of other files, or of the same ones at another time.
