@@ -165,21 +165,24 @@ fn miss(missing: Missing) -> CommandError {
 /// Returns the error for a value that could not be loaded.
 pub(crate) fn unreadable(key: &[u8], error: ColdError) -> CommandError {
     let name = key[..key.len().min(NAMED_BYTES_MAX)].escape_ascii();
-    let line = match error {
-        ColdError::NotLoaded(address) => {
-            return miss(Missing {
-                addresses: vec![address],
-                bytes: address.size as usize,
-            });
-        }
-        ColdError::Damaged => format!(
-            "DAMAGED The value of key '{name}' is damaged on disk. Unless another replica repairs it, overwrite or delete the key, or restore it from a backup."
+    match error {
+        ColdError::NotLoaded(address) => miss(Missing {
+            addresses: vec![address],
+            bytes: address.size as usize,
+        }),
+        ColdError::Damaged => CommandError::Line(
+            format!(
+                "DAMAGED The value of key '{name}' is damaged on disk. Unless another replica repairs it, overwrite or delete the key, or restore it from a backup."
+            )
+            .into(),
         ),
-        ColdError::Unavailable(reason) => format!(
-            "IOERR The value of key '{name}' can't be read from disk at the moment: {reason}"
+        ColdError::Unavailable(reason) => CommandError::Line(
+            format!(
+                "IOERR The value of key '{name}' can't be read from disk at the moment: {reason}"
+            )
+            .into(),
         ),
-    };
-    CommandError::Line(line.into())
+    }
 }
 
 impl Call<'_, '_> {
