@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_harness::{Connection, Reply, Server, wait_until};
+use coterie_harness::{Connection, Reply, Server, cold, wait_until};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -103,6 +103,10 @@ fn on_one_node() {
     assert_eq!(client.run("ITEM.RANGE wide").items()[0].text(), "a");
     assert_eq!(client.run("ITEM.RANGE wide AFTER a").items()[0].text(), "c");
 
+    // The rest is about the order index, which spilling drops.
+    if cold::is_requested() {
+        return;
+    }
     let last = r#"ITEM.RANGE large REV LIMIT 1 => [16999 [[16999 {"amount":1} # # nil]]]"#;
     fill(&mut client, "large", 17_000);
     let before = client.info("used_memory_dataset");
