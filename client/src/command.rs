@@ -86,6 +86,8 @@ enum FirstKey {
     Counted(usize),
     /// After the word `STREAMS`, which follows other options.
     Streams,
+    /// Behind this subcommand; the others have no key.
+    After(&'static str),
 }
 
 /// Commands whose first key is not their first argument.
@@ -95,6 +97,7 @@ const FIRST_KEYS: &[(FirstKey, &[&str])] = &[
     (FirstKey::At(3), &["MIGRATE"]),
     (FirstKey::Counted(1), COUNTED_FIRST),
     (FirstKey::Counted(2), COUNTED_SECOND),
+    (FirstKey::After("APPEND"), &["COTERIE.BACKUP"]),
     (FirstKey::Streams, &["XREAD", "XREADGROUP"]),
 ];
 const KEYLESS: &[&str] = &[
@@ -106,7 +109,6 @@ const KEYLESS: &[&str] = &[
     "COMMANDLOG",
     "CONFIG",
     "COTERIE",
-    "COTERIE.BACKUP",
     "COTERIE.LAYOUT",
     "COTERIE.NODE",
     "COTERIE.POLICY",
@@ -197,6 +199,7 @@ pub fn first_key(request: Request<'_>) -> Option<&[u8]> {
             request.get(index + 1).filter(|_| count > 0)
         }
         FirstKey::Streams => first_stream(request),
+        FirstKey::After(name) => is_one_of(request.get(1)?, &[name]).then(|| request.get(2))?,
     }
 }
 
