@@ -90,7 +90,7 @@ async fn replayed_forged_and_foreign_ones_are_dropped() {
     send(&[b'C'; 300]);
     sealed(
         Header {
-            version: 9,
+            version: 200,
             ..right
         },
         b"of another version",
