@@ -48,6 +48,7 @@ const HELP: &[&str] = &[
     "    Reply: a map with the `fingerprint`.",
     "APPEND <key> <length> <serialized-value>",
     "    Add a part to a list or stream of this length, which RESTORE has begun.",
+    "    Reply: OK.",
     "LOAD <file>",
     "    Store the keys of a small RDB file, given as its contents, replacing existing ones. This",
     "    needs a standalone server and a user without restrictions.",
