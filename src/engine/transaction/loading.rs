@@ -1,24 +1,25 @@
 //! Makes cold values readable for as long as a transaction holds their locks.
 
-use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use coterie_protocol::DatabaseId;
 
 use super::Transaction;
+use crate::lock::Mutex;
 use crate::store::cold::{ColdError, Wait};
 use crate::tier::Loaded;
 
 /// Size of the loaded values that stay in memory from one command of a transaction to the next.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
-/// State of a transaction that has met cold values.
+/// State of a transaction that has met cold values. It has no cells, because `Transaction` was released as `Sync`.
 #[derive(Default)]
 pub(super) struct Loading {
-    reads_under_locks: Cell<bool>,
-    bytes: Cell<usize>,
+    reads_under_locks: AtomicBool,
+    bytes: AtomicUsize,
     /// Whether it has read so much that nothing may stay loaded: what is locked can't be spilled.
     is_scan: bool,
-    pins: RefCell<Vec<Loaded>>,
+    pins: Mutex<Vec<Loaded>>,
 }
 
 impl Transaction<'_> {
@@ -34,11 +35,11 @@ impl Transaction<'_> {
 
     /// Lets its thread wait for the disk.
     pub(crate) fn read_under_locks(&mut self) {
-        self.loading().reads_under_locks.set(true);
+        self.loading().reads_under_locks.store(true, Relaxed);
     }
 
     pub(crate) fn reads_under_locks(&self) -> bool {
-        (self.loading.get()).is_some_and(|it| it.reads_under_locks.get())
+        (self.loading.get()).is_some_and(|it| it.reads_under_locks.load(Relaxed))
     }
 
     /// Makes the value of a key readable, at least for the current command.
@@ -86,21 +87,21 @@ impl Transaction<'_> {
     /// Keeps a block of a list or stream in memory, at least for the current command.
     pub(crate) fn pin(&self, block: Loaded) {
         self.count_loaded(block.len());
-        self.loading().pins.borrow_mut().push(block);
+        self.loading().pins.lock().push(block);
     }
 
     pub(crate) fn count_loaded(&self, bytes: usize) {
-        self.loading().bytes.update(|sum| sum + bytes);
+        self.loading().bytes.fetch_add(bytes, Relaxed);
     }
 
     /// Frees what earlier commands have loaded if that is much, so that a script can read more than fits in memory.
     pub(crate) fn limit_loaded(&mut self, coming_bytes: usize) {
         if let Some(loading) = self.loading.get_mut()
-            && loading.bytes.get() + coming_bytes > KEPT_BYTES_MAX
+            && loading.bytes.load(Relaxed) + coming_bytes > KEPT_BYTES_MAX
         {
-            loading.bytes.set(0);
+            loading.bytes.store(0, Relaxed);
             loading.is_scan = true;
-            loading.pins.get_mut().clear();
+            loading.pins = Mutex::default();
             self.guards.iter_mut().for_each(|guard| guard.unload_all());
         }
     }

@@ -13,7 +13,7 @@ mod record;
 mod siblings;
 mod staging;
 
-use std::cell::OnceCell;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
@@ -88,7 +88,7 @@ pub struct Transaction<'a> {
     deadlines: Vec<u64>,
     /// Memory of the published messages among them, in bytes.
     published_bytes: usize,
-    loading: OnceCell<Box<loading::Loading>>,
+    loading: OnceLock<Box<loading::Loading>>,
 }
 
 impl<'a> Transaction<'a> {
@@ -169,7 +169,7 @@ impl<'a> Transaction<'a> {
             notices: Vec::new(),
             deadlines: Vec::new(),
             published_bytes: 0,
-            loading: OnceCell::new(),
+            loading: OnceLock::new(),
         }
     }
 
