@@ -153,7 +153,12 @@ pub(super) fn open(
         received.for_each(|(half, actor, at)| marks.raise(half, actor, at));
     }
     let manifest = checkpoint.as_ref().map(Manifest::of).transpose()?;
-    values::recover(&options.directory, &tiering, manifest.unwrap_or_default()).map_err(failed)?;
+    if !has_local_values {
+        tiering.tier().claim(log.id()).map_err(failed)?;
+    }
+    let keeps_unlisted = has_local_values && log.loss() == Some(Loss::Repair);
+    let manifest = manifest.unwrap_or_default();
+    values::recover(&options.directory, &tiering, manifest, keeps_unlisted).map_err(failed)?;
     let expected = Arc::new(Expected::new(store.account()));
     let for_log = expected.clone();
     let last_id = checkpoint.as_ref().map_or(0, |c| c.id());

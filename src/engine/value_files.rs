@@ -96,12 +96,8 @@ pub fn repair(directory: &Path, keeps_unlisted: bool) -> io::Result<Vec<String>>
         directory.join(VALUES_FOLDER),
         Vec::new(),
     );
-    for (file, _) in local.list()? {
-        if keeps_unlisted && !manifest.files.contains_key(&file) {
-            let path = local.path(file);
-            let kept = crate::wal::move_away(&path).map_err(io::Error::other)?;
-            steps.push(kept.to_string());
-        }
+    if keeps_unlisted {
+        steps.extend(move_unlisted(directory, &manifest)?);
     }
     for path in manifest.files.keys().map(|file| local.path(*file)) {
         if manifest.is_local && !path.try_exists()? {
@@ -116,6 +112,21 @@ pub fn repair(directory: &Path, keeps_unlisted: bool) -> io::Result<Vec<String>>
     if !steps.is_empty() {
         File::open(&folder)?.sync_all()?;
         File::open(directory)?.sync_all()?;
+    }
+    Ok(steps)
+}
+
+/// Renames the files that a manifest does not list, and describes each change.
+pub(super) fn move_unlisted(directory: &Path, manifest: &Manifest) -> io::Result<Vec<String>> {
+    let (local, mut steps) = (local_files(directory), Vec::new());
+    for (file, _) in local.list()? {
+        if !manifest.files.contains_key(&file) {
+            let kept = crate::wal::move_away(&local.path(file)).map_err(io::Error::other)?;
+            steps.push(kept.to_string());
+        }
+    }
+    if !steps.is_empty() {
+        File::open(directory.join(VALUES_FOLDER))?.sync_all()?;
     }
     Ok(steps)
 }

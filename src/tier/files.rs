@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use super::address::{FILE_BYTES_MAX, FileId};
 use super::cache::Cache;
 use super::dictionary::{COPIES, Dictionaries, SLOT_BYTES};
+use super::owner::OWNER_FILE;
 use super::pool::Pools;
 use super::statistics::Counters;
 use super::value_store::ValueStore;
@@ -86,7 +87,7 @@ impl Tier {
             files: BTreeMap::new(),
             next: 1,
         };
-        for (id, bytes) in store.list()? {
+        for (id, bytes) in store.list()?.into_iter().filter(|it| it.0 != OWNER_FILE) {
             let bytes = bytes.min(FILE_BYTES_MAX.into()) as u32;
             table.files.insert(id, FilePin::new(id, bytes));
             table.next = table.next.max(id.saturating_add(1));

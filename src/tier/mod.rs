@@ -13,6 +13,7 @@ pub mod fuzzing;
 mod local;
 #[cfg(test)]
 mod memory;
+mod owner;
 mod pool;
 mod read;
 mod record;

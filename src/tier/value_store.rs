@@ -13,7 +13,7 @@ pub type PendingRead = Pin<Box<dyn Future<Output = io::Result<Vec<u8>>> + Send>>
 /// Numbered, append-only files of up to 256 MiB, in which a node keeps its cold values.
 ///
 /// The node does checksums, compression, caching and garbage collection itself. A store belongs to one data directory:
-/// at its start, the node removes all files that the directory's checkpoint does not list.
+/// file 0 names it, and at its start, the node removes all others that the directory's checkpoint does not list.
 ///
 /// All methods but [`start_read`](Self::start_read) may block. They are called concurrently, but a file gets one append
 /// at a time, and only dropped reads can be pending when it is removed. A panic may abort the process.

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::RecoveryError;
 use crate::engine::checkpoint::Manifest;
 use crate::engine::tiering::{TierOptions, Tiering};
-use crate::engine::value_files::local_files;
+use crate::engine::value_files::{local_files, move_unlisted};
 use crate::tier::{FileId, ValueStore};
 use crate::wal::checkpoint::Checkpoint;
 use crate::wal::{self, OpenError};
@@ -34,8 +34,14 @@ pub(super) fn check_new(directory: &Path, options: &TierOptions) -> io::Result<(
     Ok(())
 }
 
-/// Checks that the files of the latest checkpoint exist, and deletes those that no start will need.
-pub(super) fn recover(directory: &Path, tiering: &Tiering, mut latest: Manifest) -> io::Result<()> {
+/// Checks that the files of the latest checkpoint exist, and deletes those that no start will need. If
+/// `keeps_unlisted`, they are renamed instead, since a repair may have been interrupted before it did so.
+pub(super) fn recover(
+    directory: &Path,
+    tiering: &Tiering,
+    mut latest: Manifest,
+    keeps_unlisted: bool,
+) -> io::Result<()> {
     let files = tiering.tier().files();
     let present = BTreeMap::from_iter(files.iter().map(|file| (file.id, file.bytes)));
     let mut missing = latest
@@ -62,11 +68,16 @@ pub(super) fn recover(directory: &Path, tiering: &Tiering, mut latest: Manifest)
     {
         latest.files.entry(file).or_insert(length);
     }
-    let listed = Vec::from_iter(latest.files);
     let next_file = tiering.numbers.recover(latest.next_file);
     if let Some(newest) = files.last() {
         tiering.numbers.before_deleting(newest.id, tiering.tier());
     }
+    if keeps_unlisted {
+        for step in move_unlisted(directory, &latest)? {
+            tracing::warn!("after a repair, {step}");
+        }
+    }
+    let listed = Vec::from_iter(latest.files);
     tiering.tier().recover(&listed, next_file)?;
     tiering.checkpointed(
         tiering.begin_checkpoint(),

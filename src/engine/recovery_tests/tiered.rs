@@ -1,5 +1,7 @@
 //! Crashes while values are spilled, checkpointed and collected: nothing is lost, and nothing returns.
 
+mod interrupted;
+
 use std::{fs, io};
 
 use proptest::strategy::ValueTree;
@@ -45,7 +47,7 @@ impl ValueStore for Disk {
         let length = self.list()?.into_iter().find(|it| it.0 == file);
         self.synced
             .lock()
-            .extend(length.filter(|_| self.flaw != Some(Flaw::SkipsSync)));
+            .extend(length.filter(|_| file == 0 || self.flaw != Some(Flaw::SkipsSync)));
         Ok(())
     }
 
@@ -298,7 +300,7 @@ fn recovery_heeds_free_space_and_collects_its_garbage() {
 
     *machine.disk.free_bytes.lock() = Some(0);
     assert!(machine.start(START_MS).unwrap().state() == state);
-    assert!(machine.disk.list().unwrap().is_empty());
+    assert_eq!(machine.disk.list().unwrap().len(), 1, "only the owner");
 
     *machine.disk.free_bytes.lock() = None;
     assert!(machine.start(START_MS).unwrap().state() == state);
@@ -377,6 +379,13 @@ fn failed_starts_destroy_no_value() {
     for _ in 0..2 {
         assert!(refusal(&elsewhere).contains("no write-ahead log"));
     }
+    let mut other = Machine::new(None);
+    other.start(START_MS).unwrap().engine.close().unwrap();
+    other.disk = machine.disk.clone();
+    assert!(refusal(&other).contains("another data directory"));
+    machine.disk.files.damage(0, 20);
+    assert!(refusal(&other).contains("file 0"));
+    machine.disk.files.remove(0).unwrap();
     assert_eq!(machine.start(START_MS).unwrap().state(), state);
 }
 

@@ -114,7 +114,7 @@ impl World {
     }
 
     fn leave_free(&self, bytes: u64) {
-        let used = self.engine.tiering.statistics().files.file_bytes;
+        let used: u64 = self.disk.list().unwrap().iter().map(|it| it.1).sum();
         self.disk.set_capacity(Some(used + bytes));
     }
 
@@ -246,7 +246,7 @@ fn the_scrub_finds_damage_and_read_errors_destroy_nothing() {
     assert!(scrubbed().is_empty());
     world.disk.fail_reads(false);
 
-    for (file, length) in world.disk.list().unwrap() {
+    for (file, length) in world.disk.list().unwrap().into_iter().filter(|it| it.0 > 0) {
         let bytes = world.disk.read(file, 0, length as usize).unwrap();
         world.disk.remove(file).unwrap();
         assert!(scrubbed().is_empty());

@@ -1,0 +1,37 @@
+//! Starts after work on the value files was cut short.
+
+use super::*;
+
+#[test]
+fn a_torn_claim_is_repeated() {
+    let disk = Arc::new(MemoryStore::default());
+    disk.append(0, 0, b"torn").unwrap();
+    let tier = crate::tier::Tier::open(disk).unwrap();
+    assert_eq!(
+        [1, 2, 1].map(|id| tier.claim(id).is_ok()),
+        [true, false, true]
+    );
+}
+
+#[test]
+fn a_start_keeps_the_files_that_a_repair_did_not_get_to() {
+    let temporary = TempDir::new().unwrap();
+    let directory = temporary.path();
+    let (engine, _) = Engine::open(options(directory)).unwrap();
+    engine
+        .checkpoint(engine.checkpoints().claim().unwrap())
+        .unwrap();
+    engine.close().unwrap();
+    drop(engine);
+    let path = crate::engine::value_files::local_files(directory).path(1);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, "values").unwrap();
+    fs::write(Checkpoint::list(directory).unwrap().remove(0), "damaged").unwrap();
+    // Only the first half of `coterie-ctl wal repair`.
+    wal::repair(directory).unwrap();
+    assert!(Engine::open(options(directory)).is_ok());
+    assert_eq!(
+        fs::read(path.with_extension("values.removed")).unwrap(),
+        b"values"
+    );
+}
