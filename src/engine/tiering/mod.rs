@@ -75,7 +75,7 @@ pub(crate) struct Tiering {
     /// The pause after each spilled MiB that lets garbage collection catch up, in microseconds.
     delay_micros: AtomicU64,
     /// Whether checkpoints write values back.
-    writes_back: AtomicBool,
+    pub(super) writes_back: AtomicBool,
     is_full: AtomicBool,
     is_closed: AtomicBool,
     spilled_values: AtomicU64,

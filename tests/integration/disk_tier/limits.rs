@@ -72,7 +72,13 @@ fn the_tier_is_turned_on_for_existing_data_and_off_when_it_fits() {
     assert_refused(&mut admin, "DEBUG SPILL", "needs disk-tier yes");
     assert_refused(&mut admin, "CONFIG SET disk-tier yes", "needs maxmemory");
     admin.expect_ok("CONFIG SET disk-tier yes maxmemory 24mb maxmemory-policy allkeys-lru");
-    client.fill(300..500);
+    client.fill(300..400);
+    let set = |key: usize| {
+        let value = client.noise[key..][..VALUE_BYTES].to_vec();
+        vec![b"SET".to_vec(), key.to_string().into_bytes(), value]
+    };
+    let replies = admin.pipeline(&Vec::from_iter((400..500).map(set)));
+    assert!(replies.iter().all(Reply::is_ok));
     client.check(0..500);
     assert!(admin.info("disk_tier_keys") > 240);
     assert_refused(&mut admin, "CONFIG SET maxmemory 0", "needs maxmemory");

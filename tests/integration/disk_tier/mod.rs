@@ -31,12 +31,12 @@ fn tiered_cluster(setup: Setup) -> Setup {
 
 /// Returns once all values of the node are on disk and out of its cache.
 #[track_caller]
-fn spill(node: &mut Connection) {
+pub(crate) fn spill(node: &mut Connection) {
     node.expect_ok("DEBUG SPILL");
 }
 
 /// Returns bytes that can't be compressed, and are therefore stored as they are.
-fn noise(seed: u64, length: usize) -> Vec<u8> {
+pub(crate) fn noise(seed: u64, length: usize) -> Vec<u8> {
     let word = |index: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&index.to_le_bytes(), seed);
     let bytes = (0..).flat_map(|index| word(index).to_le_bytes());
     bytes.take(length).collect()
@@ -44,7 +44,7 @@ fn noise(seed: u64, length: usize) -> Vec<u8> {
 
 /// Changes a byte of `needle` wherever it occurs in the value files of a data directory.
 #[track_caller]
-fn damage(dir: &Path, needle: &[u8]) {
+pub(crate) fn damage(dir: &Path, needle: &[u8]) {
     let mut is_found = false;
     for entry in std::fs::read_dir(dir.join("values")).unwrap() {
         let path = entry.unwrap().path();

@@ -1,9 +1,10 @@
-//! A disk that a test holds up: values are read together, and other clients don't wait for them.
+//! A disk that a test holds up or fails: only the requests that need it are affected.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::AtomicUsize;
+use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};
 
 use coterie::ValueStore;
@@ -22,10 +23,13 @@ struct Disk {
     files: Arc<Mutex<BTreeMap<u32, Vec<u8>>>>,
     gate: Arc<RwLock<()>>,
     started: Arc<AtomicUsize>,
+    append_gate: Arc<Mutex<()>>,
+    fails_reads: Arc<AtomicBool>,
 }
 
 impl ValueStore for Disk {
     fn append(&self, file: u32, _: u64, bytes: &[u8]) -> io::Result<()> {
+        let _open = self.append_gate.lock();
         self.files
             .lock()
             .unwrap()
@@ -40,6 +44,9 @@ impl ValueStore for Disk {
     }
 
     fn read(&self, file: u32, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        if self.fails_reads.load(SeqCst) {
+            return Err(io::Error::other("unplugged"));
+        }
         Ok(self.files.lock().unwrap()[&file][offset as usize..][..length].to_vec())
     }
 
@@ -81,6 +88,17 @@ impl Disk {
     }
 }
 
+fn start(runtime: &Runtime, directory: &Path, disk: &Disk, flags: &str) -> coterie::Node {
+    let Ok(Loaded::Run(config)) = Config::load(flags.split(' ').map(Into::into), []) else {
+        panic!("{flags}");
+    };
+    let builder = coterie::Node::builder()
+        .config(*config)
+        .directory(directory)
+        .value_store(disk.clone());
+    runtime.block_on(async { builder.start().unwrap() })
+}
+
 fn connect(port: u16) -> Connection {
     Connection::open(port, Protocol::Resp2).unwrap()
 }
@@ -116,14 +134,7 @@ fn cold_requests_read_together_and_hold_up_nobody() {
         "--port {port} --cluster-port {cluster_port} --enable-debug-command yes --log-segment-size 4mb --threads 1 \
          --partitions 4 --layout single --failure-timeout-ms 20000 --write-timeout-ms 10000 --disk-tier yes --maxmemory 100gb"
     );
-    let Ok(Loaded::Run(config)) = Config::load(flags.split(' ').map(Into::into), []) else {
-        panic!("{flags}");
-    };
-    let builder = coterie::Node::builder()
-        .config(*config)
-        .directory(directory.path())
-        .value_store(disk.clone());
-    let node = runtime.block_on(async { builder.start().unwrap() });
+    let node = start(&runtime, directory.path(), &disk, &flags);
     let leader = &mut connect(port);
     leader.expect_ok("MSET a 1 b 2 c 3");
     leader.run("RPUSH l x");
@@ -169,5 +180,59 @@ fn cold_requests_read_together_and_hold_up_nobody() {
     follower.connect().expect_ok("MSET a 1 b 2 c 3");
     check_requests(&disk, follower.port(), leader);
     assert_never_blocked(leader);
+    runtime.block_on(node.stop()).unwrap();
+}
+
+fn check_failed_reads(disk: &Disk, client: &mut Connection) {
+    client.expect_ok("SET cold intact");
+    spill(client);
+    disk.fails_reads.store(true, SeqCst);
+    for line in ["GET cold", "APPEND cold more", "GETDEL cold"] {
+        let reply = client.run(line);
+        assert!(
+            reply.is_error("IOERR") && reply.text().contains("'cold'"),
+            "{line}: {reply}"
+        );
+    }
+    disk.fails_reads.store(false, SeqCst);
+    assert_eq!(client.run("GET cold").text(), "intact");
+    assert_eq!(client.info("disk_tier_damaged_keys"), 0);
+}
+
+fn check_stalled_appends(disk: &Disk, writer: &mut Connection, other: &mut Connection) {
+    spill(other);
+    for key in 0..40 {
+        other.run(&format!("SETRANGE {key} 100000 x"));
+    }
+    let closed = disk.append_gate.lock().unwrap();
+    other.expect_ok("CONFIG SET maxmemory 2mb");
+    writer.send(b"INCR n\nINCR n\nINCR n\n").unwrap();
+    wait_until("the writer waits", || {
+        other.info("disk_tier_write_waits") > 0
+    });
+    assert_eq!(other.run("GET cold").text(), "intact");
+    assert_eq!(other.run("DEL cold 0").integer(), Some(2));
+    assert_eq!(other.run("EXISTS n").integer(), Some(0));
+    // The memory of other tests in this process counts too, so spilling could never reach the low limit.
+    other.expect_ok("CONFIG SET maxmemory 100gb");
+    drop(closed);
+    for count in 1..=3 {
+        assert_eq!(writer.read().integer(), Some(count));
+    }
+}
+
+#[test]
+fn failed_reads_lose_nothing_and_stalled_appends_delay_only_writers() {
+    let (directory, disk) = (tempfile::tempdir().unwrap(), Disk::default());
+    let (runtime, port) = (Runtime::new().unwrap(), free_port());
+    let flags = format!(
+        "--port {port} --enable-debug-command yes --log-segment-size 4mb --threads 1 --partitions 4 --disk-tier yes \
+         --maxmemory 100gb"
+    );
+    let node = start(&runtime, directory.path(), &disk, &flags);
+    let client = &mut connect(port);
+    check_failed_reads(&disk, client);
+    check_stalled_appends(&disk, &mut connect(port), client);
+    assert_never_blocked(client);
     runtime.block_on(node.stop()).unwrap();
 }

@@ -35,3 +35,44 @@ fn a_start_keeps_the_files_that_a_repair_did_not_get_to() {
         b"values"
     );
 }
+
+#[test]
+fn crashes_during_write_back_lose_nothing() {
+    let (machine, mut rng) = (Machine::new(None), StdRng::seed_from_u64(1));
+    let mut world = machine.start(START_MS).unwrap();
+    let engine = world.engine.clone();
+    engine
+        .tiering()
+        .writes_back
+        .store(true, std::sync::atomic::Ordering::Relaxed);
+    let mut check = |world: &World<'_>| {
+        let image = machine.crash(world, &mut rng);
+        assert!(image.start(START_MS).unwrap().state() == world.state());
+    };
+    let mut written = 0;
+    // The second round appends to a file that the first checkpoint lists.
+    for round in 1..=2u8 {
+        for key in 0..8u8 {
+            let kind = Kind::Put {
+                bytes: 40_000,
+                fill: 8 * round + key,
+                ttl: None,
+            };
+            world.take(&Step::One(Change {
+                database: 0,
+                key,
+                kind,
+            }));
+        }
+        let (before, claim) = (written, engine.checkpoints().claim().unwrap());
+        let mut between = || {
+            let now = engine.tiering().statistics().spilled_values;
+            if std::mem::replace(&mut written, now) != now {
+                check(&world);
+            }
+        };
+        engine.checkpoint_with(claim, &mut between).unwrap();
+        assert!(written > before, "no crash followed a write-back");
+        check(&world);
+    }
+}

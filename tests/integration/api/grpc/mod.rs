@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod cluster;
+mod cold;
 mod data;
 
 use coterie_grpc::condition::Kind;
