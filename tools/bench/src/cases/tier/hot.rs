@@ -56,6 +56,7 @@ impl Case for Hot {
         send_all(&off.servers()[0], Sequence::set(keys, 32))?;
         let (on, port) = LARGE.start(settings)?;
         LARGE.fill(settings, port)?;
+        on.servers()[0].control()?.background_save()?;
         self.servers = vec![(off, Random::get(keys, 32)), (on, LARGE.reads(settings, 0))];
         (self.servers.iter())
             .try_for_each(|(it, _)| send_all(&it.servers()[0], Sequence::of(SET, HOT_KEYS)))

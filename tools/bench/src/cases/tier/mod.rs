@@ -58,8 +58,11 @@ pub fn entries() -> Vec<Entry> {
 impl Dataset {
     fn label(self) -> String {
         format!(
-            "incompressible values of {} bytes, {} times the memory limit; nodes: {}",
-            self.value_len, self.ratio, self.nodes
+            "incompressible values of {} bytes, {} times the memory limit (which is at least {} MiB); nodes: {}",
+            self.value_len,
+            self.ratio,
+            MEMORY_MIN / MIB,
+            self.nodes
         )
     }
 

@@ -85,10 +85,10 @@ impl Case for Writes {
         server.kill();
         let began = std::time::Instant::now();
         launcher.start_again(server)?;
-        let restart = began.elapsed();
         if dataset.nodes > 1 {
             group.wait_until_complete()?;
         }
+        let restart = began.elapsed();
         expect_keys(&group.servers()[0], keys)?;
 
         let mib_per_second = |it: &Tally| it.per_second() * dataset.value_len as f64 / MIB as f64;
