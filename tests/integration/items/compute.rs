@@ -116,9 +116,12 @@ fn many_items_and_limits() {
     // A long command has low priority, so it can take very long on a busy machine.
     client.expect_ok("CONFIG SET lua-time-limit 600000");
     fill(&mut client, "k", 4000);
-    server.during(&mut client, "ITEM.CALL_RO sum_amounts k", |_| {
-        play(&mut other, "PING")
-    });
+    // A cold run spills before each request, which would wait for the command at its breakpoint.
+    if !coterie_harness::cold::is_requested() {
+        server.during(&mut client, "ITEM.CALL_RO sum_amounts k", |_| {
+            play(&mut other, "PING")
+        });
+    }
     // All items together would take over 2 MB.
     let peak = "local kb = 0 for _ in next_item do kb = math.max(kb, gcinfo()) end return kb < 1200 => true";
     evaluate(&mut client, "k", peak);
