@@ -2,11 +2,26 @@
 
 use std::process::Command;
 
-use coterie_harness::{Options, Program, Server, cold};
+use coterie_harness::{Connection, Options, Program, Server, cold};
 
 use super::churn::{Churn, info, run, wait_until_equal};
 use super::export::start_in;
 use super::replicas::Replica;
+
+/// A file for Redis 7.0 has no field expiry, so fields that are about to expire would stay there.
+fn persist_fields(client: &mut Connection) {
+    let script = "for database = 0, 15 do
+        redis.call('SELECT', database)
+        for _, key in ipairs(redis.call('KEYS', '*')) do
+            for _, field in ipairs(redis.pcall('HKEYS', key)) do
+                redis.call('HPERSIST', key, 'FIELDS', 1, field)
+            end
+        end
+    end
+    return redis.status_reply('OK')";
+    let reply = client.call(&["EVAL", script, "0"]);
+    assert!(reply.is_ok(), "{reply}");
+}
 
 #[test]
 fn files_and_replicas_get_cold_values_and_cold_shelves() {
@@ -32,6 +47,7 @@ fn files_and_replicas_get_cold_values_and_cold_shelves() {
         ],
     );
     churn.write(10);
+    persist_fields(client);
     run(client, &["DEBUG SPILL"]);
     let (folder, mut command) = (
         tempfile::tempdir().expect("a folder"),
