@@ -44,6 +44,11 @@ impl World {
     /// Damages values on one or two replicas at a time, while clients change them. No term may end because of that.
     pub fn run_damage(mut self) -> Result<Vec<Call>, String> {
         self.warm_up()?;
+        // On slow links, a replica can miss a contested first term and be filled. Only damage must cause no such copy.
+        for machine in 0..3 {
+            let resyncs = &self.running(machine).replication.ordered.resyncs;
+            resyncs.full.store(0, std::sync::atomic::Ordering::Relaxed);
+        }
         self.history.lock().has_damage = true;
         let terms = self.terms();
         for _ in 0..6 {
