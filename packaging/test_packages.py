@@ -75,7 +75,7 @@ class Debian(Processes):
         root = self.folder / "root"
         subprocess.run(["dpkg-deb", "--extract", *self.folder.glob("*.deb"), root], check=True)
         self.assertIn("maxmemory", output("zcat", root / "usr/share/man/man1/coterie.1.gz"))
-        self.assertEqual(len(list(root.glob("usr/share/doc/coterie/examples/*.toml"))), 6)
+        self.assertEqual(len(list(root.glob("usr/share/doc/coterie/examples/*.toml"))), 7)
         for shell in ("bash-completion", "fish", "zsh"):
             [script] = root.glob(f"usr/share/{shell}/*/*coterie-ctl*")
             self.assertIn("drain", script.read_text())
