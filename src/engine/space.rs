@@ -57,13 +57,27 @@ impl Expected {
         self.last.lock().next(self.memory.bytes() as u64)
     }
 
-    /// Returns the bytes that the next checkpoint needs, or that the running one still needs.
-    pub(super) fn bytes(&self) -> u64 {
-        let bytes = match self.had_stubs.load(Ordering::Relaxed) {
+    /// Returns the size of the next checkpoint for which space is kept.
+    fn kept(&self) -> u64 {
+        match self.had_stubs.load(Ordering::Relaxed) {
             // Those values may all have changed since, while memory has stayed the same.
             true => self.size().max(self.memory.bytes() as u64),
             false => self.size(),
-        };
+        }
+    }
+
+    /// Returns the further bytes that the last and the next checkpoint will take once the data has filled a memory limit.
+    pub(super) fn growth_until(&self, limit: u64) -> u64 {
+        // A limit that is far away must not take the disk.
+        let full = limit.min(2 * self.memory.bytes() as u64);
+        let last = self.last.lock().file;
+        let growth = full.saturating_sub(last) + full.saturating_sub(self.kept());
+        growth + growth / 8
+    }
+
+    /// Returns the bytes that the next checkpoint needs, or that the running one still needs.
+    pub(super) fn bytes(&self) -> u64 {
+        let bytes = self.kept();
         let written = self.written.load(Ordering::Relaxed);
         // More than what is left to write, since data may grow meanwhile.
         bytes.saturating_sub(written) + bytes / 8 + LEAST
@@ -151,6 +165,20 @@ mod tests {
         expected.note_stubs(true);
         expected.end(true);
         assert!(expected.bytes() > MEMORY);
+    }
+
+    #[test]
+    fn the_expected_growth_covers_both_checkpoints_of_a_full_memory() {
+        let (expected, limit) = (expected(), MEMORY * 4 / 3);
+        let space_after = |file| {
+            expected.note_written(file);
+            expected.end(true);
+            file + expected.bytes()
+        };
+        let planned = space_after(MEMORY) + expected.growth_until(limit);
+        expected.memory.add((limit - MEMORY) as i64);
+        assert!(space_after(limit) <= planned);
+        assert_eq!(expected.growth_until(limit), 0);
     }
 
     #[test]

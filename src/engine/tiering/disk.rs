@@ -102,7 +102,13 @@ impl Engine {
     fn room_beside_log(&self) -> i64 {
         // Deletes need the WAL, which must not need a checkpoint for each segment.
         let for_log = SEGMENTS_AHEAD * u64::from(self.segment_bytes);
-        excess(self.free_beside_log(), for_log + self.tiering.reserve())
+        // Memory fills up once spilling stops. Larger checkpoints must not take the space of the WAL and of garbage collection.
+        let limit = self.tiering.settings().memory_bytes;
+        let growth = self.checkpoints.expected.growth_until(limit);
+        excess(
+            self.free_beside_log(),
+            for_log + growth + self.tiering.reserve(),
+        )
     }
 
     /// Returns the bytes that garbage collection can use. If that is unknown, a write itself reports a full disk.
