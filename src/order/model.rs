@@ -5,6 +5,7 @@
 //! delayed or repeated, leases that run out, nodes that restart or lose power. A fault breaks one rule, and the search has to
 //! find what goes wrong.
 
+mod changes;
 mod checks;
 mod group;
 

@@ -1,0 +1,211 @@
+//! Models an old primary that follows its promoted standby, after both have written and expired keys (S5 to S8).
+
+use super::data::{Data, Effect, FIRST, KEYS, WRITES, visible};
+use super::{Model, UNBOUNDED, check, require};
+
+const OLD: usize = 0;
+const NEW: usize = 1;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Bug {
+    /// S5.
+    WritesAfterSaving,
+    /// S5.
+    CopiesBeforeSaving,
+    /// S5.
+    SavesAgain,
+    /// S5.
+    SavesOnlyHistory,
+    /// S6: only the keys in this side's history are copied.
+    CopiesKeysOf(usize),
+    /// S6.
+    ResumesIncompleteCopy,
+    /// S7.
+    IgnoresTime,
+    /// S7.
+    ClockRunsOn,
+    /// S8.
+    IgnoresFlushAndSwap,
+    /// S8.
+    IgnoresLostHistory,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Write(usize, Effect),
+    /// A side's time passes the deadline. Keys are gone from then on, though their expiry may not be logged yet.
+    Tick(usize),
+    Trim(usize),
+    Save,
+    Connect,
+    Copy(usize),
+    Interrupt,
+}
+
+/// A cluster, and a summary of its history since the promotion.
+#[derive(Clone, Copy, Hash, Default)]
+struct Side {
+    data: Data,
+    is_due: bool,
+    changed: [bool; 2],
+    has_flush_or_swap: bool,
+    is_trimmed: bool,
+}
+
+impl Side {
+    fn write(&mut self, effect: Effect) {
+        effect.apply(&mut self.data);
+        match effect.key() {
+            Some(key) => self.changed[key] = true,
+            None => self.has_flush_or_swap = true,
+        }
+    }
+
+    fn reach(&mut self, is_due: bool) {
+        self.is_due |= is_due;
+        self.data = visible(self.data, self.is_due);
+    }
+}
+
+#[derive(Clone, Hash, Default)]
+struct World {
+    bug: Option<Bug>,
+    sides: [Side; 2],
+    writes: u8,
+    /// The number of writes that only the old primary has, and of those in the file.
+    unsent: u8,
+    saved: Option<u8>,
+    is_overwritten: bool,
+    /// The keys that the link has yet to copy.
+    pending: Option<[bool; 2]>,
+}
+
+impl World {
+    fn write(&mut self, side: usize, effect: Effect) -> Option<()> {
+        let is_fenced = self.saved.is_some() && self.bug != Some(Bug::WritesAfterSaving);
+        require(self.writes < 3 && (side == NEW || !is_fenced))?;
+        self.writes += 1;
+        self.sides[side].write(effect);
+        match self.pending {
+            _ if side == OLD => self.unsent += 1,
+            Some(pending) if effect == Effect::Swap && pending.contains(&true) => {
+                self.pending = Some([true; 2])
+            }
+            Some(pending) if effect.key().is_none_or(|key| !pending[key]) => self.overwrite(effect),
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn overwrite(&mut self, effect: Effect) {
+        let [old, new] = &mut self.sides;
+        old.reach(new.is_due);
+        old.write(effect);
+        self.is_overwritten = true;
+    }
+
+    fn connect(&mut self) -> Option<()> {
+        let ([old, new], bug) = (self.sides, self.bug);
+        require(
+            self.pending.is_none()
+                && (self.saved.is_some() || bug == Some(Bug::CopiesBeforeSaving)),
+        )?;
+        require(new.is_due || !old.is_due || bug == Some(Bug::IgnoresTime))?;
+        let differs = |side: Side, key: usize| {
+            side.changed[key]
+                || side.has_flush_or_swap && bug != Some(Bug::IgnoresFlushAndSwap)
+                || side.is_trimmed && bug != Some(Bug::IgnoresLostHistory)
+        };
+        self.pending = Some(KEYS.map(|key| match bug {
+            Some(Bug::CopiesKeysOf(side)) => differs(self.sides[side], key),
+            Some(Bug::ResumesIncompleteCopy) if self.is_overwritten => false,
+            _ => differs(old, key) || differs(new, key),
+        }));
+        Some(())
+    }
+}
+
+impl Model for World {
+    type Bug = Bug;
+    type Event = Event;
+
+    fn first(bug: Option<Bug>) -> World {
+        let side = Side {
+            data: FIRST,
+            ..Side::default()
+        };
+        World {
+            bug,
+            sides: [side; 2],
+            ..World::default()
+        }
+    }
+
+    fn events() -> Vec<Event> {
+        use Event::*;
+        let mut events = vec![Save, Connect, Copy(0), Copy(1), Interrupt];
+        for side in [OLD, NEW] {
+            events.extend(WRITES.map(|effect| Write(side, effect)));
+            events.extend([Tick(side), Trim(side)]);
+        }
+        events
+    }
+
+    fn step(&mut self, event: Event) -> Option<()> {
+        match event {
+            Event::Write(side, effect) => self.write(side, effect)?,
+            Event::Tick(side) => {
+                require(side == NEW || self.saved.is_none() || self.bug == Some(Bug::ClockRunsOn))?;
+                self.sides[side].reach(true);
+            }
+            Event::Trim(side) => {
+                let side = &mut self.sides[side];
+                (side.changed, side.has_flush_or_swap, side.is_trimmed) = ([false; 2], false, true);
+            }
+            Event::Save => {
+                require(self.saved.is_none() || self.bug == Some(Bug::SavesAgain))?;
+                // Without the history, the writes are only in the data.
+                let is_lost = self.sides[OLD].is_trimmed
+                    && (self.is_overwritten || self.bug == Some(Bug::SavesOnlyHistory));
+                self.saved = Some(if is_lost { 0 } else { self.unsent });
+            }
+            Event::Connect => self.connect()?,
+            Event::Copy(key) => {
+                require(std::mem::take(&mut self.pending.as_mut()?[key]))?;
+                self.overwrite(Effect::Delete(key));
+                self.sides[OLD].data[key] =
+                    visible(self.sides[NEW].data, self.sides[OLD].is_due)[key];
+            }
+            Event::Interrupt => _ = self.pending.take_if(|pending| pending.contains(&true))?,
+        }
+        Some(())
+    }
+
+    fn is_right(&self) -> bool {
+        // Keys that only wait for their deadline don't count.
+        let [old, new] = self.sides.map(|side| visible(side.data, true));
+        let is_saved = self.saved.unwrap_or(0) == self.unsent;
+        (is_saved || !self.is_overwritten) && (old == new || self.pending != Some([false; 2]))
+    }
+}
+
+#[test]
+fn a_rewind_saves_the_unsent_writes_and_ends_with_equal_data() {
+    use Bug::*;
+    check::<World>(
+        UNBOUNDED,
+        &[
+            WritesAfterSaving,
+            CopiesBeforeSaving,
+            SavesAgain,
+            SavesOnlyHistory,
+            CopiesKeysOf(OLD),
+            CopiesKeysOf(NEW),
+            ResumesIncompleteCopy,
+            IgnoresTime,
+            ClockRunsOn,
+            IgnoresFlushAndSwap,
+            IgnoresLostHistory,
+        ],
+    );
+}
