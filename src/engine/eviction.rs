@@ -14,6 +14,7 @@ use crate::config::{Config, MaxmemoryPolicy};
 use crate::store::access::LfuSettings;
 use crate::store::effect::Effect;
 use crate::store::events::EventClasses;
+use crate::store::region::Access;
 use crate::store::{Half, Keyspace, Partition, PartitionGuard};
 
 /// Number of candidates remembered between evictions.
@@ -188,7 +189,11 @@ impl Engine {
             let may_go = found.is_some_and(|entry| {
                 !settings.policy.volatile_only() || entry.expire_at().is_some()
             });
-            if may_go && transaction.is_led() && !transaction.is_key_locked(&candidate.key) {
+            if may_go
+                && transaction.is_led()
+                && !transaction.is_sealed()
+                && !transaction.is_key_locked(&candidate.key)
+            {
                 transaction.delete_whole(candidate.database, &candidate.key);
                 transaction.notify(
                     candidate.database,
@@ -257,6 +262,7 @@ impl Engine {
                 halves.reverse();
             }
             let may_evict = |partition: &PartitionGuard<'_>| match partition.half() {
+                _ if partition.region().access() != Access::Open => false,
                 Half::Ordered => partition.is_led(),
                 Half::Merging => self.eviction.leads(id) && partition.closed().is_empty(),
             };

@@ -36,7 +36,11 @@ impl ExpiryCycle {
                     break;
                 };
                 let mut is_over = true;
-                if partition.due_at() < now_ms {
+                // A replica learns of a seal only during its resynchronization.
+                let is_filling = partition
+                    .copy()
+                    .is_some_and(|it| it.standing().filling.is_some());
+                if partition.due_at() < now_ms && !partition.is_sealed() && !is_filling {
                     let now_ms = match partition.is_ordered() {
                         true => engine.pass_time(&mut partition, now_ms),
                         false => now_ms,

@@ -7,6 +7,7 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use super::{Engine, FOLLOWED, LONG_PIECE_BYTES};
 use crate::order::{PartitionCopy, Term};
 use crate::store::effect::{Effect, Effects, MalformedEffect, encode_actor, encode_database};
+use crate::store::region::is_mark;
 use crate::store::{Half, Partition, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};
 
@@ -222,6 +223,7 @@ fn those_of(
     for (database, effect) in Effects::new(database, effects).flatten() {
         if let Some(key) = effect.key()
             && !is_there(partition.place_of(database, key))
+            && !is_mark(&effect)
         {
             continue;
         }

@@ -17,6 +17,7 @@ use super::ordered::numbers;
 use super::{Engine, Piece};
 use crate::order::{PartitionCopy, Position, State, Term};
 use crate::store::effect::{Effect, Effects, MalformedEffect, encode_database};
+use crate::store::region::is_mark;
 use crate::wal::RecordHeader;
 
 /// Kind of a record with a change from the leader's history.
@@ -40,7 +41,7 @@ pub(super) fn decode_replayed(database: DatabaseId, payload: &[u8]) -> Option<Lo
 
 /// Returns whether a replay applies an effect. The request table comes whole at the end instead.
 pub(super) fn is_replayed(effect: &Effect<'_>) -> bool {
-    !matches!(effect, Effect::Operation { .. })
+    !matches!(effect, Effect::Operation { .. }) || is_mark(effect)
 }
 
 /// Names of keys that have to be copied from the leader.

@@ -117,6 +117,7 @@ impl Halves {
     /// Deletes everything.
     pub fn empty(&mut self) {
         self.ordered.clear_all();
+        self.ordered.region = Default::default();
         if let Some(merging) = &mut self.merging {
             merging.clear_all();
             self.ordered.garbage.append(&mut merging.garbage);

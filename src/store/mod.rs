@@ -36,6 +36,7 @@ mod operations;
 mod partition;
 mod past;
 mod prefetch;
+pub(crate) mod region;
 mod register;
 mod replica;
 pub(crate) mod siblings;
@@ -419,6 +420,12 @@ impl PartitionGuard<'_> {
             self.halves.begin_merging();
         }
         self.half = half;
+    }
+
+    /// Returns the partition's seal and progress as a standby, whichever half is shown.
+    #[inline(always)]
+    pub(crate) fn region(&self) -> &region::RegionTable {
+        &self.halves.get(Half::Ordered).region
     }
 
     /// Returns the halves that there are.

@@ -52,8 +52,8 @@ impl Store {
         if keys.is_empty() || !guard.is_led() || guard.is_tapped() || !guard.merged().is_empty() {
             return;
         }
-        // Only one of the parts would know the key locks.
-        if guard.has_intents() {
+        // Only one of the parts would know the key locks, or the seal.
+        if guard.has_intents() || guard.is_sealed() {
             return;
         }
         let id = guard.id();

@@ -93,7 +93,10 @@ fn make_one(
     }
     let moment = node.moment(&node.config.load());
     let mut transaction = node.engine.begin(Scope::Key(&key), moment, payload);
-    if !transaction.is_led() || transaction.peek(order.database, &key).is_some() {
+    if !transaction.is_led()
+        || transaction.is_sealed()
+        || transaction.peek(order.database, &key).is_some()
+    {
         return Ok(None);
     }
     let bytes = Effect::encoded_bytes_max(key.len(), value.len());

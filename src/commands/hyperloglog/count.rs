@@ -52,6 +52,7 @@ fn note_estimate(call: &mut Call<'_, '_>, key: &[u8], estimate: u64) {
     };
     if !call.transaction.is_replicated()
         && call.transaction.is_led()
+        && !call.transaction.is_sealed()
         && call.reserve(&[effect], 0).is_ok()
     {
         call.transaction.apply(call.database, &effect);

@@ -10,6 +10,7 @@ mod merge;
 mod narrowing;
 mod notices;
 mod record;
+mod region;
 mod siblings;
 mod staging;
 

@@ -5,6 +5,7 @@ pub(crate) mod denial;
 pub(crate) mod permissions;
 mod replica;
 pub(crate) mod resources;
+pub(crate) mod seal;
 mod state;
 
 use coterie_protocol::Request;

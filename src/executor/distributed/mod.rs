@@ -70,7 +70,10 @@ pub(crate) fn takes(node: &Node, origin: &Origin, spec: &CommandSpec) -> bool {
         )
     });
     let may_be_stale = is_split_read(spec) && level == Some(Quorum::Count(1));
-    !spec.locks.is_all() && !may_be_stale && is_available(node, origin)
+    !spec.locks.is_all()
+        && !spec.flags.is_for_leader()
+        && !may_be_stale
+        && is_available(node, origin)
 }
 
 /// Returns whether a command can be part of a distributed transaction.

@@ -64,10 +64,12 @@ fn is_paused(call: &Call<'_, '_>, changes: &Changes) -> bool {
     !changes.is_empty() && call.node.pause.holds(true, call.node.now_ms()).is_some()
 }
 
-/// Returns an active intent that can be logged now. A pause aborts it.
+/// Returns an active intent that can be logged now. A pause or a seal aborts it.
 fn to_log(call: &mut Call<'_, '_>, handle: Handle) -> Result<Intent, CommandError> {
     let intent = active(call, handle)?.clone();
-    if is_paused(call, &intent.changes) {
+    if is_paused(call, &intent.changes)
+        || call.transaction.is_sealed() && !intent.changes.is_empty()
+    {
         intents(call)?.abort_if_active(handle.id);
         return Err(LOST);
     }

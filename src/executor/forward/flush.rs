@@ -7,6 +7,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Reque
 use super::scatter::{asked_for, combine, doubt, everywhere};
 use crate::cluster::topology::Policy;
 use crate::engine::Scope;
+use crate::executor::admission::seal::SEALED;
 use crate::executor::commit::conditions::await_commit;
 use crate::executor::reply::{Status, WRITE_UNKNOWN};
 use crate::executor::routing::router::{MOVING, Router, may_execute};
@@ -188,6 +189,9 @@ async fn clear(
     let takes_writes = |database| transaction.takes_writes(database);
     if !may_execute(&transaction, Some(&here), true) || !databases.iter().all(takes_writes) {
         return Err(MOVING);
+    }
+    if transaction.is_sealed() {
+        return Err(SEALED);
     }
     transaction.check_all_keys()?;
     for database in databases.iter() {

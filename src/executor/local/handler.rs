@@ -6,6 +6,7 @@ use super::Data;
 use super::transaction::Opening;
 use crate::engine::Transaction;
 use crate::executor::admission::resources::record_bytes;
+use crate::executor::admission::seal;
 use crate::executor::offload::Haste;
 use crate::executor::session::Origin;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
@@ -70,6 +71,9 @@ pub(crate) fn prepare_data(
     database: DatabaseId,
     (spec, request): (&CommandSpec, Request<'_>),
 ) -> Result<(), CommandError> {
+    if transaction.is_sealed() {
+        seal::check(transaction, spec.flags)?;
+    }
     if transaction.may_have_stubs() {
         cold::load_declared(node, transaction, haste, database, (spec, request))?;
     }

@@ -274,7 +274,8 @@ fn run_locked(
         &transaction,
         data.here,
         !spec.flags.contains(Flags::READONLY),
-    ) {
+    ) && !may_execute_as_leader(&mut transaction, data)
+    {
         return Err(not_led(&session.origin));
     }
     if let Some(once) = &once
@@ -386,6 +387,16 @@ fn run_locked(
     batch.tally.changes += 1;
     session.last_write = Some(end);
     Ok(Unlocked::Logged { end, synced })
+}
+
+/// Returns whether a command can go on in the linearizable half of its partition, although its database is in the other.
+#[cold]
+fn may_execute_as_leader(transaction: &mut Transaction<'_>, data: &Data<'_>) -> bool {
+    if !data.spec.flags.is_for_leader() {
+        return false;
+    }
+    transaction.show_ordered();
+    may_execute(transaction, data.here, true)
 }
 
 /// Lets a command wait that has found no data. Its keys must still be locked, so that no change is missed.

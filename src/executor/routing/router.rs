@@ -137,7 +137,7 @@ impl Router<'_> {
         let reads = !spec.flags.is_write()
             && !matches!(spec.handler, Handler::Script(_) | Handler::Unit(_))
             && !spec.flags.contains(Flags::BEFORE_WRITE);
-        let way = if self.half(partition) == Half::Ordered {
+        let way = if self.half(partition) == Half::Ordered || spec.flags.is_for_leader() {
             self.route_led(partition, reads)
         } else if is_spread {
             // The database is about to become linearizable.

@@ -156,6 +156,11 @@ bitflags! {
 }
 
 impl Flags {
+    /// Returns whether the leader executes a command whatever the consistency of its database, as it must for a standby's marks.
+    pub(crate) fn is_for_leader(self) -> bool {
+        self.contains(Flags::TWO_PHASE | Flags::STALE)
+    }
+
     /// Returns whether a command may change anything, be it only a cached count. A pause of writes delays it.
     #[inline]
     pub(crate) fn may_write(self) -> bool {

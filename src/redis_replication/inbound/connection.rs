@@ -32,17 +32,17 @@ trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Socket for S {}
 
 /// The text of a reply, or the line of an error.
-pub(super) type Answer = Result<String, String>;
+pub(crate) type Answer = Result<String, String>;
 
 /// How long a source may be silent.
-pub(super) enum Patience {
+pub(crate) enum Patience {
     Fixed(Duration),
     /// The present `repl-timeout` of a node, so that `CONFIG SET` reaches a copy that is under way.
     Configured(Arc<Node>),
 }
 
 impl Patience {
-    pub(super) fn limit(&self) -> Duration {
+    pub(crate) fn limit(&self) -> Duration {
         match self {
             Patience::Fixed(limit) => *limit,
             Patience::Configured(node) => {
@@ -68,18 +68,49 @@ impl Patience {
 }
 
 /// A connection to a source.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     /// Bytes that were received and not used yet.
-    pub(super) input: BytesMut,
-    pub(super) patience: Patience,
+    pub(crate) input: BytesMut,
+    pub(crate) patience: Patience,
     socket: Box<dyn Socket>,
     address: Address,
 }
 
 impl Connection {
     /// Connects, and logs in with `masteruser` and `masterauth`.
-    pub(super) async fn open(config: Arc<Config>, address: &Address) -> Result<Self, Trouble> {
-        let socket = timeout(CONNECTED_WITHIN, dial(config.clone(), address)).await;
+    pub(crate) async fn open(config: Arc<Config>, address: &Address) -> Result<Self, Trouble> {
+        let credentials = (config.masteruser.as_str(), config.masterauth.expose());
+        Self::log_in(
+            config.clone(),
+            address,
+            credentials,
+            "check 'masteruser' and 'masterauth'",
+        )
+        .await
+    }
+
+    /// Connects to another region, and logs in with a user and a password unless that is empty.
+    pub(crate) async fn open_as(
+        config: Arc<Config>,
+        address: &Address,
+        credentials: (&str, &str),
+    ) -> Result<Self, Trouble> {
+        Self::log_in(
+            config,
+            address,
+            credentials,
+            "the credentials are wrong, or it has ended the link",
+        )
+        .await
+    }
+
+    async fn log_in(
+        config: Arc<Config>,
+        address: &Address,
+        (user, password): (&str, &str),
+        way: &str,
+    ) -> Result<Self, Trouble> {
+        let socket = timeout(CONNECTED_WITHIN, dial(config, address)).await;
         let socket = socket.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let failed = |error| Trouble::Broken(format!("can't connect to {address}: {error}"));
         let mut connection = Connection {
@@ -88,14 +119,12 @@ impl Connection {
             socket: socket.map_err(failed)?,
             address: address.clone(),
         };
-        let password = config.masterauth.expose();
         if !password.is_empty() {
-            let mut words = vec!["AUTH", &config.masteruser, password];
+            let mut words = vec!["AUTH", user, password];
             words.retain(|word| !word.is_empty());
             if let Err(line) = connection.ask(&words).await? {
                 // The rest of an error may quote the password.
                 let code = line.split(' ').next().unwrap_or_default();
-                let way = "check 'masteruser' and 'masterauth'";
                 return Err(
                     connection.broken(format_args!("rejected authentication ({code}): {way}"))
                 );
@@ -105,12 +134,12 @@ impl Connection {
     }
 
     /// Returns the failure of this connection. The text continues a sentence that begins with the source.
-    pub(super) fn broken(&self, what: impl std::fmt::Display) -> Trouble {
+    pub(crate) fn broken(&self, what: impl std::fmt::Display) -> Trouble {
         Trouble::Broken(format!("{} {what}", self.address))
     }
 
     /// Returns the failure for an error of the source, with the way on.
-    pub(super) fn refused(&self, command: &str, line: &str) -> Trouble {
+    pub(crate) fn refused(&self, command: &str, line: &str) -> Trouble {
         let way = match line.split(' ').next() {
             Some("NOAUTH") => " Set 'masterauth'",
             Some("NOPERM") => {
@@ -122,7 +151,13 @@ impl Connection {
     }
 
     /// Sends a command.
-    pub(super) async fn send(&mut self, words: &[&str]) -> Result<(), Trouble> {
+    pub(crate) async fn send(&mut self, words: &[&str]) -> Result<(), Trouble> {
+        let words = Vec::from_iter(words.iter().map(|word| word.as_bytes()));
+        self.send_bytes(&words).await
+    }
+
+    /// Sends a command whose arguments need not be text.
+    pub(crate) async fn send_bytes(&mut self, words: &[&[u8]]) -> Result<(), Trouble> {
         let mut out = Vec::new();
         remote::encode(words, &mut out);
         let socket = &mut self.socket;
@@ -138,8 +173,18 @@ impl Connection {
     }
 
     /// Sends a command and reads its reply.
-    pub(super) async fn ask(&mut self, words: &[&str]) -> Result<Answer, Trouble> {
+    pub(crate) async fn ask(&mut self, words: &[&str]) -> Result<Answer, Trouble> {
         self.send(words).await?;
+        self.reply().await.map(answer)
+    }
+
+    /// The same for arguments and replies that need not be text.
+    pub(crate) async fn call(&mut self, words: &[&[u8]]) -> Result<Reply, Trouble> {
+        self.send_bytes(words).await?;
+        self.reply().await
+    }
+
+    async fn reply(&mut self) -> Result<Reply, Trouble> {
         loop {
             skip_newlines(&mut self.input);
             let decoded = remote::decode_resp2(&self.input, REPLY_ELEMENTS_MAX).ok();
@@ -151,7 +196,7 @@ impl Connection {
             match decoded {
                 Some((reply, length)) => {
                     self.input.advance(length);
-                    return Ok(answer(reply));
+                    return Ok(reply);
                 }
                 None => self.fill().await?,
             }
@@ -159,7 +204,7 @@ impl Connection {
     }
 
     /// Waits for more input. Nothing is lost if this is dropped.
-    pub(super) async fn fill(&mut self) -> Result<(), Trouble> {
+    pub(crate) async fn fill(&mut self) -> Result<(), Trouble> {
         self.input.reserve(READ_BYTES);
         let mut room = bytes::BufMut::limit(&mut self.input, READ_BYTES);
         let read = self.socket.read_buf(&mut room);
@@ -172,13 +217,13 @@ impl Connection {
     }
 
     /// Returns the failure of a source that has sent nothing for too long.
-    pub(super) fn silent(&self) -> Trouble {
+    pub(crate) fn silent(&self) -> Trouble {
         self.broken(format_args!("sent nothing for {:?}", self.patience.limit()))
     }
 }
 
 /// Drops the empty lines by which a source shows that it lives while it prepares a copy.
-pub(super) fn skip_newlines(input: &mut BytesMut) {
+pub(crate) fn skip_newlines(input: &mut BytesMut) {
     input.advance(input.iter().take_while(|byte| **byte == b'\n').count());
 }
 

@@ -6,7 +6,7 @@
 
 pub(crate) mod across;
 pub(crate) mod apply;
-mod connection;
+pub(crate) mod connection;
 mod copy;
 mod link;
 pub(crate) mod lookout;

@@ -20,6 +20,7 @@ use super::collection::Collection;
 use super::departed::{Departure, Expiry};
 use super::entry::Entry;
 use super::keyspace::{Keyspace, Lookup};
+use super::region::{Access, RegionTable};
 use super::replica::Replica;
 use super::state::Context;
 use super::tap::Tap;
@@ -81,6 +82,7 @@ pub struct Partition {
     pub(super) cold: Cold,
     /// State of an ordered partition.
     ordered: Option<Ordered>,
+    pub(super) region: RegionTable,
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
     follows: bool,
     /// Keys that expired while a checkpoint walks the partition; `None` if there is none or the partition is
@@ -122,6 +124,7 @@ impl Partition {
             tap: None,
             cold: Cold::default(),
             ordered: None,
+            region: RegionTable::default(),
             follows: false,
             gone: None,
             joined: Epoch::default(),
@@ -184,7 +187,16 @@ impl Partition {
 
     /// Time of a change for the purpose of expiry, Unix milliseconds.
     fn time_of(&self, version: Version) -> u64 {
-        version.millis().min(self.wall_ms)
+        match self.is_sealed() {
+            true => 0,
+            false => version.millis().min(self.wall_ms),
+        }
+    }
+
+    /// Whether only another region's changes may remove keys, even expired ones.
+    #[inline]
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.region.access() != Access::Open
     }
 
     /// Version of the partition's last change.
@@ -348,7 +360,7 @@ impl Partition {
         now_ms: u64,
         touch: Option<&AccessClock>,
     ) -> Option<&Entry> {
-        if self.follows {
+        if self.follows || self.is_sealed() {
             return self.find(database, key, now_ms);
         }
         let hash = self.hash(key);

@@ -63,6 +63,7 @@ impl Partition {
         if after != before && matches!(after, State::Filling(_)) {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
             ordered.operations = Operations::default();
+            self.region = Default::default();
         }
         self.follows = !ordered.copy.leads();
         if !self.follows {
@@ -205,7 +206,9 @@ impl Partition {
         effect: &Effect<'_>,
         version: Version,
     ) {
-        if let Some(ordered) = &mut self.ordered {
+        if !self.region.note(effect)
+            && let Some(ordered) = &mut self.ordered
+        {
             ordered.operations.note(database, effect, version);
         }
     }
@@ -234,6 +237,7 @@ impl Partition {
         if let Some(ordered) = &self.ordered {
             ordered.operations.encode_all(out);
         }
+        self.region.encode_all(out);
     }
 
     /// Returns the place of a key in the order in which a copy is filled.

@@ -1,0 +1,54 @@
+//! Reads the seals of the locked partitions, and applies the effects of another region to them.
+
+use coterie_protocol::DatabaseId;
+
+use super::Transaction;
+use super::record::Undo;
+use crate::store::Half;
+use crate::store::effect::Effect;
+use crate::store::region::{Access, RegionTable};
+
+impl Transaction<'_> {
+    /// Returns whether any of the locked partitions refuses clients' writes.
+    #[inline(always)]
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.guards
+            .iter()
+            .any(|guard| guard.region().access() != Access::Open)
+    }
+
+    /// Returns whether any of them is a standby's incomplete copy.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.guards
+            .iter()
+            .any(|guard| guard.region().access() == Access::Loading)
+    }
+
+    /// Returns the table of a key's partition.
+    pub(crate) fn region(&self, key: &[u8]) -> &RegionTable {
+        self.guards[self.guard(key)].region()
+    }
+
+    /// Turns to the linearizable databases before any change, although it was begun for an eventually consistent one.
+    pub(crate) fn show_ordered(&mut self) {
+        debug_assert!(!self.has_changes());
+        self.actor = None;
+        for guard in &mut self.guards {
+            guard.show(Half::Ordered);
+            self.moment.now_ms = guard.next_version(self.moment.now_ms).millis();
+        }
+    }
+
+    /// Swaps two databases in its only partition.
+    pub(crate) fn swap_in_partition(&mut self, database: DatabaseId, with: DatabaseId) {
+        debug_assert!(self.guards.len() == 1 && !self.is_replicated());
+        if let Some(undo) = &mut self.undo {
+            undo.push(Undo::Swap(database, with));
+        }
+        let effect = Effect::Swap { with };
+        let version = self.record(database, &effect);
+        // Redis replicas can only swap all partitions at once.
+        self.guards[0].break_tap();
+        self.guards[0].apply(database, &effect, version, &self.moment.access);
+    }
+}

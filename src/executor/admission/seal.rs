@@ -1,0 +1,27 @@
+//! Checks a command against the seals of its partitions. Unlike a node's role, those are read under the locks and follow
+//! the log, so no write gets behind one.
+
+use crate::engine::Transaction;
+use crate::executor::spec::Flags;
+use crate::executor::{CommandError, CommandResult};
+
+pub(crate) const SEALED: CommandError =
+    CommandError::line("READONLY This region accepts no writes: see COTERIE.REGION STATUS");
+const LOADING: CommandError = CommandError::line(
+    "LOADING The copy from the primary region has not finished: see COTERIE.REGION STATUS",
+);
+
+/// Checks a data command with these flags in a transaction that has a sealed partition.
+#[cold]
+pub(crate) fn check(transaction: &Transaction<'_>, flags: Flags) -> CommandResult {
+    // A prepared transaction has to end, and participants refuse to prepare another.
+    if flags.contains(Flags::TWO_PHASE) {
+        Ok(())
+    } else if flags.is_write() {
+        Err(SEALED)
+    } else if transaction.is_loading() {
+        Err(LOADING)
+    } else {
+        Ok(())
+    }
+}
