@@ -80,6 +80,7 @@ pub mod wal;
 pub use compat::paths::*;
 
 mod api;
+mod changes;
 mod compat;
 mod embed;
 mod executor;

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use coterie_protocol::Actor;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::wal::LogOffset;
 
@@ -107,6 +108,18 @@ impl Position {
     /// Returns the position that was stored or sent as these numbers.
     pub(crate) const fn from_bits((term, end): (u64, u64)) -> Position {
         Position::new(Term::from_bits(term), LogOffset::from_u64(end))
+    }
+}
+
+impl Serialize for Position {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.to_bits().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Position {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <(u64, u64)>::deserialize(deserializer).map(Position::from_bits)
     }
 }
 

@@ -15,6 +15,7 @@ const LAYERS: &[&str] = &[
     "server",
     "commands",
     "redis_replication",
+    "changes",
     "executor",
     "node",
     "doctor",

@@ -1,0 +1,120 @@
+//! How far a consumer has come in each partition.
+
+use coterie_protocol::{DatabaseId, PartitionId};
+use serde::{Deserialize, Serialize};
+
+use super::Item;
+use crate::order::Position;
+
+/// How far the snapshot of a partition has come. Keys are copied in the order of their database and hash, which is the same
+/// on all nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Copied {
+    /// The keys before this place are complete.
+    pub(super) next: (DatabaseId, u64),
+    /// Whether only the reader that began it can go on: it has sent part of a large key, or copies named keys.
+    pub(super) needs_reader: bool,
+}
+
+/// How far a consumer has come in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// The last change of its linearizable databases.
+    pub position: Position,
+    /// `None` unless a snapshot is under way.
+    pub snapshot: Option<Copied>,
+    /// The consumer has all changes of eventually consistent databases up to this mark.
+    pub mark: u64,
+}
+
+/// The progress of some partitions. One without an entry starts with a reset.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Cursor {
+    history: u64,
+    entries: Vec<Option<Progress>>,
+    /// Whether no partition has a change between its position and the highest one, which then stands for all.
+    pub(super) is_cut: bool,
+}
+
+impl Cursor {
+    /// Returns a cursor without entries.
+    pub fn new(history: u64, partitions: u16) -> Cursor {
+        Cursor {
+            history,
+            entries: vec![None; partitions.into()],
+            is_cut: false,
+        }
+    }
+
+    pub fn history(&self) -> u64 {
+        self.history
+    }
+
+    /// Returns the number of partitions of its cluster.
+    pub fn partitions(&self) -> u16 {
+        u16::try_from(self.entries.len()).unwrap_or(u16::MAX)
+    }
+
+    pub fn get(&self, partition: PartitionId) -> Option<Progress> {
+        *self.entries.get(partition.index())?
+    }
+
+    /// Replaces an entry. A partition that the cluster does not have is ignored.
+    pub fn set(&mut self, partition: PartitionId, progress: Option<Progress>) {
+        if let Some(entry) = self.entries.get_mut(partition.index()) {
+            (*entry, self.is_cut) = (progress, false);
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (PartitionId, Progress)> {
+        let all = (0..self.partitions()).map(PartitionId);
+        all.filter_map(|partition| Some((partition, self.get(partition)?)))
+    }
+
+    /// Returns whether a snapshot is under way.
+    pub fn is_copying(&self) -> bool {
+        self.iter().any(|(_, it)| it.snapshot.is_some())
+    }
+
+    /// Moves past an item.
+    pub fn advance(&mut self, item: &Item<'_>) {
+        match *item {
+            Item::Transaction(sections) => {
+                for section in sections.iter() {
+                    self.change(section.partition, |it| it.position = section.position);
+                }
+            }
+            Item::Reset {
+                partition,
+                position,
+                keeps_keys,
+                ..
+            } => {
+                let kept = self.get(partition).filter(|_| keeps_keys);
+                let progress = Progress {
+                    position,
+                    snapshot: Some(Copied {
+                        needs_reader: keeps_keys,
+                        ..Copied::default()
+                    }),
+                    mark: kept.map_or(0, |it| it.mark),
+                };
+                self.set(partition, Some(progress));
+            }
+            Item::Snapshot {
+                partition, copied, ..
+            } => self.change(partition, |it| it.snapshot = Some(copied)),
+            Item::SnapshotEnd { partition, .. } => self.change(partition, |it| it.snapshot = None),
+            Item::Merged {
+                partition, mark, ..
+            } => self.change(partition, |it| it.mark = mark),
+        }
+    }
+
+    pub(super) fn change(&mut self, partition: PartitionId, change: impl FnOnce(&mut Progress)) {
+        if let Some(Some(progress)) = self.entries.get_mut(partition.index()) {
+            change(progress);
+            self.is_cut = false;
+        }
+    }
+}
