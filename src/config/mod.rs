@@ -64,6 +64,7 @@ use std::path::{Path, PathBuf};
 pub use address::Address;
 pub use error::{ConfigError, Place, RewriteError, SetError, ValueError};
 pub use table::Config;
+pub(crate) use table::ROUND_TRIP_MAX_MS;
 pub use values::{
     ChannelDefault, ClientCertificates, DebugCommand, Durability, EndpointType, Layout, LogFormat,
     LogLevel, MaxmemoryPolicy, MemoryLimit, OutputBufferLimit, OutputBufferLimits, Redirect,

@@ -19,6 +19,9 @@ pub(super) const TESTS: &str = "Tests";
 /// The parameter for which it matters whether its default value is given or left out.
 pub(super) const CLUSTER_ENABLED: &str = "cluster-enabled";
 
+/// Limit of `cluster-round-trip-ms`. Timeouts of half a second and more cover one round trip without growing.
+pub(crate) const ROUND_TRIP_MAX_MS: u16 = 400;
+
 /// Turns a field's name into a parameter's: `tcp_backlog` is `tcp-backlog`.
 const fn kebab<const LENGTH: usize>(field: &str) -> [u8; LENGTH] {
     let mut name = [0; LENGTH];
@@ -358,6 +361,12 @@ parameters! {
         /// as on shared hosts or under CPU limits. Clients then wait longer when a node freezes or is cut off, but not
         /// when it is killed or shut down. The part above 160 is added to write-timeout-ms.
         failure_timeout_ms: u32 = "160", integer(160, 60_000), ClusterWide;
+        /// Longest usual round trip between two nodes, in milliseconds; 0 for one data centre. Leases, timeouts and
+        /// replication windows grow with it. No value puts data at risk.
+        cluster_round_trip_ms: u32 = "0", integer(0, ROUND_TRIP_MAX_MS as i64), ClusterWide;
+        /// Zone whose nodes lead all partitions while they are healthy; empty for no preference. Each partition gets a
+        /// replica there. The cluster stores the first value that a node starts with; change it later with CONFIG SET.
+        leader_zone: String = "", Kind::Text, ClusterWide;
         /// Amount of WAL retained for unavailable replicas and running backups. A replica that has missed more needs a
         /// full resynchronization.
         hint_log_size: u64 = "1gb", memory(0, LARGEST), Live;

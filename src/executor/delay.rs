@@ -80,8 +80,8 @@ impl Delay {
             Delay::Election(partition) => {
                 if let Some(it) = node.replication() {
                     // All waits together must outlast a failover. News of a leader ends each at once.
-                    let pause =
-                        LEADER_PAUSE + it.transport.tolerance() / u32::from(LEADER_WAITS_MAX);
+                    let pause = LEADER_PAUSE
+                        + it.transport.request_tolerance() / u32::from(LEADER_WAITS_MAX);
                     it.ordered.leaders.news_of(partition, pause).await;
                 }
             }

@@ -3,6 +3,9 @@
 //! As long as a node has heard a leader lately, it promises no partition of that leader to another. The leader counts the
 //! time from when it asked, which is earlier, and for less long. Nothing else depends on how two durations compare. Times
 //! are nanoseconds of each node's own clock, which must go on while its machine sleeps.
+//!
+//! Between distant nodes, a lease has an *extension*. The leader asks for one and counts only that in the answer, so nodes
+//! need not agree on it.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +16,14 @@ use super::{NodeSet, PartitionCopy, Sets, Term};
 
 /// How long a leader counts on a lease, from when it asked for it.
 pub const LEASE_NS: u64 = 40_000_000;
-/// How long a node keeps to a lease, from when it was asked.
-const LENT_NS: u64 = 50_000_000;
+/// The longest extension of a lease.
+pub const EXTENSION_MAX_NS: u64 = 1_000_000_000;
+
+/// Returns how long a node keeps to a lease, from when it was asked.
+fn lent_ns(extension: u64) -> u64 {
+    crate::seams::plant!(IgnoresLeaseExtension, return LEASE_NS / 4 * 5);
+    (LEASE_NS + extension) / 4 * 5
+}
 
 /// A set of partitions.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -46,35 +55,57 @@ pub struct Grant {
     pub asked: u64,
     /// Partitions that it led then; in an answer, those of them in which it is followed.
     pub partitions: Bitmap,
+    /// Its duration beyond [`LEASE_NS`]. That travels at the end of the message, where earlier versions ignore it.
+    #[serde(skip)]
+    pub extension: u64,
+}
+
+impl Grant {
+    /// Returns until when the leader counts on it.
+    pub fn end(&self) -> u64 {
+        self.asked
+            .saturating_add(LEASE_NS + self.extension.min(EXTENSION_MAX_NS))
+    }
 }
 
 /// The leases that a node has given.
 pub struct Lender {
-    /// For each leader, when its latest request came.
+    /// For each leader, until when this node is bound, and the latest request.
     lent: BTreeMap<Actor, (u64, Grant)>,
-    /// When the process began: it may have given leases before.
-    began: u64,
+    /// Until when the leases of an earlier process may last.
+    inherited_until: u64,
+    /// The longest extension that it gives. The next process must know of one at least as long.
+    pub extension_max: u64,
 }
 
 impl Lender {
-    /// Returns the state of a node that starts now.
-    pub fn new(now: u64) -> Self {
+    /// Returns the state of a node that starts now, given the longest extension that it may have given before.
+    pub fn new(now: u64, earlier_extension: u64) -> Self {
         Lender {
             lent: BTreeMap::new(),
-            began: now,
+            inherited_until: now + lent_ns(earlier_extension),
+            extension_max: 0,
         }
     }
 
-    /// Gives a lease in the place of the one before. Returns whether it does: not if a later request has overtaken this one,
-    /// and its lease still lasts.
-    pub fn lend(&mut self, to: Actor, wanted: &Grant, now: u64) -> bool {
-        let is_later =
-            |(at, other): &(u64, Grant)| other.asked > wanted.asked && now <= at + LENT_NS;
-        let is_latest = !self.lent.get(&to).is_some_and(is_later);
-        if is_latest {
-            self.lent.insert(to, (now, wanted.clone()));
+    /// Gives a lease in the place of the one before, and returns its extension. `None` if a later request has overtaken this
+    /// one, and its lease still lasts.
+    pub fn lend(&mut self, to: Actor, wanted: &Grant, now: u64) -> Option<u64> {
+        let (until, latest) = self.lent.entry(to).or_default();
+        if latest.asked > wanted.asked && now <= *until {
+            return None;
         }
-        is_latest
+        let extension = wanted.extension.min(self.extension_max);
+        // If this answer is lost, the leader still counts on the one before, which may last longer.
+        *until = (*until).max(now + lent_ns(extension));
+        latest.clone_from(wanted);
+        Some(extension)
+    }
+
+    /// Returns when all leases so far are over.
+    pub fn bound_until(&self) -> u64 {
+        let ends = self.lent.values().map(|(until, _)| *until);
+        ends.fold(self.inherited_until, u64::max)
     }
 
     /// Returns whether no lease stands against a promise of this node, `own`, to a candidate (R9). `released` is the term
@@ -91,15 +122,14 @@ impl Lender {
             return !copy.leads();
         }
         crate::seams::plant!(PromisesDuringLease, return true);
-        let has_run_out = |since| now > since + LENT_NS;
         let is_over =
-            |(at, grant): &(u64, Grant)| !grant.partitions.contains(partition) || has_run_out(*at);
-        has_run_out(self.began) && self.lent.get(&leader).is_none_or(is_over)
+            |(until, grant): &(u64, Grant)| !grant.partitions.contains(partition) || now > *until;
+        now > self.inherited_until && self.lent.get(&leader).is_none_or(is_over)
     }
 }
 
 /// Returns until when a leader may answer reads of a partition alone (R8); 0 if it has too few leases. `grants` are those
-/// of other nodes, the latest first. They count if they were asked for since the term `began`.
+/// of other nodes, the last to end first. They count if they were asked for since the term `began`.
 pub fn leased_until<'g>(
     (partition, sets): (PartitionId, &Sets),
     (leader, began): (NodeSet, u64),
@@ -114,7 +144,7 @@ pub fn leased_until<'g>(
             return 0;
         };
         nodes |= node;
-        until = until.min(grant.asked.saturating_add(LEASE_NS));
+        until = until.min(grant.end());
     }
     until
 }
@@ -131,6 +161,7 @@ mod tests {
         Grant {
             asked,
             partitions: partitions.iter().copied().collect(),
+            extension: 0,
         }
     }
 
@@ -142,8 +173,8 @@ mod tests {
 
     #[test]
     fn a_lease_binds_its_lender_for_longer_than_the_leader_counts_on_it() {
-        let (mut lender, lease) = (Lender::new(0), grant(SECOND, &[PARTITION]));
-        assert!(lender.lend(LEADER, &lease, SECOND));
+        let (mut lender, lease) = (Lender::new(0, 0), grant(SECOND, &[PARTITION]));
+        assert_eq!(lender.lend(LEADER, &lease, SECOND), Some(0));
         let until = leased_until((PARTITION, &Sets::new(0b111, None)), (1, 0), &[(2, lease)]);
         assert!(until > SECOND && !promises(&lender, Term::ZERO, until));
         assert!(promises(&lender, Term::ZERO, 2 * SECOND));
@@ -152,18 +183,38 @@ mod tests {
             "the leader has given up"
         );
         assert!(
-            !promises(&Lender::new(SECOND), Term::ZERO, until),
+            !promises(&Lender::new(SECOND, 0), Term::ZERO, until),
             "the lender has restarted"
         );
     }
 
     #[test]
+    fn an_extension_binds_whatever_either_side_is_set_to_later() {
+        let all = [0, SECOND / 10, EXTENSION_MAX_NS];
+        for (asked, limit) in all.into_iter().flat_map(|one| all.map(|it| (one, it))) {
+            let (mut lender, mut lease) = (Lender::new(0, 0), grant(SECOND, &[PARTITION]));
+            (lease.extension, lender.extension_max) = (asked, limit);
+            lease.extension = lender.lend(LEADER, &lease, SECOND).unwrap();
+            assert_eq!(lease.end(), SECOND + LEASE_NS + asked.min(limit));
+            let shorter = grant(SECOND + 1, &[PARTITION]);
+            assert_eq!(lender.lend(LEADER, &shorter, SECOND + 1), Some(0));
+            for lender in [lender, Lender::new(SECOND, limit)] {
+                assert!(!promises(&lender, Term::ZERO, lease.end()));
+                assert!(promises(&lender, Term::ZERO, lender.bound_until() + 1));
+            }
+        }
+    }
+
+    #[test]
     fn only_a_later_request_ends_a_lease() {
-        let mut lender = Lender::new(0);
-        assert!(lender.lend(LEADER, &grant(2, &[PARTITION]), SECOND));
-        assert!(!lender.lend(LEADER, &grant(1, &[]), SECOND));
+        let mut lender = Lender::new(0, 0);
+        assert_eq!(
+            lender.lend(LEADER, &grant(2, &[PARTITION]), SECOND),
+            Some(0)
+        );
+        assert_eq!(lender.lend(LEADER, &grant(1, &[]), SECOND), None);
         assert!(!promises(&lender, Term::ZERO, SECOND));
-        assert!(lender.lend(LEADER, &grant(3, &[]), SECOND));
+        assert_eq!(lender.lend(LEADER, &grant(3, &[]), SECOND), Some(0));
         assert!(promises(&lender, Term::ZERO, SECOND));
     }
 

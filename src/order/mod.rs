@@ -34,5 +34,5 @@ mod term;
 pub use choice::{Choice, NodeSet, Sets, choose, is_hasty};
 pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
 pub(crate) use lease::Bitmap;
-pub use lease::{Grant, LEASE_NS, Lender, leased_until};
+pub use lease::{EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, leased_until};
 pub use term::{Position, Term};

@@ -36,6 +36,10 @@ pub enum Flaw {
     ReadsWithoutLease,
     /// R9: a node promises while its lease to another one lasts.
     PromisesDuringLease,
+    /// R9: a node keeps to an extended lease only as long as to an ordinary one.
+    IgnoresLeaseExtension,
+    /// R9: a node forgets in a restart that it has given extended leases.
+    ForgetsLeaseExtension,
     /// R10: a record does not note its request.
     ForgetsOperation,
     /// R11: a copy counts as whole after a power loss.

@@ -45,6 +45,10 @@ impl Consensus {
         self.agree(&self.topology.layout_change(layout));
     }
 
+    pub fn set_leader_zone(&mut self, zone: &str) {
+        self.agree(&self.topology.leader_zone_change(zone));
+    }
+
     /// Plans the moves that the layout asks for, unless others are under way.
     pub fn rebalance(&mut self) {
         if self

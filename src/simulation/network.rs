@@ -215,6 +215,8 @@ pub struct Network {
     /// By receiver, then by sender.
     paths: Vec<Vec<Path>>,
     latency: Ms,
+    /// Time that each packet takes besides the latency.
+    pub delay: Ms,
     plugs: mpsc::Sender<Packet>,
     sent: mpsc::Receiver<Packet>,
     /// Number of datagrams and writes to connections so far.
@@ -231,6 +233,7 @@ impl Network {
         Network {
             paths: (0..machines).map(paths).collect(),
             latency,
+            delay: 0,
             plugs,
             sent,
             packet_count: 0,
@@ -260,7 +263,7 @@ impl Network {
         });
         self.packet_count += sent.len();
         for packet in sent {
-            let due = now + random_range(0..self.latency);
+            let due = now + self.delay + random_range(0..self.latency);
             self.path(packet.from, packet.to).carry(packet, now, due);
         }
     }

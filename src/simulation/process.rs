@@ -82,6 +82,7 @@ impl Process {
         tokio::spawn(watch_silence(replication.clone()));
         tokio::spawn(ordered::run_elections(replication.clone()));
         tokio::spawn(ordered::renew_leases(replication.clone()));
+        tokio::spawn(ordered::store_lease_limit(replication.clone()));
         tokio::spawn(ordered::index_log(replication.clone()));
         if config.disk_tier {
             tokio::spawn(crate::cluster::replication::repair::run(

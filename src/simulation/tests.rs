@@ -5,6 +5,7 @@ mod group;
 mod idle;
 mod resync;
 mod series;
+mod stretch;
 mod two_phase;
 
 use std::cell::RefCell;

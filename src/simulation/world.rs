@@ -6,6 +6,7 @@ mod idle;
 pub mod layouts;
 mod resync;
 mod series;
+mod stretch;
 mod transactions;
 pub mod two_phase;
 

@@ -268,6 +268,11 @@ impl Log {
         &self.shared
     }
 
+    /// The data directory.
+    pub(crate) fn directory(&self) -> &std::path::Path {
+        &self.shared.directory
+    }
+
     /// The random id that the log got when its directory was created.
     pub fn id(&self) -> u128 {
         self.shared.log_id

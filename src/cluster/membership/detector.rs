@@ -93,6 +93,8 @@ pub struct Detector {
     now: Option<Duration>,
     /// Clock of the timers: time during which this process was running, not suspended.
     awake: Duration,
+    /// Factor by which that clock is slow.
+    slowdown: f64,
     greet_at: Duration,
     members: BTreeSet<NodeId>,
     left: bool,
@@ -116,6 +118,7 @@ impl Detector {
             timers_set: 0,
             now: None,
             awake: Duration::ZERO,
+            slowdown: 1.0,
             greet_at: Duration::ZERO,
             members: BTreeSet::new(),
             left: false,
@@ -152,11 +155,17 @@ impl Detector {
         self.settle();
     }
 
+    /// Stretches all timers until an indirect probe has time for its two round trips. foca can't change its periods while it
+    /// runs, so its clock slows down instead.
+    pub(crate) fn set_round_trip(&mut self, time: Duration) {
+        self.slowdown = 1.0 + (time * 2).div_duration_f64(PROBE_PERIOD - PROBE_TIMEOUT);
+    }
+
     /// Advances the clock to `now` and runs the timers that are due. Must be called every [`TICK`]; `now` is the time
     /// of any monotonic clock.
     pub fn advance(&mut self, now: Duration) {
         let passed = now.saturating_sub(self.now.unwrap_or(now));
-        self.awake += passed.min(LONGEST_STEP);
+        self.awake += passed.min(LONGEST_STEP).div_f64(self.slowdown);
         self.now = Some(now);
         while let Some(entry) = self.timers.first_entry() {
             if entry.key().0 > self.awake {

@@ -145,6 +145,9 @@ impl Membership {
     }
 
     fn tick(&self, state_sent_at: &mut Instant) {
+        self.detector
+            .lock()
+            .set_round_trip(self.transport.round_trips(1));
         self.detector.lock().advance(self.started.elapsed());
         self.send_outgoing();
         self.refresh();

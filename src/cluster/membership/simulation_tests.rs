@@ -47,6 +47,8 @@ struct Simulation {
     events_made: u64,
     /// Fraction of messages that get lost.
     loss: f64,
+    /// Least time that a message takes.
+    delay: Duration,
     /// Nodes below this number can't communicate with the others.
     cut: usize,
     messages: u64,
@@ -65,6 +67,7 @@ impl Simulation {
             events: BinaryHeap::new(),
             events_made: 0,
             loss: 0.0,
+            delay: Duration::ZERO,
             cut: 0,
             messages: 0,
             bytes: 0,
@@ -118,7 +121,7 @@ impl Simulation {
             let cut = (from < self.cut) != (to < self.cut);
             if !cut && !self.random.random_bool(self.loss) {
                 let latency = MS.mul_f64(self.random.random_range(0.1..1.0));
-                self.at(self.now + latency, to, Some((from, message)));
+                self.at(self.now + self.delay + latency, to, Some((from, message)));
             }
         }
     }
@@ -164,6 +167,25 @@ impl Simulation {
             assert!(self.now < start + Duration::from_secs(60), "{what}");
         }
         self.now - start
+    }
+}
+
+#[test]
+fn distant_members_are_suspected_only_without_the_setting() {
+    for (setting, is_calm) in [(0, false), (300, true)] {
+        let mut simulation = Simulation::new(3, 0);
+        simulation.delay = 150 * MS;
+        simulation
+            .nodes
+            .iter_mut()
+            .for_each(|it| it.set_round_trip(setting * MS));
+        let stay_up = (10..200).all(|step| {
+            simulation.run_until(100 * MS * step);
+            simulation.all_up()
+        });
+        assert_eq!(stay_up, is_calm);
+        simulation.processes[1] = Process::Dead;
+        simulation.until("down", |it| it.all_say(1, Liveness::Down));
     }
 }
 

@@ -170,6 +170,7 @@ impl Replication {
         let routes = Routes::new(topology.clone(), &peers, None)
             .unwrap_or_else(|| unreachable!("a topology of fewer nodes than a set has bits"));
         let epochs = Arc::default();
+        let ordered = Ordered::new(partitions, engine.log().directory());
         let replication = Replication {
             waiters: Waiters::with_activity(
                 engine.log().clone(),
@@ -198,7 +199,7 @@ impl Replication {
             log_lost: Notify::new(),
             durability: AtomicU8::new(Durability::default() as u8),
             has_durabilities: AtomicBool::new(false),
-            ordered: Ordered::new(partitions),
+            ordered,
         };
         replication.take_part(&topology, is_back);
         replication.lead(&replication.routes());
@@ -273,6 +274,9 @@ impl Replication {
         let tolerance = failure_timeout.saturating_sub(peers::LOST_AFTER);
         self.transport.set_tolerance(tolerance);
         self.engine.log().set_tolerance(tolerance);
+        self.transport
+            .set_round_trip_ms(config.cluster_round_trip_ms);
+        self.ordered.configured();
     }
 
     /// Has the log sync as often as all databases together need it.

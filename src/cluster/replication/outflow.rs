@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::wire;
-use crate::cluster::transport::{CallError, Link, SendError, Service};
+use crate::cluster::transport::{CallError, Link, SendError, Service, Transport};
 use crate::wal::{Durability, Log, LogOffset, TailError};
 
 /// A batch is sent when it has grown to this.
 pub(super) const BATCH_BYTES: usize = 128 * 1024;
-/// Bounds of a [`Window`].
-const WINDOW_BYTES_MIN: u64 = 512 * 1024;
-const WINDOW_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// Bounds of a [`Window`] within one data centre.
+const WINDOW_BYTES_MIN: usize = 512 * 1024;
+const WINDOW_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A stream that ended is begun again after this; a broken link has its own back-off.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(10);
 
@@ -21,19 +21,20 @@ pub(super) struct Window(AtomicUsize);
 
 impl Default for Window {
     fn default() -> Self {
-        Window(AtomicUsize::new(WINDOW_BYTES_MAX as usize))
+        Window(AtomicUsize::new(usize::MAX))
     }
 }
 
 impl Window {
-    pub fn bytes(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+    pub fn bytes(&self, transport: &Transport) -> usize {
+        let spare = self.0.load(Ordering::Relaxed);
+        spare.clamp(WINDOW_BYTES_MIN, transport.window(WINDOW_BYTES_MAX))
     }
 
     /// Adapts it to the memory that a peer can spare for each sender.
     pub fn fit(&self, spare_bytes: u64) {
-        let bytes = spare_bytes.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
-        self.0.store(bytes as usize, Ordering::Relaxed);
+        let bytes = usize::try_from(spare_bytes).unwrap_or(usize::MAX);
+        self.0.store(bytes, Ordering::Relaxed);
     }
 }
 

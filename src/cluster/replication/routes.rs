@@ -46,6 +46,8 @@ pub struct Route {
     /// A majority of each of these sets.
     majorities: WriteQuorums,
     holders: NodeSet,
+    /// The members in `leader-zone`.
+    leader_zone: NodeSet,
     /// The epoch in which this changed last, as far as this node has seen.
     pub changed: Epoch,
 }
@@ -57,8 +59,13 @@ impl Routes {
         let find = |ids: &[NodeId]| -> Option<Replicas> {
             ids.iter().map(|id| peers.get_or_add(*id)).collect()
         };
+        let mut leader_zone = 0;
         for (id, member) in &topology.members {
-            peers.get_or_add(*id)?.set_actor(member.actor);
+            let peer = peers.get_or_add(*id)?;
+            peer.set_actor(member.actor);
+            if topology.leader_zone() == Some(member.zone.as_str()) {
+                leader_zone |= peer.bit();
+            }
         }
         let mut partitions = Vec::with_capacity(topology.placements.len());
         for (index, placement) in topology.placements.iter().enumerate() {
@@ -86,6 +93,7 @@ impl Routes {
                 other,
                 sets,
                 majorities,
+                leader_zone,
                 changed: same.map_or(epoch, |before| before.partitions[index].changed),
             });
         }
@@ -264,7 +272,7 @@ impl Route {
         self.all_fit(is_fit).next()
     }
 
-    /// Returns all such replicas, in their order.
+    /// Returns all such replicas in their order, but those of the leader zone first.
     pub(crate) fn all_fit(
         &self,
         is_fit: impl Fn(&Peer) -> bool,
@@ -272,15 +280,26 @@ impl Route {
         let is_live = move |peer: &&Arc<Peer>| peer.is_live() && is_fit(peer);
         let live = self.full.iter().filter(&is_live);
         let fastest = live.map(|peer| peer.slowness()).min().unwrap_or(0);
-        // The pauses that `failure-timeout-ms` tolerates also lengthen the mean round trip.
+        // The pauses that `failure-timeout-ms` tolerates also lengthen the mean round trip. Distance is not slowness.
         let link = self.full.iter().find_map(|peer| peer.link());
-        let tolerated = link.map_or(0, |link| (link.tolerance() / 10).as_micros() as u32);
+        let tolerated = link.map_or(0, |link| {
+            (link.tolerance() / 10 + link.round_trips(1)).as_micros() as u32
+        });
         let limit = fastest
             .saturating_mul(4)
             .saturating_add(SLOW_MICROS + tolerated);
-        self.full
-            .iter()
+        let placed = move |is_inside: bool| {
+            self.full
+                .iter()
+                .filter(move |peer| self.is_in_leader_zone(peer.bit()) == is_inside)
+        };
+        placed(true)
+            .chain(placed(false))
             .filter(move |peer| is_live(peer) && peer.slowness() <= limit)
+    }
+
+    pub(super) fn is_in_leader_zone(&self, node: NodeSet) -> bool {
+        self.leader_zone & node != 0
     }
 
     /// The preferred coordinator.

@@ -54,7 +54,7 @@ impl Replication {
             })
         });
         *self.missing.lock() = missing;
-        let limit = STALE_AFTER + self.transport.tolerance();
+        let limit = STALE_AFTER + self.transport.tolerance() + self.transport.round_trips(2);
         let is_stale = missing.is_some_and(|it| it.since.elapsed() >= limit);
         let report = TopologyReport { epoch, is_stale };
         if self.peers.own().set_topology_report(report) {
@@ -73,7 +73,9 @@ impl Replication {
         let since = self
             .still_missing()
             .map_or_else(Instant::now, |it| it.since);
-        let deadline = since + AWAITED_FOR.min(STALE_AFTER + self.transport.tolerance());
+        let deadline = since
+            + AWAITED_FOR.min(STALE_AFTER + self.transport.tolerance())
+            + self.transport.round_trips(2);
         if Instant::now() < deadline {
             let _late = timeout_at(deadline, self.reached(epoch)).await;
         }

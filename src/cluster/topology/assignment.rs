@@ -41,6 +41,16 @@ pub struct Present {
 /// Returns the new replicas of each partition, the preferred coordinator first: `replicas` of them, or one on each
 /// candidate if there are fewer. Without candidates everything stays.
 pub fn assign(candidates: &[Candidate], present: &[Present], replicas: usize) -> Vec<Vec<NodeId>> {
+    assign_led_from(None, candidates, present, replicas)
+}
+
+/// As [`assign`], with the first replica of each partition in a zone, if that has a candidate.
+pub(super) fn assign_led_from(
+    leader_zone: Option<&str>,
+    candidates: &[Candidate],
+    present: &[Present],
+    replicas: usize,
+) -> Vec<Vec<NodeId>> {
     let mut candidates: Vec<&Candidate> = candidates.iter().filter(|c| c.weight > 0).collect();
     candidates.sort_by_key(|candidate| candidate.node);
     candidates.dedup_by_key(|candidate| candidate.node);
@@ -48,10 +58,17 @@ pub fn assign(candidates: &[Candidate], present: &[Present], replicas: usize) ->
     if replicas == 0 || present.is_empty() {
         return present.iter().map(|p| p.replicas.clone()).collect();
     }
-    let zones = Zones::new(&candidates, present.len(), replicas);
+    let leads = |index: &usize| Some(candidates[*index].zone.as_str()) == leader_zone;
+    let zones = Zones::new(&candidates, present.len(), replicas, &leads);
     let holders = choose_holders(&candidates, &zones, present, replicas);
     let options: Vec<_> = holders.iter().cloned().zip(present).collect();
-    let first = choose_at(0, &options, &candidates);
+    let mut leaders = options.clone();
+    for (holders, _) in &mut leaders {
+        if holders.iter().any(leads) {
+            holders.retain(leads);
+        }
+    }
+    let first = choose_at(0, &leaders, &candidates);
     let mut heads: Vec<Vec<usize>> = first.into_iter().map(|first| vec![first]).collect();
     if replicas > 1 {
         add_successors(&mut heads, &options, &candidates, &zones);
@@ -76,7 +93,12 @@ struct Zones {
 }
 
 impl Zones {
-    fn new(candidates: &[&Candidate], partitions: usize, replicas: usize) -> Zones {
+    fn new(
+        candidates: &[&Candidate],
+        partitions: usize,
+        replicas: usize,
+        leads: &dyn Fn(&usize) -> bool,
+    ) -> Zones {
         let mut by_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (index, candidate) in candidates.iter().enumerate() {
             by_name.entry(&candidate.zone).or_default().push(index);
@@ -88,11 +110,10 @@ impl Zones {
         }
         let partitions = partitions as f64;
         // The most even spread: no zone has more than `level` replicas of a partition, and each zone has at least one
-        // if there are enough replicas.
+        // if there are enough replicas. The leader zone always has.
         let level = (1..=replicas)
             .find(|&level| members.iter().map(|m| m.len().min(level)).sum::<usize>() >= replicas)
             .unwrap_or(replicas);
-        let least = if members.len() <= replicas { 1.0 } else { 0.0 };
         let weight = |index: &usize| f64::from(candidates[*index].weight);
         let held = |zone: &Vec<usize>, level: f64| -> f64 {
             let shares = zone
@@ -102,7 +123,8 @@ impl Zones {
         };
         let bounded = |zone: &Vec<usize>, water: f64| -> f64 {
             let most = zone.len().min(level) as f64 * partitions;
-            held(zone, water).clamp(least * partitions, most)
+            let has_one = members.len() <= replicas || leads(&zone[0]);
+            held(zone, water).clamp(if has_one { partitions } else { 0.0 }, most)
         };
         let total = partitions * replicas as f64;
         let water = solve(total, |water| {

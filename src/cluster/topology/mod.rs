@@ -9,6 +9,7 @@ mod encoding;
 mod flow;
 mod join;
 pub(crate) mod layout;
+pub(crate) mod leader_zone;
 mod moves;
 mod placement;
 mod plan;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_protocol::{NodeId, PartitionId};
 
-use super::assignment::{Candidate, Present, assign};
+use super::assignment::{Candidate, Present, assign_led_from};
 use super::replica_set;
 use super::state::{MemberState, Topology};
 
@@ -57,12 +57,12 @@ impl Topology {
     fn targets(&self, present: &[Present], down: &BTreeSet<NodeId>) -> Vec<Vec<NodeId>> {
         let (candidates, replicas) = (self.candidates(), self.wanted_replicas());
         if self.aims_at_single(down) {
-            let set = replica_set::choose(&candidates, present, replicas, down);
+            let set = replica_set::choose(&candidates, present, replicas, down, self.leader_zone());
             if !set.is_empty() {
                 return vec![set; present.len()];
             }
         }
-        assign(&candidates, present, replicas)
+        assign_led_from(self.leader_zone(), &candidates, present, replicas)
     }
 
     /// Returns the progress of all moves.

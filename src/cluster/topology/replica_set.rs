@@ -7,13 +7,14 @@ use coterie_protocol::NodeId;
 
 use super::assignment::{Candidate, Present};
 
-/// Returns the replicas, the preferred leader first; none if no candidate may hold data. Only a better spread over zones
-/// displaces a node that has all partitions, since another one would have to copy them.
+/// Returns the replicas, the preferred leader first; none if no candidate may hold data. Only a better spread over zones,
+/// or the leader zone, displaces a node that has all partitions, since another one would have to copy them.
 pub(super) fn choose(
     candidates: &[Candidate],
     present: &[Present],
     replicas: usize,
     down: &BTreeSet<NodeId>,
+    leader_zone: Option<&str>,
 ) -> Vec<NodeId> {
     let mut ranked = Vec::from_iter(candidates.iter().filter(|it| it.weight > 0));
     ranked.sort_by_cached_key(|&&Candidate { node, weight, .. }| {
@@ -23,6 +24,13 @@ pub(super) fn choose(
         let merit = (has_all, is_up, weight, held);
         (Reverse(merit), position(node, present))
     });
+    let can_lead = |it: &&Candidate| {
+        let has_all = || present.iter().all(|held| held.replicas.contains(&it.node));
+        Some(it.zone.as_str()) == leader_zone && (!down.contains(&it.node) || has_all())
+    };
+    if let Some(at) = ranked.iter().position(can_lead) {
+        ranked[..=at].rotate_right(1);
+    }
     let mut chosen = across_zones(ranked, replicas);
     chosen.sort_by_cached_key(|it| position(it.node, present));
     // A database with fewer replicas uses the first ones, so the order alternates between zones too.

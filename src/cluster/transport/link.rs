@@ -122,7 +122,9 @@ impl Link {
     /// Whether there is a connection and anything was received on it lately (`Options::silence`).
     pub fn is_responsive(&self) -> bool {
         self.session.load().as_ref().is_some_and(|session| {
-            session.silence.ticks() <= self.silent_after && !session.output.is_closed()
+            let late = session.silence.ticks().saturating_sub(self.silent_after);
+            (late == 0 || late * self.ping_interval <= self.round_trips(1))
+                && !session.output.is_closed()
         })
     }
 
@@ -135,6 +137,11 @@ impl Link {
     /// See [`Transport::tolerance`](super::Transport::tolerance).
     pub(crate) fn tolerance(&self) -> Duration {
         self.tolerance.get()
+    }
+
+    /// See [`Transport::round_trips`](super::Transport::round_trips).
+    pub(crate) fn round_trips(&self, count: u32) -> Duration {
+        self.tolerance.round_trips(count)
     }
 
     /// Returns the silence beyond the tolerance, by which failure detection judges; `None` while the link is down.

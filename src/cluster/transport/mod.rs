@@ -14,6 +14,7 @@ mod options;
 mod outdated;
 mod output;
 mod refusals;
+mod round_trip;
 mod secrets;
 mod session;
 #[cfg(test)]
@@ -164,7 +165,7 @@ impl Shared {
     }
 
     fn handshake_timeout(&self) -> Duration {
-        self.options.handshake_timeout + self.tolerance.get()
+        self.options.handshake_timeout + self.tolerance.get() + self.tolerance.round_trips(4)
     }
 
     fn cluster(&self) -> ClusterId {
@@ -336,16 +337,6 @@ impl Transport {
     #[inline]
     pub(crate) fn activity(&self) -> &Arc<Activity> {
         &self.shared.activity
-    }
-
-    /// Returns the time that is added to every timeout after which a peer counts as failed.
-    pub(crate) fn tolerance(&self) -> Duration {
-        self.shared.tolerance.get()
-    }
-
-    /// Sets the [`tolerance`](Self::tolerance), also for connections that are open.
-    pub(crate) fn set_tolerance(&self, time: Duration) {
-        self.shared.tolerance.set(time);
     }
 
     /// Sets the cluster that this node belongs to. If it changes, all links reconnect; nodes of another cluster then

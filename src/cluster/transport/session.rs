@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use super::error::{CallError, Ended, SendError};
 use super::handshake::{Opened, PeerIdentity, check_clock};
 use super::output::Output;
+use super::round_trip::RoundTrip;
 use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::Traffic;
 use super::{CallId, Handler, Options, Shared};
@@ -35,6 +36,7 @@ pub(super) struct LinkSession {
     call_limit: usize,
     next_call: AtomicU64,
     round_trip_us: AtomicU64,
+    pub(super) network_round_trip: Mutex<RoundTrip>,
     clock_offset_ms: AtomicI64,
     /// Bytes that are still missing of the frame that is being received.
     arriving: AtomicUsize,
@@ -62,6 +64,7 @@ impl LinkSession {
             call_limit: options.call_limit,
             next_call: AtomicU64::new(1),
             round_trip_us: AtomicU64::new(0),
+            network_round_trip: Mutex::default(),
             arriving: AtomicUsize::new(0),
         }
     }
@@ -237,6 +240,9 @@ impl LinkSession {
             )));
         };
         self.round_trip_us.store(round_trip, Relaxed);
+        self.network_round_trip
+            .lock()
+            .note(Duration::from_micros(round_trip));
         let now_ms = shared.options.clock.unchecked_ms();
         let sent_ms = now_ms.saturating_sub(round_trip.div_ceil(1000));
         let offset = clock_offset_ms(sent_ms, now_ms, u64::from_le_bytes(theirs_ms));

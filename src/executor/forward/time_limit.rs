@@ -1,6 +1,6 @@
 //! Time limits of requests that involve other nodes: `write-timeout-ms`, plus the time for sending the bytes that are
-//! under way. Otherwise, no large value could reach another node in time. A raised `failure-timeout-ms` is added as well,
-//! since a request has to outlast a failover.
+//! under way. Otherwise, no large value could reach another node in time. `failure-timeout-ms` and
+//! `cluster-round-trip-ms` add to it, since a request has to outlast a failover.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -23,10 +23,10 @@ pub(crate) fn time_limit(node: &Node, bytes: usize) -> Duration {
     Duration::from_millis(timeout_ms.into()) + sending_time(bytes + under_way) + tolerance(node)
 }
 
-/// Returns the time that `failure-timeout-ms` adds to each wait for another node.
+/// Returns the time that `failure-timeout-ms` and `cluster-round-trip-ms` add to each wait for another node.
 pub(crate) fn tolerance(node: &Node) -> Duration {
     let replication = node.replication();
-    replication.map_or(Duration::ZERO, |it| it.transport.tolerance())
+    replication.map_or(Duration::ZERO, |it| it.transport.request_tolerance())
 }
 
 /// Returns the size of a request's arguments, in bytes.

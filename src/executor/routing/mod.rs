@@ -252,7 +252,7 @@ fn may_wait(
         .ordered
         .leaders
         .lacks_majority(partition, !has_majority);
-    lacking_for < HOPELESS_AFTER
+    lacking_for < HOPELESS_AFTER + replication.transport.round_trips(4)
         && session.request.waits < LEADER_WAITS_MAX
         && !session.origin.deadline.is_some_and(is_over)
 }

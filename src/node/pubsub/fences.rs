@@ -42,7 +42,7 @@ impl Node {
     /// Returns how long messages and fences wait for a node that has not failed.
     pub(in crate::node) fn message_timeout(&self, replication: &Replication) -> Duration {
         Duration::from_millis(self.config.load().write_timeout_ms.into())
-            + replication.transport.tolerance()
+            + replication.transport.request_tolerance()
     }
 
     /// Returns those of some other nodes that answer fences.

@@ -16,6 +16,7 @@ mod search;
 mod secrets;
 mod seed;
 mod start;
+mod stretch;
 mod upkeep;
 mod view;
 

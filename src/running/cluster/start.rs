@@ -16,12 +16,12 @@ use super::removal::Former;
 use super::restore::restore;
 use super::seed::Seed;
 use super::upkeep::{Upkeep, set_topology};
-use super::{ClusterNode, agreement, is_connected, recovery, secrets};
+use super::{ClusterNode, agreement, is_connected, recovery, secrets, stretch};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::Replication;
 use crate::cluster::topology::{
     self, Description, JOIN_VERSION, JoinError, JoinRequest, Joined, Options, Policy, RecoveryPlan,
-    Salvage, Timing, TopologyHandle,
+    Salvage, TopologyHandle,
 };
 use crate::cluster::transport::{self, CallError, Secrets, Service, Transport};
 use crate::commands;
@@ -177,18 +177,23 @@ pub fn start(node: &Arc<Node>) -> Result<Option<Arc<ClusterNode>>, ClusterError>
     }
 }
 
-/// Starts a member without its cluster, with the agreed users, libraries and settings from the disk.
-fn start_detached(node: &Node, directory: &Path) -> std::io::Result<()> {
+/// Reads the latest topology from the disk, without the consensus.
+fn stored_topology(directory: &Path) -> std::io::Result<topology::Topology> {
     let logged = Salvage::read(directory)?.topology();
     // A node that has just joined knows more than its log.
-    let topology = match Salvage::known(directory)? {
+    Ok(match Salvage::known(directory)? {
         Some(known)
             if (known.common.revision, known.epoch) > (logged.common.revision, logged.epoch) =>
         {
             known
         }
         _ => logged,
-    };
+    })
+}
+
+/// Starts a member without its cluster, with the agreed users, libraries and settings from the disk.
+fn start_detached(node: &Node, directory: &Path) -> std::io::Result<()> {
+    let topology = stored_topology(directory)?;
     if topology.members.len() > 1 {
         node.is_detached.store(true, Relaxed);
         tracing::warn!(
@@ -215,6 +220,7 @@ fn start_on(
         warn_if_unreachable(description.internal, &options.listen);
     }
     let transport = wait(Transport::start(options, dispatch.clone()))??;
+    transport.set_round_trip_ms(config.cluster_round_trip_ms);
     let begin = Begin {
         own,
         dispatch,
@@ -494,10 +500,10 @@ impl Begin {
                 None => id == own || is_connected(&transport, id),
             }
         };
-        let options = Options {
+        let mut options = Options {
             node: self.own,
             directory: self.directory.clone(),
-            timing: Timing::default(),
+            timing: stretch::timing(&self.config, None),
             propose_within: Duration::from_secs(10),
             moves_at_once: MOVES_AT_ONCE,
             live: Arc::new(is_live),
@@ -505,6 +511,11 @@ impl Begin {
         if TopologyHandle::exists(&self.directory) {
             let restored = restore(&self.dispatch, &self.transport, &self.directory).await;
             restored.map_err(topology::StartError::from)?;
+            let directory = self.directory.clone();
+            // The restart reports unreadable files.
+            let stored = tokio::task::spawn_blocking(move || stored_topology(&directory).ok());
+            let stored = stored.await.ok().flatten();
+            options.timing = stretch::timing(&self.config, stored.as_ref());
             let handle = TopologyHandle::restart(options, calls).await?;
             // The last member of a cluster that has shrunk may still have the `join` setting it joined with.
             if !self.config.join.is_empty() && !handle.current().has_grown() {
@@ -528,6 +539,7 @@ impl Begin {
             return Err(ClusterError::Occupied(self.config.dir.clone()));
         }
         let joined = self.join().await?;
+        options.timing = stretch::timing(&self.config, Some(&joined.topology));
         let id = joined.topology.cluster;
         self.transport.set_cluster(id);
         self.dispatch.node.engine.store().reseed(id.seed());

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ClusterNode, agreement, introduction, layout, ports, removal, search, secrets};
+use super::{
+    ClusterNode, agreement, introduction, layout, ports, removal, search, secrets, stretch,
+};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::{self, Replication, ordered};
 use crate::cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
@@ -34,10 +36,14 @@ impl Upkeep {
         self.keep("agreement", agreement::follow);
         self.keep("first-agreement", agreement::begin);
         self.keep("first-layout", layout::store_after_upgrade);
+        self.keep("first-leader-zone", stretch::store_leader_zone);
         self.keep("log-progress", follow_log);
         self.keep("silence", |it| replication::watch_silence(it.replication));
         self.keep("elections", |it| ordered::run_elections(it.replication));
         self.keep("leases", |it| ordered::renew_leases(it.replication));
+        self.keep("lease-limit", |it| {
+            ordered::store_lease_limit(it.replication)
+        });
         self.keep("modes", |it| ordered::run_modes(it.replication));
         self.keep("anti-entropy", |it| {
             replication::sync_rounds(it.replication)

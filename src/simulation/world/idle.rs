@@ -71,7 +71,7 @@ impl World {
         self.finish()
     }
 
-    fn rest(&mut self, length: Ms) -> Result<(), String> {
+    pub(super) fn rest(&mut self, length: Ms) -> Result<(), String> {
         (0..length).try_for_each(|_| self.step())
     }
 
@@ -82,7 +82,12 @@ impl World {
     }
 
     /// Reads or writes the first key through a machine, which must succeed within `limit`.
-    fn request_alone(&mut self, machine: usize, writes: bool, limit: Ms) -> Result<(), String> {
+    pub(super) fn request_alone(
+        &mut self,
+        machine: usize,
+        writes: bool,
+        limit: Ms,
+    ) -> Result<(), String> {
         let (first, deadline) = (self.history.lock().calls.len(), self.now + 2000);
         self.send_client(machine, |it| async move {
             it.pipeline(vec![(KEYS[0], writes)]).await

@@ -77,7 +77,7 @@ impl Replication {
     /// Whether nothing could be missed for so long that all others have noticed this node: who stood in for it as the
     /// first replica does not any more, and has its last writes acknowledged.
     fn has_been_in_touch(&self) -> bool {
-        self.merging.set_behind_at.lock().elapsed() > NOTICED_AFTER
+        self.merging.set_behind_at.lock().elapsed() > NOTICED_AFTER + self.transport.round_trips(4)
     }
 
     /// This node may miss what a peer writes.

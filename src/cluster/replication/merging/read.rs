@@ -131,16 +131,24 @@ impl Replication {
             .filter(|peer| peer.index != 0 && peer.bit() & quorum.members != 0)
             .cloned()
             .collect();
+        if self.transport.is_stretched() {
+            candidates.sort_by_cached_key(|peer| self.transport.measured_round_trip(peer.id));
+        }
         candidates.sort_by_key(|peer| !peer.is_live());
         // The usual case spares a task.
         if need == 1
             && let Some(link) = candidates.first().and_then(|peer| peer.link())
-            && let Ok(Ok(answer)) = timeout(HEDGE_AFTER, link.call(Service::Digests, &body)).await
+            && let Ok(Ok(answer)) =
+                timeout(self.hedge_after(), link.call(Service::Digests, &body)).await
             && is_answer(&answer)
         {
             return Ok(vec![answer]);
         }
         self.ask_many(&quorum, candidates, body, deadline).await
+    }
+
+    fn hedge_after(&self) -> Duration {
+        HEDGE_AFTER + self.transport.round_trips(1)
     }
 
     /// How many replicas besides this node have to answer, as things are.
@@ -191,7 +199,7 @@ impl Replication {
                         }
                     }
                 },
-                () = sleep(HEDGE_AFTER) => ask_next(1),
+                () = sleep(self.hedge_after()) => ask_next(1),
                 () = tokio::time::sleep_until(deadline) => {
                     // The answer may be large.
                     let arriving = asked.iter().map(|peer| peer.arriving()).max();

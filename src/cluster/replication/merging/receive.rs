@@ -64,7 +64,8 @@ impl Intake for Receiver {
         if let Err(Refused::Unknown(epoch)) = taken {
             self.0.acknowledge().await;
             let reached = self.0.replication.reached(epoch);
-            if tokio::time::timeout(LEARNT_WITHIN, reached).await.is_ok() {
+            let limit = LEARNT_WITHIN + self.0.replication.transport.round_trips(2);
+            if tokio::time::timeout(limit, reached).await.is_ok() {
                 taken = self.merge(from, synced, body).await;
             }
         }

@@ -130,7 +130,7 @@ impl<'a> Stream<'a> {
                 return Err(Ended::Fenced);
             }
             let limit = sendable(&log);
-            if self.in_flight_bytes > self.replication.window.bytes() {
+            if self.in_flight_bytes > self.replication.window.bytes(&self.replication.transport) {
                 changed.await;
             } else if reader.position() < limit {
                 self.send_batch(&mut reader, limit).await?;

@@ -33,7 +33,7 @@ impl Apart {
 
     /// Tells the other nodes of copies that are still apart, if it is time to.
     pub fn look(&mut self, replication: &Arc<Replication>) {
-        if self.looked_at.elapsed() < LOOK_EVERY {
+        if self.looked_at.elapsed() < LOOK_EVERY + replication.transport.round_trips(4) {
             return;
         }
         self.looked_at = Instant::now();

@@ -19,7 +19,6 @@ use crate::clock;
 
 use super::apart::Apart;
 use super::group::FIRST;
-use super::leaders::TAKEN_WITHIN;
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::Service;
@@ -70,10 +69,10 @@ impl Elections {
     }
 
     /// Returns where the log was a while ago: who has that is not far behind.
-    pub fn log_before(&self, now: LogOffset) -> LogOffset {
+    pub fn log_before(&self, now: LogOffset, in_transit: Duration) -> LogOffset {
         let mut log = self.log.lock();
         let (since, before, last) = log.unwrap_or((Instant::now(), now, now));
-        *log = Some(match since.elapsed() > NEAR_BEHIND {
+        *log = Some(match since.elapsed() > NEAR_BEHIND + in_transit {
             true => (Instant::now(), last, now),
             false => (since, before, last),
         });
@@ -130,7 +129,9 @@ pub async fn run(replication: Arc<Replication>) {
                 .map(|(id, term)| (id, (term, Instant::now()))),
         );
         let leaders = &replication.ordered.leaders;
-        given.retain(|id, (term, at)| leaders.term(*id) <= *term && at.elapsed() < TAKEN_WITHIN);
+        given.retain(|id, (term, at)| {
+            leaders.term(*id) <= *term && at.elapsed() < replication.taken_within()
+        });
         // Nobody has to be waited for where the leader has given up.
         replication
             .campaign(given.iter().map(|(id, (term, _))| (*id, *term)).collect())
@@ -189,7 +190,10 @@ impl Replication {
             }
             let (promised, leads) = self.engine.store().promised(partition);
             let leaders = &self.ordered.leaders;
-            if leads || leaders.is_given(partition) || leaders.is_releasing(partition) {
+            if leads
+                || leaders.is_given(partition, self.taken_within())
+                || leaders.is_releasing(partition)
+            {
                 continue;
             }
             let leader = promised.max(self.ordered.leaders.term(partition)).leader();
@@ -452,11 +456,12 @@ impl Replication {
         let (began, is_promise) = (Instant::now(), matches!(ask, Ask::Promise { .. }));
         let is_stuck =
             |claims: &Claims| is_promise && !self.are_open(partitions, claims).contains(&false);
+        let answered_within = ANSWERED_WITHIN + self.transport.round_trips(2);
         let mut deadline = began
             + if is_stuck(claims) {
                 SYNCED_WITHIN
             } else {
-                ANSWERED_WITHIN
+                answered_within
             };
         while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, asked.join_next()).await {
             let Ok((bit, Some(body))) = answer else {
@@ -474,9 +479,10 @@ impl Replication {
                 if is_promise {
                     return;
                 }
-                deadline = deadline.min(Instant::now() + STRAGGLERS_WITHIN);
+                deadline = deadline
+                    .min(Instant::now() + STRAGGLERS_WITHIN + self.transport.round_trips(1));
             } else if !is_stuck(claims) {
-                deadline = began + ANSWERED_WITHIN;
+                deadline = began + answered_within;
             }
         }
     }

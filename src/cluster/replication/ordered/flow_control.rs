@@ -34,8 +34,8 @@ pub(super) struct FlowControl {
 }
 
 impl FlowControl {
-    /// Returns until when the stream to a peer pauses for the others.
-    pub fn pause(&mut self, peers: &Peers, peer: &Peer) -> Option<Instant> {
+    /// Returns until when the stream to a peer pauses for the others. `distance` is the configured round trip.
+    pub fn pause(&mut self, peers: &Peers, peer: &Peer, distance: Duration) -> Option<Instant> {
         let peers = peers.load();
         let backlogged = peers.iter().filter(|other| {
             other.ordered.under_way() >= BACKLOG_BYTES
@@ -46,7 +46,7 @@ impl FlowControl {
         });
         let round_trip = |other: &Peer| Duration::from_micros(other.health().round_trip_us.into());
         let mut others = backlogged
-            .map(|it| (it.ordered.acknowledged(), round_trip(it)))
+            .map(|it| (it.ordered.acknowledged(), round_trip(it).max(distance)))
             .peekable();
         others.peek().filter(|_| peer.lacks.is_empty())?;
         self.pause_at(Instant::now(), peer.ordered.acknowledged(), others)

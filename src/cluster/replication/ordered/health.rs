@@ -139,7 +139,8 @@ impl Replication {
     /// the others can't do without it.
     pub(super) fn supports(&self, partition: PartitionId, peer: &Peer) -> bool {
         // Others that have found no leader for a while need it after all: one of their copies may be short.
-        let is_claimed = || (self.ordered.leaders).is_claimed(partition, peer.grace());
+        let grace = || peer.grace() + self.transport.round_trips(6);
+        let is_claimed = || (self.ordered.leaders).is_claimed(partition, grace());
         let is_needed = || !self.can_do_without(partition, peer) || !is_claimed();
         peer.index == 0 || peer.may_lead() && (peer.is_reliable() || is_needed())
     }

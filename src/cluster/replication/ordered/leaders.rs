@@ -17,9 +17,6 @@ use crate::order::{NodeSet, Sets, Term};
 use crate::seams::watch;
 use crate::wal::LogOffset;
 
-/// How long another node may take to lead partitions that it was given.
-pub(super) const TAKEN_WITHIN: Duration = Duration::from_millis(300);
-
 /// Pause before this node asks another one again to lead a partition.
 const GIVEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
@@ -317,9 +314,9 @@ impl Leaders {
     }
 
     /// Returns whether another node was asked to lead, and may still do so.
-    pub(super) fn is_given(&self, partition: PartitionId) -> bool {
+    pub(super) fn is_given(&self, partition: PartitionId, within: Duration) -> bool {
         let given = *self.place(partition).given.lock();
-        given.is_some_and(|(at, _)| at.elapsed() < TAKEN_WITHIN)
+        given.is_some_and(|(at, _)| at.elapsed() < within)
     }
 
     /// Notes whether a partition lacks a majority of its replicas. Returns for how long it has, as far as requests have noticed.

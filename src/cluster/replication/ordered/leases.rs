@@ -1,7 +1,7 @@
 //! Asks for leases, gives them, and counts them. `order/lease.rs` has their rules.
 //!
 //! Only a busy node asks, and its requests keep the peers awake. Any other node lets its leases expire and sends
-//! heartbeats, so its next read waits for a new lease.
+//! heartbeats, so its next read waits for a new lease. Between distant nodes that would take long, so leaders stay busy.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -20,7 +20,9 @@ use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::replication::staleness::TopologyReport;
 use crate::cluster::transport::{IDLE_PERIOD, Inbound, Service};
 use crate::lock::{Mutex, place};
-use crate::order::{Bitmap, Grant, LEASE_NS, Lender, NodeSet, Term, leased_until};
+use crate::order::{
+    Bitmap, EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, NodeSet, Term, leased_until,
+};
 
 /// How long after its last lease a leader gives up, in nanoseconds.
 const UNHEARD_NS: u64 = 200_000_000;
@@ -35,16 +37,19 @@ pub(super) struct Leases {
     pub lender: Mutex<Lender, { place::TURN }>,
     /// Has leases asked for at once. Only one task asks, so that the later of two requests tells what this node led later.
     pub wanted: Notify,
+    /// Told when the settings have changed.
+    pub configured: Notify,
     /// Told when a lease has come.
     renewed: Notify,
     /// Since when leases have been asked for without a break, in nanoseconds.
     asking_since: Mutex<Option<u64>>,
 }
 
-impl Default for Leases {
-    fn default() -> Self {
+impl Leases {
+    pub fn new(lender: Lender) -> Self {
         Leases {
-            lender: Mutex::new(Lender::new(now_ns())),
+            lender: Mutex::new(lender),
+            configured: Notify::new(),
             wanted: Notify::new(),
             renewed: Notify::new(),
             asking_since: Mutex::default(),
@@ -81,8 +86,10 @@ pub async fn renew(replication: Arc<Replication>) {
         };
         let (report, health) = (replication.examine_topology(), replication.examine());
         let is_news = reported.replace((report, health.fitness)) != Some((report, health.fitness));
+        let leads = replication.ordered.leaders.led().next().is_some();
+        let stays_busy = leads && replication.transport.is_stretched();
         // An older peer would take over the partitions of a leader that asks for no leases.
-        if is_wanted || is_news || replication.has_peer_before(IDLE_VERSION) {
+        if is_wanted || is_news || stays_busy || replication.has_peer_before(IDLE_VERSION) {
             activity.note_work();
         }
         if !activity.is_busy() {
@@ -97,7 +104,6 @@ pub async fn renew(replication: Arc<Replication>) {
             replication.count_leases();
         }
         let is_first = leases.asking_since.lock().is_none();
-        let leads = replication.ordered.leaders.led().next().is_some();
         if leads || is_first || is_wanted || is_news || tick.is_multiple_of(SELDOM_TICKS) {
             let since = *leases.asking_since.lock().get_or_insert_with(now_ns);
             replication.ask_for_leases(health, report);
@@ -107,6 +113,11 @@ pub async fn renew(replication: Arc<Replication>) {
 }
 
 impl Replication {
+    /// Returns by how many nanoseconds this node wants leases extended: one round trip until the answer, and one for jitter.
+    pub(super) fn lease_extension(&self) -> u64 {
+        EXTENSION_MAX_NS.min(self.transport.round_trips(2).as_nanos() as u64)
+    }
+
     /// Returns whether this node has a lease for a partition that it leads, or lacks one only because nobody reads.
     pub(crate) fn is_lease_available(&self, partition: PartitionId, term: Term) -> bool {
         let (since, now) = (*self.ordered.leases.asking_since.lock(), now_ns());
@@ -115,7 +126,8 @@ impl Replication {
             sets.have_majority(self.peers.in_reach(sets.all()))
         };
         self.ordered.leaders.has_lease(partition, term, now)
-            || since.is_none_or(|since| now < since + LEASE_NS) && has_majority()
+            || since.is_none_or(|since| now < since + LEASE_NS + self.lease_extension())
+                && has_majority()
     }
 
     /// Encodes a request for leases, or a heartbeat in the same form.
@@ -127,8 +139,15 @@ impl Replication {
         is_heartbeat: bool,
     ) -> Vec<u8> {
         let partitions = self.ordered.leaders.led().collect();
-        let message = Renewal::Asked(Grant { asked, partitions }, health).encode();
-        postcard::to_extend(&(report, is_heartbeat), message).expect("a vector takes everything")
+        let extension = self.lease_extension();
+        let wanted = Grant {
+            asked,
+            partitions,
+            extension,
+        };
+        let message = Renewal::Asked(wanted, health).encode();
+        postcard::to_extend(&(report, is_heartbeat, extension), message)
+            .expect("a vector takes everything")
     }
 
     /// Tells the peers what this node leads. Links lose nothing, so a heartbeat needs no answer.
@@ -143,9 +162,10 @@ impl Replication {
     fn ask_for_leases(&self, health: Health, report: TopologyReport) {
         let asked = now_ns();
         let message = self.renewal(asked, health, report, false);
+        let late_after = (LEASE_NS + self.lease_extension()) * 3 / 4;
         for peer in self.peers.all().iter().skip(1) {
             let sent = self.transport.send_datagram(peer.id, &message);
-            let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > LEASE_NS * 3 / 4;
+            let is_late = asked.saturating_sub(peer.lease.0.lock().asked) > late_after;
             if (sent.is_err() || is_late)
                 && let Some(link) = peer.link()
             {
@@ -163,11 +183,13 @@ impl Replication {
             return;
         };
         match postcard::take_from_bytes(payload) {
-            Ok((Renewal::Asked(wanted, health), rest)) => {
-                // Earlier versions send neither the report nor the flag.
-                let (report, flag) = postcard::take_from_bytes(rest).unwrap_or_default();
+            Ok((Renewal::Asked(mut wanted, health), rest)) => {
+                // Earlier versions end the message before one of these fields.
+                let (report, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
                 self.note_reports(&peer, health, report);
-                let is_heartbeat = postcard::from_bytes(flag).unwrap_or(false);
+                let (is_heartbeat, rest) =
+                    postcard::take_from_bytes::<bool>(rest).unwrap_or_default();
+                wanted.extension = postcard::from_bytes(rest).unwrap_or(0);
                 if is_heartbeat {
                     let next = Instant::now() + IDLE_PERIOD;
                     self.accept_claims(&peer, member.actor, &wanted.partitions, next);
@@ -177,14 +199,17 @@ impl Replication {
                 let Some(grant) = self.lend(&peer, member.actor, &wanted) else {
                     return;
                 };
-                let message = Renewal::Granted(grant).encode();
+                let extension = grant.extension;
+                let message = postcard::to_extend(&extension, Renewal::Granted(grant).encode())
+                    .expect("a vector takes everything");
                 // If it is lost, the lease is asked for again.
                 match link {
                     Some(link) => drop(link.push(Service::Order, &message[LEASE.len()..])),
                     None => drop(self.transport.send_datagram(from, &message)),
                 }
             }
-            Ok((Renewal::Granted(grant), _)) => {
+            Ok((Renewal::Granted(mut grant), rest)) => {
+                grant.extension = postcard::from_bytes(rest).unwrap_or(0);
                 let mut latest = peer.lease.0.lock();
                 // Answers may overtake each other.
                 if grant.asked > latest.asked {
@@ -231,15 +256,18 @@ impl Replication {
         let store = self.engine.store();
         let led = || store.ids().filter(|id| wanted.partitions.contains(*id));
         let mut lender = self.ordered.leases.lender.lock();
-        lender.lend(leader, wanted, now_ns()).then(|| Grant {
-            asked: wanted.asked,
-            partitions: led()
-                .filter(|id| store.promised(*id).0.leader() == leader)
-                .collect(),
-        })
+        lender
+            .lend(leader, wanted, now_ns())
+            .map(|extension| Grant {
+                extension,
+                asked: wanted.asked,
+                partitions: led()
+                    .filter(|id| store.promised(*id).0.leader() == leader)
+                    .collect(),
+            })
     }
 
-    /// Returns the leases that peers have given, the latest first.
+    /// Returns the leases that peers have given, the last to end first.
     fn grants(&self) -> Vec<(NodeSet, Grant)> {
         let peers = self.peers.all();
         let grants = peers
@@ -247,7 +275,7 @@ impl Replication {
             .skip(1)
             .map(|peer| (peer.bit(), peer.lease.0.lock().clone()));
         let mut grants: Vec<_> = grants.collect();
-        grants.sort_unstable_by_key(|(_, grant)| Reverse(grant.asked));
+        grants.sort_unstable_by_key(|(_, grant)| Reverse(grant.end()));
         grants
     }
 

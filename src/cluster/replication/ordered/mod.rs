@@ -7,6 +7,7 @@
 //! | `leaders` | who leads each partition, as far as this node knows |
 //! | `votes` | answers candidates and leaders, and gives promises |
 //! | `leases` | asks for leases, gives them, and counts them |
+//! | `lease_limit` | stores how long the leases are that this node gives |
 //! | `health` | which nodes are fit to lead |
 //! | `elections` | finds a leader for partitions without one |
 //! | `prepare` | syncs logs and lets followers catch up ahead of an election |
@@ -34,6 +35,7 @@ mod group;
 mod health;
 mod lacking;
 mod leaders;
+mod lease_limit;
 mod leases;
 mod memory;
 mod modes;
@@ -46,6 +48,7 @@ mod starts;
 mod votes;
 pub mod wire;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -57,6 +60,7 @@ pub use elections::run as run_elections;
 pub use health::{Fitness, Health, ROOM_BYTES};
 pub use lacking::{Lacking, Partitions};
 pub use leaders::{Leader, Leaders};
+pub(crate) use lease_limit::run as store_lease_limit;
 pub use leases::{Lease, renew as renew_leases};
 pub use modes::run as run_modes;
 pub(crate) use resync::index_log;
@@ -89,12 +93,12 @@ pub struct Ordered {
 }
 
 impl Ordered {
-    pub(super) fn new(partitions: usize) -> Self {
+    pub(super) fn new(partitions: usize, directory: &Path) -> Self {
         Ordered {
             leaders: Leaders::new(partitions),
             elections: Elections::default(),
             dissolved: AtomicU64::new(0),
-            leases: Leases::default(),
+            leases: Leases::new(lease_limit::recover(directory)),
             symptoms: Symptoms::default(),
             followers: Intakes::default(),
             resyncs: resync::Counters::default(),
@@ -103,6 +107,11 @@ impl Ordered {
 }
 
 impl Ordered {
+    /// Notes that `cluster-round-trip-ms` may have changed.
+    pub(super) fn configured(&self) {
+        self.leases.configured.notify_one();
+    }
+
     /// Has it looked at once whether a partition has no leader.
     pub(super) fn look(&self) {
         self.elections.look();

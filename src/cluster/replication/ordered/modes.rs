@@ -27,6 +27,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(40);
 const TELL_TICKS: u64 = 20;
 /// How long replicas may take to close databases, and to be compared then: their clients wait.
 const CLOSED_WITHIN: Duration = Duration::from_millis(800);
+/// Round trips that this takes: the peers are compared one after the other, each in several steps.
+const CLOSING_ROUND_TRIPS: u32 = 16;
 /// Pause after replicas could not be brought to the same state.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Pause after collections on disk turned out too large or damaged.
@@ -79,6 +81,10 @@ pub async fn run(replication: Arc<Replication>) {
 }
 
 impl Replication {
+    fn closed_within(&self) -> Duration {
+        CLOSED_WITHIN + self.transport.round_trips(CLOSING_ROUND_TRIPS)
+    }
+
     /// Returns how a database is kept in a partition: as this node has it, or as its policy says if it has no copy.
     pub fn half_of(&self, partition: PartitionId, database: DatabaseId) -> Half {
         if self.holds(partition) {
@@ -191,7 +197,7 @@ impl Replication {
         });
         let changed = changed.await.unwrap_or_default();
         self.modes_changed();
-        let deadline = Instant::now() + CLOSED_WITHIN;
+        let deadline = Instant::now() + self.closed_within();
         for (due, end) in changed {
             if self.engine.modes_in(due.partition).1.is_empty() {
                 continue;
@@ -226,7 +232,7 @@ impl Replication {
                     && self.are_equal(&peers, &partitions).await
                     && self.are_equal(&peers, &partitions).await
             };
-            let closed = tokio::time::timeout(2 * CLOSED_WITHIN, closed).await;
+            let closed = tokio::time::timeout(2 * self.closed_within(), closed).await;
             is_ready = closed.unwrap_or(false);
         }
         if is_ready {
@@ -289,7 +295,7 @@ impl Replication {
         };
         let answers = peers.iter().map(|peer| {
             let answer = peer.link().map(|link| link.call(Service::Order, &body));
-            tokio::time::timeout(2 * CLOSED_WITHIN, async move {
+            tokio::time::timeout(2 * self.closed_within(), async move {
                 let answer = answer?.await.ok()?;
                 postcard::from_bytes::<Answer>(&answer).ok()
             })
@@ -321,7 +327,7 @@ impl Replication {
         let mut barrier = Barrier::default();
         let all = holders | OWN;
         barrier.add(Quorum::strict(all, all.count_ones() as u8), end);
-        let deadline = Instant::now() + CLOSED_WITHIN;
+        let deadline = Instant::now() + self.closed_within();
         self.waiters.wait(&barrier, deadline).await.is_ok()
     }
 }

@@ -33,10 +33,19 @@ const NEAR_BYTES: usize = 4 << 20;
 /// How long the next leader may take to have everything.
 const FOLLOWED_WITHIN: Duration = Duration::from_millis(200);
 
+/// How long another node may take to lead partitions that it was given.
+const TAKEN_WITHIN: Duration = Duration::from_millis(300);
+/// Round trips until this node hears of that, if the other one first has to finish another election.
+const TAKEOVER_ROUND_TRIPS: u32 = 6;
+
 /// How long a handover waits for the syncs before it.
 const SYNCED_WITHIN: Duration = Duration::from_millis(40);
 
 impl Replication {
+    pub(super) fn taken_within(&self) -> Duration {
+        TAKEN_WITHIN + self.transport.round_trips(TAKEOVER_ROUND_TRIPS)
+    }
+
     /// Waits until the own copy of a partition has everything that its leader has.
     pub async fn in_step(&self, partition: PartitionId) {
         while !self.engine.copy_of(partition).is_in_step() {
@@ -108,7 +117,7 @@ impl Replication {
         let before = self
             .ordered
             .elections
-            .log_before(self.engine.log().appended());
+            .log_before(self.engine.log().appended(), self.transport.round_trips(2));
         let mut given: BTreeMap<NodeSet, Vec<PartitionId>> = BTreeMap::new();
         for (partition, route) in routes.partitions() {
             if !self.decides_for(partition) {
@@ -128,7 +137,7 @@ impl Replication {
                         && peer.health().fitness == Fitness::Fit
                         && !self.is_out_of_sync(peer, partition)
                         && peer.ordered.acknowledged() >= before
-                        && peer.ordered.under_way() < NEAR_BYTES
+                        && peer.ordered.under_way() < self.transport.window(NEAR_BYTES)
             };
             let is_member = route.sets().all() & OWN != 0;
             // A node that is no replica any more must not lead on, however well it hears the others.
@@ -137,11 +146,15 @@ impl Replication {
                     && !self.is_out_of_sync(peer, partition)
                     && peer.ordered.acknowledged() >= before
             };
-            // Clients follow a sole leader, so it keeps its role while it is as fit as any other.
+            // Clients follow a sole leader, so it keeps its role while it is as fit and as well placed as any other.
             let keeps = (is_grouped || routes.topology.placements.len() == 1)
                 && self.peers.own().health().fitness == Fitness::Fit;
+            let best = route.first_fit(is_near);
+            let keeps = keeps
+                && (route.is_in_leader_zone(OWN)
+                    || !best.is_some_and(|it| route.is_in_leader_zone(it.bit())));
             let own = route.all_fit(is_near).find(|peer| keeps && peer.index == 0);
-            let first = own.or_else(|| route.first_fit(is_near));
+            let first = own.or(best);
             let first = first.or_else(|| route.first_fit(is_there).filter(|_| !is_member));
             let Some(first) = first.map(|peer| peer.bit()).or(is_member.then_some(OWN)) else {
                 continue;
@@ -174,7 +187,8 @@ impl Replication {
     async fn release_all(self: &Arc<Self>, given: BTreeMap<NodeSet, Vec<PartitionId>>) {
         for (to, mut partitions) in given {
             if to != OWN {
-                let _ = tokio::time::timeout(SYNCED_WITHIN, self.sync_with(to)).await;
+                let limit = SYNCED_WITHIN + self.transport.round_trips(1);
+                let _ = tokio::time::timeout(limit, self.sync_with(to)).await;
             }
             partitions.retain(|partition| self.ordered.leaders.is_ready(*partition));
             // The others are not served while one of them waits for a long command.
@@ -223,7 +237,7 @@ impl Replication {
             }
         }
         let end = self.engine.log().appended();
-        let deadline = Instant::now() + FOLLOWED_WITHIN;
+        let deadline = Instant::now() + FOLLOWED_WITHIN + self.transport.round_trips(2);
         let (mut next, mut kept) = (Vec::new(), Vec::new());
         for group in given.chunk_by(|one, next| one.1.is_grouped() && one.1 == next.1) {
             let (partition, term) = group[0];
@@ -287,7 +301,8 @@ impl Replication {
         }
         let all: Vec<PartitionId> = given.values().flatten().copied().collect();
         self.release_all(given).await;
-        let deadline = Instant::now() + FOLLOWED_WITHIN;
+        let deadline =
+            Instant::now() + FOLLOWED_WITHIN + self.transport.round_trips(TAKEOVER_ROUND_TRIPS);
         let is_led = |partition: &PartitionId| {
             let leader = self.ordered.leaders.term(*partition).leader();
             Some(leader) != self.actor()

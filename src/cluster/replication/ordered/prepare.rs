@@ -25,7 +25,8 @@ impl Replication {
             .store()
             .ids()
             .find(|id| self.is_leader(*id, peer));
-        led.is_some_and(|id| !self.ordered.leaders.is_claimed_within(id, LATE_AFTER))
+        let with_jitter = LATE_AFTER + self.transport.round_trips(1) / 2;
+        led.is_some_and(|id| !self.ordered.leaders.is_claimed_within(id, with_jitter))
     }
 
     /// Starts a sync if a peer that has fallen silent is a leader. A vote is synced together with all records before it, which
@@ -61,7 +62,7 @@ impl Replication {
             tracing::warn!("a follower did not catch up within shutdown-timeout");
         }
         let synced = join_all(followers().map(|peer| self.sync_with(peer.bit())));
-        let _ = timeout(PATIENCE, synced).await;
+        let _ = timeout(PATIENCE + self.transport.round_trips(1), synced).await;
     }
 
     /// Returns the nodes that vote in the partitions which this node leads.

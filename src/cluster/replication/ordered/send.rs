@@ -180,8 +180,8 @@ impl Sending<'_> {
                 .piece
                 .as_ref()
                 .is_some_and(|it| it.from == it.to.unwrap_or(u64::MAX));
-            if self.in_flight_bytes > self.replication.window.bytes()
-                || is_shelf && self.in_flight_bytes > PARTS_BYTES
+            if self.in_flight_bytes > self.replication.window.bytes(&self.replication.transport)
+                || is_shelf && self.in_flight_bytes > self.replication.transport.window(PARTS_BYTES)
                 || self.in_flight.len() >= WINDOW_BATCHES
             {
                 changed.await;
@@ -213,12 +213,23 @@ impl Sending<'_> {
 
     /// Returns until when changes are collected for a peer that no reply waits for, or that is too far ahead of another.
     fn pause(&mut self) -> Option<Instant> {
-        let is_spare = self.piece.is_none()
+        let Replication {
+            transport,
+            waiters,
+            peers,
+            ..
+        } = &**self.replication;
+        // Small batches would use up the window early in a long round trip, and the stream would stall for the rest.
+        let is_crowded = self.in_flight.len() >= WINDOW_BATCHES / 2 && transport.is_stretched();
+        let collects = self.piece.is_none()
             && self.resync.active().is_empty()
-            && self.replication.waiters.thrift.is_spare(self.peer);
+            && (is_crowded || waiters.thrift.is_spare(self.peer));
         (self.paused_until)
-            .filter(|end| is_spare && Instant::now() < *end)
-            .or_else(|| self.flow_control.pause(&self.replication.peers, self.peer))
+            .filter(|end| collects && Instant::now() < *end)
+            .or_else(|| {
+                self.flow_control
+                    .pause(peers, self.peer, transport.round_trips(1))
+            })
     }
 
     fn forget_acknowledged(&mut self) {
@@ -306,7 +317,7 @@ impl Sending<'_> {
                 self.peer.ordered.set_under_way(body.len());
                 if !self.is_current() {
                     return Err(Ended::Link);
-                } else if self.in_flight_bytes <= PARTS_BYTES {
+                } else if self.in_flight_bytes <= self.replication.transport.window(PARTS_BYTES) {
                     break;
                 }
                 changed.await;

@@ -29,7 +29,7 @@ impl Replication {
         self.peer_of(leader).is_some_and(|peer| {
             // Only a pause is tolerated. A node that goes on asking for leases without this partition has given it up.
             let pause = peer.unreported_for().min(self.transport.tolerance());
-            let grace = self.peers.own().grace() + pause;
+            let grace = self.peers.own().grace() + pause + self.transport.round_trips(2);
             self.ordered.leaders.is_claimed(partition, grace)
                 && peer.index != 0
                 && self.supports(partition, &peer)

@@ -117,9 +117,9 @@ impl Claim {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Renewal {
     /// "Do you still follow me in these partitions?" A report on the topology follows it (see `staleness.rs`), and then
-    /// whether this is only a heartbeat.
+    /// whether this is only a heartbeat, and the wanted extension.
     Asked(Grant, Health),
-    /// "I do in these."
+    /// "I do in these." The given extension follows it.
     Granted(Grant),
     /// "A value of this many bytes is under way." Earlier versions ignore it.
     Large(u64),

@@ -64,6 +64,18 @@ impl Default for Timing {
     }
 }
 
+impl Timing {
+    /// Returns timeouts for nodes that are a round trip apart. The library gives each call the time of one heartbeat.
+    pub(crate) fn across(round_trip: Duration) -> Timing {
+        let local = Timing::default();
+        Timing {
+            heartbeat: local.heartbeat + 2 * round_trip,
+            election_min: local.election_min + 4 * round_trip,
+            election_max: local.election_max + 8 * round_trip,
+        }
+    }
+}
+
 /// Settings of a node's part in the consensus.
 #[derive(Clone)]
 pub struct Options {

@@ -104,6 +104,28 @@ fn the_group_outlasts_growth_replacement_and_removal() {
 }
 
 #[test]
+fn the_leader_zone_gets_a_replica_of_every_partition() {
+    let mut single = World::new(Layout::Single, "bcd");
+    single.settle(single.topology.leader_zone_change("d"));
+    assert_eq!(single.replicas(), [1, 2, 4]);
+    for zones in ["bcdd", "aadd"] {
+        let mut world = World::new(Layout::Sharded, zones);
+        let led_by = |world: &World| {
+            [4, 5].map(|number| {
+                let placements = world.topology.placements.iter();
+                placements
+                    .filter(|it| it.replicas[0] == node(number))
+                    .count()
+            })
+        };
+        world.settle(world.topology.leader_zone_change("d"));
+        assert_eq!(led_by(&world), [4, 4]);
+        world.settle(world.topology.leader_zone_change("nowhere"));
+        assert!(led_by(&world).iter().all(|count| *count <= 2));
+    }
+}
+
+#[test]
 fn all_partitions_roll_back_together() {
     let mut world = World::new(Layout::Single, "aaaa");
     world.agree(Change::Drain { node: node(1) });

@@ -43,8 +43,9 @@ impl Sending<'_> {
                 return;
             }
         }
+        let window = self.replication.transport.window(PIECES_BYTES);
         // Partitions that this node leads no more are passed over at once: nothing would wake an idle stream for the next.
-        while self.piece.is_none() && self.in_flight_bytes <= PIECES_BYTES {
+        while self.piece.is_none() && self.in_flight_bytes <= window {
             let Some(mut filling) = self.filling.take().or_else(|| self.next_filling()) else {
                 return;
             };

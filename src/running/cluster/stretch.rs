@@ -1,0 +1,42 @@
+//! Connects the settings of a stretched cluster with the topology and its consensus.
+
+use std::time::Duration;
+
+use super::upkeep::Upkeep;
+use crate::cluster::topology::{Timing, Topic, Topology, leader_zone};
+use crate::config::Config;
+use crate::executor::consensus::agree_for_node;
+use crate::node::Node;
+
+const RETRY_AFTER: Duration = Duration::from_millis(250);
+
+/// Returns the timing of the consensus. It is fixed before the cluster-wide settings are in force, and until the next start.
+pub(super) fn timing(config: &Config, known: Option<&Topology>) -> Timing {
+    let name = b"cluster-round-trip-ms".as_slice();
+    let agreed = known.and_then(|it| it.common.get(Topic::Setting, name));
+    let agreed = agreed.and_then(|value| config.set(&[(name, value)]).ok());
+    let round_trip_ms = agreed.as_ref().unwrap_or(config).cluster_round_trip_ms;
+    Timing::across(Duration::from_millis(round_trip_ms.into()))
+}
+
+/// Stores this node's `leader-zone` unless the cluster has one. Nodes that each went by their own would pass the leadership
+/// back and forth.
+pub(super) async fn store_leader_zone(upkeep: Upkeep) {
+    upkeep.replication.joined().await;
+    let unstored = |node: &Node| {
+        let (zone, common) = (
+            node.config.load().leader_zone.clone(),
+            node.agreed.in_force(),
+        );
+        let is_stored = common.get(Topic::Setting, leader_zone::NAME).is_some();
+        (!is_stored && !zone.is_empty()).then(|| leader_zone::entries(&zone))
+    };
+    let node = upkeep.cluster.node();
+    while unstored(&node).is_some() {
+        if node.agreed.is_begun() {
+            let draft = |node: &Node| Ok((unstored(node).unwrap_or_default(), ()));
+            let _tried_again = agree_for_node(&node, draft).await;
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}

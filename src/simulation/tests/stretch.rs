@@ -1,0 +1,102 @@
+//! A cluster over distant sites is as fast as its round trip allows, and safe with any settings.
+
+use std::ops::Range;
+
+use super::{
+    DEFAULT_TIMEOUT, Fault, Flaw, Ms, Run, SEEDS, World, is_found_by, one_of, seeds, simulate,
+    sweep, three_nodes,
+};
+
+const ROUND_TRIP: Ms = 80;
+
+/// These runs are long, so each test takes only a part of the seeds.
+fn percent_of_seeds(percent: u64) -> Range<u64> {
+    let Range { start, end } = seeds(SEEDS);
+    start..start + ((end - start) * percent).div_ceil(100)
+}
+
+fn in_either_layout(world: World, seed: u64) -> World {
+    match seed % 2 {
+        0 => world.in_single_layout(),
+        _ => world,
+    }
+}
+
+/// Returns three sites. Each packet takes half the round trip, give or take `jitter`.
+fn sites(seed: u64, jitter: Ms, setting: Ms) -> World {
+    let world = World::of(3, 4, 2 * jitter + 1, DEFAULT_TIMEOUT);
+    in_either_layout(world, seed).stretched(ROUND_TRIP / 2 - jitter, setting)
+}
+
+#[test]
+fn reads_at_the_leader_do_not_wait_and_writes_take_one_round_trip() {
+    fn run(seed: u64, setting: Ms) -> super::Verdict {
+        simulate(seed, None, move || {
+            sites(seed, 4, setting).run_distant_requests(ROUND_TRIP * 11 / 10)
+        })
+    }
+    sweep(|seed, _| run(seed, ROUND_TRIP), percent_of_seeds(2));
+    assert!(run(0, 0).is_err(), "the setting makes the difference");
+}
+
+#[test]
+fn jitter_causes_no_election() {
+    sweep(
+        |seed, flaw| {
+            simulate(seed, flaw, move || {
+                sites(seed, 30, ROUND_TRIP).run_undisturbed(10_000)
+            })
+        },
+        percent_of_seeds(2),
+    );
+}
+
+#[test]
+fn a_failover_takes_at_most_ten_round_trips() {
+    let run: Run = |seed, flaw| {
+        let fault = [Fault::Stop, Fault::Kill, Fault::Freeze][seed as usize % 3];
+        simulate(seed, flaw, move || {
+            sites(seed, 4, ROUND_TRIP).run_distant_failover(fault, 10 * ROUND_TRIP)
+        })
+    };
+    sweep(run, percent_of_seeds(6));
+}
+
+#[test]
+fn leaders_move_to_their_zone() {
+    sweep(
+        |seed, flaw| {
+            simulate(seed, flaw, move || {
+                sites(seed, 4, ROUND_TRIP).run_leader_zones()
+            })
+        },
+        percent_of_seeds(2),
+    );
+}
+
+#[test]
+fn a_lease_outlasts_a_lower_setting_and_a_restart() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, move || {
+            three_nodes(DEFAULT_TIMEOUT)
+                .stretched(0, 400)
+                .run_shortened_lease(seed % 2 == 1)
+        })
+    };
+    sweep(run, percent_of_seeds(2));
+    is_found_by(run, Flaw::IgnoresLeaseExtension, 0, &["stale"]);
+    is_found_by(run, Flaw::ForgetsLeaseExtension, 1, &["stale"]);
+}
+
+#[test]
+fn every_history_has_one_order_with_any_settings() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, move || {
+            let world = in_either_layout(World::new(DEFAULT_TIMEOUT), seed);
+            world
+                .stretched(one_of(&[0, 10, 40]), ROUND_TRIP)
+                .run_with_changing_settings()
+        })
+    };
+    sweep(run, percent_of_seeds(10));
+}
