@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Answers;
 use super::facts::{Facts, SHARED_SETTINGS};
 use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
 use super::text::{escaped, short};
 use super::topology::{Member, Topology};
+use super::{Answers, stretch};
 use crate::cluster::topology::Wait;
 
 /// Replication lag behind a source, in milliseconds, from which on it is reported.
@@ -16,7 +16,7 @@ const LAG_MS_MAX: usize = 30_000;
 const REGAIN_QUORUM: &str = "Start the nodes that are down, or repair the network. If they are permanently lost, run: coterie-ctl cluster recover";
 
 /// The members that have answered, each with its answer.
-type Heard<'a> = [(&'a Member, &'a Facts)];
+pub(super) type Heard<'a> = [(&'a Member, &'a Facts)];
 
 /// Returns the findings that concern no single node.
 pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
@@ -40,6 +40,8 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
     );
     findings.extend(clocks(&heard));
     findings.extend(zones(topology));
+    findings.extend(stretch::round_trip(&heard));
+    findings.extend(stretch::leader_zone(topology, &heard));
     findings.extend(spare_nodes(topology));
     findings.extend(redirects_to_one(topology, &heard));
     findings.extend(versions(&heard));

@@ -11,6 +11,7 @@ use super::topology::{field, integer, text};
 
 /// Settings that change what clients get, so that it would matter which node they use or which one leads.
 pub const SHARED_SETTINGS: &[&str] = &[
+    "cluster-round-trip-ms",
     "databases",
     "durability",
     "failure-timeout-ms",
@@ -25,7 +26,11 @@ pub const SHARED_SETTINGS: &[&str] = &[
 
 /// Returns the names of all settings that the checks read.
 pub(crate) fn settings() -> Vec<&'static str> {
-    [SHARED_SETTINGS, &["max-drift-ms", "protected-mode"]].concat()
+    [
+        SHARED_SETTINGS,
+        &["leader-zone", "max-drift-ms", "protected-mode"],
+    ]
+    .concat()
 }
 
 /// A node's report of itself.

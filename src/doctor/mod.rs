@@ -8,6 +8,7 @@ mod finding;
 pub mod info;
 mod node;
 mod resources;
+mod stretch;
 pub mod text;
 mod tier;
 pub mod topology;

@@ -139,9 +139,13 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
         let answers = u8::from(peer.answers);
         let behind = peer.behind_bytes.map_or(-1, |bytes| bytes as i64);
         let needs_copies = u8::from(needs_copies(*id));
+        let round_trip = node.and_then(|it| it.replication()?.transport.measured_round_trip(*id));
+        let round_trip = round_trip.map_or(-1, |time| time.as_micros() as i64);
         field(
             &format!("coterie_peer_{id}"),
-            &format_args!("answers={answers},behind_bytes={behind},needs_copies={needs_copies}"),
+            &format_args!(
+                "answers={answers},behind_bytes={behind},needs_copies={needs_copies},round_trip_us={round_trip}"
+            ),
         );
     }
     text

@@ -1,5 +1,9 @@
 //! Metrics of the cluster as this node sees it: members, partitions, terms, leases, moves, lag.
 
+use std::fmt::Display;
+
+use coterie_protocol::NodeId;
+
 use super::exposition::{Exposition, Kind};
 use crate::cluster::topology::Wait;
 use crate::commands::{Slots, obstacles};
@@ -32,6 +36,7 @@ pub fn write(node: &Node, out: &mut Exposition) {
     leaders(&view, &leads(node, &view), out);
     layout(&LayoutStatus::of(node, &view), out);
     peers(&view, out);
+    round_trips(node, &view, out);
 }
 
 #[rustfmt::skip]
@@ -83,15 +88,38 @@ fn leaders(view: &ClusterView, leads: &[Lead], out: &mut Exposition) {
 
 fn peers(view: &ClusterView, out: &mut Exposition) {
     for (name, help, read) in OF_PEERS {
-        let mut family = out.family(Kind::Gauge, name, help);
-        for (id, member) in &view.topology.members {
-            if let Some(value) = view.peers.get(id).and_then(read) {
-                let (id, address) = (id.to_string(), member.address.to_string());
-                family.sample(
-                    &[("peer", &id), ("address", &address), ("zone", &member.zone)],
-                    value,
-                );
-            }
+        of_each_peer(view, (name, help), out, |id| {
+            view.peers.get(&id).and_then(read)
+        });
+    }
+}
+
+fn round_trips(node: &Node, view: &ClusterView, out: &mut Exposition) {
+    let help = "Shortest round trip of the recent pings to another node.";
+    of_each_peer(view, ("coterie_peer_round_trip_seconds", help), out, |id| {
+        Some(
+            node.replication()?
+                .transport
+                .measured_round_trip(id)?
+                .as_secs_f64(),
+        )
+    });
+}
+
+fn of_each_peer<T: Display>(
+    view: &ClusterView,
+    (name, help): (&'static str, &'static str),
+    out: &mut Exposition,
+    read: impl Fn(NodeId) -> Option<T>,
+) {
+    let mut family = out.family(Kind::Gauge, name, help);
+    for (id, member) in &view.topology.members {
+        if let Some(value) = read(*id) {
+            let (id, address) = (id.to_string(), member.address.to_string());
+            family.sample(
+                &[("peer", &id), ("address", &address), ("zone", &member.zone)],
+                value,
+            );
         }
     }
 }

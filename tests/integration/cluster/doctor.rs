@@ -16,7 +16,7 @@ fn checks(report: &Value) -> BTreeSet<String> {
 }
 
 /// Waits until the doctor, through the first node, ends with this code and has exactly these findings.
-fn diagnosis(cluster: &Cluster, code: i32, wanted: &[&str]) {
+pub(super) fn diagnosis(cluster: &Cluster, code: i32, wanted: &[&str]) {
     let wanted: BTreeSet<String> = wanted.iter().map(|it| (*it).to_owned()).collect();
     cluster.eventually(|| match report(cluster, 0, "doctor") {
         (found, report) if found == code && checks(&report) == wanted => Ok(()),

@@ -21,6 +21,7 @@ mod secrets;
 mod siblings;
 mod status;
 mod streams;
+mod stretch;
 mod successors;
 mod transactions;
 pub(crate) mod two_phase;
