@@ -143,6 +143,8 @@ pub struct Engine {
     everywhere: AtomicU64,
     /// See [`Engine::set_peers_read_bulk`].
     peers_read_bulk: AtomicBool,
+    /// See [`Engine::track_written_keys`].
+    tracks_written_keys: AtomicBool,
     /// See [`Engine::set_sibling_databases`].
     sibling_databases: ArcSwap<Databases>,
     /// Whether there are any, which is cheaper for each write to ask.
@@ -181,6 +183,16 @@ impl Engine {
     /// Sets how uses are counted for keys that other nodes write, so that they match those written here.
     pub fn count_uses(&self, lfu: Option<LfuSettings>) {
         *self.lfu.lock() = lfu;
+    }
+
+    /// Sets whether a leader notes the keys of its changes. That pays only where a commit takes long.
+    pub(crate) fn track_written_keys(&self, is_on: bool) {
+        self.tracks_written_keys.store(is_on, Ordering::Relaxed);
+    }
+
+    #[inline(always)]
+    pub(crate) fn tracks_written_keys(&self) -> bool {
+        self.tracks_written_keys.load(Ordering::Relaxed)
     }
 
     /// Notes whether all other nodes are known to read the effects of [`Transaction::takes_bulk`].

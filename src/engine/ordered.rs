@@ -338,6 +338,9 @@ impl Engine {
             before
         });
         if let Some(effects) = effects {
+            if self.tracks_written_keys() {
+                guard.note_written_keys(before, effects, self.store.layout().count().into());
+            }
             guard.keep_change(
                 before,
                 (end, header.version, header.database),

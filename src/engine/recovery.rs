@@ -180,6 +180,7 @@ pub(super) fn open(
         sibling_databases: Default::default(),
         has_sibling_databases: Default::default(),
         peers_read_bulk: Default::default(),
+        tracks_written_keys: Default::default(),
         time_limit_ms: u64::MAX.into(),
         reclaimer: Reclaimer::start()?,
         eviction: Pool::new(options.partitions.count()),

@@ -20,6 +20,8 @@ pub enum Flaw {
     StartWithoutChanges,
     /// R5: a copy counts that is not in step.
     CountsCopyApart,
+    /// R5: a read in a stretched cluster does not wait for the commit of its key.
+    ReadsUncommitted,
     /// R6: a leader goes on when it hears of a higher term.
     IgnoresHigherTerm,
     /// R7: a copy counts as filled without having taken the pieces.

@@ -26,6 +26,7 @@ pub mod hyperloglog;
 pub(crate) mod intents;
 mod keyspace;
 mod known;
+mod last_writes;
 pub(crate) mod log_index;
 mod merge;
 #[cfg(test)]

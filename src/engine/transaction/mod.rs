@@ -287,6 +287,11 @@ impl<'a> Transaction<'a> {
         copies.map(|copy| copy.position().end).max()
     }
 
+    /// The same for one key, as far as [that is tracked](Engine::track_written_keys).
+    pub(crate) fn last_change_of(&self, key: &[u8]) -> Option<LogOffset> {
+        self.guards[self.guard(key)].last_change_of(key)
+    }
+
     /// Returns whether the locked partitions are those of a cluster.
     pub fn is_limited(&self) -> bool {
         self.is_replicated() || self.guards.iter().any(|guard| guard.is_ordered())

@@ -6,14 +6,48 @@ use std::ops::Range;
 use coterie_protocol::{OwnedRequest, PartitionId, Request};
 
 use crate::cluster::replication::{Replication, Routes};
+use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::routing::router::Levels;
 use crate::executor::routing::subject_of;
 use crate::executor::session::Session;
-use crate::executor::spec::CommandSpec;
+use crate::executor::spec::{CommandSpec, Flags};
 use crate::node::Node;
 use crate::node::outstanding::{Led, Outstanding, Read, Subject};
 use crate::wal::LogOffset;
+
+/// Returns the end of the last change that the reply of a command at a leader may be based on.
+#[inline(always)]
+pub(crate) fn seen_by(
+    node: &Node,
+    transaction: &Transaction<'_>,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Option<LogOffset> {
+    let last = transaction.last_change()?;
+    match node.engine.tracks_written_keys() {
+        true => seen_of_keys(transaction, spec, request).or(Some(last)),
+        false => Some(last),
+    }
+}
+
+/// Returns the end of the last change of a command's keys; `None` if it may depend on more than these.
+#[inline(never)]
+fn seen_of_keys(
+    transaction: &Transaction<'_>,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Option<LogOffset> {
+    let is_plain_read = spec.flags.contains(Flags::READONLY)
+        && !spec.flags.intersects(Flags::INTERNAL | Flags::TWO_PHASE);
+    if !is_plain_read || spec.locks.covers_everything(request) {
+        return None;
+    }
+    spec.keys
+        .of(request)
+        .filter_map(|key| transaction.last_change_of(key))
+        .max()
+}
 
 /// Makes a reply wait for the record of its transaction. Without a record, the reply waits for the data that was read:
 /// that may be another connection's write that is not on the disk yet, or not on enough replicas. If it were lost,

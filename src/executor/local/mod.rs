@@ -13,7 +13,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Request};
 
 use super::batch::Batch;
 use super::blocking::{self, Patience, Wait};
-use super::commit::conditions::await_record;
+use super::commit::conditions::{await_record, seen_by};
 use super::offload::narrowing::{self, Named};
 use super::routing::router::{Levels, NO_KEY, may_execute, may_lock_any, not_led};
 use super::session::{Origin, Session, track_read};
@@ -347,7 +347,7 @@ fn run_locked(
         node.is_synced(&batch.config, database)
     };
     if !transaction.has_changes() {
-        let seen = transaction.last_change();
+        let seen = seen_by(node, &transaction, spec, request);
         await_record(node, outstanding, data.here, synced, (None, seen), batch);
     }
     if session.tracking.is_some() && spec.flags.contains(Flags::READONLY) {

@@ -40,6 +40,17 @@ fn reads_at_the_leader_do_not_wait_and_writes_take_one_round_trip() {
 }
 
 #[test]
+fn a_read_waits_for_the_commit_of_its_own_key() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, move || {
+            sites(seed, 4, ROUND_TRIP).run_read_of_lost_write()
+        })
+    };
+    sweep(run, percent_of_seeds(1));
+    assert!(run(0, Some(Flaw::ReadsUncommitted)).is_err());
+}
+
+#[test]
 fn jitter_causes_no_election() {
     sweep(
         |seed, flaw| {

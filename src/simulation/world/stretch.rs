@@ -40,7 +40,8 @@ impl World {
         });
     }
 
-    /// No read at the leader may wait, even after a rest, and writes must take at most `write_limit` on average.
+    /// No read at the leader may wait, even after a rest or beside a write to its partition. Writes must take at most
+    /// `write_limit` on average.
     pub fn run_distant_requests(mut self, write_limit: Ms) -> Verdict {
         const COUNT: Ms = 20;
         let (leader, mut total) = (self.settle()?, 0);
@@ -54,6 +55,14 @@ impl World {
                 .times
                 .last()
                 .map_or(0, |(_, it)| it.end - it.start);
+        }
+        for has_series in [false, true] {
+            self.history.lock().has_series = has_series;
+            self.send_client(leader, |it| async move {
+                it.pipeline(vec![(KEYS[1], true)]).await
+            });
+            self.rest(10)?;
+            self.request_alone(leader, false, 0)?;
         }
         tracing::info!(mean_ms = total / COUNT, "MEASURED writes");
         if total > COUNT * write_limit {
@@ -133,6 +142,27 @@ impl World {
         self.finish()
     }
 
+    /// Reads a key at a leader whose write of it will be lost.
+    pub fn run_read_of_lost_write(mut self) -> Verdict {
+        let leader = self.settle()?;
+        for follower in [1, 2].map(|it| (leader + it) % 3) {
+            self.network.path(leader, follower).cut_until = self.now + 100;
+        }
+        for writes in [true, false] {
+            self.send_single(leader, writes);
+            self.rest(15)?;
+        }
+        let time = self.now..self.now + 1500;
+        self.faults.begin(
+            Fault::PowerLoss,
+            leader,
+            time,
+            &mut self.machines,
+            &mut self.network,
+        );
+        self.finish()
+    }
+
     /// Names the zone of each machine in turn, which must then lead everything. No request may fail.
     pub fn run_leader_zones(mut self) -> Verdict {
         self.settle()?;
@@ -164,6 +194,7 @@ impl World {
     /// Like [`World::run`], while each node changes its `cluster-round-trip-ms` at random, and the leader zone changes.
     pub fn run_with_changing_settings(mut self) -> Verdict {
         self.heal()?;
+        self.history.lock().has_series = one_in(2);
         let (end, count) = (self.now + 3000, self.machines.len());
         while self.now < end {
             if one_in(400) {

@@ -12,6 +12,7 @@ use crate::store::Departure;
 use crate::store::effect::{Effect, Effects, OperationId};
 use crate::store::entry::Entry;
 use crate::store::intents::Intents;
+use crate::store::last_writes::LastWrites;
 use crate::store::log_index::{Anchor, LogIndex};
 use crate::store::operations::{Known, Operations};
 use crate::store::past::{Past, PastChange};
@@ -25,6 +26,7 @@ pub(super) struct Ordered {
     /// Requests that were executed for other nodes lately.
     operations: Operations,
     past: Past,
+    last_writes: Option<Box<LastWrites>>,
     index: LogIndex,
     /// Whether this is one of two parts, of which the other has all of the above and makes the changes.
     is_read_only: bool,
@@ -87,6 +89,31 @@ impl Partition {
             ordered.past.forget_until(everywhere);
             ordered.past.push(before, change, effects);
         }
+    }
+
+    /// Notes the keys of a change that this replica has made after a position.
+    #[inline(never)]
+    pub(crate) fn note_written_keys(
+        &mut self,
+        before: Position,
+        effects: &[u8],
+        partitions: usize,
+    ) {
+        if let Some(ordered) = &mut self.ordered {
+            let end = ordered.copy.position().end;
+            let new = || Box::new(LastWrites::new(partitions));
+            ordered
+                .last_writes
+                .get_or_insert_with(new)
+                .note(before, end, effects);
+        }
+    }
+
+    /// Returns an offset of the leader's log after which a key has not changed; `None` if the partition is not ordered.
+    pub(crate) fn last_change_of(&self, key: &[u8]) -> Option<LogOffset> {
+        let ordered = self.ordered.as_ref()?;
+        let (position, writes) = (ordered.copy.position(), ordered.last_writes.as_ref());
+        Some(writes.map_or(position.end, |it| it.of(key, position)))
     }
 
     /// Returns the changes since a position, as far as they are kept.

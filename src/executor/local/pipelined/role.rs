@@ -9,7 +9,7 @@ use crate::cluster::replication::{Replication, Routes};
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::blocking;
-use crate::executor::commit::conditions::{await_commit, await_record};
+use crate::executor::commit::conditions::{await_commit, await_record, seen_by};
 use crate::executor::routing::as_leader;
 use crate::executor::routing::router::{Levels, may_execute};
 use crate::executor::session::Session;
@@ -172,7 +172,7 @@ impl Role for Leader<'_> {
         let (leaders, partition) = (&self.replication.ordered.leaders, self.here.0);
         session.writes_elsewhere |= keyed.command.spec.flags.may_write();
         if !transaction.has_changes()
-            && let Some(seen) = transaction.last_change()
+            && let Some(seen) = seen_by(node, transaction, keyed.command.spec, keyed.request)
             && (synced || !leaders.was_committed(partition, seen))
         {
             self.await_commit(session, batch, synced, (None, Some(seen)));
