@@ -392,6 +392,9 @@ parameters! {
         tls_replication: bool = "no", Kind::Bool, Live;
         /// Seconds of silence after which the connection to a replication source or a Redis replica is closed.
         repl_timeout: u32 = "60", integer(1, i32::MAX as i64), Live;
+        /// Milliseconds that a standby region may lag before its primary refuses writes; 0 is no limit. This bounds
+        /// the loss in a promotion, but an outage of the standby then stops writes too. Use 2000 or more.
+        region_max_lag_ms: u32 = "0", natural(), ClusterWide;
     }
     "Memory" {
         /// Memory of the whole process, in bytes, at which maxmemory-policy applies; 0 is no limit.

@@ -204,6 +204,16 @@ impl BlockedClients {
         waiter.is_some_and(|waiter| waiter.end(end))
     }
 
+    /// Ends the waiting of each of this node's clients for which `end` returns something.
+    pub(crate) fn unblock_each(&self, end: impl Fn(&Interest) -> Option<End>) {
+        let waiters: Vec<_> = self.tables.lock().waiters.values().cloned().collect();
+        for waiter in waiters.iter().filter(|it| !it.interest.origin.forwarded) {
+            if let Some(end) = end(&waiter.interest) {
+                waiter.end(end);
+            }
+        }
+    }
+
     /// Returns the next client after `after`, by arrival, that waits for a key and a kind of value.
     pub fn next(
         &self,

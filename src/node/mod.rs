@@ -28,6 +28,7 @@ pub(crate) mod ports;
 pub(crate) mod processor;
 pub mod pubsub;
 pub mod rates;
+pub(crate) mod region;
 pub(crate) mod resources;
 mod shutdowns;
 pub(crate) mod slowlog;
@@ -112,6 +113,8 @@ pub struct Node {
     pub agreed: agreed::Agreed,
     /// `REPLICAOF`.
     pub following: following::Following,
+    /// The role of its cluster as a primary or a standby.
+    pub(crate) region: region::Regional,
     /// Certificates for TLS; set at the start if the settings use it.
     pub certificates: OnceLock<Arc<Certificates>>,
     /// The ports at which other nodes serve clients.
@@ -237,6 +240,7 @@ impl Node {
             ),
             agreed: agreed::Agreed::default(),
             following: following::Following::default(),
+            region: region::Regional::new(config.region_max_lag_ms.into()),
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),
             certificates: OnceLock::new(),
@@ -486,6 +490,7 @@ impl Node {
         config.redis_version.show_to_scripts();
         self.engine.log().allow_direct_io(config.direct_io);
         self.engine.count_uses(uses_counted(&config));
+        self.region.set_max_lag(config.region_max_lag_ms.into());
         self.set_overhead(self.measure_overhead());
         // In a cluster, the new password comes with the agreed default user.
         if config.requirepass != self.config.load().requirepass && !self.agreed.is_begun() {

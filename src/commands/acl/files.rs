@@ -14,6 +14,7 @@ use crate::commands::agreement::Proposer;
 use crate::commands::config::unsaved;
 use crate::config::{Config, replace_file};
 use crate::executor::admission::denial::dialect;
+use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::text::plain;
@@ -132,6 +133,7 @@ fn save(node: &Node, path: &Path) -> Result<(), String> {
 }
 
 pub fn load_command(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    check_primary(call.node)?;
     if !call.node.agreed.is_begun() {
         return with_file(call, load);
     }

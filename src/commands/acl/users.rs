@@ -12,6 +12,7 @@ use crate::cluster::topology::Entries;
 use crate::commands::agreement::Proposer;
 use crate::config::{ChannelDefault, Config};
 use crate::executor::admission::denial::dialect;
+use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
 use crate::node::pubsub::Topic;
@@ -22,6 +23,7 @@ pub fn all_channels(config: &Config) -> bool {
 }
 
 pub fn setuser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
+    check_primary(call.node)?;
     let request = call.request;
     let name = request.arg(2);
     if has_spaces(name) {
@@ -111,6 +113,7 @@ pub fn end_listeners(node: &Node, account: &Arc<Account>) {
 }
 
 pub fn deluser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
+    check_primary(call.node)?;
     let names = call.request.skip(2);
     if names.iter().any(|name| name == DEFAULT_USER) {
         return Err(CommandError::err("The 'default' user cannot be removed"));

@@ -7,6 +7,7 @@ use coterie_protocol::ReplyWriter;
 use super::backup::{clustered, is_alone};
 use crate::cluster::replication::Local;
 use crate::commands::dump::loader::{KeyLoader, NotLoaded};
+use crate::executor::admission::region::check_primary;
 use crate::executor::admission::resources::OUT_OF_MEMORY;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
@@ -82,6 +83,7 @@ fn store(node: &Node, file: &[u8]) -> CommandResult {
 
 /// Refuses further keys if writes have been stopped since the command began.
 fn check_writable(node: &Node) -> CommandResult {
+    check_primary(node)?;
     if node.following.is_on() {
         return Err(CommandError::line(
             "READONLY The server has become a replica",

@@ -6,6 +6,7 @@ use coterie_protocol::{DatabaseId, ReplyWriter};
 use super::conflicts;
 use super::consistency::quorum;
 use crate::cluster::topology::{Policy, Quorum};
+use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
 use crate::store::Databases;
@@ -69,6 +70,7 @@ fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
 }
 
 pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    check_primary(call.node)?;
     let database = database(call)?;
     let mut words: Vec<&[u8]> = call.request.iter().skip(3).collect();
     let kept = database.is_some_and(|it| call.node.keeps_siblings(it));

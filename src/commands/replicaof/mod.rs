@@ -66,6 +66,11 @@ fn replicaof(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, CommandError> {
     // The semaphore is never closed.
     let _turn = node.following.turn.acquire().await;
+    if node.region.state().is_some_and(|it| it.link.is_some()) {
+        return Err(CommandError::line(
+            "ERR Can't start replication: this cluster is linked to another region. Run COTERIE.REGION UNLINK first",
+        ));
+    }
     let earlier = node.following.plan();
     let is_stopped = node.following.progress.lock().is_stopped;
     let goes_on = |it: &Plan| it.source == source && !is_stopped && !is_runner_lost(node, it);

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod denial;
 pub(crate) mod permissions;
+pub(crate) mod region;
 mod replica;
 pub(crate) mod resources;
 pub(crate) mod seal;
@@ -69,6 +70,9 @@ pub(crate) fn admit(
     }
     let flags = multi::flags(session, spec);
     replica::check(node, &session.origin, flags, source)?;
+    if flags.contains(Flags::WRITE) && node.region.refuses_writes(batch.moment.now_ms) {
+        region::check_write(node, &session.origin, flags, source)?;
+    }
     if let Source::Script = source {
         return Ok(None);
     }

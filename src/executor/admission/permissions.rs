@@ -206,7 +206,8 @@ pub fn log_in(
     name: &[u8],
     password: &[u8],
 ) -> CommandResult {
-    if let Some(account) = node.acl.authenticate(name, password) {
+    let account = node.region.authenticate(&node.acl, name, password);
+    if let Some(account) = account.or_else(|| node.acl.authenticate(name, password)) {
         session.log_in(&account);
         return Ok(());
     }

@@ -53,7 +53,8 @@ pub(super) async fn execute(mut transaction: Transaction, since: Instant) -> Vec
             biased;
             end = ended(&absence, deadline) => return match end {
                 End::Unblocked => error(origin.resp, UNBLOCKED),
-                _ => nothing(origin.resp),
+                End::Served(refusal, _) => refusal,
+                End::TimedOut => nothing(origin.resp),
             },
             () = ready => {}
             () = until(blocked.anew_after.and_then(|after| Instant::now().checked_add(after))) => {}
