@@ -145,6 +145,8 @@ pub struct Engine {
     peers_read_bulk: AtomicBool,
     /// See [`Engine::track_written_keys`].
     tracks_written_keys: AtomicBool,
+    /// See [`Engine::set_peers_copy_keys`].
+    peers_copy_keys: AtomicBool,
     /// See [`Engine::set_sibling_databases`].
     sibling_databases: ArcSwap<Databases>,
     /// Whether there are any, which is cheaper for each write to ask.
@@ -198,6 +200,11 @@ impl Engine {
     /// Notes whether all other nodes are known to read the effects of [`Transaction::takes_bulk`].
     pub(crate) fn set_peers_read_bulk(&self, all_do: bool) {
         self.peers_read_bulk.store(all_do, Ordering::Relaxed);
+    }
+
+    /// The same for the effect of [`Transaction::can_copy`].
+    pub(crate) fn set_peers_copy_keys(&self, all_do: bool) {
+        self.peers_copy_keys.store(all_do, Ordering::Relaxed);
     }
 
     /// Sets the databases that keep concurrent values of a string as siblings.

@@ -181,6 +181,7 @@ pub(super) fn open(
         has_sibling_databases: Default::default(),
         peers_read_bulk: Default::default(),
         tracks_written_keys: Default::default(),
+        peers_copy_keys: Default::default(),
         time_limit_ms: u64::MAX.into(),
         reclaimer: Reclaimer::start()?,
         eviction: Pool::new(options.partitions.count()),

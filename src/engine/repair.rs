@@ -10,7 +10,7 @@ use super::checkpoint::restore_plain;
 use super::deferred::Deferred;
 use super::history::{History, LoggedChange};
 use crate::order::{Position, Term};
-use crate::store::effect::{Effect, Effects};
+use crate::store::effect::Effects;
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
 
 /// Returns the position of a replica if that determines the keys of a database.
@@ -115,7 +115,7 @@ impl Repair {
         let (access, mut version) = (AccessClock::new(0, None), change.version);
         for effect in Effects::new(change.database, change.effects) {
             let (database, effect) = effect.ok()?;
-            if matches!(effect, Effect::Swap { .. }) {
+            if effect.moves_values() {
                 return None;
             }
             if database == self.database && effect.key().is_none_or(|key| key == self.key) {

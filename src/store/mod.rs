@@ -78,6 +78,7 @@ use halves::Halves;
 pub use halves::{Carry, Half};
 pub use keyspace::Keyspace;
 pub use operations::Known;
+pub(crate) use partition::CopiedKey;
 pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
 pub use past::PastChange;
 pub use prefetch::{PREFETCH_KEYS, Prefetch};

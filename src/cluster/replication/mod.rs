@@ -407,15 +407,18 @@ impl Replication {
         }
     }
 
-    /// Tells the engine whether all members read effects in bulk. A link that breaks changes nothing, since no node can go
+    /// Tells the engine which effects all members read. A link that breaks changes nothing, since no node can go
     /// back to an earlier version.
     fn note_versions(&self) {
-        let reads_bulk = |id: &NodeId| {
-            let version = self.transport.link(*id).map(|link| link.status().version);
-            *id == self.peers.own().id || version >= Some(BULK_VERSION)
+        let all_have = |least| {
+            self.routes().topology.members.keys().all(|id| {
+                let version = self.transport.link(*id).map(|link| link.status().version);
+                *id == self.peers.own().id || version >= Some(least)
+            })
         };
-        let all_do = self.routes().topology.members.keys().all(reads_bulk);
-        self.engine.set_peers_read_bulk(all_do);
+        self.engine.set_peers_read_bulk(all_have(BULK_VERSION));
+        self.engine
+            .set_peers_copy_keys(all_have(coterie_protocol::internal::REGIONS_VERSION));
     }
 
     fn start_stream(self: &Arc<Self>, id: NodeId) {

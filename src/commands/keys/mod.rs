@@ -8,11 +8,12 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
 
 use super::value::kind_name;
+use crate::config::Config;
 use crate::executor::routing::router::MOVING;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::effect::{Effect, Effects, Kind, StringEncoding};
-use crate::store::element_effect;
 use crate::store::events::EventClasses;
+use crate::store::{CopiedKey, Entry, element_effect};
 
 pub use table::COMMANDS;
 
@@ -231,6 +232,11 @@ impl Copied {
     }
 }
 
+/// Returns whether so much of a value is on disk that its name is logged instead, which restarts copies of its partition.
+fn is_copied_by_name(entry: &Entry, config: &Config) -> bool {
+    entry.cold_shelf_bytes() as u64 > (config.maxmemory / 32).clamp(2 << 20, 64 << 20)
+}
+
 /// Gives the key `to` the value and expiry of the key `from`. Also reserves room in the log for deleting the latter.
 fn copy_value(
     call: &mut Call<'_, '_>,
@@ -240,6 +246,17 @@ fn copy_value(
 ) -> CommandResult {
     let entry = call.transaction.find(call.database, from);
     let entry = entry.ok_or(CommandError::NoSuchKey)?;
+    let deletion = Effect::encoded_bytes_max(from.len(), 0);
+    if entry.has_cold_shelves()
+        && is_copied_by_name(entry, &call.node.config.load())
+        && call.transaction.can_copy(from, to)
+    {
+        let source = CopiedKey::new(call.database, from);
+        let effects = [Effect::Delete { key: to }, source.effect(to)];
+        call.reserve(&effects, deletion)?;
+        call.transaction.apply_all(database, &effects);
+        return Ok(());
+    }
     call.loader().load_whole(entry)?;
     let mut encoded = Vec::with_capacity(entry.allocated_bytes());
     if entry.kind() != Kind::String {
@@ -250,7 +267,6 @@ fn copy_value(
     let effects: Vec<Effect<'_>> = effects
         .collect::<Result<_, _>>()
         .map_err(CommandError::err)?;
-    let deletion = Effect::encoded_bytes_max(from.len(), 0);
     let siblings = call.transaction.overwriting_bytes(call.database, from)
         + call.transaction.overwriting_bytes(database, to);
     call.reserve(&effects, deletion + siblings)?;

@@ -20,6 +20,9 @@ use order::{Weighed, Weight};
 
 pub use table::COMMANDS;
 
+/// Memory that sorting takes for each element besides its bytes, roughly.
+const ELEMENT_BYTES: usize = 128;
+
 fn sort(call: &mut Call<'_, '_>) -> CommandResult {
     execute(call, true)
 }
@@ -61,7 +64,7 @@ fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
     if !matches!(kind, None | Some(Kind::List | Kind::Set | Kind::SortedSet)) {
         return Err(CommandError::WrongType);
     }
-    found.map_or(Ok(()), |entry| loader.load_whole(entry))?;
+    found.map_or(Ok(()), |entry| loader.load_whole_with(entry, ELEMENT_BYTES))?;
     // The order of a set's members differs between nodes, so a result that must be the same everywhere is sorted.
     if kind == Some(Kind::Set)
         && options.keeps_order

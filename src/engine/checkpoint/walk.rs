@@ -70,7 +70,7 @@ struct Walk<'a, 'r> {
 
 /// Why a walk was interrupted.
 enum Interruption {
-    /// Databases were swapped, so entries could be written again under another number.
+    /// Databases were swapped or a key was copied, so a replay would depend on entries that were written at other times.
     Swapped,
     File(FileError),
 }

@@ -213,8 +213,13 @@ impl Engine {
 
     /// Copies the records that stubs still address, and points the stubs to the copies.
     fn move_records(&self, output: &mut Output, mut records: Vec<Record>) -> io::Result<()> {
-        let lock = |record: &Record| self.store.lock(self.store.partition_of(record.key()));
-        records.retain(|record| lock(record).refers_to(record.key(), record.address()));
+        let store = &self.store;
+        records.retain(|record| {
+            let address = record.address();
+            store.visit_holders((record.key(), address), |it, key| {
+                it.refers_to(key, address)
+            })
+        });
         if records.is_empty() {
             return Ok(());
         }
@@ -222,7 +227,9 @@ impl Engine {
         for (record, copy) in records.iter().zip(copies) {
             let (key, from) = (record.key(), record.address());
             match copy {
-                Ok(to) => _ = lock(record).relocate(key, from, to),
+                Ok(to) => {
+                    _ = store.visit_holders((key, from), |it, key| it.relocate(key, from, to))
+                }
                 Err(ReadError::Damaged(_)) => self.mark_damaged(key, from),
                 Err(error) => tracing::warn!(%error, "a value can't be moved, so its file is kept"),
             }

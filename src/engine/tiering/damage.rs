@@ -119,7 +119,9 @@ impl Engine {
             )
         };
         if (cached.is_some() || is_lost())
-            && (self.store.lock(self.store.partition_of(key))).mark_damaged(key, address)
+            && self
+                .store
+                .visit_holders((key, address), |it, key| it.mark_damaged(key, address))
         {
             let key = key[..key.len().min(128)].escape_ascii();
             tracing::error!(%key, %address, "a value on disk is damaged");

@@ -34,6 +34,15 @@ impl Transaction<'_> {
             || !self.is_replicated() && self.engine.peers_read_bulk.load(Ordering::Relaxed)
     }
 
+    /// Returns whether an effect on one key may [name another](Effect::copied_key) in place of its value.
+    pub(crate) fn can_copy(&self, from: &[u8], to: &[u8]) -> bool {
+        let (store, peers_can) = (&self.engine.store, &self.engine.peers_copy_keys);
+        store.partition_of(from) == store.partition_of(to)
+            && !self.is_tentative
+            && !self.is_replicated()
+            && (!self.is_limited() || peers_can.load(Ordering::Relaxed))
+    }
+
     /// Prepares the locked partitions for new keys; see `Partition::expect_keys`.
     pub(crate) fn expect_keys(&mut self, database: DatabaseId, coming: usize, announced: usize) {
         (self.guards.iter_mut()).for_each(|guard| guard.expect_keys(database, coming, announced));

@@ -5,16 +5,20 @@ use std::ops::Range;
 use coterie_protocol::DatabaseId;
 
 use super::delay::LOAD_BYTES_MAX;
-use super::{check_size, miss, unreadable};
+use super::{COMMAND_BYTES_MIN, check_size, miss, unreadable};
 use crate::engine::loads::Missing;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::node::Node;
+use crate::node::{Node, usable_memory};
 use crate::store::cold::{ColdError, Wait};
 use crate::store::effect::Effect;
 use crate::store::{Blocks, ColdShelf, Entry, Part, Shelved};
 
 /// How often a whole value is in memory while a command copies it: loaded, encoded, logged and applied.
 const COPIES: usize = 4;
+
+const TOO_LONG: CommandError = CommandError::line(
+    "OOM This command needs the whole list or stream, which is too large for the memory of this machine. Work on ranges, or rename it within its hash tag.",
+);
 
 /// The order in which a command goes through elements.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,17 +75,40 @@ pub(crate) fn is_short(blocks: &Blocks, indices: Range<usize>) -> bool {
         .is_some()
 }
 
+/// Returns the memory that commands may take for whole values. It can exceed `maxmemory`, since they would fail otherwise.
+fn whole_bytes_max(maxmemory: u64, machine: u64) -> u64 {
+    let spare = machine.saturating_sub(maxmemory) / 2;
+    spare.max(maxmemory).max(COMMAND_BYTES_MIN as u64)
+}
+
 impl Loader<'_> {
     /// Loads all shelves of a key, for a command that copies it.
     pub fn load_whole(self, entry: &Entry) -> CommandResult {
-        if !entry.has_cold_shelves() {
-            return Ok(());
+        self.load_whole_with(entry, 0)
+    }
+
+    /// The same for a command that also needs this much memory for each element.
+    pub fn load_whole_with(self, entry: &Entry, element_bytes: usize) -> CommandResult {
+        if entry.cold_shelf_bytes() <= LOAD_BYTES_MAX {
+            return self.load(entry.cold_shelves());
         }
-        check_size(self.node, COPIES * entry.cold_shelf_bytes())?;
-        if entry.cold_shelf_bytes() > LOAD_BYTES_MAX && !self.may_block {
+        if !self.may_block {
             return Err(miss(Missing::default()));
         }
-        self.load(entry.cold_shelves())
+        let limit = whole_bytes_max(self.node.config.load().maxmemory, usable_memory());
+        let missing = Vec::from_iter(entry.cold_shelves().filter(|it| !it.is_loaded()));
+        let mut left: usize = missing.iter().map(|it| it.bytes()).sum();
+        let source = self.node.engine.store().shelf_source();
+        for shelf in missing {
+            // Other commands may be doing the same.
+            let loaded = source.map_or(0, |it| it.loaded_bytes());
+            if (COPIES * (loaded + left) + element_bytes * entry.element_count()) as u64 > limit {
+                return Err(TOO_LONG);
+            }
+            self.load([shelf])?;
+            left -= shelf.bytes();
+        }
+        Ok(())
     }
 
     /// Loads shelves for the rest of the command.

@@ -1,6 +1,6 @@
 //! A shelf on disk: its stub, its record, and reading it.
 //!
-//! The record has the key of the list or stream. Its value is the blocks as they are in memory, each behind its length as
+//! The record has the key that the list or stream had then. Its value is the blocks as they are in memory, each behind its length as
 //! a varint.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -44,7 +44,7 @@ impl ColdShelf {
     };
 
     pub(super) fn new(stub: ShelfStub, key: Arc<[u8]>, source: Arc<ShelfSource>) -> Self {
-        source.add(&stub);
+        source.add(&stub, &key);
         let loaded = OnceLock::new();
         ColdShelf {
             stub,
@@ -65,6 +65,11 @@ impl ColdShelf {
             self.key.clone(),
             self.source.clone(),
         )
+    }
+
+    /// The same shelf as a part of another key, not loaded.
+    pub(super) fn of_key(&self, key: &[u8]) -> Self {
+        ColdShelf::new(self.stub, self.source.list(key), self.source.clone())
     }
 
     pub fn address(&self) -> Address {
@@ -179,7 +184,7 @@ impl ColdShelf {
 
 impl Drop for ColdShelf {
     fn drop(&mut self) {
-        self.source.remove(&self.stub, self.is_loaded());
+        self.source.remove(&self.stub, &self.key, self.is_loaded());
     }
 }
 

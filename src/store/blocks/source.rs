@@ -4,16 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use super::cold::ShelfStub;
+use smallvec::SmallVec;
+
+use super::cold::{ColdShelf, ShelfStub};
 use crate::lock::{Mutex, place};
 use crate::store::cold::ColdSource;
-use crate::tier::FileId;
+use crate::tier::{Address, FileId};
+
+/// The records that shelves address.
+#[derive(Default)]
+struct Records {
+    /// The key of each such shelf. After `RENAME` or `COPY`, it is not the one in the record.
+    holders: BTreeMap<Address, SmallVec<[Arc<[u8]>; 1]>>,
+    /// A shared record counts once, but each lost shelf counts.
+    live_bytes: BTreeMap<FileId, u64>,
+}
 
 /// Counts every cold shelf that exists, also in snapshots and in state that is saved for a rollback.
 pub(crate) struct ShelfSource {
     pub(super) values: Arc<dyn ColdSource>,
     /// Of the last rank, since a snapshot may be dropped under any lock.
-    live_bytes: Mutex<BTreeMap<FileId, u64>, { place::LOG_FILE }>,
+    records: Mutex<Records, { place::LOG_FILE }>,
     value_bytes: AtomicUsize,
     loaded_bytes: AtomicUsize,
     /// A sweep over millions of keys would come to these too rarely.
@@ -27,7 +38,7 @@ impl ShelfSource {
     pub fn new(values: Arc<dyn ColdSource>) -> Arc<Self> {
         Arc::new(ShelfSource {
             values,
-            live_bytes: Mutex::new(BTreeMap::new()),
+            records: Mutex::new(Records::default()),
             value_bytes: AtomicUsize::new(0),
             loaded_bytes: AtomicUsize::new(0),
             keys: Mutex::new(BTreeSet::new()),
@@ -51,7 +62,19 @@ impl ShelfSource {
 
     /// Stored bytes that shelves address, by file.
     pub fn live_bytes(&self) -> BTreeMap<FileId, u64> {
-        self.live_bytes.lock().clone()
+        self.records.lock().live_bytes.clone()
+    }
+
+    /// The keys that have a shelf at an address, in any database or snapshot.
+    pub fn holders(&self, address: Address) -> BTreeSet<Arc<[u8]>> {
+        let records = self.records.lock();
+        records
+            .holders
+            .get(&address)
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect()
     }
 
     /// Memory that all cold shelves would take, in bytes.
@@ -64,22 +87,37 @@ impl ShelfSource {
         self.loaded_bytes.load(Relaxed)
     }
 
-    pub(super) fn add(&self, stub: &ShelfStub) {
+    pub(super) fn add(&self, stub: &ShelfStub, key: &Arc<[u8]>) {
         self.value_bytes.fetch_add(stub.bytes as usize, Relaxed);
-        *self.live_bytes.lock().entry(stub.address.file).or_default() +=
-            u64::from(stub.address.size);
+        let records = &mut *self.records.lock();
+        let holders = records.holders.entry(stub.address).or_default();
+        if holders.is_empty() || stub.address == ColdShelf::LOST {
+            *records.live_bytes.entry(stub.address.file).or_default() +=
+                u64::from(stub.address.size);
+        }
+        holders.push(key.clone());
     }
 
     pub(super) fn add_loaded(&self, bytes: usize) {
         self.loaded_bytes.fetch_add(bytes, Relaxed);
     }
 
-    pub(super) fn remove(&self, stub: &ShelfStub, is_loaded: bool) {
+    pub(super) fn remove(&self, stub: &ShelfStub, key: &Arc<[u8]>, is_loaded: bool) {
         self.value_bytes.fetch_sub(stub.bytes as usize, Relaxed);
         if is_loaded {
             self.loaded_bytes.fetch_sub(stub.bytes as usize, Relaxed);
         }
-        let mut files = self.live_bytes.lock();
+        let records = &mut *self.records.lock();
+        let holders = records.holders.entry(stub.address).or_default();
+        if let Some(index) = holders.iter().position(|it| it == key) {
+            holders.swap_remove(index);
+        }
+        if holders.is_empty() {
+            records.holders.remove(&stub.address);
+        } else if stub.address != ColdShelf::LOST {
+            return;
+        }
+        let files = &mut records.live_bytes;
         let live = files.entry(stub.address.file).or_default();
         *live -= u64::from(stub.address.size);
         if *live == 0 {

@@ -207,6 +207,15 @@ impl Blocks {
         }
     }
 
+    /// Makes the cold shelves those of another key. O(shelves).
+    pub(crate) fn set_key(&mut self, key: &[u8]) {
+        for shelf in &mut self.shelves {
+            if let Some(cold) = shelf.cold() {
+                *shelf = Shelf::on_disk(cold.of_key(key));
+            }
+        }
+    }
+
     /// Makes a cold shelf resident. Its record is garbage then.
     #[cold]
     pub(crate) fn promote(&mut self, number: usize) {

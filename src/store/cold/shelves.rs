@@ -10,7 +10,7 @@ use crate::store::blocks::{
 };
 use crate::store::collection::{Bounds, Collection};
 use crate::store::effect::{Effect, Kind, MalformedEffect, StringEncoding};
-use crate::store::{Entry, Partition, Parts, Store};
+use crate::store::{Entry, Partition, PartitionGuard, Parts, Store};
 use crate::tier::Address;
 
 /// Memory above which a list or stream goes by shelf.
@@ -122,6 +122,21 @@ impl Store {
                     ..ColdTotals::default()
                 }
             })
+    }
+
+    /// Calls `visit` with each key that may address a record, given the key in the record. Returns whether any call was true.
+    pub(crate) fn visit_holders(
+        &self,
+        (key, address): (&[u8], Address),
+        mut visit: impl FnMut(&mut PartitionGuard<'_>, &[u8]) -> bool,
+    ) -> bool {
+        let mut is_found = visit(&mut self.lock(self.partition_of(key)), key);
+        let shelves = self.shelf_source().filter(|it| it.value_bytes() > 0);
+        let holders = shelves.map(|it| it.holders(address)).unwrap_or_default();
+        for other in holders.iter().filter(|it| it[..] != *key) {
+            is_found |= visit(&mut self.lock(self.partition_of(other)), other);
+        }
+        is_found
     }
 
     /// The accounts of all cold shelves; `None` without a source of cold values.
@@ -246,12 +261,15 @@ impl Partition {
 
     /// Points a shelf to a copy of its record. Returns whether there is such a shelf.
     pub(super) fn relocate_shelf(&mut self, key: &[u8], from: Address, to: Address) -> bool {
-        let found = self.shelf_stored_at(key, from);
-        found
-            .and_then(|(database, number)| {
-                self.convert_blocks(database, key, |it| it.relocate(number, to))
-            })
-            .is_some()
+        let mut is_found = false;
+        // Copies of the key in other databases share the record.
+        while from != to
+            && let Some((database, number)) = self.shelf_stored_at(key, from)
+        {
+            self.convert_blocks(database, key, |it| it.relocate(number, to));
+            is_found = true;
+        }
+        is_found
     }
 
     /// Makes the shelf at an address resident if it is loaded or preloaded. Returns whether it did.

@@ -30,7 +30,7 @@
 //! | 22 | `Sketch` | base, key, value |
 //! | 23 | `FieldUntil` | expiry, key, field, value |
 //! | 24 | `Anew` | version (8 bytes), key |
-//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`) |
+//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`); with kind 0, the database (2 bytes) and key to copy |
 //! | 26 | `RangeDelete` | kind byte, key, first, last |
 //!
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
@@ -431,8 +431,11 @@ impl<'a> Effects<'a> {
                 25 => {
                     let kind = Kind::from_u8(self.byte()?)?;
                     let (key, block) = (self.bytes()?, self.bytes()?);
-                    BlockView::checked(kind, block)?;
-                    Effect::BlockSet { kind, key, block }
+                    let effect = Effect::BlockSet { kind, key, block };
+                    if effect.copied_key().is_none() {
+                        BlockView::checked(kind, block)?;
+                    }
+                    effect
                 }
                 26 => Effect::RangeDelete {
                     kind: Kind::from_u8(self.byte()?).filter(|kind| *kind != Kind::String)?,

@@ -195,7 +195,7 @@ pub enum Effect<'a> {
         element: &'a [u8],
     },
     /// Neighbouring elements of a list or stream are set, each as by [`Effect::ElementSet`]. Not in replicated
-    /// partitions.
+    /// partitions. With [`Kind::String`], the key becomes a copy of [another](Effect::copied_key) instead.
     BlockSet {
         /// Type of the collection.
         kind: Kind,

@@ -67,6 +67,9 @@ impl Partition {
                     entry.splice(offset as usize, bytes)
                 });
             }
+            Effect::BlockSet {
+                kind: Kind::String, ..
+            } => self.copy_key(database, effect, (version, access)),
             Effect::ElementSet { key, .. }
             | Effect::BlockSet { key, .. }
             | Effect::FieldUntil { key, .. }

@@ -1,6 +1,7 @@
 //! A run of slots with its data: the unit of locking, logging, checkpointing and, later, placement.
 
 mod apply;
+mod copying;
 mod due;
 mod lapse;
 mod ordered;
@@ -27,6 +28,7 @@ use super::tap::Tap;
 use ordered::Ordered;
 use walked::note_gone;
 
+pub(crate) use copying::CopiedKey;
 pub use undo::Aside;
 pub(super) use undo::{ElementsBefore, KeyBefore};
 pub use walked::{Gone, Sliced, Slices};
@@ -61,7 +63,7 @@ pub struct Partition {
     /// Whether a read has removed keys that had expired since the last change, so that replicas still have them.
     is_time_untold: bool,
     pub(super) databases: SmallVec<[Option<Box<Keyspace>>; 2]>,
-    /// Number of swaps of databases. A checkpoint that is walking the partition starts over when it changes.
+    /// Number of swaps of databases and copies of keys. A checkpoint that is walking the partition starts over when it changes.
     pub(super) swaps: u64,
     expired: u64,
     /// Number of fields of hashes that have expired since the start.

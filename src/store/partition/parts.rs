@@ -52,6 +52,7 @@ impl Partition {
         self.clock.observe(part.version());
         self.is_time_untold |= part.is_time_untold;
         self.cold.join(&part.cold);
+        self.swaps += part.swaps;
         self.expired += part.expired;
         self.expired_fields += part.expired_fields;
         self.departed.append(&mut part.departed);

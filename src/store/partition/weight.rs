@@ -23,7 +23,8 @@ impl Effect<'_> {
             Effect::PutPadded { offset, .. } | Effect::Splice { offset, .. } => {
                 offset > PADDING_MAX
             }
-            _ => false,
+            // A stream may have many pending entries.
+            _ => self.copied_key().is_some(),
         }
     }
 }

@@ -138,9 +138,16 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
             let (key, element) = (text(key), text(element));
             write!(output, " remove {kind:?} {key} {element}")
         }
-        Effect::BlockSet { kind, key, block } => {
-            write!(output, " set-block {kind:?} {} {}", text(key), text(block))
-        }
+        Effect::BlockSet { kind, key, block } => match effect.copied_key() {
+            Some((database, source)) => write!(
+                output,
+                " copy {} from {} {}",
+                text(key),
+                database.0,
+                text(source)
+            ),
+            None => write!(output, " set-block {kind:?} {} {}", text(key), text(block)),
+        },
         Effect::RangeDelete {
             kind,
             key,

@@ -10,7 +10,7 @@ use crate::cluster::replication::wire::Malformed;
 use crate::engine::preloading::edits;
 use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
 use crate::order::{Position, Term};
-use crate::store::effect::{Effect, Effects};
+use crate::store::effect::Effects;
 use crate::wal::LogOffset;
 
 impl Follower {
@@ -58,9 +58,9 @@ impl Follower {
     ) -> Result<Option<LogOffset>, Malformed> {
         let (partition, bytes) = (change.partition, effects.len());
         if Effects::new(change.database, &effects)
-            .any(|it| matches!(it, Ok((_, Effect::Swap { .. }))))
+            .any(|it| it.is_ok_and(|(_, effect)| effect.moves_values()))
         {
-            // It would swap a database that is here for one that is not: the leader begins again.
+            // Keys that are here would get values that are not: the leader begins again.
             self.filled.remove(&partition);
             self.source.disconnect();
             return Ok(None);

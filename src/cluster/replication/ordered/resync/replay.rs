@@ -36,10 +36,9 @@ impl Replica {
     /// Notes keys that a change may leave different; `None` if only a full resynchronization helps.
     fn examine(&mut self, change: &LoggedChange<'_>, budget: &mut usize) -> Option<()> {
         let Divergence { keys, time_ms, .. } = &mut self.divergence;
-        let is_swap = |effect: &Effect<'_>| matches!(effect, Effect::Swap { .. });
         let mut effects = Effects::new(change.database, change.effects).flatten();
-        // Diverged keys would move to another database.
-        if keys.len() + self.copied_keys > 0 && effects.any(|(_, effect)| is_swap(&effect)) {
+        // Diverged keys would move to another database or name.
+        if keys.len() + self.copied_keys > 0 && effects.any(|(_, effect)| effect.moves_values()) {
             return None;
         }
         crate::seams::plant!(IgnoresEarlyExpiry, return Some(()));
