@@ -61,8 +61,7 @@ impl Sink for Parts<'_> {
 }
 
 impl Engine {
-    /// Copies a partition in slices, while it goes on changing. Takes the turn of checkpoints, since a partition has one walk
-    /// at a time. Blocks.
+    /// Copies a partition in slices, while it goes on changing. Blocks.
     pub fn base_of(&self, id: PartitionId, turn: CheckpointClaim) -> Result<Base, HistoryError> {
         Ok(self
             .base_in_parts(id, turn, usize::MAX, &mut |_| Ok(()))?
@@ -73,7 +72,7 @@ impl Engine {
     pub(crate) fn base_in_parts(
         &self,
         id: PartitionId,
-        _turn: CheckpointClaim,
+        turn: CheckpointClaim,
         part_bytes: usize,
         send: &mut dyn FnMut(BasePart) -> io::Result<()>,
     ) -> Result<BasePart, CheckpointError> {
@@ -84,7 +83,7 @@ impl Engine {
             send,
             start: Version::ZERO,
         };
-        write_partition(self, id, &mut parts, &mut || pace.rest())?;
+        write_partition(self, (id, turn.1), &mut parts, &mut || pace.rest())?;
         let base = &mut parts.part.base;
         base.from = from;
         Item::of_base(WALKED, parts.start, &[]).encode(&mut base.items);

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 
 use super::Engine;
 use super::space::Expected;
-use crate::store::Half;
+use crate::store::{Half, Walker};
 use crate::wal::LogOffset;
 use crate::wal::checkpoint::{Checkpoint, CheckpointError as FileError, CheckpointWriter};
 
@@ -76,7 +76,7 @@ pub struct CheckpointStatus {
 
 /// The exclusive right to make a checkpoint, released on drop.
 #[derive(Debug)]
-pub struct CheckpointClaim(Arc<Turn>);
+pub struct CheckpointClaim(Arc<Turn>, pub(super) Walker);
 
 /// Whether a checkpoint is being made, and the notification of its end.
 #[derive(Debug, Default)]
@@ -99,6 +99,7 @@ pub struct Checkpoints {
     has_local_values: bool,
     next_id: AtomicU64,
     turn: Arc<Turn>,
+    backup_turn: Arc<Turn>,
     entries: AtomicU64,
     status: Mutex<CheckpointStatus>,
     pub(super) expected: Arc<Expected>,
@@ -117,6 +118,7 @@ impl Checkpoints {
             has_local_values,
             next_id: AtomicU64::new(last_id + 1),
             turn: Arc::default(),
+            backup_turn: Arc::default(),
             entries: AtomicU64::new(0),
             status: Mutex::new(CheckpointStatus {
                 running: false,
@@ -141,7 +143,13 @@ impl Checkpoints {
         }
         self.entries.store(0, Ordering::Relaxed);
         self.status.lock().began_ms = Some(crate::clock::Clock::System.now_ms());
-        Ok(CheckpointClaim(self.turn.clone()))
+        Ok(CheckpointClaim(self.turn.clone(), Walker::Checkpoint))
+    }
+
+    /// Claims the right to copy a partition for a backup, beside any checkpoint; `None` while another backup has it.
+    pub(crate) fn claim_for_backup(&self) -> Option<CheckpointClaim> {
+        let is_taken = self.backup_turn.running.swap(true, Ordering::AcqRel);
+        (!is_taken).then(|| CheckpointClaim(self.backup_turn.clone(), Walker::Backup))
     }
 
     /// Returns the current status.
@@ -225,7 +233,8 @@ impl Engine {
                 tracing::warn!(%error, "can't remove recycled segments");
             }
             self.write_back(partition);
-            walk::write_listing(self, partition, &mut writer, Some(&mut manifest), rest)?;
+            let own = (partition, Walker::Checkpoint);
+            walk::write_listing(self, own, &mut writer, Some(&mut manifest), rest)?;
             writer.end_partition()?;
             self.checkpoints.expected.note_written(writer.position());
         }

@@ -14,7 +14,7 @@ use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes
 use super::cold::Stubs;
 use super::manifest::Manifest;
 use crate::engine::{Engine, Modes};
-use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Slice, Sliced, Slices};
+use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Slice, Sliced, Slices, Walker};
 use crate::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 
 /// Number of entries encoded under one lock, which takes some tens of microseconds unless they are large. About a
@@ -55,6 +55,7 @@ impl Sink for CheckpointWriter {
 struct Walk<'a, 'r> {
     engine: &'a Engine,
     partition: PartitionId,
+    walker: Walker,
     /// The half that is written.
     half: Half,
     writer: &'a mut dyn Sink,
@@ -84,17 +85,17 @@ impl From<FileError> for Interruption {
 /// Writes all entries of a partition with their values. Calls `rest` between slices, when nothing is locked.
 pub(in crate::engine) fn write_partition(
     engine: &Engine,
-    id: PartitionId,
+    (id, walker): (PartitionId, Walker),
     writer: &mut dyn Sink,
     rest: &mut dyn FnMut(),
 ) -> Result<(), FileError> {
-    write_listing(engine, id, writer, None, rest)
+    write_listing(engine, (id, walker), writer, None, rest)
 }
 
 /// The same, but with a manifest, cold values are written as addresses, which are added to it.
 pub(super) fn write_listing(
     engine: &Engine,
-    id: PartitionId,
+    (id, walker): (PartitionId, Walker),
     writer: &mut dyn Sink,
     manifest: Option<&mut Manifest>,
     rest: &mut dyn FnMut(),
@@ -102,6 +103,7 @@ pub(super) fn write_listing(
     let mut walk = Walk {
         engine,
         partition: id,
+        walker,
         half: Half::Ordered,
         writer,
         rest,
@@ -122,7 +124,7 @@ pub(super) fn write_listing(
     let mut garbage = Vec::new();
     for half in partition.halves() {
         partition.show(half);
-        partition.end_walk();
+        partition.set_walking(walker, false);
         garbage.append(&mut partition.take_garbage());
     }
     drop(partition);
@@ -141,7 +143,7 @@ impl<'a> Walk<'a, '_> {
         let mut partition = self.engine.store.lock(self.partition);
         for half in partition.halves() {
             partition.show(half);
-            partition.begin_walk();
+            partition.set_walking(self.walker, true);
         }
         let latest = partition.version();
         partition.show(Half::Ordered);
@@ -203,7 +205,7 @@ impl<'a> Walk<'a, '_> {
             return Err(Interruption::Swapped);
         }
         partition.show(self.half);
-        for gone in partition.take_gone() {
+        for gone in partition.take_gone_for(self.walker) {
             let name = (gone.database, gone.key.to_vec());
             self.gone.insert(name, gone);
         }
@@ -283,8 +285,10 @@ impl<'a> Walk<'a, '_> {
             let keyspace = partition.keyspace(database);
             keyspace.and_then(|keyspace| keyspace.scan_until(from, |entry| encode(entry, true)))
         };
-        let count = &self.engine.checkpoints.entries;
-        count.fetch_add(entries as u64, Ordering::Relaxed);
+        if self.walker == Walker::Checkpoint {
+            let count = &self.engine.checkpoints.entries;
+            count.fetch_add(entries as u64, Ordering::Relaxed);
+        }
         next
     }
 

@@ -20,7 +20,7 @@ use crate::wal::{Hold, LogOffset};
 const PIECE_BYTES: usize = 1 << 20;
 /// Interval at which the hold is moved to what the disk can afford.
 const LIMIT_EVERY: Duration = Duration::from_millis(500);
-/// Time after which a base that is not fetched is given up, since it holds up checkpoints.
+/// Time after which a base that is not fetched is given up, since it holds up other backups.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 /// The parts of a base that are yet to come. Dropping them ends its walk.

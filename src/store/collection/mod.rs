@@ -33,7 +33,7 @@ use self::history::History;
 pub(super) use self::history::Trims;
 use self::lent::Lending;
 use self::order::OrderIndex;
-use self::reading::Reading;
+use self::reading::Readings;
 use super::blocks::{BlockView, Blocks, name_of};
 use super::entry::Entry;
 use super::register::Register;
@@ -73,8 +73,8 @@ pub(super) struct Collection {
     groups: Option<Box<Groups>>,
     /// Attributes of a stream (mark, groups, consumers, pending entries), which are kept like a hash.
     attributes: Option<Box<Collection>>,
-    /// State of a reader that reads the collection in slices.
-    reading: Option<Box<Reading>>,
+    /// State of the readers that read the collection in slices.
+    reading: Option<Box<Readings>>,
     /// Stamps and deleted elements; only in a replicated database.
     pub(super) history: Option<Box<History>>,
 }

@@ -48,8 +48,12 @@ impl Reader {
     }
 }
 
+/// The readers of a collection: a checkpoint, a backup, or both.
+#[derive(Default)]
+pub(super) struct Readings(Vec<Reading>);
+
 /// A reader's progress, and the old values that it still needs.
-pub(super) struct Reading {
+struct Reading {
     reader: Weak<()>,
     /// Position in the order of the container before which everything was read; `None` when all of it was.
     from: Option<u128>,
@@ -117,9 +121,25 @@ impl Slice {
 impl Collection {
     /// Whether a reader has begun and not ended.
     pub(super) fn is_being_read(&self) -> bool {
-        self.reading
-            .as_ref()
-            .is_some_and(|it| it.reader.strong_count() > 0)
+        let mut all = self.reading.iter().flat_map(|it| &it.0);
+        all.any(|it| it.reader.strong_count() > 0)
+    }
+
+    /// Removes the state of a reader.
+    fn take_reading(&mut self, reader: &Reader) -> Option<Reading> {
+        let all = &mut self.reading.as_mut()?.0;
+        let index = all
+            .iter()
+            .position(|it| it.reader.as_ptr() == Arc::as_ptr(&reader.identity))?;
+        Some(all.swap_remove(index))
+    }
+
+    /// Removes the states of the readers that were dropped.
+    fn prune_readings(&mut self) {
+        self.reading.take_if(|all| {
+            all.0.retain(|it| it.reader.strong_count() > 0);
+            all.0.is_empty()
+        });
     }
 
     /// Starts a snapshot of this moment, which [`Collection::read`] and [`Reader::read_blocks`] then return in slices.
@@ -127,12 +147,14 @@ impl Collection {
         if let Some(blocks) = self.blocks() {
             reader.blocks = Some((blocks.clone(), 0));
         }
-        self.reading = Some(Box::new(Reading {
+        let reading = Reading {
             reader: Arc::downgrade(&reader.identity),
             from: self.blocks().is_none().then_some(0),
             changed: Saved(Table::new(self.seed)),
             added: Saved(Table::new(self.seed)),
-        }));
+        };
+        self.prune_readings();
+        self.reading.get_or_insert_default().0.push(reading);
         if let Some(attributes) = &mut self.attributes {
             attributes.begin_reading(reader);
         }
@@ -146,12 +168,10 @@ impl Collection {
         slice: Slice,
         visit: impl FnMut(&[u8], &[u8], Option<u64>),
     ) -> Option<bool> {
-        let is_it =
-            |reading: &mut Box<Reading>| reading.reader.as_ptr() == Arc::as_ptr(&reader.identity);
-        let mut reading = self.reading.take_if(is_it)?;
+        let mut reading = self.take_reading(reader)?;
         let has_more = self.read_on(&mut reading, slice, visit);
         // Kept even when everything was read, so that later calls still recognize the reader.
-        self.reading = Some(reading);
+        self.reading.get_or_insert_default().0.push(reading);
         Some(has_more)
     }
 
@@ -171,10 +191,11 @@ impl Collection {
     }
 
     /// Ends the snapshot after everything was read.
-    pub fn end_reading(&mut self) {
-        self.reading = None;
+    pub fn end_reading(&mut self, reader: &Reader) {
+        self.take_reading(reader);
+        self.prune_readings();
         if let Some(attributes) = &mut self.attributes {
-            attributes.reading = None;
+            attributes.end_reading(reader);
         }
     }
 
@@ -208,7 +229,7 @@ impl Collection {
     /// Returns the old values that are saved for a reader, to prefetch them.
     #[inline]
     pub(in crate::store) fn saved_elements(&self) -> Option<&Table<Entry>> {
-        Some(&self.reading.as_ref()?.changed.0)
+        Some(&self.reading.as_ref()?.0.first()?.changed.0)
     }
 
     /// Whether there is a reader, which may have been dropped since.
@@ -225,19 +246,17 @@ impl Collection {
     }
 
     fn keep_for_reader(&mut self, element: &[u8]) {
-        self.reading
-            .take_if(|reading| reading.reader.strong_count() == 0);
-        let Some(reading) = &mut self.reading else {
-            return;
-        };
+        self.prune_readings();
         let place = self.elements.place(element);
-        let is_read = reading.from.is_none_or(|from| place < from);
-        if is_read || reading.changed.has(element) || reading.added.has(element) {
-            return;
-        }
-        match self.elements.find(element) {
-            Some(entry) => reading.changed.add(entry.duplicate()),
-            None => reading.added.add(Entry::element(element, &[], None)),
+        for reading in self.reading.iter_mut().flat_map(|it| &mut it.0) {
+            let is_read = reading.from.is_none_or(|from| place < from);
+            if is_read || reading.changed.has(element) || reading.added.has(element) {
+                continue;
+            }
+            match self.elements.find(element) {
+                Some(entry) => reading.changed.add(entry.duplicate()),
+                None => reading.added.add(Entry::element(element, &[], None)),
+            }
         }
     }
 }

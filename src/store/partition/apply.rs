@@ -227,7 +227,7 @@ impl Partition {
         });
         if let Some(entry) = expired.flatten() {
             (self.tap.iter_mut()).for_each(|tap| tap.expired(database, key));
-            note_gone(&mut self.gone, &mut self.clock, (database, &entry), now_ms);
+            note_gone(&mut self.walks, &mut self.clock, (database, &entry), now_ms);
             discard(&mut self.garbage, entry);
         }
         self.lapse_fields(database, key, hash, now_ms);

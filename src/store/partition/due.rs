@@ -72,7 +72,7 @@ impl Partition {
             }
             None => {
                 let gone = (database, &entry);
-                note_gone(&mut self.gone, &mut self.clock, gone, now_ms);
+                note_gone(&mut self.walks, &mut self.clock, gone, now_ms);
                 discard(&mut self.garbage, entry);
             }
         }

@@ -26,11 +26,12 @@ use super::replica::Replica;
 use super::state::Context;
 use super::tap::Tap;
 use ordered::Ordered;
-use walked::note_gone;
+use walked::{Walks, note_gone};
 
 pub(crate) use copying::CopiedKey;
 pub use undo::Aside;
 pub(super) use undo::{ElementsBefore, KeyBefore};
+pub(crate) use walked::Walker;
 pub use walked::{Gone, Sliced, Slices};
 
 /// Unreachable data that takes long to free.
@@ -87,9 +88,7 @@ pub struct Partition {
     pub(super) region: RegionTable,
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
     follows: bool,
-    /// Keys that expired while a checkpoint walks the partition; `None` if there is none or the partition is
-    /// replicated.
-    gone: Option<Vec<Gone>>,
+    walks: Walks,
     /// Epoch in which the partition moved to this node, where it started empty; 0 if it did not move.
     joined: Epoch,
     /// Number of keys created, by hash: a caller that found a key absent can tell later whether it was created
@@ -128,7 +127,7 @@ impl Partition {
             ordered: None,
             region: RegionTable::default(),
             follows: false,
-            gone: None,
+            walks: Walks::default(),
             joined: Epoch::default(),
             births: Box::new([0; BIRTH_COUNTERS]),
         }
@@ -376,7 +375,7 @@ impl Partition {
             replica,
             notes_departed,
             departed,
-            gone,
+            walks,
             clock,
             is_time_untold,
             tap,
@@ -404,7 +403,7 @@ impl Partition {
                     }
                     None => {
                         *is_time_untold = true;
-                        note_gone(gone, clock, (database, &entry), now_ms);
+                        note_gone(walks, clock, (database, &entry), now_ms);
                         discard(garbage, entry);
                     }
                 }

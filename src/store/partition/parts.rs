@@ -11,7 +11,7 @@ impl Partition {
         let mut part = Partition {
             clock: self.clock,
             notes_departed: self.notes_departed,
-            gone: self.gone.as_ref().map(|_| Vec::new()),
+            walks: self.walks.split_off(),
             births: self.births.clone(),
             cold: self.cold.split_off(),
             ordered: self.ordered.as_ref().map(Ordered::read_only),
@@ -57,8 +57,6 @@ impl Partition {
         self.expired_fields += part.expired_fields;
         self.departed.append(&mut part.departed);
         self.garbage.append(&mut part.garbage);
-        if let (Some(own), Some(other)) = (&mut self.gone, &mut part.gone) {
-            own.append(other);
-        }
+        self.walks.join(&mut part.walks);
     }
 }

@@ -34,20 +34,55 @@ impl Gone {
     }
 }
 
+/// The walks that a partition can have at the same time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Walker {
+    Checkpoint,
+    Backup,
+}
+
+/// The walks of a partition, by [`Walker`].
+#[derive(Default)]
+pub(super) struct Walks {
+    are_running: [bool; 2],
+    /// The keys that have expired; `None` without a walk, or if the partition is replicated.
+    gone: [Option<Vec<Gone>>; 2],
+}
+
+impl Walks {
+    pub fn split_off(&self) -> Walks {
+        Walks {
+            are_running: self.are_running,
+            gone: self
+                .gone
+                .each_ref()
+                .map(|it| it.as_ref().map(|_| Vec::new())),
+        }
+    }
+
+    pub fn join(&mut self, part: &mut Walks) {
+        for pair in self.gone.iter_mut().zip(&mut part.gone) {
+            if let (Some(own), Some(other)) = pair {
+                own.append(other);
+            }
+        }
+    }
+}
+
 /// Notes that a key was removed by expiry. The next change gets a later version than that, so that a replay finds the key
 /// gone, too. Records the key if a checkpoint needs to know; not strings, since only effects that add elements create a
 /// missing key.
 pub(super) fn note_gone(
-    gone: &mut Option<Vec<Gone>>,
+    walks: &mut Walks,
     clock: &mut HybridClock,
     (database, entry): (DatabaseId, &Entry),
     now_ms: u64,
 ) {
     clock.observe(Version::new(now_ms, 0));
-    if let Some(gone) = gone
-        && entry.kind() != Kind::String
-        && let Some(expire_at) = entry.expire_at()
-    {
+    let Some(expire_at) = entry.expire_at().filter(|_| entry.kind() != Kind::String) else {
+        return;
+    };
+    for gone in walks.gone.iter_mut().flatten() {
         gone.push(Gone {
             database,
             version: entry.version(),
@@ -97,19 +132,30 @@ impl Partition {
     /// Prepares for a checkpoint: until [`Partition::end_walk`] tombstones are kept and expired keys are
     /// recorded.
     pub fn begin_walk(&mut self) {
-        self.hold_tombstones(true);
-        self.gone = (!self.is_replicated()).then(Vec::new);
+        self.set_walking(Walker::Checkpoint, true);
     }
 
     /// Ends the checkpoint's walk.
     pub fn end_walk(&mut self) {
-        self.hold_tombstones(false);
-        self.gone = None;
+        self.set_walking(Walker::Checkpoint, false);
     }
 
-    /// Returns the keys that expired since the last call, or since the walk began.
+    /// Begins or ends any walk.
+    pub(crate) fn set_walking(&mut self, walker: Walker, is_running: bool) {
+        self.walks.are_running[walker as usize] = is_running;
+        self.walks.gone[walker as usize] = (is_running && !self.is_replicated()).then(Vec::new);
+        self.hold_tombstones(self.walks.are_running.contains(&true));
+    }
+
+    /// Returns the keys that expired since the last call, or since the checkpoint's walk began.
     pub fn take_gone(&mut self) -> Vec<Gone> {
-        self.gone.as_mut().map(std::mem::take).unwrap_or_default()
+        self.take_gone_for(Walker::Checkpoint)
+    }
+
+    /// The same for any walk.
+    pub(crate) fn take_gone_for(&mut self, walker: Walker) -> Vec<Gone> {
+        let gone = self.walks.gone[walker as usize].as_mut();
+        gone.map(std::mem::take).unwrap_or_default()
     }
 
     /// Appends effects that recreate the next slice of a key. All slices together recreate it as it was at the
@@ -175,7 +221,7 @@ fn read_plain(
             Effect::AttributeSet { key, name, value }.encode(out);
         });
     if !has_more {
-        collection.end_reading();
+        collection.end_reading(reader);
         if let at @ Some(_) = slices.expire_at {
             Effect::ExpireAt { key, at }.encode(out);
         }

@@ -18,7 +18,7 @@ use crate::wal::checkpoint::CheckpointError;
 /// Size of a part. One is being fetched, one waits, and one is being filled.
 const PART_BYTES: usize = 384 << 10;
 
-const IN_USE: &str = "TRYAGAIN A checkpoint is in progress";
+const IN_USE: &str = "TRYAGAIN Another backup is copying a partition";
 const TOO_LARGE: &str = "the partition is too large for memory. Use a newer coterie-ctl, and permit COTERIE.BACKUP SNAPSHOT";
 
 pub fn snapshot(call: &mut Control<'_, '_>) -> Outcome {
@@ -83,8 +83,8 @@ pub fn base(call: &mut Control<'_, '_>) -> Outcome {
 }
 
 fn claim(node: &Node) -> Result<CheckpointClaim, CommandError> {
-    let turn = node.engine.checkpoints().claim();
-    turn.map_err(|_| CommandError::line(IN_USE))
+    let turn = node.engine.checkpoints().claim_for_backup();
+    turn.ok_or_else(|| CommandError::line(IN_USE))
 }
 
 fn offer(node: &Node, reading: &Reading, part: BasePart) -> Vec<(&'static str, Field)> {

@@ -400,7 +400,7 @@ impl<'a> Run<'a> {
                 source.keep_up()
             })?;
             self.progress.add_bytes(bytes);
-            // A checkpoint on one node must not slow down the others.
+            // Another backup of one node must not slow down the others.
             if bytes == 0 && !sources.iter().any(|it| it.is_behind()) {
                 std::thread::sleep(PAUSE);
             }

@@ -11,6 +11,7 @@ mod log;
 mod make;
 pub mod nodes;
 mod outcome;
+mod pending;
 mod policies;
 mod report;
 mod restore;

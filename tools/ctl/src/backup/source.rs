@@ -11,6 +11,7 @@ use super::files::Spool;
 use super::generation::{Origin, Part, file_of};
 use super::log::Cursor;
 use super::nodes::{Fields, Node, State, ask, fetch, is_unavailable};
+use super::pending::Pending;
 use crate::client::ClientError;
 
 /// Interval at which all logs are fetched while bases are taken.
@@ -60,8 +61,8 @@ pub struct Source<'a> {
     caught_up: Instant,
     /// Offset up to which the log is being fetched, before the next base.
     goal: Option<u64>,
-    /// The base of which some parts have been fetched.
-    base: Option<Spool>,
+    /// The base of which some parts have been fetched, and the changes since it began.
+    base: Option<(Spool, Pending<'a>)>,
 }
 
 impl<'a> Source<'a> {
@@ -109,15 +110,20 @@ impl<'a> Source<'a> {
     }
 
     /// Fetches the next part of a base, with which the history of a partition begins anew in this generation. Returns its
-    /// size, or 0 if a checkpoint has to end first.
+    /// size, or 0 if the node is busy with another copy.
     pub fn take_base(&mut self, id: u16, generation: u32) -> Result<usize, BackupError> {
         let Some(part) = self.ask_for_base(id)? else {
             self.base = None;
             return Ok(0);
         };
-        let mut spool = match self.base.take() {
-            _ if part.is_first => Spool::compressed(file_of(self.folder, id.into()))?,
-            begun => begun.ok_or_else(|| self.node.client.unexpected())?,
+        let begin = || Spool::compressed(file_of(self.folder, id.into()));
+        let begun = self.base.take().filter(|it| it.1.partition == id);
+        let (mut spool, pending) = match (begun, part.is_first) {
+            (Some(begun), false) => begun,
+            // A base that starts over may still need the log from its first start on.
+            (Some((_, pending)), true) => (begin()?, pending),
+            (None, true) => (begin()?, Pending::new(id, self.folder)?),
+            (None, false) => return Err(self.node.client.unexpected().into()),
         };
         fetch(&mut self.node.client, part.bytes, |it| spool.append(it))?;
         if let Some((after, from_ms)) = part.end {
@@ -129,8 +135,9 @@ impl<'a> Source<'a> {
                 after,
             };
             self.drafts.insert(id, draft);
+            pending.drain(|changes| take_in(&mut self.drafts, changes))?;
         } else {
-            self.base = Some(spool);
+            self.base = Some((spool, pending));
         }
         Ok(part.bytes as usize)
     }
@@ -166,8 +173,7 @@ impl<'a> Source<'a> {
     /// Fetches the log from time to time, so that the node need not keep it. Each call is short, since the other nodes give up
     /// their bases if nobody asks for them.
     pub fn keep_up(&mut self) -> Result<(), BackupError> {
-        // The changes since a base began must follow it in its file. The node makes no checkpoint meanwhile.
-        if self.base.is_none() && !self.is_behind() && self.caught_up.elapsed() >= CATCH_UP_EVERY {
+        if !self.is_behind() && self.caught_up.elapsed() >= CATCH_UP_EVERY {
             self.goal = Some(State::ask(&mut self.node.client)?.end);
         }
         let began = Instant::now();
@@ -198,6 +204,9 @@ impl<'a> Source<'a> {
                 if let Some(cursor) = self.cursors.get_mut(change.partition.index()) {
                     cursor.advance(change);
                 }
+            }
+            if let Some((_, pending)) = &mut self.base {
+                pending.add(changes)?;
             }
             take_in(&mut self.drafts, changes)
         })?;
