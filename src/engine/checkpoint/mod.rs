@@ -33,7 +33,8 @@ const WORK: Duration = Duration::from_micros(500);
 const REST_MAX: Duration = Duration::from_millis(4);
 
 pub(super) use blocks::{
-    DAMAGED, begin_plain, encode_entry, has_shelves, restore_block, restore_plain,
+    DAMAGED, begin_plain, encode_entry, has_shelves, hold_back_doubtful, restore_block,
+    restore_plain,
 };
 pub(super) use manifest::Manifest;
 pub(super) use walk::{Sink, write_partition};

@@ -6,6 +6,7 @@ mod due;
 mod lapse;
 mod ordered;
 mod parts;
+mod salvage;
 mod tapped;
 mod undo;
 mod walked;

@@ -6,8 +6,9 @@
 
 use coterie_protocol::{DatabaseId, Version};
 
+use super::salvage::Salvage;
 use super::{Partition, discard};
-use crate::order::{PartitionCopy, Position, State};
+use crate::order::{PartitionCopy, Position, State, Term};
 use crate::store::Departure;
 use crate::store::effect::{Effect, Effects, OperationId};
 use crate::store::entry::Entry;
@@ -28,6 +29,7 @@ pub(super) struct Ordered {
     past: Past,
     last_writes: Option<Box<LastWrites>>,
     index: LogIndex,
+    salvage: Option<Salvage>,
     /// Whether this is one of two parts, of which the other has all of the above and makes the changes.
     is_read_only: bool,
 }
@@ -56,11 +58,16 @@ impl Partition {
         }
         let ordered = self.ordered.get_or_insert_default();
         assert!(!ordered.is_read_only, "only one part of a copy changes");
-        let before = ordered.copy.state();
+        let (before, standing) = (ordered.copy.state(), ordered.copy.standing());
         let result = change(&mut ordered.copy);
         let after = ordered.copy.state();
         if after != before {
             ordered.index.state_changed(after);
+            if !matches!(after, State::Filling(_)) {
+                ordered.salvage = None;
+            } else if standing.is_complete() && standing.position.term > Term::ZERO {
+                ordered.salvage = Some(Salvage::default());
+            }
         }
         if after != before && matches!(after, State::Filling(_)) {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
@@ -148,6 +155,10 @@ impl Partition {
 
     /// Notes that the records after an offset continue from an earlier position.
     pub(crate) fn index_rewind(&mut self, position: Position, offset: LogOffset) {
+        // Until its end, a partial resynchronization edits diverged keys without their former values.
+        if let Some(ordered) = &mut self.ordered {
+            ordered.salvage = None;
+        }
         if let Some(index) = self.log_index() {
             index.add(Anchor {
                 position,
@@ -156,6 +167,10 @@ impl Partition {
                 is_rewind: true,
             });
         }
+    }
+
+    pub(super) fn salvage(&mut self) -> Option<&mut Salvage> {
+        self.ordered.as_mut()?.salvage.as_mut()
     }
 
     /// Makes it the partition of a node that is alone.
