@@ -226,6 +226,7 @@ impl Node {
             .map(|_| char::from(b"0123456789abcdef"[rand::random_range(0..16)]))
             .collect();
         config.redis_version.show_to_scripts();
+        engine.log().keep_room_for_deletes(config.disk_tier);
         engine.log().allow_direct_io(config.direct_io);
         engine.tiering().set_clock(&clock);
         let node = Arc::new(Node {
@@ -488,6 +489,7 @@ impl Node {
             }
         }
         config.redis_version.show_to_scripts();
+        self.engine.log().keep_room_for_deletes(config.disk_tier);
         self.engine.log().allow_direct_io(config.direct_io);
         self.engine.count_uses(uses_counted(&config));
         self.region.set_max_lag(config.region_max_lag_ms.into());

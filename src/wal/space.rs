@@ -11,6 +11,7 @@ use std::path::Path;
 use rustix::fs::{ioctl_ficlone, statfs, statvfs};
 use rustix::io::Errno;
 
+use super::error::NoRoom;
 use super::log::{Log, Shared};
 
 /// Types of file systems, as `statfs` tells them. That of ext4 is also that of ext2 and ext3.
@@ -92,6 +93,21 @@ impl Log {
     /// segments to be removed. The callback runs on the log's own threads.
     pub fn keep_free(&self, bytes: KeptFree) {
         *self.shared().kept_free.lock() = bytes;
+    }
+
+    /// Sets whether a quarter of the last segment is kept for deletes. No other program can take that space.
+    pub(crate) fn keep_room_for_deletes(&self, is_kept: bool) {
+        let mut tail = self.shared().tail.lock();
+        tail.kept_for_deletes = if is_kept { self.segment_bytes() / 4 } else { 0 };
+        tail.publish_room(&self.shared().marks);
+    }
+
+    /// Like [`Log::room`] for a record that only deletes keys.
+    pub(crate) fn room_for_deletes(&self, bytes: usize) -> Result<(), NoRoom> {
+        match self.room(bytes) {
+            Err(_) if (bytes as u64) < self.shared().tail.lock().certain_room(0) => Ok(()),
+            room => room,
+        }
     }
 
     /// Returns the free bytes of the file system, including those in recycled segments. Does I/O.

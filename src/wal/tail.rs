@@ -143,6 +143,8 @@ pub(crate) struct Tail {
     warm: Warm,
     /// Smallest size wanted for the next spare segment, for a large record; 0 if none was requested.
     pub(crate) wanted: u32,
+    /// Bytes that only deletes may use while there is no spare segment.
+    pub(crate) kept_for_deletes: u32,
     /// Number of the last full segment that is synced.
     pub(crate) synced_segment: u32,
     /// Whether somebody has found no room since the flusher last wrote.
@@ -194,6 +196,7 @@ impl Tail {
             wake_preparer: false,
             warm: Warm::default(),
             wanted: 0,
+            kept_for_deletes: 0,
             synced_segment: end.segment().saturating_sub(1),
             is_room_awaited: false,
             sync_requested: false,
@@ -499,8 +502,9 @@ impl Tail {
         }
     }
 
-    /// Returns the size of the largest payload that certainly fits into what is prepared, plus 1.
-    fn certain_room(&self) -> u64 {
+    /// Returns the size of the largest payload that certainly fits into what is prepared, plus 1. The last `kept` bytes
+    /// are left out.
+    pub(crate) fn certain_room(&self, kept: u32) -> u64 {
         if self.stopped.is_some()
             || self.stopping
             || self.shortage.is_some()
@@ -513,7 +517,7 @@ impl Tail {
         // every record, and this is published only when something changes.
         let prepared = match (&self.spare, &self.file) {
             (Some(spare), _) => spare.capacity - SEGMENT_HEADER_BYTES,
-            (None, Some(_)) => self.capacity - self.position,
+            (None, Some(_)) => (self.capacity - self.position).saturating_sub(kept),
             (None, None) => 0,
         };
         u64::from(prepared.saturating_sub(overhead)).min(self.allowance)
@@ -545,7 +549,7 @@ impl Tail {
 
     /// Publishes the room for checks without the lock; returns whether it grew.
     pub(crate) fn publish_room(&self, marks: &Marks) -> bool {
-        let room = self.certain_room();
+        let room = self.certain_room(self.kept_for_deletes);
         marks.set_room(room)
     }
 }

@@ -44,12 +44,17 @@ pub(crate) fn check_resources(
     }
     if spec.flags.contains(Flags::WRITE) && !surely_fits(node, request, 0) {
         let bytes = record_bytes(request);
-        node.engine
-            .log()
-            .room(bytes)
-            .map_err(|error| CommandError::NoRoom(error, bytes))?;
+        let room = match only_deletes_keys(spec) {
+            true => node.engine.log().room_for_deletes(bytes),
+            false => node.engine.log().room(bytes),
+        };
+        room.map_err(|error| CommandError::NoRoom(error, bytes))?;
     }
     Ok(())
+}
+
+fn only_deletes_keys(write: &CommandSpec) -> bool {
+    write.categories.contains(Categories::KEYSPACE) && matches!(write.plain, Plain::Always)
 }
 
 /// Holds a command behind blocked clients that wait for cold values, or a writer until spilling has caught up.
@@ -64,9 +69,7 @@ pub(super) fn delay_for_tier(
         return Some(Delay::EarlierReplies);
     }
     // Even a command that only removes elements brings its value back into memory.
-    let only_deletes_keys =
-        || spec.categories.contains(Categories::KEYSPACE) && matches!(spec.plain, Plain::Always);
-    (flags.is_write() && node.engine.tiering().must_wait() && !only_deletes_keys())
+    (flags.is_write() && node.engine.tiering().must_wait() && !only_deletes_keys(spec))
         .then(|| Delay::Room(0))
 }
 
