@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use super::whole::Whole;
 use crate::config::Config;
 use crate::rdb::{listpack_bytes, listpack_bytes_of_number as bytes_of};
-use crate::store::{Fields, StreamId};
+use crate::store::{Fields, StreamId, encode_fields};
 
 /// Maximum size of a node in bytes, whatever the settings say.
 const BYTES_MAX: u64 = 1 << 30;
@@ -109,11 +109,11 @@ impl Seen {
 }
 
 /// A node to which entries are being added.
-pub struct Node<'a> {
+pub struct Node {
     limits: Limits,
     first: StreamId,
-    /// Fields of the first entry. Entries with the same field names do not repeat the names.
-    fields: Fields<'a>,
+    /// Field names of the first entry, as effects have them. Entries with the same names do not repeat them.
+    names: Vec<u8>,
     entries: u64,
     /// Number of entries that were deleted from the start of this node.
     deleted: u64,
@@ -122,17 +122,18 @@ pub struct Node<'a> {
     bytes: u64,
 }
 
-impl<'a> Node<'a> {
+impl Node {
     /// Creates a node that begins with this entry.
-    pub fn new(limits: Limits, (first, fields): (StreamId, Fields<'a>)) -> Self {
-        let names = fields.clone().step_by(2);
-        let names: u64 = names.map(listpack_bytes).sum();
+    pub fn new(limits: Limits, (first, fields): (StreamId, Fields<'_>)) -> Self {
+        let mut names = Vec::new();
+        encode_fields(fields.clone().step_by(2), &mut names);
+        let name_bytes: u64 = Fields::encoded(&names).map(listpack_bytes).sum();
         // Number of entries, number of deleted ones, number of fields, the field names, and a final 0.
-        let head_bytes = HEADER_BYTES + 4 * bytes_of(0) + names;
+        let head_bytes = HEADER_BYTES + 4 * bytes_of(0) + name_bytes;
         let mut node = Node {
             limits,
             first,
-            fields: fields.clone(),
+            names,
             entries: 0,
             deleted: 0,
             head_bytes,
@@ -143,7 +144,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the first node of a stream, with its first entry and those that it is known to have.
-    pub fn first(known: Seen, entry: (StreamId, Fields<'a>)) -> Self {
+    pub fn first(known: Seen, entry: (StreamId, Fields<'_>)) -> Self {
         let mut node = Node {
             deleted: known.deleted,
             ..Node::new(known.limits, entry)
@@ -201,7 +202,7 @@ impl<'a> Node<'a> {
         let texts = fields.clone();
         let names = texts.clone().step_by(2);
         let count = texts.clone().count() as i64;
-        let are_same = names.eq(self.fields.clone().step_by(2));
+        let are_same = names.eq(Fields::encoded(&self.names));
         let (texts, count) = if are_same {
             let values = texts.skip(1).step_by(2);
             (values.map(listpack_bytes).sum(), bytes_of(count / 2 + 3))

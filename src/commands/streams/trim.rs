@@ -14,10 +14,10 @@ use super::removal::Removal;
 use super::stream;
 use super::whole::Whole;
 use crate::config::Config;
-use crate::executor::cold::shelves::is_short;
+use crate::executor::cold::shelves::{Direction, is_short};
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::store::events::EventClasses;
-use crate::store::{Shelved, StreamId};
+use crate::store::{Fields, Shelved, StreamId};
 
 /// Maximum number of nodes that one command removes without `LIMIT`.
 const NODES_FREED_MAX: u64 = 100;
@@ -213,46 +213,53 @@ impl Whole<'_> {
             return Ok(most);
         }
         let read = 0..most + AHEAD + 1;
-        if self
-            .stream
-            .and_then(Shelved::cold_blocks)
-            .is_some_and(|it| !is_short(it, read.clone()))
-        {
-            // Agreeing with Redis to the entry is not worth reading all that is dropped.
-            let node = (config.stream_node_max_entries as usize).clamp(1, most);
-            return Ok(most - most % node);
+        match self.stream.and_then(Shelved::cold_blocks) {
+            // Nobody knows where nodes end in a damaged shelf, which a trim must be able to remove.
+            Some(blocks) if blocks.cold_at(read.clone()).any(|it| it.is_lost()) => return Ok(most),
+            Some(blocks) if !is_short(blocks, read.clone()) => self.load(0..1)?,
+            _ => self.load(read)?,
         }
-        self.load(read)?;
-        Ok(self.count_in_nodes(most, config))
+        self.count_in_nodes(most, config)
     }
 
     /// Returns how many of the first `most` entries are in whole nodes.
-    fn count_in_nodes(&self, most: usize, config: &Config) -> usize {
+    fn count_in_nodes(&self, most: usize, config: &Config) -> Result<usize, CommandError> {
         let limits = Limits::of(config);
         let (Some(stream), Some(first)) = (self.stream, self.entry(0)) else {
-            return 0;
+            return Ok(0);
         };
         let before = Seen::recall(limits, &first, self);
         if most < before.len() {
             before.remember();
-            return 0;
+            return Ok(0);
         }
         let mut node = Node::first(before, first);
         let (known, mut whole, mut seen) = (node.len(), 0, before);
-        let entries = stream.entries(known..most + AHEAD + 1).chain(self.added());
-        for (index, (id, fields)) in (known..=most + AHEAD).zip(entries) {
+        let mut indices = known..=most + AHEAD;
+        let mut add = |(id, fields): (StreamId, Fields<'_>)| {
+            let index = indices.next()?;
             let fits = node.add(id, &fields);
             if index > most && (whole > 0 || !fits) {
-                break;
+                return None;
             } else if !fits {
                 node = Node::new(limits, (id, fields));
                 whole = index;
             } else if whole == 0 && index < stream.len() {
                 seen = node.seen(before);
             }
+            Some(())
+        };
+        let (read, mut goes_on) = (known..most + AHEAD + 1, true);
+        self.loader
+            .search(stream, read, Direction::Forward, |part, within| {
+                goes_on = part.entries(within).try_for_each(&mut add).is_some();
+                Ok(goes_on)
+            })?;
+        if goes_on && let Some(added) = self.added() {
+            add(added);
         }
         seen.remember();
-        whole
+        Ok(whole)
     }
 
     /// Removes the first `count` entries.

@@ -190,7 +190,7 @@ impl Entry {
     }
 
     /// Number of elements; 0 for a string.
-    pub(in crate::store) fn element_count(&self) -> usize {
+    pub(crate) fn element_count(&self) -> usize {
         self.form().map_or(0, Form::len)
     }
 

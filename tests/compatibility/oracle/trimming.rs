@@ -85,13 +85,6 @@ fn add_and_trim(subject: Server, limits: &[(&str, &str)], sizes: &[usize]) {
     for &nodes in limits {
         sides.set_nodes(nodes);
         for &size in sizes {
-            // A cold stream is trimmed without looking for the end of a node above 1 MiB.
-            if coterie_harness::cold::is_requested()
-                && nodes == ("0", "0")
-                && size * ENTRIES > 1 << 20
-            {
-                continue;
-            }
             sides.about = format!("{nodes:?}, {size} bytes");
             sides.run("DEL s");
             let value = "x".repeat(size);

@@ -175,7 +175,9 @@ fn queues_outgrow_memory_and_are_drained_without_writes() {
         (client.run("LLEN l").integer(), reads(client)),
         (Some(1500), 0)
     );
-    assert!(client.run("COPY l copy").is_error("OOM"));
+    client.expect_ok("RENAME l {l}paused");
+    client.expect_ok("RENAME {l}paused l");
+    assert_eq!(reads(client), 0);
     assert_eq!(
         client
             .call(&[&b"LPOS"[..], b"l", &noise[1499..][..VALUE_BYTES]])
@@ -184,7 +186,7 @@ fn queues_outgrow_memory_and_are_drained_without_writes() {
     );
     assert!(client.info("used_memory") < 48 << 20);
     let before = reads(client);
-    assert_eq!(client.run("XTRIM s MAXLEN ~ 1000").integer(), Some(500));
+    assert_eq!(client.run("XTRIM s MAXLEN 1000").integer(), Some(500));
     client.expect_ok("LTRIM l 500 -1");
     assert!(reads(client) <= before + 2);
 
@@ -355,4 +357,24 @@ fn large_entries_are_claimed_within_memory_and_trimmed_within_a_limit() {
             .len(),
         3
     );
+}
+
+#[test]
+fn long_approximate_trims_end_where_they_do_in_memory() {
+    let options = tiered().flag("stream-node-max-entries", "4");
+    let (plain, server) = (plain(), Server::start(options));
+    let mut twins = Twins::new(&plain, vec![server.connect()]);
+    // Three entries fill a node.
+    twins.run("CONFIG SET stream-node-max-bytes 100000");
+    let add = format!("XADD s NEXT f {}", "x".repeat(30_000));
+    (0..120).for_each(|_| twins.run(&add));
+    for line in [
+        "XTRIM s MAXLEN ~ 68",
+        "XADD s MINID ~ 96 NEXT f V",
+        "XLEN s",
+    ] {
+        spill(&mut twins.nodes[0]);
+        twins.run(line);
+    }
+    assert_never_blocked(&mut twins.nodes[0]);
 }
