@@ -75,10 +75,15 @@ impl Loads {
         }
     }
 
-    /// Returns whether one of these values could not be read.
-    pub fn has_failed(&self, missing: &Missing) -> bool {
+    /// Returns why one of these values could not be read.
+    pub fn failure(&self, missing: &Missing) -> Option<(Address, &ReadError)> {
         let mut results = self.pins.iter().filter_map(|it| it.get()).flatten();
-        results.any(|it| matches!(it, Err(ReadError::Damaged(at) | ReadError::Io(at, _)) if missing.addresses.contains(at)))
+        results.find_map(|it| match it {
+            Err(error @ (ReadError::Damaged(at) | ReadError::Io(at, _))) => {
+                missing.addresses.contains(at).then_some((*at, error))
+            }
+            _ => None,
+        })
     }
 
     /// Lets the loaded values leave memory.

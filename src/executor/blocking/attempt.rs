@@ -10,6 +10,7 @@ use super::Patience;
 use crate::cluster::replication::Peer;
 use crate::executor::admission::{Source, admit};
 use crate::executor::batch::Batch;
+use crate::executor::cold::delay::check_failure;
 use crate::executor::commit::conditions::hold_reply;
 use crate::executor::delay::Delay;
 use crate::executor::local::{Data, Ran, run_data};
@@ -133,7 +134,10 @@ impl Resumed<'_> {
             {
                 return Err(MOVING);
             }
-            Err(error) => Err(delay_after(&error, node, session, (spec, request)).ok_or(error)?),
+            Err(error) => {
+                check_failure(node, session, (spec, request), &error)?;
+                Err(delay_after(&error, node, session, (spec, request)).ok_or(error)?)
+            }
         })
     }
 }

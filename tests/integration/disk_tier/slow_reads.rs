@@ -199,6 +199,22 @@ fn check_failed_reads(disk: &Disk, client: &mut Connection) {
     assert_eq!(client.info("disk_tier_damaged_keys"), 0);
 }
 
+fn check_failed_read_of_woken_client(disk: &Disk, woken: &mut Connection, other: &mut Connection) {
+    other.run("RPUSH to old");
+    woken.send(b"BLMOVE from to LEFT LEFT 0\n").unwrap();
+    wait_until("it waits", || other.info("blocked_clients") == 1);
+    spill(other);
+    disk.fails_reads.store(true, SeqCst);
+    other.run("RPUSH from new");
+    let reply = woken.read();
+    assert!(
+        reply.is_error("IOERR") && reply.text().contains("'to'"),
+        "{reply}"
+    );
+    disk.fails_reads.store(false, SeqCst);
+    assert_eq!(woken.run("BLMOVE from to LEFT LEFT 0").text(), "new");
+}
+
 fn check_stalled_appends(disk: &Disk, writer: &mut Connection, other: &mut Connection) {
     spill(other);
     for key in 0..40 {
@@ -232,6 +248,7 @@ fn failed_reads_lose_nothing_and_stalled_appends_delay_only_writers() {
     let node = start(&runtime, directory.path(), &disk, &flags);
     let client = &mut connect(port);
     check_failed_reads(&disk, client);
+    check_failed_read_of_woken_client(&disk, &mut connect(port), client);
     check_stalled_appends(&disk, &mut connect(port), client);
     assert_never_blocked(client);
     runtime.block_on(node.stop()).unwrap();
