@@ -239,3 +239,24 @@ fn a_follower_loads_the_values_that_are_hot_at_its_leader() {
     });
     assert_never_blocked(&mut follower);
 }
+
+#[test]
+fn a_follower_that_cannot_spill_has_writes_refused_but_not_deletes() {
+    let cluster = Cluster::start(limited(2));
+    let leader = cluster.only_leader();
+    let (mut client, mut follower) = (writer(&cluster, leader), cluster.client(1 - leader));
+    client.expect_ok("CONFIG SET maxmemory 1gb");
+    follower.expect_ok("CONFIG SET disk-tier-max-size 1 maxmemory 1mb");
+    let mut keys = 0;
+    wait_until("a refusal", || {
+        keys += 1;
+        client
+            .run(&format!("SETRANGE {keys} 200000 x"))
+            .is_error("OOM")
+    });
+    assert_eq!(client.run("DEL 1").integer(), Some(1));
+    follower.expect_ok("CONFIG SET disk-tier-max-size 0");
+    wait_until("writes resume", || {
+        client.run("SETRANGE 1 2000000 x").integer().is_some() && client.run("SET a b").is_ok()
+    });
+}

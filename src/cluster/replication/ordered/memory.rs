@@ -6,11 +6,15 @@
 
 use std::sync::atomic::Ordering;
 
+use coterie_protocol::NodeId;
+
 use crate::cluster::replication::Replication;
 use crate::engine::EvictionPolicy;
 
 /// One part in this many of the limit is left for writes whose evictions are still under way.
 const HEADROOM: u64 = 32;
+/// A node reports this limit while its data exceeds its memory and can't be spilled. Older versions take it for none.
+pub(super) const OVERFULL: u64 = u64::MAX;
 
 impl Replication {
     /// Returns whether this node passes writes on although its memory is full. It leads nothing, as after a restart, so it
@@ -22,6 +26,25 @@ impl Replication {
             // Writes of a database that merges pass no leader, so a node that is cut off would take them without end.
             && !store.is_merging()
             && !store.ids().any(|id| self.ordered.leaders.is_ready(id))
+    }
+
+    /// Tells others whether this node's data exceeds its memory for lack of disk space. Returns another node that says so.
+    pub(crate) fn share_overflow(&self) -> Option<NodeId> {
+        let (tiering, is_overfull) = (self.engine.tiering(), &self.ordered.symptoms.is_overfull);
+        let (tier, used) = (
+            tiering.settings(),
+            self.engine.store().allocated_bytes() as u64,
+        );
+        if !tier.is_on || !(1..used).contains(&tier.memory_bytes) {
+            is_overfull.store(false, Ordering::Relaxed);
+        } else if !tiering.keeps_limit() {
+            is_overfull.store(true, Ordering::Relaxed);
+        }
+        let peers = self.peers.all();
+        let mut others = peers.iter().skip(1).filter(|peer| peer.is_connected());
+        others
+            .find(|peer| peer.health().bytes_per_partition == OVERFULL)
+            .map(|peer| peer.id)
     }
 
     /// Tells others this node's limit for data, or that it evicts nothing. Returns from how many bytes on it is this node's
