@@ -255,3 +255,33 @@ fn fill_with_cold_values(size: &str, folder: &str) {
         assert!(admin.run(&format!("GET {key}")).bytes() == Some(value(key)));
     }
 }
+
+#[test]
+fn deletes_go_on_when_another_program_fills_the_disk() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = Options::new(Program::Subject)
+        .flag("log-segment-size", "1mb")
+        .flag("disk-tier", "yes")
+        .flag("disk-tier-spill", "always");
+    let server = on_small_disk(options, temporary.path());
+    let mut client = server.connect();
+    (0..500).for_each(|key| client.expect_ok(&format!("SET {key} value")));
+    client.expect_ok("DEBUG SPILL");
+    let ballast = format!(
+        "/proc/{}/root{}/ballast",
+        server.pid(),
+        server.dir().display()
+    );
+    fs::write(ballast, vec![0; 48 << 20]).expect_err("the disk is smaller");
+    for size in [100_000, 1000, 1] {
+        let value = "x".repeat(size);
+        assert!((0..20_000).any(|_| client.call(&["SET", "s", &value]).is_error("MISCONF")));
+    }
+    for key in 0..500 {
+        assert_eq!(client.run(&format!("GET {key}")).text(), "value");
+        assert_eq!(client.run(&format!("DEL {key}")).integer(), Some(1));
+    }
+    client.expect_ok("FLUSHALL");
+    make_room(&server);
+    wait_until("writes resume", || client.run("SET a b").is_ok());
+}

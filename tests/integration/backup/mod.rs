@@ -6,5 +6,6 @@ mod clusters;
 pub mod data;
 mod distributed;
 mod faults;
-mod single;
+pub mod single;
+mod slow;
 pub mod tool;

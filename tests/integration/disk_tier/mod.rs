@@ -7,6 +7,7 @@ mod in_memory;
 mod limits;
 mod monitoring;
 mod queues;
+mod renames;
 mod replicas;
 mod restarts;
 mod slow_reads;

@@ -3,6 +3,7 @@
 use coterie_harness::{Cluster, Connection, Link, Setup, wait_until};
 
 use super::{assert_never_blocked, damage, noise, reads, spill, tiered_cluster};
+use crate::backup::single::{outgrow_the_log, state};
 
 fn nodes(count: usize, layout: &str) -> Setup {
     let setup = Setup::new(count, Link::Loopback).flag("layout", layout);
@@ -137,7 +138,7 @@ fn replicas_with_different_damaged_keys_repair_each_other() {
 }
 
 #[test]
-fn a_replica_joins_with_a_list_that_exceeds_its_memory_and_a_lost_value() {
+fn a_replica_gets_and_repairs_a_list_that_exceeds_its_memory_and_a_lost_value() {
     let mut cluster = Cluster::start(limited(1));
     let (mut client, lost) = (cluster.client(0), noise(0, 200));
     let value = |index: usize| vec![index as u8; 100_000];
@@ -145,6 +146,7 @@ fn a_replica_joins_with_a_list_that_exceeds_its_memory_and_a_lost_value() {
     spill(&mut client);
     damage(&cluster.dir(0), &lost);
     (0..500).for_each(|it| write(&mut client, "RPUSH", "list", &value(it)));
+    write(&mut client, "RPUSH", "list", &noise(1, 20_000));
     (0..100).for_each(|it| write(&mut client, "SET", &format!("s{it}"), &value(it)));
     spill(&mut client);
     let spilled = client.info("disk_tier_spilled_values");
@@ -164,6 +166,15 @@ fn a_replica_joins_with_a_list_that_exceeds_its_memory_and_a_lost_value() {
     assert_eq!(joined.info("disk_tier_damaged_keys"), 1);
     assert!(joined.run("GET lost").is_error("DAMAGED"));
     write(&mut writer(&cluster, 0), "SET", "lost", b"found");
+
+    spill(&mut joined);
+    damage(&cluster.dir(1), &noise(1, 20_000)[9000..9032]);
+    assert!(joined.run("LINDEX list -1").is_error("DAMAGED"));
+    wait_until("the repair", || {
+        peak = peak.max(joined.info("used_memory"));
+        joined.run("LINDEX list -1").bytes().is_some()
+    });
+    assert!(peak <= 36 << 20, "{peak}");
     cluster.wait_until_replicas_agree(2);
 
     // The list would have to stay in memory.
@@ -259,4 +270,45 @@ fn a_follower_that_cannot_spill_has_writes_refused_but_not_deletes() {
     wait_until("writes resume", || {
         client.run("SETRANGE 1 2000000 x").integer().is_some() && client.run("SET a b").is_ok()
     });
+}
+
+#[test]
+fn a_full_resynchronization_keeps_the_last_intact_copy_unless_it_is_outdated() {
+    let setup = nodes(3, "single")
+        .flag("log-segment-size", "1mb")
+        .flag("hint-log-size", "0");
+    let mut cluster = Cluster::start(tiered_cluster(setup));
+    let leader = cluster.only_leader();
+    let (absent, mut client) = ((leader + 1) % 3, writer(&cluster, leader));
+    write(&mut client, "SET", "same", &noise(100, 200));
+    write(&mut client, "SET", "changed", b"outdated");
+    (0..8).for_each(|it| write(&mut client, "RPUSH", "list", &noise(it, 200_000)));
+    cluster.kill(absent);
+    let mut client = cluster.client(leader);
+    write(&mut client, "SET", "changed", &noise(101, 200));
+    let end = state(&mut client, "end");
+    wait_until("the log is removed", || outgrow_the_log(&mut client) > end);
+    for node in cluster.running() {
+        spill(&mut cluster.client(node));
+        for seed in [5, 100, 101] {
+            damage(&cluster.dir(node), &noise(seed, 32));
+        }
+    }
+
+    let full = client.info("resync_full");
+    cluster.restart(absent);
+    wait_until("the copy", || client.info("resync_full") >= full + 4);
+    for (line, value) in [
+        ("GET same", noise(100, 200)),
+        ("LINDEX list 5", noise(5, 200_000)),
+    ] {
+        wait_until("the leader's repair", || {
+            client.run(line).bytes() == Some(&value[..])
+        });
+    }
+    assert!(
+        reader(&cluster, absent)
+            .run("GET changed")
+            .is_error("DAMAGED")
+    );
 }
