@@ -453,11 +453,10 @@ impl Node {
         let Some(node) = overfull else {
             return limit.store(u64::MAX, Ordering::Relaxed);
         };
-        if limit.load(Ordering::Relaxed) == u64::MAX {
+        // It only falls, since the room that spilling makes here does not exist there.
+        let used = self.engine.store().allocated_bytes() as u64;
+        if limit.fetch_min(used, Ordering::Relaxed) == u64::MAX {
             tracing::warn!(%node, "another node can't move values to disk; maxmemory-policy applies");
-            // Below the point at which values are spilled, or that would make room here but not there.
-            let used = self.engine.store().allocated_bytes() as u64;
-            limit.store(used - used / 16, Ordering::Relaxed);
         }
     }
 

@@ -266,7 +266,7 @@ fn a_follower_that_cannot_spill_has_writes_refused_but_not_deletes() {
             .is_error("OOM")
     });
     assert_eq!(client.run("DEL 1").integer(), Some(1));
-    follower.expect_ok("CONFIG SET disk-tier-max-size 0");
+    follower.expect_ok("CONFIG SET maxmemory 1gb");
     wait_until("writes resume", || {
         client.run("SETRANGE 1 2000000 x").integer().is_some() && client.run("SET a b").is_ok()
     });
