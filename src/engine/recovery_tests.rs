@@ -72,6 +72,8 @@ enum Kind {
 #[derive(Clone, Debug)]
 enum Act {
     Change(Change),
+    /// A key of a database gets the value of the next key of its partition that exists in another.
+    Copy(u16, u8, u16),
     Clear(u16),
     Swap(u16, u16),
 }
@@ -143,6 +145,7 @@ fn step() -> impl Strategy<Value = Step> {
     let changes = || prop::collection::vec(change(), 2..7);
     let act = prop_oneof![
         8 => change().prop_map(Act::Change),
+        2 => (0..DATABASES, 0..KEYS, 0..DATABASES).prop_map(|(to, key, from)| Act::Copy(to, key, from)),
         1 => (0..DATABASES).prop_map(Act::Clear),
         1 => (0..DATABASES, 1..DATABASES).prop_map(|(a, n)| Act::Swap(a, (a + n) % DATABASES)),
     ];
@@ -281,6 +284,7 @@ impl<'d> World<'d> {
             Step::Unit(acts, keep) => {
                 let room = |act: &Act| match act {
                     Act::Change(change) => change.room(),
+                    Act::Copy(..) => 2000,
                     Act::Clear(_) | Act::Swap(..) => Effect::encoded_bytes_max(0, 0),
                 };
                 wait_for_room(&engine, acts.iter().map(room).sum());
@@ -290,6 +294,9 @@ impl<'d> World<'d> {
                     transaction.begin_command(true, 0);
                     match act {
                         Act::Change(change) => change.make(&mut transaction),
+                        Act::Copy(to, key, from) => {
+                            copy(&mut transaction, DatabaseId(*to), *key, DatabaseId(*from))
+                        }
                         Act::Clear(database) => transaction.clear(DatabaseId(*database)),
                         Act::Swap(a, b) => {
                             let with = DatabaseId(*b);
@@ -342,6 +349,16 @@ impl<'d> World<'d> {
         });
         made.expect("a checkpoint");
         steps.for_each(|step| self.take(step));
+    }
+}
+
+fn copy(transaction: &mut Transaction<'_>, to: DatabaseId, number: u8, from: DatabaseId) {
+    let key = &key_of(number)[..];
+    let mut others = (1..KEYS).map(|step| key_of((number + step) % KEYS));
+    let source =
+        others.find(|it| transaction.can_copy(it, key) && transaction.peek(from, it).is_some());
+    if let Some(source) = source.map(|it| store::CopiedKey::new(from, &it)) {
+        transaction.apply_all(to, &[Effect::Delete { key }, source.effect(key)]);
     }
 }
 
