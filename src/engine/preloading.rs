@@ -80,6 +80,9 @@ impl Missing {
     }
 
     fn add_effect(&mut self, partition: &Partition, database: DatabaseId, effect: &Effect<'_>) {
+        if let Some(shelf) = partition.cold_to_tell(database, effect) {
+            self.add(shelf.address(), shelf.bytes());
+        }
         if let Some(key) = partition.missing_for(database, effect).and(effect.key()) {
             self.add_key(partition, database, key);
             for shelf in partition.cold_shelves_for(database, effect) {

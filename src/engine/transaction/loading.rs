@@ -6,7 +6,9 @@ use coterie_protocol::DatabaseId;
 
 use super::Transaction;
 use crate::lock::Mutex;
+use crate::store::ColdShelf;
 use crate::store::cold::{ColdError, Wait};
+use crate::store::effect::Effect;
 use crate::tier::Loaded;
 
 /// Size of the loaded values that stay in memory from one command of a transaction to the next.
@@ -76,6 +78,15 @@ impl Transaction<'_> {
     pub(crate) fn unload_shelves(&mut self, database: DatabaseId, key: &[u8]) {
         let index = self.guard(key);
         self.guards[index].unload_shelves(database, key);
+    }
+
+    /// Returns the cold shelf that Redis replicas need for an effect on a key.
+    pub(crate) fn cold_to_tell(
+        &self,
+        database: DatabaseId,
+        effect: &Effect<'_>,
+    ) -> Option<&ColdShelf> {
+        self.guards[self.guard(effect.key()?)].cold_to_tell(database, effect)
     }
 
     /// Counts a use of a value that is in memory.

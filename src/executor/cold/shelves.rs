@@ -43,7 +43,7 @@ impl<'c> Call<'c, '_> {
         }
     }
 
-    /// Loads the shelves that some effects on one key change.
+    /// Loads the shelves that some effects on one key change, or need for Redis replicas.
     #[inline]
     pub(crate) fn load_shelves_for(
         &self,
@@ -58,9 +58,10 @@ impl<'c> Call<'c, '_> {
             .and_then(|key| self.transaction.find(database, key))
             .filter(|it| it.has_cold_shelves())
         {
-            Some(entry) => self
-                .loader()
-                .load(effects.iter().flat_map(|it| entry.cold_shelves_for(it))),
+            Some(entry) => self.loader().load(effects.iter().flat_map(|it| {
+                let told = self.transaction.cold_to_tell(database, it);
+                entry.cold_shelves_for(it).into_iter().chain(told)
+            })),
             None => Ok(()),
         }
     }

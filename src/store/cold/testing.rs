@@ -47,13 +47,17 @@ impl Disk {
     }
 
     pub fn write(&self, copy: &ValueCopy) -> Address {
+        self.append(&copy.key, &copy.bytes)
+    }
+
+    pub fn append(&self, key: &[u8], value: &[u8]) -> Address {
         let mut records = self.records.lock();
         let offset = records.len() as u32;
-        records.push((copy.key.clone(), copy.bytes.clone().into()));
+        records.push((key.into(), Bytes::copy_from_slice(value)));
         Address {
             file: 1 + offset % 3,
             offset,
-            size: 1 + copy.bytes.len() as u32,
+            size: 1 + value.len() as u32,
         }
     }
 

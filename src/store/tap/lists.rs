@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::{About, count_before, digits};
 use crate::store::cold::Wait;
 use crate::store::effect::Effect;
-use crate::store::{ListView, Shelved};
+use crate::store::{ColdShelf, ListView, Shelved};
 
 /// A value that no list has. Redis inserts and removes in the middle only by value, so the place gets this one first.
 static PLACEHOLDER: LazyLock<Vec<u8>> =
@@ -78,6 +78,15 @@ pub(super) fn tell(out: &mut About<'_>, list: Option<ListView<'_>>, effect: &Eff
     }
 }
 
+/// Returns the shelf behind an insertion between two shelves, which itself needs neither.
+pub(super) fn cold_to_tell<'a>(list: ListView<'a>, element: &[u8]) -> Option<&'a ColdShelf> {
+    let index = indices(list, element, element).start;
+    list.cold_blocks()
+        .filter(|_| index > 0)?
+        .cold_at(index..index + 1)
+        .next()
+}
+
 /// Returns the indices of the elements from one position to another.
 fn indices(list: ListView<'_>, first: &[u8], last: &[u8]) -> Range<usize> {
     if let Some(indices) = list.cold_indices(first, last) {
@@ -96,7 +105,7 @@ fn set(out: &mut About<'_>, list: ListView<'_>, place: Range<usize>, value: &[u8
     if index == 0 && place.is_empty() {
         return out.join("LPUSH", &[value]);
     }
-    // An insertion between two shelves has needed neither.
+    // See `cold_to_tell`.
     let shelf = list
         .cold_blocks()
         .and_then(|it| it.cold_at(index..index + 1).next());

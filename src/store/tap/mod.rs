@@ -10,13 +10,15 @@ mod lists;
 mod outlet;
 mod snapshot;
 mod streams;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use coterie_protocol::DatabaseId;
 
 use super::effect::Effect;
-use super::{Entry, Half, Partition, PartitionGuard};
+use super::{ColdShelf, Entry, Half, Partition, PartitionGuard};
 use commands::{About, Commands};
 use snapshot::Copying;
 
@@ -53,6 +55,26 @@ impl Partition {
         if self.find_stub(database, key).is_some() {
             self.with_tap(|tap, partition| tap.preserve(partition, database, key));
         }
+    }
+
+    /// Returns the cold shelf that telling an effect reads, besides those that applying it does.
+    pub(crate) fn cold_to_tell(
+        &self,
+        database: DatabaseId,
+        effect: &Effect<'_>,
+    ) -> Option<&ColdShelf> {
+        self.tap.as_ref()?;
+        let entry = self.find_shelved(database, effect.key()?)?;
+        let shelf = match *effect {
+            Effect::ElementSet { element, .. } if entry.cold_shelves_for(effect).is_empty() => {
+                lists::cold_to_tell(entry.list()?, element)
+            }
+            Effect::AttributeSet { name, value, .. } => {
+                streams::cold_to_tell(entry.stream()?, name, value)
+            }
+            _ => None,
+        };
+        shelf.filter(|it| !it.is_lost() && !it.is_loaded())
     }
 
     /// Tells a change of a key that is about to be applied.

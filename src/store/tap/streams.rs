@@ -1,5 +1,7 @@
 //! Finds the commands for a change of a stream or its consumer groups. Where Redis would refuse one, the key is sent whole.
 
+use std::ops::Bound;
+
 use super::{About, digits};
 use crate::store::cold::Wait;
 use crate::store::effect::Effect;
@@ -11,9 +13,26 @@ fn text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.sequence).into_bytes()
 }
 
-/// Returns `None` if a shelf can't be read. Commands have loaded it already, but replicated effects may not need it.
+/// Returns `None` if a shelf can't be read. It is usually loaded, because of [`cold_to_tell`].
 fn load(shelf: Option<&ColdShelf>) -> Option<()> {
     shelf.map_or(Some(()), |it| it.load(Wait::Block).ok())
+}
+
+/// Returns the shelf that telling a new value of an attribute reads.
+pub(super) fn cold_to_tell<'a>(
+    stream: StreamView<'a>,
+    name: &[u8],
+    value: &[u8],
+) -> Option<&'a ColdShelf> {
+    match Attribute::decode(name)? {
+        Attribute::Mark => {
+            let after = Bound::Excluded(StreamMark::decode(value)?.last_id);
+            stream.cold_across(after, Bound::Unbounded).next()
+        }
+        Attribute::Group(group) if stream.group(group).is_none() => stream.cold_for_mark(),
+        Attribute::Pending(_, id) => stream.cold_with(id),
+        _ => None,
+    }
 }
 
 pub(super) fn tell(out: &mut About<'_>, stream: Option<StreamView<'_>>, effect: &Effect<'_>) {
@@ -142,6 +161,9 @@ fn unset(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8]) -> Option<()>
 }
 
 pub(super) fn tell_mark(out: &mut About<'_>, stream: StreamView<'_>) {
+    if load(stream.cold_for_mark()).is_none() {
+        return out.restate();
+    }
     let mark = stream.mark();
     if mark.last_id < mark.max_deleted_id || mark.entries_added < stream.len() as u64 {
         return out.restate();
