@@ -142,7 +142,16 @@ impl Recovery {
 
     /// All records, oldest first.
     pub fn records(&self) -> impl Iterator<Item = Record<'_>> {
-        self.segments.iter().flat_map(SegmentReader::records)
+        self.segments
+            .iter()
+            .enumerate()
+            .flat_map(|(index, segment)| {
+                // A caller that takes records in batches reads the end of a segment after its iterator has released it.
+                if let Some(earlier) = index.checked_sub(2).map(|it| &self.segments[it].map) {
+                    earlier.release(0..earlier.len());
+                }
+                segment.records()
+            })
     }
 
     /// The number of all records.

@@ -85,7 +85,8 @@ impl<'a, B: FileBytes> Passed<'a, B> {
 
 impl<B: FileBytes> Drop for Passed<'_, B> {
     fn drop(&mut self) {
-        let start = self.range.start / AROUND_BYTES * AROUND_BYTES;
+        // A caller that takes records in batches maps those before the range again.
+        let start = (self.range.start / AROUND_BYTES).saturating_sub(1) * AROUND_BYTES;
         self.bytes
             .release(start..(self.range.end + 1).next_multiple_of(AROUND_BYTES));
     }
@@ -119,16 +120,16 @@ mod tests {
     #[test]
     fn passed_pages_leave_memory_and_stay_readable() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let content = vec![7; (8 << 20) + 5];
+        let content = vec![7; (32 << 20) + 5];
         std::fs::write(file.path(), &content).unwrap();
         let opened = SystemFiles.open_for_reading(file.path()).unwrap();
         let map = Mapped::new(&*opened, content.len()).unwrap();
         let mut passed = Passed::new(&map, 0);
         for at in (0..map.len()).step_by(4000) {
             passed.reach(at);
-            assert_eq!(map[at], 7);
+            assert_eq!(map[at.saturating_sub(STEP_BYTES * 3 / 2)], map[at]);
         }
-        assert!(resident_kib(&map) <= 4 << 10);
+        assert!(resident_kib(&map) <= 6 << 10);
         drop(passed);
         assert!(map[..] == content[..]);
     }

@@ -40,7 +40,7 @@ impl Load<'_> {
         let memory = self.engine.tiering.settings().memory_bytes;
         self.engine
             .tiering
-            .set_overhead((memory / 16 + (16 << 20)).min(memory / 4));
+            .set_overhead((memory / 8 + (16 << 20)).min(memory / 4));
         let entries = std::thread::scope(|scope| {
             let spawn = |turn| scope.spawn(move || self.load_share(turn));
             let mut entries = 0;
