@@ -287,6 +287,11 @@ impl Keyspace {
         self.entries.scan(from, count, visit)
     }
 
+    /// Visits a few hundred entries around a position; see `Table::scan_segment`.
+    pub(crate) fn scan_segment(&self, at: u64, visit: impl FnMut(&Entry)) -> Option<u64> {
+        self.entries.scan_segment(at, visit)
+    }
+
     /// Visits entries in order of position until `visit` returns true; see `Table::scan_until`.
     pub fn scan_until(&self, from: u64, visit: impl FnMut(&Entry) -> bool) -> Option<u64> {
         self.entries.scan_until(from, visit)

@@ -5,9 +5,6 @@ use smallvec::SmallVec;
 
 use crate::store::{Entry, PartitionGuard, Store};
 
-/// Number of entries that are visited under one lock.
-const SLICE: usize = 1024;
-
 /// A way to lock a partition, or to pass it over.
 pub(super) type Lock<'l, 's> = &'l dyn Fn(PartitionId) -> Option<PartitionGuard<'s>>;
 
@@ -18,7 +15,8 @@ pub(super) struct Found {
     pub key: SmallVec<[u8; 32]>,
 }
 
-/// The position of a sweep. It can miss keys that `SWAPDB` moves, so nothing but speed may depend on its completeness.
+/// The position of a sweep. It can repeat keys, and miss those that `SWAPDB` moves,
+/// so nothing but speed may depend on its completeness.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sweep {
     partition: u16,
@@ -63,7 +61,7 @@ impl Sweep {
                 (self.database, self.position) = (self.database + 1, 0);
                 continue;
             };
-            let next = keyspace.scan(self.position, SLICE, |entry| {
+            let next = keyspace.scan_segment(self.position, |entry| {
                 if let Some(selected) = select(entry) {
                     let key = Found {
                         partition: id,

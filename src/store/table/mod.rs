@@ -256,6 +256,19 @@ impl<T: Hashed> Table<T> {
         (from < end).then_some(from)
     }
 
+    /// Visits the whole segment that has a position, which needs no hashes. If segments have merged, that includes earlier
+    /// positions. Returns the position to continue at; `None` at the end.
+    pub(super) fn scan_segment(&self, at: u64, visit: impl FnMut(&T)) -> Option<u64> {
+        let segment = self.segment_at(at);
+        segment.prefetched().for_each(visit);
+        Some(segment.positions().end).filter(|&end| end < 1 << POSITION_BITS)
+    }
+
+    fn segment_at(&self, position: u64) -> &Segment<T> {
+        let slot = prefix_of(position, self.depth);
+        &self.segments[self.directory[slot as usize] as usize]
+    }
+
     /// Visits elements in order of position, beginning at `from`. Stops once `visit` returns true, but never between
     /// elements with the same position. Returns the position to continue at; `None` at the end.
     pub fn scan_until(&self, from: u64, mut visit: impl FnMut(&T) -> bool) -> Option<u64> {
@@ -279,8 +292,7 @@ impl<T: Hashed> Table<T> {
     /// Returns the elements at or after a position that share its segment, with their positions and unsorted, and the
     /// position at which the next segment begins.
     fn due(&self, from: u64) -> (Vec<(u64, &T)>, u64) {
-        let slot = prefix_of(from, self.depth);
-        let segment = &self.segments[self.directory[slot as usize] as usize];
+        let segment = self.segment_at(from);
         let mut due = Vec::with_capacity(segment.elements.len());
         segment.prefetched().for_each(|element| {
             let at = position(element.hash_with(self.seed));
