@@ -172,7 +172,12 @@ impl Engine {
     /// Makes a checkpoint on the calling thread, which should be a dedicated one, and deletes the log from before it.
     pub fn checkpoint(&self, claim: CheckpointClaim) -> Result<(), CheckpointError> {
         let mut pace = Pace::default();
-        self.checkpoint_with(claim, &mut || pace.rest())
+        self.checkpoint_with(claim, &mut || {
+            // Throttled writers wait for the space that this checkpoint frees.
+            if !self.tiering.throttles_writers() {
+                pace.rest();
+            }
+        })
     }
 
     /// Makes a checkpoint, and calls `rest` between slices, when nothing is locked.

@@ -59,6 +59,11 @@ impl Tiering {
         Duration::from_micros((self.delay_micros.load(Relaxed) * bytes) >> 20)
     }
 
+    /// Returns whether writers are slowed down until space is reclaimed.
+    pub fn throttles_writers(&self) -> bool {
+        self.delay_micros.load(Relaxed) > 0
+    }
+
     /// Deletes a file without stubs unless it is still needed. Returns whether it is gone.
     fn retire(&self, file: &FileInfo, usage: &mut Usage) -> io::Result<bool> {
         self.retired.lock().add(file.id);
@@ -151,7 +156,10 @@ impl Engine {
         usage.garbage = files.iter().map(Counted::garbage).sum();
         tiering.writes_back.store(usage.is_churning(), Relaxed);
         let is_short = self.room_for_values() < tiering.reserve().cast_signed();
-        let is_due = is_short || usage.garbage > usage.garbage_max();
+        let delay = collector.throttle.delay(&usage).as_micros() as u64;
+        // Moving records makes the files grow until the next checkpoint, so above the budget that comes first.
+        let may_grow = delay == 0 || usage.retired <= usage.retired_max();
+        let is_due = is_short || may_grow && usage.garbage > usage.garbage_max();
         has_worked |= self.choose_victim(collector, files, &usage, is_due);
 
         let is_urgent = !has_worked && (is_short || !tiering.is_on() && usage.live == 0);
@@ -162,7 +170,6 @@ impl Engine {
             // Writers can wait for the space now, instead of being refused or evicting keys.
             tiering.spiller_waker().wake();
         }
-        let delay = collector.throttle.delay(&usage).as_micros() as u64;
         let delay = if has_worked || wants_checkpoint {
             delay
         } else {
