@@ -269,6 +269,9 @@ parameters! {
         /// WAL growth that triggers a checkpoint. With 256mb or more, the growth must also exceed the size of the last
         /// checkpoint since startup. Low disk space triggers a checkpoint too. 0 disables both triggers.
         checkpoint_log_size: u64 = "256mb", memory(0, LARGEST), Live;
+        /// Amount of WAL that each node retains for watchers and standby clusters; 0 turns the change feed off. A
+        /// consumer that is further behind gets a snapshot. A full disk shortens the history.
+        change_log_size: u64 = "0", memory(0, LARGEST), ClusterWide;
         /// Seconds after the last checkpoint at which a new one starts, if there were writes; 0 disables this trigger.
         checkpoint_interval: u32 = "0", natural(), Live;
         /// Maximum number of seconds that a shutdown waits for followers, and again for Redis replicas.

@@ -11,11 +11,13 @@ use crate::store::{Half, PartitionGuard};
 const PASSED_OVER_MS: u64 = 5000;
 /// Number of keys and fields checked under one lock.
 const SLICE: usize = 64;
+/// How long a follower leaves an expiry for its leader to log, in milliseconds. As the next leader, it needs the name.
+const LEFT_TO_LEADER_MS: u64 = 60_000;
 
 /// Progress of the removal of expired keys and fields.
 ///
-/// An expiry needs no log record: the time is in the entry, so every replica and every recovery sees the same key as
-/// absent. Each partition knows when its next expiry is due, so the others cost nothing.
+/// Only the change feed needs an expiry logged: the time is in the entry, so every replica and every recovery sees the
+/// same key as absent. Each partition knows when its next expiry is due, so the others cost nothing.
 #[derive(Default)]
 pub struct ExpiryCycle {
     partition: u16,
@@ -26,6 +28,10 @@ pub struct ExpiryCycle {
 impl ExpiryCycle {
     /// Removes expired keys and fields, checking about `budget` of them. Returns whether there may be more.
     pub fn step(&mut self, engine: &Engine, budget: usize, now_ms: u64) -> bool {
+        let is_logged = engine.keeps_changes();
+        if is_logged && !engine.has_room_for_expiries() {
+            return false;
+        }
         let now_ms = engine.held(now_ms);
         let partitions = engine.store.layout().count();
         let mut spent = 0;
@@ -42,11 +48,15 @@ impl ExpiryCycle {
                     .is_some_and(|it| it.standing().filling.is_some());
                 if partition.due_at() < now_ms && !partition.is_sealed() && !is_filling {
                     let now_ms = match partition.is_ordered() {
+                        true if is_logged && !partition.is_led() => {
+                            partition.time().saturating_sub(LEFT_TO_LEADER_MS)
+                        }
                         true => engine.pass_time(&mut partition, now_ms),
                         false => now_ms,
                     };
                     spent += partition.collect_due(SLICE, now_ms).max(1);
                     engine.tell_departed_in(&mut partition);
+                    engine.flush_expiries(&mut partition);
                     // The rest waits for the time of the leader.
                     is_over = partition.due_at() >= now_ms && partition.is_ordered();
                 }
@@ -55,6 +65,7 @@ impl ExpiryCycle {
                     partition.show(Half::Merging);
                     spent += partition.collect_due(SLICE, now_ms).max(1);
                     engine.tell_departed_in(&mut partition);
+                    engine.flush_expiries(&mut partition);
                     is_over &= partition.due_at() >= now_ms;
                     garbage.append(&mut partition.take_garbage());
                 }

@@ -2,8 +2,8 @@
 
 use coterie_protocol::Actor;
 
+use super::followed::split_followed;
 use super::ordered::{COPY, decode_copy};
-use super::replicated::split_received;
 use super::resync::{REPLAYED, REWOUND, decode_replayed};
 use super::sections::{self, SECTIONS};
 use super::{FOLLOWED, JOINED, START, StartBody, effects_of};
@@ -35,7 +35,7 @@ pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
             it.summary = format!("sections={}", it.sections.len());
         }
         FOLLOWED => {
-            let (leader, end, effects) = split_received(record.payload)?;
+            let (leader, end, effects) = split_followed(record.payload)?;
             (it.summary, it.effects) = (format!("leader={leader} leader-end={end}"), effects);
         }
         REPLAYED | REWOUND => {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
+use super::replicated::split_received;
 use super::{Engine, FOLLOWED, LONG_PIECE_BYTES};
 use crate::order::{PartitionCopy, Term};
 use crate::store::effect::{Effect, Effects, MalformedEffect, encode_actor, encode_database};
@@ -43,10 +44,26 @@ impl Change {
     }
 
     /// Appends what that record has before the effects.
-    pub(super) fn encode_origin(&self, out: &mut Vec<u8>) {
+    pub(super) fn encode_origin(&self, version: Version, out: &mut Vec<u8>) {
+        // Readers of the history need the leader's time, which tells the keys that the change found expired.
+        if version.millis() != self.version.millis() || self.from == Actor::default() {
+            encode_actor(Actor::default(), out);
+            out.extend_from_slice(&self.version.to_bits().to_le_bytes());
+        }
         encode_actor(self.from, out);
         out.extend_from_slice(&self.end.to_u64().to_le_bytes());
     }
+}
+
+/// Splits the leader's version off the payload of a [`FOLLOWED`] record, if it has one.
+pub(super) fn split_leader_version(payload: &[u8]) -> Option<(Version, &[u8])> {
+    let (version, rest) = payload.strip_prefix(&[0])?.split_first_chunk()?;
+    Some((Version::from_bits(u64::from_le_bytes(*version)), rest))
+}
+
+/// Returns the leader of a [`FOLLOWED`] record, the end of the change in its log, and the effects.
+pub(super) fn split_followed(payload: &[u8]) -> Option<(Actor, LogOffset, &[u8])> {
+    split_received(split_leader_version(payload).map_or(payload, |it| it.1))
 }
 
 /// Result of a check of effects.
@@ -152,7 +169,7 @@ impl Engine {
         effects: &[u8],
     ) -> LogOffset {
         let mut origin = Vec::with_capacity(16);
-        change.encode_origin(&mut origin);
+        change.encode_origin(version, &mut origin);
         self.log
             .append_parts(change.header(version), [&origin, effects])
     }

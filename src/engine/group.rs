@@ -303,7 +303,7 @@ impl Engine {
                 continue;
             };
             sections::encode(change.header(version), &mut payload, |out| {
-                change.encode_origin(out);
+                change.encode_origin(version, out);
                 out.extend_from_slice(effects);
             });
             crate::seams::plant!(

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
+use super::followed::{split_followed, split_leader_version};
 use super::modes::MODES;
 use super::ordered::{COPY, FILLED, decode_copy};
 use super::past::{COPY_BYTES, decode_changes};
-use super::replicated::split_received;
 use super::resync::{REPLAYED, decode_replayed};
 use super::sections::{self, Section};
 use super::{COORDINATED, EFFECTS, Engine, FOLLOWED, JOINED, RECEIVED, START, StartBody};
@@ -19,7 +19,7 @@ use crate::store::log_index::{ANCHOR_SPACING_BYTES, Anchor};
 use crate::wal::{LogOffset, TailError, TailReader};
 
 /// One call reads about this much of the log, so that its caller can do other work in between.
-const SLICE_BYTES: u32 = 128 << 10;
+pub(super) const SLICE_BYTES: u32 = 128 << 10;
 
 /// A step in the history of a partition. The start of a term is one without effects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ impl<'a> LoggedChange<'a> {
 }
 
 /// How far the history of one partition has been read.
-struct Cursor {
+pub(super) struct Cursor {
     /// Only changes after this position are visited.
     after: Position,
     /// The last position so far that is not beyond `after`.
@@ -58,12 +58,35 @@ struct Cursor {
 }
 
 impl Cursor {
+    pub fn new(after: Position, anchor: Anchor, rewinds: Vec<Anchor>) -> Self {
+        Cursor {
+            after,
+            base: anchor.position,
+            position: anchor.position,
+            anchor,
+            rewinds,
+        }
+    }
+
+    pub fn position(&self) -> Position {
+        self.position
+    }
+
+    pub fn base(&self) -> Position {
+        self.base
+    }
+
+    /// Returns whether the history has passed through exactly the requested position.
+    pub fn is_exact(&self) -> bool {
+        self.base == self.after
+    }
+
     fn skips(&self, record: &Section<'_>) -> bool {
         record.end <= self.anchor.offset || record.version <= self.anchor.version
     }
 
     /// Visits the changes of a record; `None` if it breaks the history.
-    fn read(
+    pub fn read(
         &mut self,
         record: &Section<'_>,
         visit: &mut impl FnMut(LoggedChange<'_>),
@@ -80,7 +103,10 @@ impl Cursor {
         };
         let change = match record.kind {
             EFFECTS => in_term(record.end, payload),
-            FOLLOWED => split_received(payload).map(|(_, end, effects)| in_term(end, effects))?,
+            FOLLOWED => LoggedChange {
+                version: split_leader_version(payload).map_or(record.version, |it| it.0),
+                ..split_followed(payload).map(|(_, end, effects)| in_term(end, effects))?
+            },
             REPLAYED => decode_replayed(record.database, payload)?,
             START => {
                 let start = StartBody::decode(payload).filter(|it| it.after == self.position)?;
@@ -120,7 +146,7 @@ impl Cursor {
         Some(())
     }
 
-    fn advance(
+    pub fn advance(
         &mut self,
         record: &Section<'_>,
         change: LoggedChange<'_>,
@@ -219,14 +245,7 @@ impl Engine {
                 .and_then(|it| it.find(after));
             if let Some((anchor, rewinds)) = found.filter(|(anchor, _)| anchor.offset >= oldest) {
                 from = from.min(anchor.offset);
-                let cursor = Cursor {
-                    after,
-                    base: anchor.position,
-                    position: anchor.position,
-                    anchor,
-                    rewinds,
-                };
-                cursors.insert(partition, cursor);
+                cursors.insert(partition, Cursor::new(after, anchor, rewinds));
             }
         }
         let reader = self.log.tail(from)?;
@@ -241,6 +260,7 @@ impl Engine {
                 return true;
             };
             guard.index_position(self.log.appended());
+            guard.index_merged(self.log.appended());
             if let Some(index) = guard.log_index() {
                 index.remove_before(oldest);
             }

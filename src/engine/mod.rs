@@ -3,6 +3,7 @@
 
 mod backlog;
 pub mod backup;
+pub(crate) mod changes;
 mod checkpoint;
 pub(crate) mod compression;
 pub(crate) mod deferred;
@@ -50,7 +51,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::lock::Mutex;
+use crate::lock::{Mutex, place};
 use crate::order::group::PriorVotes;
 use arc_swap::ArcSwap;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
@@ -84,6 +85,7 @@ pub use watch::{Notice, Wanted, Watch, Watcher};
 pub const EFFECTS: u8 = 1;
 
 /// Kind of the first record of a log: its payload is the number of partitions and [`FORMAT`], little-endian `u16`s.
+/// Later ones add the state of the retained history.
 pub const LAYOUT: u8 = 2;
 
 /// Format of records and checkpoints. Other formats are refused. Additions that leave older data readable raise
@@ -134,6 +136,7 @@ pub struct Engine {
     tiering: Arc<Tiering>,
     checkpoints: Checkpoints,
     marks: replicated::Marks,
+    retention: Mutex<changes::Retention, { place::ENTRY }>,
     waited_keys: Arc<WaitedKeys>,
     long_commands: Arc<long_commands::LongCommands>,
     backlogs: backlog::Backlogs,

@@ -5,7 +5,7 @@
 //!
 //! | kind | payload |
 //! | --- | --- |
-//! | [`FOLLOWED`] | a change of another node: its actor as a varint, where the record ends in its log `u64`, then effects |
+//! | [`FOLLOWED`] | a change of another node: its actor as a varint, where the record ends in its log `u64`, then effects; before all that, a zero byte and its version `u64` if that has another time here |
 //! | [`START`] | this node leads from here on: the [`StartBody`] |
 //! | [`COPY`] | what the node knows of its copy: promised term, term and end of its position `u64` each, state `u8` (0 apart, 1 in step, 2 filling), the term that fills it `u64`, whether it is short `u8`; nothing if the node is alone again |
 //! | `MODES`, [`CHANGED_OVER`](super::CHANGED_OVER) | which databases replicas merge: see `modes.rs` |
@@ -66,6 +66,7 @@ impl Engine {
             if guard.is_ordered() {
                 continue;
             }
+            self.flush_expiries(&mut guard);
             if was_merged {
                 guard.merge_all_if_untold();
             }
@@ -97,7 +98,7 @@ impl Engine {
 
     /// Makes this a server of its own again, the last one of a cluster that has shrunk.
     pub fn go_alone(&self) {
-        let mut intents = Vec::new();
+        let (mut intents, mut was_member) = (Vec::new(), false);
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() || !guard.merged().is_empty() {
@@ -110,8 +111,12 @@ impl Engine {
                         .into_values(),
                 );
                 guard.go_alone();
+                was_member = true;
                 self.log_ordered(&mut guard, COPY, &[]);
             }
+        }
+        if was_member {
+            self.restart_history();
         }
         self.conclude_alone(&intents);
     }
@@ -292,7 +297,8 @@ impl Engine {
     /// Before this node leads no more: records that keys have expired since the last change, if a read has removed any. The copy is
     /// not the same as those that keep them.
     pub(super) fn tell_time(&self, guard: &mut PartitionGuard<'_>) {
-        if guard.is_ordered() && guard.is_led() && guard.is_time_untold() {
+        if guard.is_ordered() && guard.is_led() && (guard.is_time_untold() || guard.has_unlogged())
+        {
             let now_ms = guard.version().millis();
             self.pass_time(guard, now_ms);
         }
@@ -308,6 +314,7 @@ impl Engine {
             }
         );
         if guard.is_led() && self.log.room(64).is_ok() {
+            self.flush_expiries(guard);
             let version = guard.next_version(now_ms);
             guard.adopt(version);
             let header = RecordHeader {

@@ -14,9 +14,10 @@ use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Stamp, Version};
 
-use super::checkpoint::{Checkpoints, Manifest, decode_received, layout_payload};
+use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
 use super::eviction::Pool;
 use super::filling::replace_part;
+use super::followed::split_followed;
 use super::modes::{CHANGED_OVER, MODES, replay_modes};
 use super::ordered::{COPY, FILLED, FOLLOWED, START, StartBody, decode_copy};
 use super::past::{COPY_BYTES, JOINED, decode_changes};
@@ -32,7 +33,7 @@ use super::{
 use crate::clock::Clock;
 use crate::order::{PartitionCopy, Position, State};
 use crate::store::access::LfuSettings;
-use crate::store::effect::{Effect, MalformedEffect, Stamped, split_actor};
+use crate::store::effect::{EXPIRY, Effect, MalformedEffect, Stamped, split_actor};
 use crate::store::{AccessClock, Half, PartitionGuard, PastChange, Store};
 use crate::wal::checkpoint::{Checkpoint, CheckpointError};
 use crate::wal::{Log, LogOffset, Loss, OpenError, Record, RecordHeader};
@@ -188,6 +189,12 @@ pub(super) fn open(
         tiering,
         checkpoints,
         marks,
+        retention: crate::lock::Mutex::new(
+            checkpoint
+                .as_ref()
+                .map(|it| decode_retention(it.metadata()))
+                .unwrap_or_default(),
+        ),
         watch: Watch::default(),
         lfu: crate::lock::Mutex::new(lfu),
         segment_bytes,
@@ -212,6 +219,7 @@ pub(super) fn open(
     // While a recovery lives, old segments are not recycled.
     drop(recovery);
     engine.log.keep_free(Box::new(move || for_log.bytes()));
+    engine.resume_history();
     if let Some(loss) = engine.log.loss() {
         engine.set_short(loss);
         // A repair may have left no trace of copies. Its note stays until the node knows whether it is one of several.
@@ -331,7 +339,7 @@ impl<'a> Loader<'a> {
                 (false, Actor::default(), record.payload)
             }
             FOLLOWED => {
-                let (actor, end, effects) = split_received(record.payload).ok_or_else(malformed)?;
+                let (actor, end, effects) = split_followed(record.payload).ok_or_else(malformed)?;
                 if self.notes {
                     self.marks.raise(Half::Ordered, actor, end);
                 }
@@ -530,7 +538,10 @@ impl<'a> Loading<'a> {
 
     /// Applies a change to a key, unless the checkpoint has it already.
     fn replay(&mut self, change: Change<'_, '_>, key: &[u8], access: &AccessClock) {
-        let (database, _, Stamp { version, .. }, stamped) = change;
+        let (database, _, Stamp { version, actor }, stamped) = change;
+        if actor == EXPIRY {
+            return self.replay_expiry(change, key);
+        }
         if stamped {
             return self.merge(change, access);
         }
@@ -543,6 +554,18 @@ impl<'a> Loading<'a> {
         let is_request = matches!(change.1, Effect::Operation { .. });
         if is_request || self.skips_nothing || present.is_none_or(|present| present < version) {
             self.apply(change, access);
+        }
+    }
+
+    /// Removes what a logged expiry names, but leaves the key's version: the next change may have the same one.
+    fn replay_expiry(&mut self, (database, _, stamp, stamped): Change<'_, '_>, key: &[u8]) {
+        self.partition.show(Half::Ordered);
+        if !stamped
+            && stamp.version > self.start
+            && self.partition.version_of(database, key) < Some(stamp.version)
+        {
+            self.partition.remove_expired(database, key, stamp.version);
+            drop(self.partition.take_garbage());
         }
     }
 

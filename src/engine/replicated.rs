@@ -45,10 +45,12 @@ impl Marks {
         found.unwrap_or(LogOffset::ZERO)
     }
 
-    /// Returns all marks of a half.
+    /// Returns all marks of a half. States of keys come from no actor, and have none.
     pub fn all(&self, half: Half) -> Vec<(Actor, LogOffset)> {
         let marks = self.0.lock();
-        let those = marks.iter().filter(|((of, _), _)| *of == half);
+        let those = marks
+            .iter()
+            .filter(|((of, actor), _)| *of == half && *actor != Actor::default());
         those.map(|((_, actor), at)| (*actor, *at)).collect()
     }
 }
@@ -282,6 +284,7 @@ impl Engine {
     /// Empties a partition, unless this node leads it: then it has the only copy that others can go on from, as far as it knows.
     fn empty(&self, guard: &mut PartitionGuard<'_>) {
         if !(guard.is_ordered() && guard.is_led()) {
+            guard.index_position(self.log.appended());
             guard.empty();
             self.log_forgotten(guard, &[]);
             self.emptied(guard);
@@ -328,7 +331,7 @@ impl Engine {
         self.log.append(header, payload);
     }
 
-    fn append_received(
+    pub(super) fn append_received(
         &self,
         header: RecordHeader,
         origin: Actor,

@@ -107,6 +107,14 @@ impl Expected {
 }
 
 impl Engine {
+    /// Returns whether history has to give way, which it does before a checkpoint starts for space. Asks the file system.
+    pub(super) fn needs_history_space(&self) -> bool {
+        let ahead = SEGMENTS_AHEAD * u64::from(self.segment_bytes);
+        self.log.has_room_failure()
+            || self.log.headroom().is_ok_and(|free| free < ahead)
+            || self.is_tier_short_of_space()
+    }
+
     /// Returns whether a checkpoint should start to free the space of old log segments. Asks the file system.
     pub fn is_short_of_space(&self) -> bool {
         let log = &self.log;

@@ -230,6 +230,9 @@ impl Node {
         config.redis_version.show_to_scripts();
         engine.log().keep_room_for_deletes(config.disk_tier);
         engine.log().allow_direct_io(config.direct_io);
+        if config.change_log_size > 0 {
+            engine.set_change_log_size(config.change_log_size);
+        }
         engine.tiering().set_clock(&clock);
         let node = Arc::new(Node {
             distributed: distributed::Distributed::new(engine.store().layout().count()),
@@ -501,6 +504,13 @@ impl Node {
         config.rewrite()
     }
 
+    /// Replaces the `change-log-size` of the last run with the present one.
+    pub(crate) fn settle_change_log(&self) {
+        let _changing = self.config_change.lock();
+        self.engine
+            .set_change_log_size(self.config.load().change_log_size);
+    }
+
     /// Applies new settings.
     fn set_config(&self, config: Config) {
         if let Some(control) = self.log_control.get() {
@@ -515,6 +525,9 @@ impl Node {
         config.redis_version.show_to_scripts();
         self.engine.log().keep_room_for_deletes(config.disk_tier);
         self.engine.log().allow_direct_io(config.direct_io);
+        if config.change_log_size != self.config.load().change_log_size {
+            self.engine.set_change_log_size(config.change_log_size);
+        }
         self.engine.count_uses(uses_counted(&config));
         self.region.set_max_lag(config.region_max_lag_ms.into());
         self.set_overhead(self.measure_overhead());

@@ -159,6 +159,8 @@ impl Prepared {
         let http_listeners = http::bind(&node.config.load())?;
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let cluster = cluster::start(&node)?;
+        // Only now are the settings of the cluster known, without which a zero must not end the history.
+        node.settle_change_log();
         settle_repair(&node.engine);
         Ok(Prepared {
             node,

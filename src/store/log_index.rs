@@ -2,15 +2,19 @@
 //!
 //! A position names an offset in the log of its term's leader, so another node needs this index to find the changes after it.
 
-use coterie_protocol::Version;
+use coterie_protocol::{Epoch, Version};
 
-use crate::order::{Position, State};
+use super::{Half, PartitionGuard};
+use crate::order::{Position, State, Term};
 use crate::wal::LogOffset;
 
 /// Number of latest anchors that are all kept. A failover starts from one of these.
 const RECENT: usize = 32;
-/// Of older anchors, one is kept for this many bytes of the log.
+/// Of older anchors, one is kept for each term and for this many bytes of the log.
 pub(crate) const ANCHOR_SPACING_BYTES: u32 = 16 << 20;
+/// Flags of an encoded anchor.
+const FORMER: u8 = 2;
+const MERGED: u8 = 4;
 
 /// A point from which a partition's history can be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,11 +34,18 @@ pub(crate) struct LogIndex {
     anchors: Vec<Anchor>,
     /// Whether a resynchronization has begun that does not continue the history.
     is_interrupted: bool,
+    /// The index up to the last move away or full resynchronization. Its history may end in abandoned changes.
+    former: Option<Box<LogIndex>>,
+    /// The index of the eventually consistent databases, in which their latest version stands for a position.
+    merged: Option<Box<LogIndex>>,
 }
 
 impl LogIndex {
     /// Adds the replica's current position.
     pub fn add(&mut self, new: Anchor) {
+        if new.position.term == Term::ZERO {
+            self.retire();
+        }
         self.is_interrupted &= !new.is_rewind;
         let is_superseded = |old: &mut Anchor| {
             old.position > new.position
@@ -46,6 +57,7 @@ impl LogIndex {
         let stripe = |anchor: &Anchor| anchor.offset.to_u64() / u64::from(ANCHOR_SPACING_BYTES);
         if let [.., before, last] = &self.anchors[..older]
             && !last.is_rewind
+            && before.position.term == last.position.term
             && stripe(before) == stripe(last)
         {
             self.anchors.remove(older - 1);
@@ -56,7 +68,18 @@ impl LogIndex {
     #[cold]
     pub fn state_changed(&mut self, state: State) {
         if std::mem::replace(&mut self.is_interrupted, matches!(state, State::Filling(_))) {
+            self.retire();
             self.anchors.clear();
+        }
+    }
+
+    fn retire(&mut self) {
+        if self
+            .anchors
+            .last()
+            .is_some_and(|it| it.position.term > Term::ZERO)
+        {
+            self.former.get_or_insert_default().anchors = std::mem::take(&mut self.anchors);
         }
     }
 
@@ -64,6 +87,81 @@ impl LogIndex {
     pub fn remove_before(&mut self, oldest: LogOffset) {
         let removed = self.anchors.partition_point(|it| it.offset < oldest);
         self.anchors.drain(..removed);
+        self.former
+            .iter_mut()
+            .chain(&mut self.merged)
+            .for_each(|it| it.remove_before(oldest));
+    }
+
+    /// Returns the present or former index whose history reaches a term, preferably from a position on. Up to a committed
+    /// position of that term, all its changes are committed (C3). Without a term, it is the present one.
+    pub fn leading_to(&self, term: Option<Term>, from: Position) -> Option<&LogIndex> {
+        let Some(term) = term else {
+            return Some(self);
+        };
+        let both = std::iter::once(self).chain(self.former.as_deref());
+        both.filter(|index| index.anchors.iter().any(|it| it.position.term == term))
+            .min_by_key(|index| index.anchors[0].position.max(from))
+    }
+
+    /// Returns the first position of a term from which all changes are after an offset.
+    pub fn earliest(&self, offset: LogOffset) -> Option<Position> {
+        let is_it = |it: &&Anchor| it.offset >= offset && it.position.term > Term::ZERO;
+        Some(self.anchors.iter().find(is_it)?.position)
+    }
+
+    /// Appends whether it is interrupted `u8`, then the anchors: term, end, version and offset as little-endian `u64`s, and
+    /// flags `u8` (1 for a rewind, 2 in the former index, 4 in that of merged changes).
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.push(self.is_interrupted.into());
+        let former = self
+            .former
+            .iter()
+            .flat_map(|it| &it.anchors)
+            .map(|it| (it, FORMER));
+        let merged = self
+            .merged
+            .iter()
+            .flat_map(|it| &it.anchors)
+            .map(|it| (it, MERGED));
+        for (anchor, flags) in self
+            .anchors
+            .iter()
+            .map(|it| (it, 0))
+            .chain(former)
+            .chain(merged)
+        {
+            let (term, end) = anchor.position.to_bits();
+            let numbers = [term, end, anchor.version.to_bits(), anchor.offset.to_u64()];
+            out.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+            out.push(flags | u8::from(anchor.is_rewind));
+        }
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<LogIndex> {
+        let (&is_interrupted, anchors) = bytes.split_first()?;
+        let mut index = LogIndex {
+            is_interrupted: is_interrupted != 0,
+            ..LogIndex::default()
+        };
+        for anchor in anchors.chunks(33) {
+            let (&[term, end, version, offset], &[flags]) = anchor.as_chunks::<8>() else {
+                return None;
+            };
+            let [term, end, version, offset] = [term, end, version, offset].map(u64::from_le_bytes);
+            let anchors = match flags & !1 {
+                FORMER => &mut index.former.get_or_insert_default().anchors,
+                MERGED => &mut index.merged.get_or_insert_default().anchors,
+                _ => &mut index.anchors,
+            };
+            anchors.push(Anchor {
+                position: Position::from_bits((term, end)),
+                version: Version::from_bits(version),
+                offset: LogOffset::from_u64(offset),
+                is_rewind: flags & 1 != 0,
+            });
+        }
+        Some(index)
     }
 
     /// Returns the last anchor at or before a position, and the rewinds after it, the latest first.
@@ -75,10 +173,49 @@ impl LogIndex {
     }
 }
 
+fn position_of(version: Version) -> Position {
+    Position::from_bits((0, version.to_bits()))
+}
+
+impl PartitionGuard<'_> {
+    /// Notes the latest version of the eventually consistent databases when the log ends at an offset.
+    pub(crate) fn index_merged(&mut self, offset: LogOffset) {
+        let merging = self
+            .halves
+            .has_second()
+            .then(|| self.halves.get(Half::Merging));
+        // A replica that is moving here has yet to learn which deletions it will never see.
+        if merging.is_some_and(|it| {
+            it.joined() > Epoch::default() && it.stable_horizon() == Version::ZERO
+        }) || !self.is_whole()
+        {
+            return;
+        }
+        let version = merging.map_or(Version::ZERO, |it| it.version());
+        if let Some(index) = self.log_index() {
+            index.merged.get_or_insert_default().add(Anchor {
+                position: position_of(version),
+                version,
+                offset,
+                is_rewind: false,
+            });
+        }
+    }
+
+    /// Returns an offset after which the log has all merged changes with higher versions than this one.
+    pub(crate) fn merged_after(&mut self, version: Version) -> Option<LogOffset> {
+        let (anchor, _) = self
+            .log_index()?
+            .merged
+            .as_ref()?
+            .find(position_of(version))?;
+        Some(anchor.offset)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::order::Term;
 
     fn at(end: u32) -> Position {
         Position::new(Term::ZERO, LogOffset::new(0, end))

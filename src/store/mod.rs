@@ -49,7 +49,7 @@ pub(crate) mod tap;
 mod text;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use crate::lock::{Mutex, MutexGuard, place};
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Slot};
@@ -78,6 +78,7 @@ use halves::Halves;
 pub use halves::{Carry, Half};
 pub use keyspace::Keyspace;
 pub use operations::Known;
+pub(crate) use partition::Expired;
 pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
 pub(crate) use partition::{CopiedKey, Walker};
 pub use past::PastChange;
@@ -114,6 +115,7 @@ pub struct Store {
     /// For each partition, the highest term that its copy has promised, and in the highest bit whether this node leads.
     promised: Box<[AtomicU64]>,
     departed: Departed,
+    logs_expiry: Arc<AtomicBool>,
     cold: Arc<cold::Shared>,
 }
 
@@ -191,11 +193,13 @@ impl Store {
     /// keys.
     pub fn new(layout: Partitions, databases: u32, seed: u64) -> Self {
         let cold = Arc::<cold::Shared>::default();
+        let logs_expiry = Arc::<AtomicBool>::default();
         let partitions = layout
             .iter()
             .map(|id| {
                 let mut halves = Halves::new(id, seed);
                 halves.get_mut(Half::Ordered).cold.shared = cold.clone();
+                halves.get_mut(Half::Ordered).unlogged.is_wanted = logs_expiry.clone();
                 Padded(Mutex::new(halves))
             })
             .collect();
@@ -211,6 +215,7 @@ impl Store {
             merging: AtomicUsize::new(0),
             promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
             departed: Departed::default(),
+            logs_expiry,
             cold,
         }
     }
@@ -375,6 +380,15 @@ impl Store {
     /// Queue of expired keys whose watchers have not been notified yet.
     pub fn departed(&self) -> &Departed {
         &self.departed
+    }
+
+    /// Returns whether leaders keep the names of expired keys and fields for the log.
+    pub(crate) fn logs_expiry(&self) -> bool {
+        self.logs_expiry.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_logs_expiry(&self, is_wanted: bool) {
+        self.logs_expiry.store(is_wanted, Ordering::Relaxed);
     }
 
     /// Memory of all keys, values and tables, in bytes.

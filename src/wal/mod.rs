@@ -72,4 +72,4 @@ pub use tail_reader::{TailError, TailReader};
 
 /// The version of the format that this program writes, and the newest that it reads. It stands for the whole
 /// directory, which gets it when it is opened: raise it whenever an older program would misread anything there.
-pub const FORMAT_VERSION: u32 = 7;
+pub const FORMAT_VERSION: u32 = 8;

@@ -155,6 +155,19 @@ impl Log {
         Ok(old.len())
     }
 
+    /// Returns the start of the latest full segments that have this many bytes together, or of all.
+    pub(crate) fn start_of_last(&self, mut bytes: u64) -> LogOffset {
+        let catalog = self.shared().catalog.lock();
+        let first = catalog
+            .segments
+            .range(..self.appended().segment())
+            .rfind(|(_, size)| {
+                bytes = bytes.saturating_sub(u64::from(**size));
+                bytes == 0
+            });
+        LogOffset::new(first.map_or(0, |(number, _)| *number), 0)
+    }
+
     /// Returns the start of the oldest segment that is kept.
     pub fn oldest(&self) -> LogOffset {
         self.shared().retention.lock().oldest()

@@ -117,6 +117,10 @@ fn log(node: &Node, status: &CheckpointStatus, log: &LogStatus) -> Vec<Field> {
         Field::new("log_segments", Value::count(log.segments)),
         Field::new("log_bytes_on_disk", Value::count(log.bytes_on_disk)),
         Field::new("log_bytes_since_checkpoint", Value::count(growth)),
+        Field::new(
+            "change_log_bytes",
+            Value::count(node.engine.change_log_bytes()),
+        ),
         Field::new("disk_total_bytes", Value::count(resources.disk_total)),
         Field::new("disk_free_bytes", Value::count(resources.disk_free)),
         Field::new("disk_headroom_bytes", Value::count(resources.disk_headroom)),

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Change, Item};
 use crate::engine::EFFECTS;
+use crate::engine::followed::split_followed;
 use crate::engine::ordered::FOLLOWED;
-use crate::engine::replicated::split_received;
 use crate::store::Half;
 use crate::store::effect::Effects;
 use crate::store::intents::{Intent, Phase};
@@ -47,7 +47,7 @@ impl TransactionRecord {
     pub(in crate::engine) fn of(item: &Item<'_>) -> Option<Self> {
         match item.kind {
             EFFECTS => Self::among(item.payload),
-            FOLLOWED => Self::among(split_received(item.payload)?.2),
+            FOLLOWED => Self::among(split_followed(item.payload)?.2),
             _ => None,
         }
     }

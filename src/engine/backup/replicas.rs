@@ -4,9 +4,9 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128_with_seed};
 
 use super::{Change, HistoryError, Item};
+use crate::engine::followed::split_followed;
 use crate::engine::modes::{CHANGED_OVER, MODES, Modes};
 use crate::engine::ordered::{COPY, FOLLOWED, START, StartBody, decode_copy};
-use crate::engine::replicated::split_received;
 use crate::engine::{EFFECTS, Engine, JOINED, effects_of};
 use crate::order::{PartitionCopy, State, Term};
 use crate::wal::LogOffset;
@@ -46,7 +46,7 @@ impl<'a> Change<'a> {
         let end = self.end.to_u64();
         match item.kind {
             EFFECTS | CHANGED_OVER => Some((before?.0, end)),
-            FOLLOWED => Some((before?.0, split_received(item.payload)?.1.to_u64())),
+            FOLLOWED => Some((before?.0, split_followed(item.payload)?.1.to_u64())),
             START => Some((StartBody::decode(item.payload)?.term.to_bits(), end)),
             COPY | JOINED => position_of(&decode_copy(item.payload)?),
             _ => before,

@@ -8,7 +8,8 @@
 //! Keys whose values are on disk, compressed or damaged have blocks of their own, with a stub in place of the effects. Such
 //! a block is usually compressed: the form [`COMPRESSED`] is followed by a Zstandard frame with the whole block.
 //!
-//! A partition of a cluster begins with a block of form [`COPY`], what is known of its copy; and one of form [`MODES`] if
+//! A partition of a cluster begins with a block of form [`COPY`], what is known of its copy and, while history is retained,
+//! its index of the log; and one of form [`MODES`] if
 //! replicas merge databases: its latest version there `u64`, then which ones. These databases come last. They begin with a
 //! block of form [`MARKS`]: the stable horizon `u64`, the epoch `u64` in which the partition was joined, then the last `Clear`
 //! of each database: database `u16`, version `u64`, actor `u16`. All numbers are little-endian.
@@ -17,9 +18,11 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, Stamp, Version};
 
 use crate::engine::modes::{Modes, replay_modes};
 use crate::engine::ordered::{decode_copy, encode_copy};
+use crate::engine::past::COPY_BYTES;
 use crate::engine::recovery::Problem;
 use crate::order::PartitionCopy;
 use crate::store::effect::{Effect, MalformedEffect, Stamped};
+use crate::store::log_index::LogIndex;
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
 use crate::tier::compression;
 
@@ -254,6 +257,11 @@ pub(in crate::engine) fn restore_block(
         COPY => {
             let copy = rest.get(2..).and_then(decode_copy).ok_or(Problem::Block)?;
             partition.change_copy(|own| *own = copy);
+            if let Some(encoded @ [_, ..]) = rest.get(2 + COPY_BYTES..)
+                && let Some(index) = partition.log_index()
+            {
+                *index = LogIndex::decode(encoded).ok_or(Problem::Block)?;
+            }
             Ok(0)
         }
         MODES => {

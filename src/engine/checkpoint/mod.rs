@@ -3,7 +3,8 @@
 //!
 //! `blocks.rs` documents the content of a file's blocks. The metadata of a file consists of the number of partitions
 //! and the format, `u16` each, then pairs of an actor `u16` and the offset `u64` up to which its records were received: those
-//! that are merged, a pair of zeros, and changes that have one order.
+//! that are merged, a pair of zeros, and changes that have one order. While history is retained, a pair of zero and `u64::MAX`
+//! and the state of that follow.
 
 mod blocks;
 mod cold;
@@ -20,6 +21,7 @@ use coterie_protocol::{Actor, Partitions};
 use tokio::sync::watch;
 
 use super::Engine;
+use super::changes::Retention;
 use super::space::Expected;
 use crate::store::{Half, Walker};
 use crate::wal::LogOffset;
@@ -31,6 +33,10 @@ const REST_FACTOR: u32 = 1;
 const WORK: Duration = Duration::from_micros(500);
 /// Longest rest. A longer burst has mostly waited for the disk or the core.
 const REST_MAX: Duration = Duration::from_millis(4);
+/// Size of a [`layout_payload`], and of an actor with its offset, in bytes.
+pub(super) const LAYOUT_BYTES: usize = 4;
+const MARK_BYTES: usize = 10;
+const BEFORE_RETENTION: [u8; MARK_BYTES] = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
 
 pub(super) use blocks::{
     DAMAGED, begin_plain, encode_entry, has_shelves, hold_back_doubtful, restore_block,
@@ -234,6 +240,7 @@ impl Engine {
             ..Manifest::default()
         };
         for partition in self.store.ids() {
+            self.trim_history();
             // Removes recycled segments if the checkpoint needs their space, since data may have grown meanwhile.
             if let Err(error) = self.log.give_back() {
                 tracing::warn!(%error, "can't remove recycled segments");
@@ -265,7 +272,7 @@ impl Engine {
         Checkpoint::remove_older_than(&self.checkpoints.directory, id)?;
         self.tiering()
             .checkpointed(ticket, manifest.files.into_keys());
-        if let Err(error) = self.log.remove_before(log_start) {
+        if let Err(error) = self.trim_log(log_start) {
             tracing::warn!(%error, "can't remove old log segments; trying again after the next checkpoint");
         }
         Ok((log_start, bytes))
@@ -280,6 +287,10 @@ impl Engine {
             metadata.extend_from_slice(&actor.0.to_le_bytes());
             metadata.extend_from_slice(&offset.to_u64().to_le_bytes());
         }
+        if self.keeps_changes() {
+            metadata.extend_from_slice(&BEFORE_RETENTION);
+            self.retention.lock().encode(&mut metadata);
+        }
         metadata
     }
 }
@@ -291,9 +302,22 @@ pub(super) fn layout_payload(layout: Partitions) -> Vec<u8> {
     payload
 }
 
+/// Splits a checkpoint's metadata into the received offsets and the state of retention.
+fn split_metadata(metadata: &[u8]) -> (&[u8], &[u8]) {
+    let rest = metadata.get(LAYOUT_BYTES..).unwrap_or_default();
+    let last = rest
+        .chunks_exact(MARK_BYTES)
+        .position(|mark| mark == BEFORE_RETENTION);
+    rest.split_at(last.map_or(rest.len(), |last| (last + 1) * MARK_BYTES))
+}
+
+pub(super) fn decode_retention(metadata: &[u8]) -> Retention {
+    Retention::decode(split_metadata(metadata).1)
+}
+
 /// Returns the received offsets in a checkpoint's metadata, by actor.
 pub(super) fn decode_received(metadata: &[u8]) -> impl Iterator<Item = (Half, Actor, LogOffset)> {
-    let marks = metadata.get(4..).unwrap_or_default().chunks_exact(10);
+    let marks = split_metadata(metadata).0.chunks_exact(MARK_BYTES);
     let mut half = Half::Merging;
     marks.filter_map(move |mark| {
         let (actor, offset) = mark.split_first_chunk()?;

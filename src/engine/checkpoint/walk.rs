@@ -125,6 +125,10 @@ pub(super) fn write_listing(
     for half in partition.halves() {
         partition.show(half);
         partition.set_walking(walker, false);
+        // After a crash, nothing else would name the expired keys that the walk has missed.
+        if partition.has_unlogged() && engine.has_room_for_expiries() {
+            engine.flush_expiries(&mut partition);
+        }
         garbage.append(&mut partition.take_garbage());
     }
     drop(partition);
@@ -152,6 +156,13 @@ impl<'a> Walk<'a, '_> {
         let (mut copy, mut modes) = (Vec::new(), Vec::new());
         if let Some(known) = partition.copy() {
             encode_ordered(known, &mut copy);
+        }
+        // A backup has no manifest, and no use for offsets of this log.
+        if self.engine.keeps_changes()
+            && self.stubs.manifest.is_some()
+            && let Some(index) = partition.log_index()
+        {
+            index.encode(&mut copy);
         }
         let mut requests = Vec::new();
         partition.encode_requests(&mut requests);

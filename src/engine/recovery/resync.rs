@@ -38,6 +38,7 @@ impl Loading<'_> {
         if self.is_ordered() {
             // The position in the checkpoint may include records that are still to come.
             self.partition.index_position_after(self.start, offset);
+            self.partition.index_merged(offset);
         }
     }
 

@@ -6,10 +6,11 @@ use std::iter::Peekable;
 use coterie_protocol::{PartitionId, Stamp, Version};
 
 use super::{Loader, Loading, RecoveryError};
-use crate::engine::checkpoint::{has_shelves, restore_block};
-use crate::engine::replicated::split_received;
+use crate::engine::changes::Retention;
+use crate::engine::checkpoint::{LAYOUT_BYTES, has_shelves, restore_block};
+use crate::engine::followed::split_followed;
 use crate::engine::sections::{self, Section};
-use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, MANY, RECEIVED, effects_of};
+use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, LAYOUT, MANY, RECEIVED, effects_of};
 use crate::lock::{RwLock, place};
 use crate::store::effect::Stamped;
 use crate::store::{AccessClock, Half};
@@ -63,7 +64,15 @@ impl Load<'_> {
                 entries += self.restore(checkpoint, id)?;
             }
         }
-        let (mut records, mut indexed) = (self.log.records().peekable(), LogOffset::ZERO);
+        let records = self.log.records().inspect(|record| {
+            if record.kind == LAYOUT
+                && turn == 0
+                && let Some(encoded) = record.payload.get(LAYOUT_BYTES..)
+            {
+                *self.engine.retention.lock() = Retention::decode(encoded);
+            }
+        });
+        let (mut records, mut indexed) = (records.peekable(), LogOffset::ZERO);
         loop {
             self.step(|| self.replay_some(turn, &mut records, &mut indexed))?;
             if records.peek().is_none() {
@@ -192,7 +201,7 @@ impl Loader<'_> {
         let (half, effects) = match record.kind {
             _ if record.partition != MANY && self.loading(record.partition).is_none() => return,
             EFFECTS => (Half::Ordered, own()),
-            FOLLOWED => (Half::Ordered, split_received(record.payload).map(|it| it.2)),
+            FOLLOWED => (Half::Ordered, split_followed(record.payload).map(|it| it.2)),
             COORDINATED | RECEIVED => (Half::Merging, own()),
             _ => return,
         };

@@ -137,6 +137,11 @@ impl Engine {
             && self.room_beside_log() <= 0
     }
 
+    /// Returns whether values are about to run out of the space that they share with the WAL.
+    pub(in crate::engine) fn is_tier_short_of_space(&self) -> bool {
+        self.tiering.is_on() && self.room_beside_log() < 2 * self.tiering.reserve().cast_signed()
+    }
+
     /// Works for space on a full disk. Returns whether some is coming, so that writers should wait for it.
     pub(super) fn reclaims_space(&self) -> bool {
         let tiering = &self.tiering;

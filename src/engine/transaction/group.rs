@@ -90,6 +90,11 @@ impl Transaction<'_> {
             });
             written.push((index, header, start..payload.len()));
         }
+        for (index, header, _) in &written {
+            if self.guards[*index].has_unlogged() {
+                self.log_expiries(*index, header.version);
+            }
+        }
         let end = match &written[..] {
             [(_, header, effects)] => self.engine.log.append(*header, &payload[effects.clone()]),
             _ => self.engine.log_sections(self.version, &payload),

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::Transaction;
 use crate::engine::watch::Notice;
 use crate::engine::{COORDINATED, EFFECTS, MANY, effects_of};
-use crate::store::effect::{Effect, StringEncoding, encode_actor, encode_database};
+use crate::store::effect::{Effect, Effects, StringEncoding, encode_actor, encode_database};
 use crate::store::events::EventClasses;
 use crate::store::{Aside, Keyspace, tap};
 use crate::wal::{LogOffset, RecordHeader};
@@ -185,6 +185,25 @@ impl Transaction<'_> {
         self.payload.shrink_to(KEPT_BYTES);
     }
 
+    /// Logs the expiries that precede the record in one of its partitions, where it has this version.
+    #[cold]
+    pub(super) fn log_expiries(&mut self, index: usize, version: Version) {
+        let mut expired = self.guards[index].take_unlogged(version);
+        if self.covers_everything() {
+            // Their databases need the numbers from before the record.
+            let swaps =
+                Effects::new(self.record_database, self.payload).filter_map(|it| match it {
+                    Ok((database, Effect::Swap { with })) => Some((database, with)),
+                    _ => None,
+                });
+            for (one, other) in Vec::from_iter(swaps).into_iter().rev() {
+                expired.iter_mut().for_each(|it| it.swap(one, other));
+            }
+        }
+        self.engine
+            .log_expiries(&mut self.guards[index], version, &expired);
+    }
+
     fn append(&mut self) -> LogOffset {
         let partition = match &self.guards[..] {
             [only] => only.id(),
@@ -208,6 +227,11 @@ impl Transaction<'_> {
             let end = self.append_sections();
             self.give_payload_back();
             return end;
+        }
+        for index in 0..self.guards.len() {
+            if self.guards[index].has_unlogged() {
+                self.log_expiries(index, self.version);
+            }
         }
         let large = self.take_large_value();
         let offset = self.engine.log.append_parts(
@@ -242,6 +266,10 @@ impl Transaction<'_> {
                 self.undo(change);
             }
             (self.guards.iter_mut()).for_each(|guard| guard.take_back_told());
+            for guard in self.guards.iter_mut().filter(|it| it.has_unlogged()) {
+                let id = guard.id();
+                guard.recheck_unlogged(&|key| self.engine.store.partition_of(key) == id);
+            }
             self.give_payload_back();
             self.version = Version::ZERO;
             // Only these notices remain true after a rollback.

@@ -227,6 +227,20 @@ pub fn encode_stamp(stamp: Stamp, out: &mut Vec<u8>) {
     put_stamp(out, stamp);
 }
 
+/// The actor of logged expiries, which no node has. To earlier versions they are ordinary deletions.
+pub(crate) const EXPIRY: Actor = Actor(u16::MAX);
+
+/// Begins a payload whose effects delete keys and hash fields that had expired at a version.
+pub(crate) fn encode_expiry(version: Version, out: &mut Vec<u8>) {
+    encode_stamp(Stamp::new(version, EXPIRY), out);
+}
+
+/// Returns whether a payload begins like that.
+pub(crate) fn is_expiry(payload: &[u8]) -> bool {
+    let mut reader = Effects::new(DatabaseId::DEFAULT, payload);
+    reader.byte() == Some(15) && reader.stamp().is_some_and(|stamp| stamp.actor == EXPIRY)
+}
+
 /// Iterator over the effects of a payload, each with its database. The first database is that of the record.
 pub struct Effects<'a> {
     payload: &'a [u8],

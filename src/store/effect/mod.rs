@@ -13,6 +13,7 @@ use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use super::Half;
 
+pub(crate) use codec::{EXPIRY, encode_expiry, is_expiry};
 pub use codec::{Effects, Stamped, encode_actor, encode_database, encode_stamp, split_actor};
 
 /// Encoding that Redis would use for a string, as reported by `OBJECT ENCODING`.

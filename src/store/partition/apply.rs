@@ -210,7 +210,7 @@ impl Partition {
     /// Removes the key or fields that have expired at this version. Removals by expiry are not logged, so a
     /// replay may find what no longer existed when the change was made.
     #[inline(always)]
-    pub(super) fn remove_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
+    pub(crate) fn remove_expired(&mut self, database: DatabaseId, key: &[u8], version: Version) {
         let expires = |keyspace: &Keyspace| keyspace.volatile_len() > 0 || keyspace.has_lapsing();
         if self.keyspace(database).is_some_and(expires) {
             self.remove_if_expired(database, key, version);
@@ -226,6 +226,7 @@ impl Partition {
             is_over.then(|| keyspace.remove(key, hash)).flatten()
         });
         if let Some(entry) = expired.flatten() {
+            self.note_expired(database, key, None, entry.version());
             (self.tap.iter_mut()).for_each(|tap| tap.expired(database, key));
             note_gone(&mut self.walks, &mut self.clock, (database, &entry), now_ms);
             discard(&mut self.garbage, entry);
@@ -394,11 +395,12 @@ impl Partition {
         parts: &Parts<'_>,
         access: &AccessClock,
     ) {
-        let now_ms = self.time_of(parts.version);
+        let (now_ms, mut expired) = (self.time_of(parts.version), None);
         self.make_keyspace(database);
         let is_new = self.change(database, |keyspace, garbage| {
             let replaced = keyspace.update(parts.key, hash, |entry| {
                 let is_over = entry.is_expired(now_ms);
+                expired = is_over.then(|| entry.version());
                 if entry.is_costly_to_free() {
                     let access = entry.access();
                     let new = Entry::new(&Parts { access, ..*parts });
@@ -416,6 +418,9 @@ impl Partition {
             }
             replaced.unwrap_or(true)
         });
+        if let Some(version) = expired {
+            self.note_expired(database, parts.key, None, version);
+        }
         if is_new == Some(true) {
             self.count_birth(database, hash);
         }

@@ -55,6 +55,7 @@ impl Partition {
             return false;
         };
         self.expired += 1;
+        self.note_expired(database, entry.key(), None, entry.version());
         (self.tap.iter_mut()).for_each(|tap| tap.expired(database, entry.key()));
         if self.notes_departed {
             self.departed.push((
@@ -87,7 +88,13 @@ impl Partition {
             return false;
         };
         let key = entry.map(|entry| entry.key().to_vec());
-        let removed = key.map_or(0, |key| self.lapse(database, &key, hash, now_ms, STEP));
+        // Followers and recovery remove all that are due with the first logged one, and could not log the rest.
+        let max = if !self.is_replicated() && self.unlogged.is_wanted() {
+            usize::MAX
+        } else {
+            STEP
+        };
+        let removed = key.map_or(0, |key| self.lapse(database, &key, hash, now_ms, max));
         *left = left.saturating_sub(removed.max(1));
         self.change(database, |keyspace, _| keyspace.correct_lapsing());
         true

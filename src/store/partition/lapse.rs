@@ -43,8 +43,8 @@ impl Partition {
         if !is_due {
             return 0;
         }
-        let due = found.filter(|_| self.is_tapped());
-        let due = due.map(|entry| entry.lapsed_fields(now_ms, max));
+        let due = found.filter(|_| self.is_tapped() || self.unlogged.is_wanted());
+        let due = due.map(|entry| (entry.lapsed_fields(now_ms, max), entry.version()));
         let count = if self.is_replicated() {
             self.hide_lapsed(database, key, hash, (now_ms, max))
         } else {
@@ -63,7 +63,10 @@ impl Partition {
             change.unwrap_or(0)
         };
         self.expired_fields += count as u64;
-        if let Some(fields) = due {
+        if let Some((fields, version)) = due {
+            for field in &fields {
+                self.note_expired(database, key, Some(field), version);
+            }
             self.tell_lapsed(database, key, &fields);
         }
         if self.notes_departed && count > 0 {

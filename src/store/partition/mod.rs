@@ -9,6 +9,7 @@ mod parts;
 mod salvage;
 mod tapped;
 mod undo;
+mod unlogged;
 mod walked;
 mod weight;
 
@@ -27,11 +28,13 @@ use super::replica::Replica;
 use super::state::Context;
 use super::tap::Tap;
 use ordered::Ordered;
+use unlogged::Unlogged;
 use walked::{Walks, note_gone};
 
 pub(crate) use copying::CopiedKey;
 pub use undo::Aside;
 pub(super) use undo::{ElementsBefore, KeyBefore};
+pub(crate) use unlogged::Expired;
 pub(crate) use walked::Walker;
 pub use walked::{Gone, Sliced, Slices};
 
@@ -76,6 +79,7 @@ pub struct Partition {
     pub(super) notes_departed: bool,
     /// Keys that expired since the partition was locked.
     pub(super) departed: Vec<Expiry>,
+    pub(super) unlogged: Unlogged,
     /// Memory of all databases, in bytes.
     pub(super) allocated_bytes: usize,
     pub(super) garbage: Vec<Garbage>,
@@ -120,6 +124,7 @@ impl Partition {
             due_at: u64::MAX,
             notes_departed: false,
             departed: Vec::new(),
+            unlogged: Unlogged::default(),
             allocated_bytes: 0,
             garbage: Vec::new(),
             replica: None,
@@ -156,6 +161,7 @@ impl Partition {
             clock,
             joined: self.joined,
             cold: std::mem::take(&mut self.cold),
+            unlogged: self.unlogged.split_off(&[]),
             ..Partition::new(self.id, seed)
         };
     }
@@ -380,6 +386,7 @@ impl Partition {
             clock,
             is_time_untold,
             tap,
+            unlogged,
             ..
         } = self;
         let keyspace = databases.get_mut(database.index())?.as_deref_mut()?;
@@ -387,6 +394,7 @@ impl Partition {
             Lookup::Live(entry) => entry,
             Lookup::Expired { entry, freed_bytes } => {
                 *expired += 1;
+                unlogged.add(database, key, None, entry.version());
                 tap.iter_mut().for_each(|tap| tap.expired(database, key));
                 if *notes_departed {
                     departed.push((
@@ -445,6 +453,10 @@ impl Partition {
     pub fn swap(&mut self, one: DatabaseId, other: DatabaseId) {
         self.make_database(one.max(other));
         self.databases.swap(one.index(), other.index());
+        self.unlogged
+            .all
+            .iter_mut()
+            .for_each(|it| it.swap(one, other));
         self.swaps += 1;
     }
 

@@ -79,6 +79,7 @@ impl Partition {
             self.wall_ms = u64::MAX;
         } else {
             ordered.operations.intents.abort_active();
+            self.unlogged.all.clear();
         }
         result
     }

@@ -14,6 +14,7 @@ impl Partition {
             walks: self.walks.split_off(),
             births: self.births.clone(),
             cold: self.cold.split_off(),
+            unlogged: self.unlogged.split_off(keys),
             ordered: self.ordered.as_ref().map(Ordered::read_only),
             ..Partition::new(self.id, self.seed)
         };
@@ -55,6 +56,11 @@ impl Partition {
         self.swaps += part.swaps;
         self.expired += part.expired;
         self.expired_fields += part.expired_fields;
+        if part.has_unlogged() {
+            self.unlogged.all.append(&mut part.unlogged.all);
+            // Active expiry comes to log them.
+            self.due_at = 0;
+        }
         self.departed.append(&mut part.departed);
         self.garbage.append(&mut part.garbage);
         self.walks.join(&mut part.walks);

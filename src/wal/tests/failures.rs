@@ -179,14 +179,14 @@ fn a_newer_format_is_refused() {
     drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
     let path = directory.path().join("FORMAT");
     let format = fs::read_to_string(&path).unwrap();
-    fs::write(&path, format.replace("version 7", "version 8\nnew: things")).unwrap();
+    fs::write(&path, format.replace("version 8", "version 9\nnew: things")).unwrap();
     let error = Log::open(options(directory.path(), Durability::Os), START).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 8,
-                supported: 7,
+                found: 9,
+                supported: 8,
                 ..
             }
         ),

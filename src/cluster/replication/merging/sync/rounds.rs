@@ -196,7 +196,12 @@ impl Replication {
             .filter(|(_, route)| route.is_settled() && route.first().is_some_and(|p| p.index == 0))
             .filter(|(_, route)| self.peers.connected(route.all_holders()) == route.all_holders())
             .map(|(partition, _)| partition)
-            .filter(|partition| self.engine.store().lock_merging(*partition).tombstones() > 0)
+            .filter(|partition| {
+                let guard = self.engine.store().lock_merging(*partition);
+                // The change feed resumes from the horizon at another replica.
+                guard.tombstones() > 0
+                    || self.engine.keeps_changes() && guard.version() > guard.stable_horizon()
+            })
             .collect()
     }
 }

@@ -1,0 +1,69 @@
+//! Logs expired keys and hash fields as deletions, so that consumers of the change feed need no clock (C9).
+//!
+//! They get records of their own, because a read or a transaction that is rolled back may have removed them.
+
+use coterie_protocol::{Actor, DatabaseId, Version};
+
+use crate::engine::{EFFECTS, Engine, RECEIVED};
+use crate::store::effect::{encode_database, encode_expiry};
+use crate::store::{Expired, PartitionGuard};
+use crate::wal::{LogOffset, RecordHeader};
+
+/// Size from which a record takes no more expiries, in bytes.
+const RECORD_BYTES: usize = 4 << 10;
+
+impl Engine {
+    /// Returns whether expiries can be logged now.
+    pub(in crate::engine) fn has_room_for_expiries(&self) -> bool {
+        self.log.room(RECORD_BYTES).is_ok()
+    }
+
+    /// Logs the expiries of the shown half, outside of a transaction.
+    pub(in crate::engine) fn flush_expiries(&self, guard: &mut PartitionGuard<'_>) {
+        if guard.has_unlogged() {
+            let version = guard.adopt(Version::ZERO);
+            let expired = guard.take_unlogged(version);
+            self.log_expiries(guard, version, &expired);
+        }
+    }
+
+    /// Logs expiries at a version, which the next record may have too: recovery gives it to no key.
+    pub(in crate::engine) fn log_expiries(
+        &self,
+        guard: &mut PartitionGuard<'_>,
+        version: Version,
+        expired: &[Expired],
+    ) {
+        // Replicas that merge each log their own expiries, as deletions that lose to everything and go to no peer.
+        let (kind, stamped) = match guard.is_replicated() {
+            true => (RECEIVED, Version::ZERO),
+            false => (EFFECTS, version),
+        };
+        let header = RecordHeader {
+            version,
+            partition: guard.id(),
+            database: DatabaseId::DEFAULT,
+            kind,
+        };
+        let mut rest = expired.iter().peekable();
+        while rest.peek().is_some() {
+            let (mut effects, mut database) = (Vec::new(), header.database);
+            encode_expiry(stamped, &mut effects);
+            while let Some(next) = rest.next_if(|_| effects.len() < RECORD_BYTES) {
+                if std::mem::replace(&mut database, next.database) != next.database {
+                    encode_database(database, &mut effects);
+                }
+                next.effect().encode(&mut effects);
+            }
+            let end = match kind {
+                RECEIVED => {
+                    self.append_received(header, Actor::default(), LogOffset::ZERO, &effects)
+                }
+                _ => self.log.append(header, &effects),
+            };
+            if guard.is_ordered() {
+                self.wrote(guard, header, end, Some(&effects));
+            }
+        }
+    }
+}

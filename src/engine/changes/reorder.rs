@@ -1,0 +1,77 @@
+//! Puts the records of a group together again that a replica has logged partition by partition, when it caught up.
+
+use std::collections::BTreeMap;
+
+use coterie_protocol::PartitionId;
+
+use super::track::Track;
+use super::{ChangeRecord, ChangeSection};
+use crate::order::{Position, Term};
+use crate::wal::LogOffset;
+
+/// Memory for incomplete records, in bytes. Beyond it, another replica has to serve that part of the history.
+const BYTES_MAX: usize = 32 << 20;
+
+#[derive(Default)]
+pub(super) struct Reorder {
+    held: BTreeMap<Position, ChangeRecord>,
+    bytes: usize,
+    /// A partition below this term may still get its share of earlier records.
+    term: Term,
+    is_catching_up: bool,
+}
+
+impl Reorder {
+    /// Returns whether the next ordinary record is whole and in order.
+    pub fn is_idle(&self) -> bool {
+        !self.is_catching_up
+    }
+
+    /// Returns the last position that it holds, if it holds too much.
+    pub fn overflow(&self) -> Option<Position> {
+        self.held
+            .keys()
+            .next_back()
+            .copied()
+            .filter(|_| self.bytes > BYTES_MAX)
+    }
+
+    pub fn add(&mut self, end: LogOffset, section: ChangeSection) {
+        let (previous, term) = (section.previous.term, section.position.term);
+        if term.is_grouped() {
+            self.term = self.term.max(term);
+        } else if previous.is_grouped() {
+            self.term = self.term.max(Term::from_bits(previous.to_bits() + 1));
+        }
+        self.bytes += bytes_of(&section);
+        let sections = Default::default();
+        let record = self
+            .held
+            .entry(section.position)
+            .or_insert(ChangeRecord { end, sections });
+        record.sections.push(section);
+    }
+
+    /// Takes the records to which no partition can add any more, in order.
+    pub fn release(&mut self, tracks: &BTreeMap<PartitionId, Track>) -> Vec<ChangeRecord> {
+        self.is_catching_up = tracks.values().any(|track| {
+            let term = track.range.after.term;
+            term < self.term || term.is_grouped() && track.is_replaying
+        });
+        let reached = tracks.values().map(|it| it.range.after).min();
+        let mut records = Vec::new();
+        while let Some(first) = self.held.first_entry()
+            && (!self.is_catching_up || Some(*first.key()) <= reached)
+        {
+            let mut record = first.remove();
+            self.bytes -= record.sections.iter().map(bytes_of).sum::<usize>();
+            record.sections.sort_by_key(|it| it.partition);
+            records.push(record);
+        }
+        records
+    }
+}
+
+fn bytes_of(section: &ChangeSection) -> usize {
+    size_of::<ChangeRecord>() + section.effects.len()
+}

@@ -1,0 +1,185 @@
+//! Histories of leaders, followers and former replicas.
+
+use coterie_protocol::Epoch;
+
+use super::*;
+use crate::engine::StartBody;
+use crate::engine::history::LoggedChange;
+use crate::order::Term;
+use crate::store::PastChange;
+
+const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
+const SECOND: Term = FIRST.next_grouped(Actor(2));
+
+fn at(term: Term, step: u32) -> Position {
+    Position::new(term, LogOffset::new(1, 64 * step))
+}
+
+fn encoded(key: &str) -> Vec<u8> {
+    let mut effects = Vec::new();
+    put(key, b"", Some(NOW_MS + 1)).encode(&mut effects);
+    effects
+}
+
+fn lead(engine: &Engine, term: Term) {
+    for id in BOTH {
+        let (standing, _) = engine.promise(id, term).unwrap();
+        engine.lead(id, term, standing.position, &[]).unwrap();
+    }
+}
+
+fn join(engine: &Engine, id: PartitionId, term: Term, past: Vec<PastChange>) {
+    let after = engine.copy_of(id).position();
+    let start = StartBody {
+        term,
+        after,
+        past,
+        from: after.end,
+    };
+    engine.join_term(id, &start, at(term, 1).end).unwrap();
+}
+
+fn follower(directory: &Path) -> Arc<Engine> {
+    let engine = retaining(directory);
+    engine.set_ordered(false);
+    BOTH.into_iter()
+        .for_each(|id| join(&engine, id, FIRST, Vec::new()));
+    engine
+}
+
+fn follow(engine: &Engine, position: Position, key: &str, now_ms: u64) {
+    let about = (
+        Version::new(now_ms, 0),
+        engine.store.partition_of(key.as_bytes()),
+        DATABASE,
+    );
+    let logged = engine.follow(
+        position.term.leader(),
+        (position.end, LogOffset::ZERO),
+        about,
+        &encoded(key),
+        None,
+    );
+    assert!(logged.unwrap().is_some());
+}
+
+#[test]
+fn a_history_goes_on_into_a_cluster_and_stays_valid_for_a_quiet_partition() {
+    let (directory, term) = (tempdir().unwrap(), Term::ZERO.next(Actor(1)));
+    let engine = retaining(directory.path());
+    let mut cursor = now(&engine);
+    write(&engine, NOW_MS, &[put("a", b"", None)]);
+    engine.set_ordered(false);
+    lead(&engine, term);
+    engine
+        .change_over(BOTH[0], term, [DatabaseId(1)].into_iter().collect())
+        .unwrap();
+    (0..2).for_each(|_| fill_segment(&engine));
+    drop(engine);
+    let engine = open(directory.path());
+    lead(&engine, term.next(Actor(1)));
+    assert_eq!(read(&engine, &mut cursor), "a, b, b, b, b, b, b");
+    assert_eq!(cursor, now(&engine));
+    (0..5).for_each(|_| fill_segment(&engine));
+    write(&engine, NOW_MS, &[put("d", b"", None)]);
+    assert_eq!(read(&engine, &mut cursor), "d, 0 Before");
+}
+
+#[test]
+fn a_replica_that_caught_up_has_whole_transactions_and_no_abandoned_ones() {
+    let directory = tempdir().unwrap();
+    let engine = follower(directory.path());
+    let mut cursor = now(&engine);
+    follow(&engine, at(FIRST, 9), "{a}abandoned", NOW_MS);
+    let mut abandoned = now(&engine);
+    engine.before_group_start(SECOND);
+    let past = [(2, "b"), (4, "c")].map(|(step, key)| PastChange {
+        end: at(FIRST, step).end,
+        version: Version::new(NOW_MS, 0),
+        database: DATABASE,
+        effects: encoded(key),
+    });
+    join(&engine, BOTH[0], SECOND, past.into());
+    follow(&engine, at(SECOND, 2), "b", NOW_MS);
+    assert_eq!(
+        engine.rewind(
+            BOTH[1],
+            SECOND,
+            at(FIRST, 9),
+            &LoggedChange::untimed(at(FIRST, 1), &[])
+        ),
+        Ok(true)
+    );
+    let missed = [
+        (at(FIRST, 2), encoded("a")),
+        (at(FIRST, 3), encoded("d")),
+        (at(SECOND, 1), Vec::new()),
+        (at(SECOND, 2), encoded("d")),
+    ];
+    for (position, effects) in missed {
+        assert_eq!(
+            engine.replay(BOTH[1], SECOND, &LoggedChange::untimed(position, &effects)),
+            Ok(true)
+        );
+    }
+    assert!(engine.end_filling(BOTH[1], at(SECOND, 2)));
+    checkpoint(&engine);
+    drop(engine);
+    let engine = open(directory.path());
+    assert_eq!(read(&engine, &mut cursor), "b+a, d, c, b+d");
+    assert!(read(&engine, &mut abandoned).ends_with("1 Lost"));
+    assert_eq!(
+        engine.positions_before(&BOTH, at(FIRST, 3)),
+        [2, 3].map(|step| Some(at(FIRST, step)))
+    );
+    assert_eq!(
+        read(&engine, &mut [at(SECOND, 2), at(SECOND, 3)]),
+        "1 Ahead"
+    );
+}
+
+#[test]
+fn a_former_replica_serves_only_changes_that_lead_to_a_committed_position() {
+    let directory = tempdir().unwrap();
+    let engine = follower(directory.path());
+    let mut cursor = now(&engine);
+    for (step, key) in (2..).zip(["a", "b", "d"]) {
+        follow(&engine, at(FIRST, step), key, NOW_MS);
+    }
+    engine.forget(BOTH[0], Epoch(1));
+    for id in BOTH {
+        engine.begin_filling(id, SECOND).unwrap();
+        assert!(engine.end_filling(id, at(SECOND, 5)));
+    }
+    checkpoint(&engine);
+    drop(engine);
+    let engine = open(directory.path());
+    assert_eq!(read(&engine, &mut cursor), "0 Before, 1 Before");
+    assert_eq!(
+        read_until(&engine, &mut cursor, Some(at(SECOND, 5))),
+        "0 Lost, 1 Lost"
+    );
+    assert_eq!(read_until(&engine, &mut cursor, Some(at(FIRST, 3))), "a, b");
+}
+
+#[test]
+fn a_follower_keeps_the_leaders_time_and_logs_open_expiries_once_it_leads() {
+    let directory = tempdir().unwrap();
+    let engine = follower(directory.path());
+    follow(&engine, at(FIRST, 2), "b", NOW_MS + 9);
+    follow(&engine, at(FIRST, 3), "b", NOW_MS);
+    let range = ChangeRange {
+        partition: BOTH[0],
+        after: at(FIRST, 2),
+        until: None,
+    };
+    let slice = engine.read_changes(&[range]).read(LogOffset::MAX);
+    assert_eq!(slice.records[0].sections[0].version.millis(), NOW_MS);
+    drop(engine);
+    let engine = open(directory.path());
+    let mut cursor = now(&engine);
+    ExpiryCycle::default().step(&engine, 100, NOW_MS + 10);
+    lead(&engine, FIRST.next(Actor(2)));
+    ExpiryCycle::default().step(&engine, 100, NOW_MS + 10);
+    assert_eq!(read(&engine, &mut cursor), "expired b");
+}
