@@ -4,6 +4,7 @@
 mod cursor;
 mod error;
 mod item;
+mod merged;
 mod scope;
 mod token;
 

@@ -1,0 +1,100 @@
+//! The feed of one replica, whose changes arrive out of order.
+
+use coterie_protocol::Actor;
+
+use super::*;
+use crate::engine::ExpiryCycle;
+use crate::engine::recovery_tests::{open, wait_for_room};
+use crate::order::Term;
+use crate::store::Databases;
+use crate::store::effect::{Effects, StringEncoding};
+
+const PARTITION: PartitionId = PartitionId(0);
+const DATABASE: DatabaseId = DatabaseId::DEFAULT;
+
+fn receive(engine: &Engine, ms: u64, effect: Effect<'_>) {
+    let mut effects = Vec::new();
+    effect.encode(&mut effects);
+    engine
+        .receive(
+            Actor(2),
+            LogOffset::ZERO,
+            Version::new(ms, 0),
+            PARTITION,
+            DATABASE,
+            &effects,
+        )
+        .unwrap();
+}
+
+fn put<'a>(key: &'a [u8], value: &'a [u8], expire_at: Option<u64>) -> Effect<'a> {
+    Effect::Put {
+        key,
+        value,
+        encoding: StringEncoding::Raw,
+        expire_at,
+    }
+}
+
+fn read(engine: &Engine, mark: &mut Mark) -> String {
+    let slice = MergedReader::open(engine, &[(PARTITION, *mark)]).read(engine, LogOffset::MAX);
+    let mut words = vec!["lost".to_owned(); slice.lost.len()];
+    for state in slice.states {
+        *mark = state.mark;
+        words.extend(
+            Effects::new(DATABASE, &state.effects).map(|it| match it.unwrap().1 {
+                Effect::Put { key, value, .. } => {
+                    format!("{}={}", key.escape_ascii(), value.escape_ascii())
+                }
+                Effect::Delete { key } if is_expiry(&state.effects) => {
+                    format!("{} expired", key.escape_ascii())
+                }
+                other => format!("{other:?}"),
+            }),
+        );
+    }
+    words.join(", ")
+}
+
+#[test]
+fn consumers_get_merged_values_and_resume_elsewhere_from_the_horizon() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, term) = (open(directory.path()), Term::ZERO.next(Actor(1)));
+    wait_for_room(&engine, 4096);
+    engine.set_change_log_size(1 << 20);
+    engine.set_ordered(false);
+    let (standing, _) = engine.promise(PARTITION, term).unwrap();
+    engine
+        .lead(PARTITION, term, standing.position, &[])
+        .unwrap();
+    let end = engine
+        .change_over(PARTITION, term, Databases::first(1))
+        .unwrap();
+    let mut mark = Mark::default().after_switch(&engine, end);
+    receive(&engine, 30, put(b"b", b"new", None));
+    receive(&engine, 10, put(b"b", b"old", None));
+    receive(&engine, 10, put(b"c", b"old", None));
+    assert_eq!(read(&engine, &mut mark), "b=new, c=old");
+    receive(&engine, 20, Effect::Clear);
+    engine.tidy(PARTITION, |it| it.set_stable_horizon(Version::new(40, 0)));
+    assert_eq!(read(&engine, &mut mark), "Clear, b=new");
+
+    engine.index_positions(vec![PARTITION]);
+    receive(&engine, 50, put(b"c", b"brief", Some(60)));
+    engine.index_positions(vec![PARTITION]);
+    assert_eq!(read(&engine, &mut mark), "c=brief");
+    assert_eq!(read(&engine, &mut mark), "");
+    let mut elsewhere = Mark { run: 1, ..mark };
+    assert_eq!(read(&engine, &mut elsewhere), "c=brief");
+    ExpiryCycle::default().step(&engine, 100, 70);
+    assert_eq!(read(&engine, &mut mark), "c expired");
+
+    engine
+        .change_over(PARTITION, term, Databases::default())
+        .unwrap();
+    assert_eq!(
+        (read(&engine, &mut mark), mark),
+        (String::new(), Mark::default())
+    );
+    assert_eq!(read(&engine, &mut elsewhere), "lost");
+}
