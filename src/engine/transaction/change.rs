@@ -38,6 +38,8 @@ impl Transaction<'_> {
     pub(crate) fn can_copy(&self, from: &[u8], to: &[u8]) -> bool {
         let (store, peers_can) = (&self.engine.store, &self.engine.peers_copy_keys);
         store.partition_of(from) == store.partition_of(to)
+            // Consumers of changes may not have the other key.
+            && !self.engine.keeps_changes()
             && !self.is_tentative
             && !self.is_replicated()
             && (!self.is_limited() || peers_can.load(Ordering::Relaxed))

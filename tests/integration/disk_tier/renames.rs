@@ -70,7 +70,17 @@ fn renamed_shelves_are_not_read_and_outlast_crashes_backups_and_their_files() {
     });
     cold.kill();
     cold.restart();
-    assert_eq!(digest(&mut cold.connect()), digest(twin));
+    let client = &mut cold.connect();
+    assert_eq!(digest(client), digest(twin));
+
+    client.expect_ok("CONFIG SET change-log-size 8mb");
+    spill(client);
+    let before = reads(client);
+    client.expect_ok("RENAME {l}copy l");
+    assert!(
+        reads(client) > before,
+        "consumers of changes get no elements"
+    );
 }
 
 #[test]
