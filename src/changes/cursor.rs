@@ -16,6 +16,14 @@ pub(crate) struct Copied {
     pub(super) needs_reader: bool,
 }
 
+impl Copied {
+    /// The state throughout a snapshot of named keys.
+    pub(super) const NAMED: Copied = Copied {
+        next: (DatabaseId(u16::MAX), u64::MAX),
+        needs_reader: true,
+    };
+}
+
 /// How far a consumer has come in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
@@ -71,6 +79,18 @@ impl Cursor {
         all.filter_map(|partition| Some((partition, self.get(partition)?)))
     }
 
+    /// Returns a cursor with the entries of only some partitions.
+    pub(super) fn only(&self, partitions: &[PartitionId]) -> Cursor {
+        let mut only = Cursor::new(self.history, self.partitions());
+        partitions
+            .iter()
+            .for_each(|id| only.set(*id, self.get(*id)));
+        Cursor {
+            is_cut: self.is_cut,
+            ..only
+        }
+    }
+
     /// Returns whether a snapshot is under way.
     pub fn is_copying(&self) -> bool {
         self.iter().any(|(_, it)| it.snapshot.is_some())
@@ -93,9 +113,10 @@ impl Cursor {
                 let kept = self.get(partition).filter(|_| keeps_keys);
                 let progress = Progress {
                     position,
-                    snapshot: Some(Copied {
-                        needs_reader: keeps_keys,
-                        ..Copied::default()
+                    snapshot: Some(if keeps_keys {
+                        Copied::NAMED
+                    } else {
+                        Copied::default()
                     }),
                     mark: kept.map_or(0, |it| it.mark),
                 };

@@ -92,6 +92,10 @@ pub(crate) struct Section<'a> {
 pub(crate) struct Sections<'a>(&'a [u8]);
 
 impl<'a> Sections<'a> {
+    pub(super) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = Section<'a>> + Clone + use<'a> {
         let mut rest = Items(self.0);
         std::iter::from_fn(move || rest.section())

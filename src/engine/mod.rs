@@ -5,6 +5,7 @@ mod backlog;
 pub mod backup;
 pub(crate) mod changes;
 mod checkpoint;
+pub(crate) mod chunks;
 pub(crate) mod compression;
 pub(crate) mod deferred;
 mod eviction;

@@ -123,6 +123,8 @@ pub struct Node {
     pub clients: Registry,
     /// Replicas that are Redis servers.
     pub(crate) feeds: feed::Feeds,
+    /// State of the change feed. Its type belongs to a higher layer.
+    pub(crate) change_feed: OnceLock<Box<dyn std::any::Any + Send + Sync>>,
     /// `MONITOR`.
     pub monitors: Monitors,
     /// `CLIENT PAUSE`.
@@ -253,6 +255,7 @@ impl Node {
             peer_ports: ArcSwap::default(),
             clients: Registry::default(),
             feeds: feed::Feeds::default(),
+            change_feed: OnceLock::new(),
             monitors: Monitors::default(),
             pause: Pause::default(),
             scripts: Arc::default(),

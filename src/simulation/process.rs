@@ -11,6 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use super::Ms;
 use super::delegate::Delegate;
 use super::network::{Content, Packet, Plug, address};
+use crate::changes;
 use crate::clock::Clock;
 use crate::cluster::replication::ordered::wire::LEASE;
 use crate::cluster::replication::{Replication, ordered, watch_silence};
@@ -184,6 +185,9 @@ impl Dispatch {
 impl Handler for Dispatch {
     fn received(&self, from: &Arc<Inbound>, service: Service, call: Option<CallId>, body: Bytes) {
         match (service, call) {
+            (Service::Order, Some(call)) if body.first() == Some(&changes::FEED_REQUEST) => {
+                changes::answer_peer(self.node(), from.clone(), call, body);
+            }
             (Service::Execute, Some(call)) => {
                 self.executors.received(&self.node(), from, call, body)
             }

@@ -235,6 +235,11 @@ impl Store {
         self.seed.load(Ordering::Relaxed)
     }
 
+    /// Returns the position of a key in the order of scans.
+    pub(crate) fn place_of(&self, key: &[u8]) -> u64 {
+        position(xxhash_rust::xxh3::xxh3_64_with_seed(key, self.seed()))
+    }
+
     /// Changes the hash seed. The store must be empty.
     pub fn reseed(&self, seed: u64) {
         debug_assert!(!self.has_keys());

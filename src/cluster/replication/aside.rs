@@ -22,7 +22,7 @@ impl Replication {
 }
 
 /// Does work on another thread, or in a simulation on this one. A panic comes back to the caller.
-pub(super) async fn aside<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> R {
+pub(crate) async fn aside<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> R {
     if !has_threads() {
         return work();
     }

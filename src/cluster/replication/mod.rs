@@ -15,6 +15,7 @@
 //! | `aside` | moves long work off the thread of the links |
 //! | `compression` | compresses copies of data |
 //! | `repair` | replaces damaged values with those of other replicas |
+//! | `consumers` | delays the end of a drain for consumers of the change feed |
 //! | `hot_keys` | keeps the leader's hot values in memory on its followers |
 //! | `thrift` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
@@ -22,9 +23,10 @@
 //! | `merging` | databases whose replicas merge instead |
 //! | `wire` | bodies of frames |
 
-mod aside;
+pub(crate) mod aside;
 pub mod barrier;
 mod compression;
+pub(crate) mod consumers;
 mod copies;
 mod epochs;
 mod following;
@@ -111,6 +113,7 @@ pub struct Replication {
     merging: Merging,
     window: outflow::Window,
     transfers: repair::Transfers,
+    consumers: consumers::Consumers,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
     /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
@@ -192,6 +195,7 @@ impl Replication {
             merging: Merging::new(partitions),
             window: outflow::Window::default(),
             transfers: repair::Transfers::default(),
+            consumers: consumers::Consumers::default(),
             sync_bytes_per_second: AtomicU64::new(0),
             round_interval_ms: AtomicU64::new(10_000),
             repaired_keys: AtomicU64::new(0),

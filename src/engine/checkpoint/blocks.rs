@@ -203,6 +203,15 @@ pub(in crate::engine) fn hold_back_doubtful(
     })
 }
 
+/// Appends the effects of a plain block that this node has just encoded.
+pub(in crate::engine) fn append_effects(block: &[u8], out: &mut Vec<u8>) {
+    let decoded = decode_block(&block[1..], |saved| {
+        out.extend_from_slice(saved.effects);
+        Ok(())
+    });
+    assert!(decoded.is_ok(), "an own block is well-formed");
+}
+
 /// Restores the entries of a block into a partition. Returns their number.
 pub(in crate::engine) fn restore_block(
     partition: &mut PartitionGuard<'_>,

@@ -10,6 +10,7 @@ use coterie_protocol::{ClusterId, NodeId};
 
 use super::start::topology_directory;
 use super::{ClusterNode, agreement, ports, recovery, restore, search};
+use crate::changes;
 use crate::cluster::replication::ordered::wire::LEASE;
 use crate::cluster::topology::{
     BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
@@ -106,6 +107,9 @@ impl Handler for Dispatch {
             }
             (Service::Membership, None, Some(cluster)) => {
                 cluster.membership.received(from.node(), &body);
+            }
+            (Service::Order, Some(call), _) if body.first() == Some(&changes::FEED_REQUEST) => {
+                changes::answer_peer(self.node.clone(), from.clone(), call, body);
             }
             (Service::Execute, Some(call), _) => {
                 self.executors.received(&self.node, from, call, body);

@@ -43,6 +43,7 @@ impl DataPlane for Plane {
             replication.reached(epoch).await;
             replication.epochs.drained(epoch).await;
             replication.settled_in_sets(epoch).await;
+            replication.wait_for_consumers().await;
         })
     }
 

@@ -1,0 +1,121 @@
+//! Sends the requests of a subscription to this node or another.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::internal::REGIONS_VERSION;
+use coterie_protocol::{NodeId, PartitionId};
+use tokio::time::{Instant, sleep};
+
+use super::ChangesError::{self, Unavailable};
+use super::message::{Answer, Delivery, Plan, Request, decode_answer};
+use super::{Feed, source};
+use crate::cluster::replication::ordered::Leader;
+use crate::cluster::transport::{Link, Service};
+use crate::node::Node;
+
+/// Time limit for a node that is still heard. It exceeds the longest heartbeat interval.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
+
+/// Another node; `None` for this one.
+pub(super) type Host = Option<NodeId>;
+
+/// Returns those of some partitions that have a leader, by leader.
+pub(super) fn by_leader(
+    node: &Node,
+    partitions: &[PartitionId],
+) -> BTreeMap<Host, Vec<PartitionId>> {
+    let mut led = BTreeMap::<Host, Vec<PartitionId>>::new();
+    for &partition in partitions {
+        let host = match node.others().map(|it| it.leader(partition)) {
+            None | Some(Leader::Own(_)) => None,
+            Some(Leader::Peer(peer)) => Some(peer.id),
+            Some(Leader::Nobody) => continue,
+        };
+        led.entry(host).or_default().push(partition);
+    }
+    led
+}
+
+/// Returns the connected nodes, this one last.
+pub(super) fn hosts(node: &Node) -> Vec<Host> {
+    let peers = node.others().map(|it| it.peers.all().to_vec());
+    let others = peers
+        .into_iter()
+        .flatten()
+        .skip(1)
+        .filter(|it| it.is_connected());
+    others.map(|it| Some(it.id)).chain([None]).collect()
+}
+
+/// An older node would close the connection after a request.
+fn link_to(node: &Node, id: NodeId) -> Option<Arc<Link>> {
+    let link = node.replication()?.transport.link(id);
+    link.filter(|it| it.status().version >= REGIONS_VERSION)
+}
+
+pub(super) async fn ask(node: &Arc<Node>, host: Host, request: Request) -> Answer {
+    let Some(id) = host else {
+        return source::answer(node, request).await;
+    };
+    let peer = node.replication().and_then(|it| it.peers.find(id));
+    let (peer, link) = peer.zip(link_to(node, id)).ok_or(Unavailable)?;
+    let reply = link.call_in_background(Service::Order, &request.encode());
+    tokio::select! {
+        biased;
+        reply = reply => decode_answer(&reply.map_err(|_| Unavailable)?),
+        () = peer.lost() => Err(Unavailable),
+        () = sleep(ANSWERED_WITHIN) => Err(Unavailable),
+    }
+}
+
+/// A whole delivery, and the time on this node before which it completes all commits.
+pub(super) type Fetched = Result<(Delivery, Option<Instant>), ChangesError>;
+
+/// A source, which is closed when this is dropped.
+pub(super) struct SourceHandle {
+    node: Arc<Node>,
+    pub host: Host,
+    id: u64,
+}
+
+impl SourceHandle {
+    pub fn new(node: Arc<Node>, host: Host) -> Arc<SourceHandle> {
+        let id = crate::seams::random_range(0..u64::MAX);
+        Arc::new(SourceHandle { node, host, id })
+    }
+
+    /// Fetches the next delivery. The first needs a plan.
+    pub async fn fetch(self: Arc<Self>, plan: Option<Box<Plan>>) -> Fetched {
+        let request = plan.map_or(Request::Next(self.id), |it| Request::Open(self.id, it));
+        let (asked, mut parts) = (Instant::now(), Vec::new());
+        let mut delivery = ask(&self.node, self.host, request).await?;
+        while delivery.is_partial {
+            parts.extend_from_slice(&delivery.items);
+            delivery = ask(&self.node, self.host, Request::Next(self.id)).await?;
+        }
+        if !parts.is_empty() {
+            parts.extend_from_slice(&delivery.items);
+            delivery.items = parts.into();
+        }
+        // The other node's clock may run a little faster.
+        let waited = delivery
+            .complete_after
+            .map(|it| (it - it / 128).min(asked.elapsed()));
+        Ok((delivery, waited.map(|it| asked + it)))
+    }
+}
+
+impl Drop for SourceHandle {
+    fn drop(&mut self) {
+        match self.host.map(|id| link_to(&self.node, id)) {
+            None => Feed::of(&self.node).sources.close(self.id),
+            Some(Some(link)) => {
+                drop(link.call_in_background(Service::Order, &Request::Close(self.id).encode()))
+            }
+            // It ends by itself when nobody asks.
+            Some(None) => {}
+        }
+    }
+}
