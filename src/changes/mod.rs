@@ -10,11 +10,15 @@ mod filter;
 mod item;
 mod merged;
 mod message;
+#[cfg(test)]
+pub(crate) mod mirror;
 mod scope;
 mod shared;
 mod source;
 mod start;
 mod subscription;
+#[cfg(test)]
+mod tests;
 mod token;
 
 use tokio::runtime::Handle;

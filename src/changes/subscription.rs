@@ -17,7 +17,7 @@ pub(crate) struct Subscription {
     /// Counts it among those that could share a reader.
     candidate: Option<Arc<()>>,
     /// Present while it does. The fetcher then has no sources.
-    member: Option<Member>,
+    pub(super) member: Option<Member>,
     caught_up: Arc<CaughtUp>,
 }
 

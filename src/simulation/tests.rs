@@ -6,6 +6,7 @@ mod idle;
 mod resync;
 mod series;
 mod stretch;
+mod subscriptions;
 mod two_phase;
 
 use std::cell::RefCell;

@@ -7,6 +7,7 @@ pub mod layouts;
 mod resync;
 mod series;
 mod stretch;
+mod subscriptions;
 mod transactions;
 pub mod two_phase;
 

@@ -182,13 +182,17 @@ impl World {
     /// Sends each command from a client of its own, and leaves time for their commits.
     pub(super) fn send(&mut self, machine: usize, commands: &[&str]) -> Result<(), String> {
         for command in commands {
-            let request = OwnedRequest::new(&Vec::from_iter(command.split(' ').map(str::as_bytes)));
-            self.send_client(machine, |it| async move {
-                let mut session = Session::of(Origin::of_caller(&it.node, ""));
-                execute_one(&it.node, &mut session, &request).await;
-            });
+            self.send_command(machine, command);
         }
         self.pass(30)
+    }
+
+    pub(super) fn send_command(&mut self, machine: usize, command: &str) {
+        let request = OwnedRequest::new(&Vec::from_iter(command.split(' ').map(str::as_bytes)));
+        self.send_client(machine, |it| async move {
+            let mut session = Session::of(Origin::of_caller(&it.node, ""));
+            execute_one(&it.node, &mut session, &request).await;
+        });
     }
 
     /// Writes more than the start of a term brings.

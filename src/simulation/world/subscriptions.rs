@@ -1,0 +1,111 @@
+//! Runs in which consumers of the change feed resume at random nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+
+use super::World;
+use super::layouts::Layouts;
+use crate::changes::mirror::Mirror;
+use crate::changes::{ChangesError, Scope, Subscription};
+use crate::lock::{Mutex, place};
+use crate::seams::random_range;
+use crate::simulation::judge::Call;
+use crate::simulation::one_in;
+
+type Consumer = Arc<Mutex<Mirror, { place::SETTINGS }>>;
+
+impl World {
+    /// One consumer follows throughout the faults, moves and changes of layout. Another reads all of it afterwards, and must
+    /// need no reset.
+    pub fn run_subscriptions(mut self, layouts: Layouts) -> Result<Vec<Call>, String> {
+        self.machines
+            .iter_mut()
+            .for_each(|it| it.config.change_log_size = 1 << 30);
+        self.heal()?;
+        let [live, late] =
+            [(); 2].map(|()| Consumer::new(Mutex::new(Mirror::new(&self.running(0).node))));
+        self.catch_up(&late)?;
+        let (end, mut following) = (self.now + 1500, None::<JoinHandle<_>>);
+        while self.now < end {
+            if layouts == Layouts::Changing {
+                self.vary_layout();
+            }
+            if self.machines.len() > 3 && one_in(200) {
+                self.consensus.plan_move();
+            }
+            if following.as_ref().is_none_or(JoinHandle::is_finished) || one_in(400) {
+                following.inspect(JoinHandle::abort);
+                following = self.subscribe(&live, false);
+            }
+            if one_in(20) {
+                self.write_everywhere();
+            }
+            self.faults
+                .step(self.now, &mut self.machines, &mut self.network);
+            self.work(16)?;
+        }
+        following.inspect(JoinHandle::abort);
+        self.faults.over_at = self.faults.over_at.max(self.now);
+        self.heal()?;
+        // Keys with a short life must not expire during the comparison.
+        self.pass(1000)?;
+        for consumer in [&live, &late] {
+            self.catch_up(consumer)?;
+            for id in self.ids() {
+                let leader = self
+                    .holders(id)
+                    .find(|it| it.node.engine.copy_of(id).leads());
+                let node = &leader.or(self.holders(id).next()).expect("all run").node;
+                let differences = consumer.lock().differences(node, id, &Scope::default());
+                if !differences.is_empty() {
+                    return Err(format!("unequal: a consumer, in {differences:?}"));
+                }
+            }
+        }
+        if late.lock().resets > self.partitions.len() {
+            return Err("wasteful: a consumer was reset".to_owned());
+        }
+        self.finish()
+    }
+
+    /// Sends a transaction over several partitions.
+    fn write_everywhere(&mut self) {
+        let command = format!("MSET a{0} 1 b{0} 1 c{0} 1 d{0} 1", self.now);
+        self.send_command(random_range(0..self.machines.len()), &command);
+    }
+
+    fn catch_up(&mut self, consumer: &Consumer) -> Result<(), String> {
+        let task = self.subscribe(consumer, true).expect("all run");
+        self.pass_until(|| task.is_finished())
+    }
+
+    /// Resumes at a random machine, if that runs.
+    fn subscribe(
+        &self,
+        consumer: &Consumer,
+        stops: bool,
+    ) -> Option<JoinHandle<Result<(), ChangesError>>> {
+        let process = self.machines[random_range(0..self.machines.len())]
+            .process
+            .as_ref()?;
+        let (node, consumer, start) = (
+            process.node.clone(),
+            consumer.clone(),
+            consumer.lock().start(),
+        );
+        Some(process.runtime.spawn(async move {
+            let heartbeat = Duration::from_millis(100);
+            let mut subscription =
+                Subscription::open(&node, Scope::default(), start, heartbeat).await?;
+            loop {
+                let batch = subscription.next().await?;
+                consumer.lock().apply(&batch, subscription.cursor());
+                if stops && batch.heartbeat_ms.is_some() && !subscription.cursor().is_copying() {
+                    return Ok(());
+                }
+            }
+        }))
+    }
+}
