@@ -3,7 +3,7 @@
 use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 
-use super::Item;
+use super::{Item, Mark};
 use crate::order::Position;
 
 /// How far the snapshot of a partition has come. Keys are copied in the order of their database and hash, which is the same
@@ -32,7 +32,7 @@ pub(crate) struct Progress {
     /// `None` unless a snapshot is under way.
     pub snapshot: Option<Copied>,
     /// The consumer has all changes of eventually consistent databases up to this mark.
-    pub mark: u64,
+    pub mark: Mark,
 }
 
 /// The progress of some partitions. One without an entry starts with a reset.
@@ -96,6 +96,11 @@ impl Cursor {
         self.iter().any(|(_, it)| it.snapshot.is_some())
     }
 
+    /// Returns whether any partition has eventually consistent databases.
+    pub(super) fn has_marks(&self) -> bool {
+        self.iter().any(|(_, it)| it.mark != Mark::default())
+    }
+
     /// Moves past an item.
     pub fn advance(&mut self, item: &Item<'_>) {
         match *item {
@@ -107,10 +112,10 @@ impl Cursor {
             Item::Reset {
                 partition,
                 position,
+                mark,
                 keeps_keys,
                 ..
             } => {
-                let kept = self.get(partition).filter(|_| keeps_keys);
                 let progress = Progress {
                     position,
                     snapshot: Some(if keeps_keys {
@@ -118,7 +123,7 @@ impl Cursor {
                     } else {
                         Copied::default()
                     }),
-                    mark: kept.map_or(0, |it| it.mark),
+                    mark,
                 };
                 self.set(partition, Some(progress));
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::{Copied, Cursor, Item, Scope, Section};
+use super::{Copied, Cursor, Item, Mark, Scope, Section};
 use crate::order::Position;
 use crate::store::Store;
 use crate::store::effect::{Effect, Effects, encode_database, encode_expiry, is_expiry};
@@ -137,6 +137,27 @@ impl Filter {
         if self.cursor.get(partition).is_some() {
             self.skipped.insert(partition, (position, version));
         }
+    }
+
+    /// Adds values of eventually consistent databases, in a partition that is complete.
+    pub fn merged(&mut self, store: &Store, partition: PartitionId, mark: Mark, effects: &[u8]) {
+        let section = Section {
+            partition,
+            previous: Position::ZERO,
+            position: Position::ZERO,
+            version: Version::ZERO,
+            database: DatabaseId::DEFAULT,
+            effects,
+        };
+        // These databases can't be swapped.
+        let _ = self.select(store, &section, None);
+        let item = Item::Merged {
+            partition,
+            mark,
+            effects: &self.kept,
+        };
+        item.encode(&mut self.items);
+        self.cursor.advance(&item);
     }
 
     /// Adds an item other than a transaction.

@@ -1,21 +1,21 @@
 //! The items of the change feed, and their encoding between nodes and clusters.
 //!
 //! Each is a tag `u8`, a partition `u16`, the fields below, a length `u32` and that many bytes of effects. Numbers are
-//! little-endian, and a position is a term and an end of `u64` each.
+//! little-endian. A position is two `u64`s, and a mark three.
 //!
 //! | tag | item | fields |
 //! | --- | --- | --- |
 //! | 1 | first section of a transaction | previous position, position, version `u64`, database `u16` |
 //! | 2 | further section | the same |
-//! | 3 | `Reset` | position, whether it keeps keys `u8` |
+//! | 3 | `Reset` | position, mark, whether it keeps keys `u8` |
 //! | 4 | `Snapshot` | version `u64`, database `u16`, next database `u16` and place `u64`, whether it needs its reader `u8` |
 //! | 5 | `SnapshotEnd` | |
-//! | 6 | `Merged` | mark `u64` |
+//! | 6 | `Merged` | mark |
 
 use bytes::Bytes;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::{ChangesError, Copied};
+use super::{ChangesError, Copied, Mark};
 use crate::order::Position;
 
 const SECTION: u8 = 1;
@@ -48,6 +48,7 @@ pub(crate) enum Item<'a> {
     Reset {
         partition: PartitionId,
         position: Position,
+        mark: Mark,
         keeps_keys: bool,
         /// For a replica, the table of requests and intents as effects, unless it keeps its keys.
         requests: &'a [u8],
@@ -68,7 +69,7 @@ pub(crate) enum Item<'a> {
     /// Effects that replace keys of eventually consistent databases. They begin in database 0.
     Merged {
         partition: PartitionId,
-        mark: u64,
+        mark: Mark,
         effects: &'a [u8],
     },
 }
@@ -116,6 +117,11 @@ fn bytes_of(position: Position) -> [u8; 16] {
     (u128::from(term) | (u128::from(end) << 64)).to_le_bytes()
 }
 
+fn bytes_of_mark(mark: Mark) -> [u8; 24] {
+    let words = mark.to_bits().map(u64::to_le_bytes);
+    std::array::from_fn(|at| words.as_flattened()[at])
+}
+
 impl Section<'_> {
     /// Appends it as a transaction, or as part of the one that `out` ends with.
     pub fn encode(&self, continues_transaction: bool, out: &mut Vec<u8>) {
@@ -141,10 +147,15 @@ impl Item<'_> {
             Item::Reset {
                 partition,
                 position,
+                mark,
                 keeps_keys,
                 requests,
             } => {
-                let fields: [&[u8]; 2] = [&bytes_of(position), &[u8::from(keeps_keys)]];
+                let fields: [&[u8]; 3] = [
+                    &bytes_of(position),
+                    &bytes_of_mark(mark),
+                    &[u8::from(keeps_keys)],
+                ];
                 put(RESET, partition, &fields, requests, out);
             }
             Item::Snapshot {
@@ -171,7 +182,7 @@ impl Item<'_> {
                 partition,
                 mark,
                 effects,
-            } => put(MERGED, partition, &[&mark.to_le_bytes()], effects, out),
+            } => put(MERGED, partition, &[&bytes_of_mark(mark)], effects, out),
         }
     }
 }
@@ -205,6 +216,10 @@ impl<'a> Items<'a> {
 
     fn read_position(&mut self) -> Option<Position> {
         Some(Position::from_bits((self.u64()?, self.u64()?)))
+    }
+
+    fn mark(&mut self) -> Option<Mark> {
+        Some(Mark::from_bits([self.u64()?, self.u64()?, self.u64()?]))
     }
 
     fn effects(&mut self) -> Option<&'a [u8]> {
@@ -244,6 +259,7 @@ impl<'a> Items<'a> {
             RESET => Item::Reset {
                 partition,
                 position: self.read_position()?,
+                mark: self.mark()?,
                 keeps_keys: self.u8()? != 0,
                 requests: self.effects()?,
             },
@@ -263,7 +279,7 @@ impl<'a> Items<'a> {
             },
             MERGED => Item::Merged {
                 partition,
-                mark: self.u64()?,
+                mark: self.mark()?,
                 effects: self.effects()?,
             },
             _ => return None,
@@ -316,6 +332,7 @@ mod tests {
             Item::Reset {
                 partition,
                 position,
+                mark: Mark::from_bits([1, 2, 3]),
                 keeps_keys: true,
                 requests: effects,
             },
@@ -332,7 +349,7 @@ mod tests {
             },
             Item::Merged {
                 partition,
-                mark: 12,
+                mark: Mark::from_bits([12, 13, 14]),
                 effects,
             },
         ];

@@ -50,7 +50,7 @@ pub(super) struct Gap {
     pub elsewhere: Targets,
     /// The history of these partitions does not continue from the cursor.
     pub lost: Vec<PartitionId>,
-    /// These need a snapshot because of a `SWAPDB`.
+    /// These need a snapshot because of a `SWAPDB` or a change of the consistency mode.
     pub swapped: Vec<PartitionId>,
 }
 

@@ -91,6 +91,7 @@ impl Subscription {
         if let Some(complete_at) = update.1
             && self.candidate.is_some()
             && !self.cursor().is_copying()
+            && !self.cursor().has_marks()
             && let Some(member) = Feed::of(&self.fetcher.node)
                 .shared
                 .join(&self.fetcher, complete_at)

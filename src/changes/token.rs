@@ -11,12 +11,12 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{ChangesError, Copied, Cursor, Progress};
+use super::{ChangesError, Copied, Cursor, Mark, Progress};
 use crate::order::Position;
 
 const FORMAT: u8 = 1;
 /// No token is longer, even with 16,384 partitions.
-const TEXT_BYTES_MAX: usize = 1 << 20;
+const TEXT_BYTES_MAX: usize = 2 << 20;
 
 /// Flags in the first number of a row. The database of a snapshot follows above them.
 const PRESENT: u64 = 1;
@@ -25,7 +25,7 @@ const NEEDS_READER: u64 = 4;
 const FLAG_BITS: u32 = 3;
 
 /// An entry of a cursor: flags, place of the snapshot, term, end and mark.
-type Row = [u64; 5];
+type Row = [u64; 7];
 
 /// A cursor in compact form.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) struct Token {
     /// Present if the positions are only upper bounds.
     pub(super) digest: Option<[u8; 8]>,
     /// Runs of equal numbers: the XOR with the previous run, and the length.
-    columns: [Vec<(u64, u16)>; 5],
+    columns: [Vec<(u64, u16)>; 7],
 }
 
 fn row_of(progress: Progress) -> Row {
@@ -45,10 +45,11 @@ fn row_of(progress: Progress) -> Row {
         (flags | (u64::from(database.0) << FLAG_BITS), place)
     });
     let (term, end) = progress.position.to_bits();
-    [PRESENT | flags, place, term, end, progress.mark]
+    let [horizon, run, offset] = progress.mark.to_bits();
+    [PRESENT | flags, place, term, end, horizon, run, offset]
 }
 
-fn progress_of([flags, place, term, end, mark]: Row) -> Option<Progress> {
+fn progress_of([flags, place, term, end, mark @ ..]: Row) -> Option<Progress> {
     let copied = Copied {
         next: (DatabaseId((flags >> FLAG_BITS) as u16), place),
         needs_reader: flags & NEEDS_READER != 0,
@@ -56,7 +57,7 @@ fn progress_of([flags, place, term, end, mark]: Row) -> Option<Progress> {
     (flags & PRESENT != 0).then_some(Progress {
         position: Position::from_bits((term, end)),
         snapshot: (flags & COPYING != 0).then_some(copied),
-        mark,
+        mark: Mark::from_bits(mark),
     })
 }
 
@@ -65,7 +66,7 @@ impl Cursor {
     pub fn token(&self, label: u32) -> Token {
         let highest = self.iter().map(|(_, it)| it.position).max();
         let bound = highest.filter(|_| self.is_cut && self.iter().count() > 1);
-        let (mut columns, mut last) = (<[Vec<(u64, u16)>; 5]>::default(), Row::default());
+        let (mut columns, mut last) = (<[Vec<(u64, u16)>; 7]>::default(), Row::default());
         for partition in (0..self.partitions()).map(PartitionId) {
             let row = self.get(partition).map_or(Row::default(), |it| {
                 let position = bound.unwrap_or(it.position);
@@ -168,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_token_has_every_entry_of_its_cursor() {
-        let cursor = cursor(|id| [id % 41, id << 30, id % 3, id * 977, id / 100 % 2]);
+        let cursor = cursor(|id| [id % 41, id << 30, id % 3, id * 977, id / 100 % 2, 5, id]);
         let token: Token = cursor.token(9).to_string().parse().unwrap();
         assert_eq!((token.label(), token.digest), (9, None));
         assert_eq!(token.expand(256), Ok(cursor));
@@ -177,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_cut_is_short_and_any_damage_is_noticed() {
-        let mut cursor = cursor(|id| [PRESENT, 0, 1 << 62, (9 << 32) + id, 0]);
+        let mut cursor = cursor(|id| [PRESENT, 0, 1 << 62, (9 << 32) + id, 0, 0, 0]);
         cursor.is_cut = true;
         let text = cursor.token(u32::MAX).to_string();
         assert!(text.len() < 80, "{text}");

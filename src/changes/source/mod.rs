@@ -114,16 +114,7 @@ async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
     check(&node, &partitions)?;
     let (leadership, began_ns) = (Leadership::of(&node, &partitions)?, now_ns());
     let engine = node.engine.clone();
-    let end_of = move |partition| {
-        let position = engine.change_position(&engine.store().lock(partition));
-        (
-            partition,
-            Progress {
-                position,
-                ..Progress::default()
-            },
-        )
-    };
+    let end_of = move |id| (id, reader::present(&engine, &mut engine.store().lock(id)));
     let found: Vec<_> = aside(move || partitions.into_iter().map(end_of).collect()).await;
     let mut positions = vec![Position::ZERO; node.engine.store().layout().count().into()];
     for (partition, progress) in &found {

@@ -6,11 +6,13 @@ use coterie_protocol::PartitionId;
 
 use super::snapshot::Snapshots;
 use crate::changes::filter::Filter;
+use crate::changes::merged::MergedReader;
 use crate::changes::message::{Gap, Plan};
-use crate::changes::{ChangesError, Item, Section};
+use crate::changes::{ChangesError, Item, Mark, Progress, Section};
 use crate::engine::Engine;
-use crate::engine::changes::{ChangeRange, ChangeReader, ChangeSlice, Missing};
+use crate::engine::changes::{ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing};
 use crate::order::Position;
+use crate::store::PartitionGuard;
 use crate::wal::LogOffset;
 
 /// Limits of one round.
@@ -31,6 +33,8 @@ pub(super) enum Read {
 pub(super) struct Reader {
     engine: Arc<Engine>,
     changes: ChangeReader,
+    /// Opened when no snapshot is under way, and again after a change of the consistency mode.
+    merged: Option<MergedReader>,
     snapshots: Snapshots,
     pub filter: Filter,
     /// By partition, the latest position that the result of the last round depends on.
@@ -55,6 +59,7 @@ impl Reader {
                     filter.item(&Item::Reset {
                         partition,
                         position,
+                        mark: progress.mark,
                         keeps_keys: true,
                         requests: &[],
                     });
@@ -79,6 +84,7 @@ impl Reader {
         let is_backfill = plan.until.is_some();
         Reader {
             changes: engine.read_changes(&ranges),
+            merged: None,
             snapshots: if is_backfill {
                 Snapshots::default()
             } else {
@@ -100,7 +106,9 @@ impl Reader {
 
     /// Returns whether a round up to an offset needs neither a lock nor the disk.
     pub fn is_quick(&self, end: LogOffset) -> bool {
-        !self.is_copying() && end.to_u64().saturating_sub(self.offset.to_u64()) <= QUICK_BYTES
+        !self.is_copying()
+            && !self.filter.cursor.has_marks()
+            && end.to_u64().saturating_sub(self.offset.to_u64()) <= QUICK_BYTES
     }
 
     /// Reads a batch, up to an offset or to the last chunk that it takes. Blocks.
@@ -117,7 +125,7 @@ impl Reader {
             if !slice.has_more {
                 self.offset = self.offset.max(limit);
                 if chunk_offset.is_none() {
-                    return Ok(Read::CaughtUp);
+                    return Ok(self.read_merged());
                 }
                 self.snapshots.add_part(&self.engine, &mut self.filter)?;
             }
@@ -126,6 +134,50 @@ impl Reader {
             }
         }
         Ok(Read::Behind)
+    }
+
+    /// Brings the eventually consistent databases as far as the others.
+    fn read_merged(&mut self) -> Read {
+        if !self.filter.cursor.has_marks() {
+            return Read::CaughtUp;
+        }
+        if self.is_copying() {
+            return Read::Behind;
+        }
+        let merged = self.merged.get_or_insert_with(|| {
+            let marks = self.filter.cursor.iter().map(|(id, it)| (id, it.mark));
+            MergedReader::open(&self.engine, &Vec::from_iter(marks))
+        });
+        let slice = merged.read(&self.engine, self.offset);
+        for it in slice.states {
+            self.filter
+                .merged(self.engine.store(), it.partition, it.mark, &it.effects);
+        }
+        match slice.lost {
+            lost if !lost.is_empty() => Read::Ended(Gap {
+                lost,
+                ..Gap::default()
+            }),
+            _ if slice.has_more => Read::Behind,
+            _ => Read::CaughtUp,
+        }
+    }
+
+    /// Gives a mark to the partitions whose consistency mode a record changes. Returns whether reading can go on.
+    fn note_switches(&mut self, record: &ChangeRecord) -> bool {
+        for section in record.sections.iter().filter(|it| it.is_switch) {
+            let progress = self.filter.cursor.get(section.partition);
+            let Some(progress) = progress.filter(|it| it.snapshot.is_none()) else {
+                self.gap.swapped = self.filter.swapped();
+                return false;
+            };
+            // The mark comes first, so that no cursor is past the record without it.
+            let mark = progress.mark.after_switch(&self.engine, record.end);
+            self.filter
+                .merged(self.engine.store(), section.partition, mark, &[]);
+            self.merged = None;
+        }
+        true
     }
 
     /// Adds the records of a slice. Returns whether reading can go on.
@@ -144,6 +196,9 @@ impl Reader {
             return false;
         }
         for record in &slice.records {
+            if !self.note_switches(record) {
+                return false;
+            }
             let sections = record.sections.iter().map(|it| {
                 self.unconfirmed[it.partition.index()] = it.position;
                 Section {
@@ -197,10 +252,19 @@ impl Reader {
     }
 }
 
+/// Returns the progress of a consumer that has a partition's present state.
+pub(super) fn present(engine: &Engine, guard: &mut PartitionGuard<'_>) -> Progress {
+    Progress {
+        position: engine.change_position(guard),
+        snapshot: None,
+        mark: Mark::now(engine, guard),
+    }
+}
+
 /// Begins a snapshot at the present position, and returns that.
 fn reset(engine: &Engine, filter: &mut Filter, partition: PartitionId) -> Position {
-    let (guard, mut requests) = (engine.store().lock(partition), Vec::new());
-    let position = engine.change_position(&guard);
+    let (mut guard, mut requests) = (engine.store().lock(partition), Vec::new());
+    let Progress { position, mark, .. } = present(engine, &mut guard);
     if filter.scope.is_replica {
         guard.encode_requests(&mut requests);
     }
@@ -208,6 +272,7 @@ fn reset(engine: &Engine, filter: &mut Filter, partition: PartitionId) -> Positi
     filter.item(&Item::Reset {
         partition,
         position,
+        mark,
         keeps_keys: false,
         requests: &requests,
     });
