@@ -90,6 +90,7 @@ mod lock;
 mod order;
 mod rdb;
 mod redis_replication;
+mod regions;
 mod seams;
 #[cfg(test)]
 mod simulation;

@@ -3,8 +3,8 @@
 use super::{
     acl, bitmaps, client, cluster, command, config, connection, coterie, debug, dump, expiry,
     functions, geo, hashes, hot_keys, hyperloglog, info, items, keys, latency, lists, memory,
-    modules, object, psync, pubsub, replicaof, scan, scripts, sentinel, server, sets, slowlog,
-    sort, sorted_sets, streams, strings, transactions, wait,
+    modules, object, psync, pubsub, region_link, replicaof, scan, scripts, sentinel, server, sets,
+    slowlog, sort, sorted_sets, streams, strings, transactions, wait,
 };
 use crate::executor::spec::CommandSpec;
 use crate::executor::table::Registry;
@@ -25,6 +25,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     debug::COMMANDS,
     dump::COMMANDS,
     expiry::COMMANDS,
+    region_link::COMMANDS,
     replicaof::COMMANDS,
     psync::COMMANDS,
     functions::COMMANDS,

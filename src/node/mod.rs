@@ -29,6 +29,7 @@ pub(crate) mod processor;
 pub mod pubsub;
 pub mod rates;
 pub(crate) mod region;
+pub(crate) mod region_link;
 pub(crate) mod resources;
 mod shutdowns;
 pub(crate) mod slowlog;
@@ -113,6 +114,8 @@ pub struct Node {
     pub agreed: agreed::Agreed,
     /// `REPLICAOF`.
     pub following: following::Following,
+    /// The link that carries changes between regions.
+    pub(crate) region_link: region_link::RegionLink,
     /// The role of its cluster as a primary or a standby.
     pub(crate) region: region::Regional,
     /// Certificates for TLS; set at the start if the settings use it.
@@ -248,6 +251,7 @@ impl Node {
             ),
             agreed: agreed::Agreed::default(),
             following: following::Following::default(),
+            region_link: Default::default(),
             region: region::Regional::new(config.region_max_lag_ms.into()),
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),
@@ -395,10 +399,12 @@ impl Node {
         applies.then(|| EvictionSettings {
             limit_bytes: config.maxmemory.saturating_sub(overhead).min(most),
             // The source decides which keys there are.
-            policy: EvictionPolicy::of(match self.following.is_on() {
-                true => MaxmemoryPolicy::Noeviction,
-                false => config.maxmemory_policy,
-            }),
+            policy: EvictionPolicy::of(
+                match self.following.is_on() || self.region.is_read_only() {
+                    true => MaxmemoryPolicy::Noeviction,
+                    false => config.maxmemory_policy,
+                },
+            ),
             samples: config.maxmemory_samples as usize,
         })
     }

@@ -216,6 +216,7 @@ impl Prepared {
         running.keep("serve-waiting", blocking::serve_always);
         running.keep("announce-masters", commands::announce_masters);
         running.keep("follow", redis_replication::inbound::follow);
+        running.keep("region-link", crate::regions::link::run);
         running.keep("give-notice", commands::give_notice_of_drains);
         Ok(running)
     }

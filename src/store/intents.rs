@@ -183,13 +183,27 @@ impl Intent {
 
     /// Returns the effect that stores its encoded state, or removes it if that is empty.
     pub fn effect<'a>(&'a self, state: &'a [u8]) -> Effect<'a> {
+        self.operation(state, false)
+    }
+
+    /// Returns the effect that removes it. A standby has to tell an abort from a commit, which waits for its decision.
+    pub fn end(&self, commits: bool) -> Effect<'_> {
+        self.operation(&[], !commits)
+    }
+
+    /// Returns whether such an effect is that of an abort.
+    pub fn is_abort(end: &Effect<'_>) -> bool {
+        matches!(end, Effect::Operation { settled: 1, .. })
+    }
+
+    fn operation<'a>(&'a self, state: &'a [u8], aborts: bool) -> Effect<'a> {
         Effect::Operation {
             key: &self.anchor,
             id: OperationId {
                 origin: ORIGIN,
                 number: self.owner.id,
             },
-            settled: 0,
+            settled: aborts.into(),
             kind: KIND,
             reply: state,
         }

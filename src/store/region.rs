@@ -37,6 +37,16 @@ pub(crate) struct Token {
     pub claim: u64,
 }
 
+impl Token {
+    /// Returns the token of a partition that was opened in an epoch.
+    pub fn last(epoch: u64) -> Token {
+        Token {
+            epoch,
+            claim: u64::MAX,
+        }
+    }
+}
+
 /// The seal and the progress of a partition. This is a stored format.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct Mark {
@@ -44,8 +54,8 @@ pub(crate) struct Mark {
     pub token: Token,
     /// The number of batches that it has ever applied.
     pub sequence: u64,
-    /// The link and the generation that it follows.
-    pub source: (u64, u64),
+    /// The primary's history; `None` unless it belongs to a standby.
+    pub history: Option<u64>,
     /// Its encoded entry of the primary's cursor; empty if it has none.
     pub position: Vec<u8>,
     /// All partitions have what the primary had committed at this time, in Unix milliseconds.

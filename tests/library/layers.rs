@@ -14,6 +14,7 @@ const LAYERS: &[&str] = &[
     "api",
     "server",
     "commands",
+    "regions",
     "redis_replication",
     "changes",
     "executor",

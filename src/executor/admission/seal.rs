@@ -19,7 +19,7 @@ pub(crate) fn check(transaction: &Transaction<'_>, flags: Flags) -> CommandResul
         Ok(())
     } else if flags.is_write() {
         Err(SEALED)
-    } else if transaction.is_loading() {
+    } else if transaction.is_loading() && !flags.contains(Flags::INTERNAL) {
         Err(LOADING)
     } else {
         Ok(())

@@ -343,7 +343,8 @@ fn finish(call: &mut Call<'_, '_>, id: u64, commits: bool) -> CommandResult {
         call.transaction
             .conclude(&intent, commits)
             .map_err(|_| MALFORMED)?;
-        log(call, &intent, &[]);
+        call.transaction
+            .note_operation(intent.database, &intent.end(commits));
     }
     call.reply.ok();
     Ok(())

@@ -1,7 +1,7 @@
 //! State of a connection that is a Redis replica: what it has asked for, and what it is sent.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -20,6 +20,8 @@ pub struct Handshake {
     pub(crate) replica: Option<Arc<Replica>>,
     /// The bytes to send in place of replies, until the connection's task takes them. It closes the connection after the last.
     pub(crate) stream: Option<mpsc::Receiver<Bytes>>,
+    /// For the link of a standby region, the last barrier that it has sent.
+    pub(crate) barrier: Option<Arc<AtomicU64>>,
 }
 
 impl Handshake {

@@ -1,0 +1,45 @@
+//! Applies a primary's change feed exactly once, and seals and opens partitions when a region changes its role.
+//!
+//! Each item becomes a [`change`]. The [`sequencer`] orders those, and the [`applier`] sends them in batches to the
+//! [`leaders`], where the [`handler`] logs them.
+
+mod applier;
+mod change;
+mod fencing;
+pub(crate) mod handler;
+mod leaders;
+pub(crate) mod message;
+mod sequencer;
+mod writing;
+
+pub(crate) use applier::Applier;
+pub(crate) use fencing::{fence, gather, open, progress, seal};
+pub(crate) use leaders::session;
+
+use crate::changes::ChangesError;
+
+/// Why an operation on the partitions has ended. It may have taken effect in some, and can be repeated.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    #[error("another node or a later role has taken over")]
+    Superseded,
+    #[error("the copy from the primary is incomplete")]
+    Incomplete,
+    #[error("the primary sent malformed changes")]
+    Malformed,
+    #[error("the primary uses database {0}: raise 'databases' here")]
+    Database(u16),
+    #[error(
+        "a database is eventually consistent here but not at the primary, so a partition is copied again"
+    )]
+    Consistency,
+    #[error(
+        "too many changes wait for a transaction of a partition that the primary has yet to send"
+    )]
+    Backlog,
+    #[error(transparent)]
+    Changes(#[from] ChangesError),
+    /// With the error of a leader.
+    #[error("{0}")]
+    Failed(String),
+}

@@ -1,0 +1,37 @@
+//! The connection over which a primary pushes its change feed to a standby.
+//!
+//! The standby's [`runner`] connects to any node of the primary, whose [`sender`] answers with the frames of [`wire`].
+//! Neither the sender nor the [`receiver`] knows sockets.
+
+pub(crate) mod news;
+pub(crate) mod receiver;
+mod runner;
+pub(crate) mod sender;
+pub(crate) mod wire;
+
+pub(crate) use news::reached;
+pub(crate) use runner::run;
+
+use super::apply::ApplyError;
+use crate::changes::ChangesError;
+use crate::redis_replication::inbound::trouble::Trouble;
+
+/// Why a link has ended. Another one can go on from the stored positions.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum LinkError {
+    #[error(transparent)]
+    Connection(#[from] Trouble),
+    /// With the primary's reason.
+    #[error("the primary has ended the link: {0}")]
+    Refused(String),
+    #[error("the other side sent a malformed message")]
+    Malformed,
+    #[error("it is not the primary of this standby's link and generation")]
+    NotPrimary,
+    #[error("both sides need the same number of partitions")]
+    Partitions,
+    #[error(transparent)]
+    Changes(#[from] ChangesError),
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+}

@@ -1,0 +1,141 @@
+//! The standby's end of a link: applies frames, and acknowledges them.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::time::Instant;
+
+use super::LinkError;
+use super::news::note_progress;
+use super::wire::{Ack, Frame};
+use crate::changes::Batch;
+use crate::node::Node;
+use crate::redis_replication::inbound::trouble::shown;
+use crate::regions::apply::Applier;
+
+/// Least interval of acknowledgements without a new barrier.
+const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(10);
+/// Number of frames that are taken in before a batch is applied, however little of them is ready.
+const FRAMES_MAX: usize = 256;
+
+/// A connection to the primary, after the hello.
+pub(crate) trait Transport {
+    /// Waits for the next frame. Nothing is lost if the future is dropped.
+    fn receive(&mut self) -> impl Future<Output = Result<Frame, LinkError>> + Send;
+
+    fn acknowledge(&mut self, ack: Ack) -> impl Future<Output = Result<(), LinkError>> + Send;
+}
+
+struct Receiver<'a> {
+    node: &'a Node,
+    applier: Applier,
+    /// The highest barrier that the primary has repeated, and when it first did.
+    repeated: (u64, u64),
+    /// The barrier that is passed next. Later ones wait, so that they can't starve it.
+    awaited: (u64, u64),
+    is_up: bool,
+}
+
+/// Follows the primary until the link fails.
+pub(crate) async fn follow(
+    node: &Node,
+    applier: Applier,
+    transport: &mut impl Transport,
+) -> Result<Infallible, LinkError> {
+    let mut receiver = Receiver {
+        node,
+        applier,
+        repeated: (0, 0),
+        awaited: (0, 0),
+        is_up: false,
+    };
+    let (mut told, mut told_at) = (0, Instant::now());
+    loop {
+        if let Err(error) = receiver.take_frames(transport).await {
+            // These may be the primary's last changes.
+            while receiver.applier.has_work() {
+                receiver.apply().await?;
+            }
+            return Err(error);
+        }
+        let ack = receiver.apply().await?;
+        if ack.barrier != told || told_at.elapsed() >= ACKNOWLEDGE_EVERY {
+            (told, told_at) = (ack.barrier, Instant::now());
+            // A broken connection may still have frames, and then fails too.
+            let _broken = transport.acknowledge(ack).await;
+        }
+        // A single server never has to wait, and would keep the thread from its other tasks.
+        tokio::task::yield_now().await;
+    }
+}
+
+impl Receiver<'_> {
+    /// Takes in what has arrived. Without any work, it first waits for a frame or a barrier.
+    async fn take_frames(&mut self, transport: &mut impl Transport) -> Result<(), LinkError> {
+        if !self.applier.has_work() {
+            let link = &self.node.region_link;
+            tokio::select! {
+                biased;
+                frame = transport.receive() => self.take(frame?)?,
+                () = link.has_barrier.notified() => {}
+            }
+        }
+        for _ in 0..FRAMES_MAX {
+            match self
+                .applier
+                .has_room()
+                .then(|| transport.receive().now_or_never())
+                .flatten()
+            {
+                Some(frame) => self.take(frame?)?,
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, Frame { head, items, bytes }: Frame) -> Result<(), LinkError> {
+        if let Some(reason) = head.error {
+            return Err(LinkError::Refused(shown(reason.as_bytes())));
+        }
+        self.node.region_link.count(bytes, items.len());
+        if head.barrier > self.repeated.0 {
+            self.repeated = (head.barrier, head.sent_ms);
+        }
+        let batch = Batch {
+            items,
+            heartbeat_ms: head.heartbeat_ms,
+        };
+        Ok(self.applier.receive(head.history, &batch, head.sent_ms)?)
+    }
+
+    async fn apply(&mut self) -> Result<Ack, LinkError> {
+        let (link, applier) = (&self.node.region_link, &mut self.applier);
+        self.is_up |= applier.has_work();
+        let resets = applier.apply().await?;
+        let ack = Ack {
+            is_complete: applier.is_complete,
+            copied_partitions: applier.copied_partitions(),
+            applied_until_ms: applier.applied_until_ms,
+            barrier: link.last_barrier(),
+        };
+        if resets > 0 {
+            tracing::info!(
+                partitions = resets,
+                "copying partitions from the primary region"
+            );
+            link.update(|it| it.resets += resets as u64);
+        }
+        if self.is_up {
+            note_progress(self.node, ack);
+        }
+        while applier.is_complete && self.awaited.1 < applier.heartbeat_ms {
+            link.pass_barrier(self.awaited.0);
+            if std::mem::replace(&mut self.awaited, self.repeated) == self.repeated {
+                break;
+            }
+        }
+        Ok(ack)
+    }
+}

@@ -1,0 +1,4 @@
+//! A standby cluster follows a primary in another region. `docs/internals/regions.md` has the rules.
+
+pub(crate) mod apply;
+pub(crate) mod link;
