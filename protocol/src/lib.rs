@@ -21,6 +21,7 @@ pub mod text;
 #[cfg(feature = "tls")]
 pub mod tls;
 pub mod version;
+pub mod watch;
 
 pub use error::ProtocolError;
 pub use frame::Frame;

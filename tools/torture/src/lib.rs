@@ -10,6 +10,7 @@ pub mod error;
 mod faults;
 pub mod history;
 mod load;
+pub mod mirror;
 pub mod network;
 pub mod options;
 pub mod run;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use coterie::doctor::topology::Topology;
 use coterie_protocol::{Frame, OwnedRequest};
 
 use super::connection::Connection;
@@ -21,7 +22,7 @@ pub struct Nodes {
     database: u16,
     /// Give up on a node that is silent for this long
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
-    timeout: Duration,
+    pub timeout: Duration,
     /// Keep trying the nodes in --address, which commas separate, for this long; each at least once
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     retry_for: u64,
@@ -32,6 +33,9 @@ pub struct Nodes {
     current: usize,
     #[arg(skip)]
     connection: Option<Connection>,
+    /// Addresses of the members, as the last node has listed them; `None` if only those in `--address` are used.
+    #[arg(skip)]
+    members: Option<Vec<String>>,
 }
 
 /// Reason why one attempt has no result.
@@ -55,13 +59,29 @@ impl Nodes {
         self.call(&OwnedRequest::new(words), true)
     }
 
-    fn call(&mut self, request: &OwnedRequest, is_write: bool) -> Result<Frame, DataError> {
-        let addresses = Vec::from_iter(
+    /// Also tries the other members of the cluster from now on, if the user may list them.
+    pub fn discover_members(&mut self) {
+        self.members = Some(Vec::new());
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        let given = Vec::from_iter(
             self.target
                 .address
                 .split(',')
                 .map(|it| it.trim().to_owned()),
         );
+        let others = self
+            .members
+            .iter()
+            .flatten()
+            .filter(|it| !given.contains(it));
+        given.iter().chain(others).cloned().collect()
+    }
+
+    fn call(&mut self, request: &OwnedRequest, is_write: bool) -> Result<Frame, DataError> {
+        let addresses = self.addresses();
+        self.current %= addresses.len();
         let start = Instant::now();
         loop {
             let (mut errors, mut may_pass) = (Vec::new(), false);
@@ -96,7 +116,12 @@ impl Nodes {
     fn attempt(&mut self, address: &str, request: &OwnedRequest) -> Result<Frame, Failure> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => self.connect(address)?,
+            None => {
+                let mut connection = self.connect(address)?;
+                let listed = self.list_members(&mut connection);
+                listed.map_err(|error| Failure::NotDone(ClientError::at(address, error)))?;
+                connection
+            }
         };
         match connection.call(self.database, request) {
             Err(error) => Err(Failure::Unknown(ClientError::at(address, error))),
@@ -113,6 +138,17 @@ impl Nodes {
                 Ok(reply)
             }
         }
+    }
+
+    fn list_members(&mut self, connection: &mut Connection) -> std::io::Result<()> {
+        if let Some(members) = &mut self.members {
+            let reply = connection.call(0, &OwnedRequest::new(&["COTERIE.TOPOLOGY"]))?;
+            // A single server may know itself by an address that means another server here.
+            if let Some(topology) = Topology::read(&reply).filter(|it| it.members.len() > 1) {
+                *members = topology.members.into_iter().map(|it| it.address).collect();
+            }
+        }
+        Ok(())
     }
 
     /// The login shows that the node responds, so a write is never sent to one that was frozen before.

@@ -1,7 +1,8 @@
-//! `coterie-ctl get`, `set`, `del` and `list`: reads and writes keys through any of several nodes.
+//! `coterie-ctl get`, `set`, `del`, `list` and `watch`: reads and writes keys through any of several nodes.
 
 mod connection;
 mod failover;
+mod watch;
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal, Read, Write};
@@ -67,6 +68,8 @@ pub enum Command {
         #[command(flatten)]
         common: Common,
     },
+    /// Prints the committed changes of a key, a prefix or a database, until Ctrl-C
+    Watch(watch::Arguments),
 }
 
 #[derive(Args)]
@@ -94,6 +97,8 @@ pub enum DataError {
     Input(io::Error),
     #[error("the value is larger than 512 MiB")]
     TooLarge,
+    #[error("the cursor file {path}: {1}", path = .0.display())]
+    CursorFile(std::path::PathBuf, io::Error),
 }
 
 pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
@@ -109,6 +114,7 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
             writeln!(output, "OK")?;
         }
         Command::Del { keys, common } => writeln!(output, "{}", common.delete(&keys)?)?,
+        Command::Watch(arguments) => arguments.run(output)?,
         Command::List {
             prefix,
             pattern,
