@@ -269,7 +269,7 @@ impl Serialize for Event {
 }
 
 /// The events of whole transactions, and the cursor after them.
-#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Page {
     /// Resumes the watch after these events.

@@ -278,7 +278,7 @@ impl Selector {
         self.all_keys || keys.any(|it| it.access.reads && it.pattern == b"*")
     }
 
-    fn allows_key(&self, key: &[u8], needed: Access) -> bool {
+    pub(crate) fn allows_key(&self, key: &[u8], needed: Access) -> bool {
         self.all_keys
             || self.keys.iter().any(|it| {
                 it.access.covers(needed) && glob::matches(&it.pattern, key, Case::Sensitive)

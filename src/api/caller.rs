@@ -79,6 +79,10 @@ impl Caller {
         &self.connection
     }
 
+    pub fn account(&self) -> &Arc<Account> {
+        &self.account
+    }
+
     pub fn database(&self) -> DatabaseId {
         self.database
     }

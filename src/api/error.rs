@@ -145,7 +145,7 @@ impl ApiError {
     }
 
     /// Upstash's clients read `error`, and others `detail`.
-    fn document(&self) -> String {
+    pub fn document(&self) -> String {
         let status = self.kind.status();
         let document = serde_json::json!({
             "type": "about:blank",

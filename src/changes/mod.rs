@@ -20,6 +20,7 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 mod token;
+pub(crate) mod watch;
 
 use tokio::runtime::Handle;
 

@@ -48,6 +48,7 @@ mod timeout;
 mod transactions;
 mod value;
 mod wait;
+mod watch;
 
 pub(crate) use acl::configured_users;
 pub use acl::{known_commands, load_at_start as load_users};

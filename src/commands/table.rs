@@ -4,7 +4,7 @@ use super::{
     acl, bitmaps, client, cluster, command, config, connection, coterie, debug, dump, expiry,
     functions, geo, hashes, hot_keys, hyperloglog, info, items, keys, latency, lists, memory,
     modules, object, psync, pubsub, region_link, replicaof, scan, scripts, sentinel, server, sets,
-    slowlog, sort, sorted_sets, streams, strings, transactions, wait,
+    slowlog, sort, sorted_sets, streams, strings, transactions, wait, watch,
 };
 use crate::executor::spec::CommandSpec;
 use crate::executor::table::Registry;
@@ -64,6 +64,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     strings::SIBLING_COMMANDS,
     transactions::COMMANDS,
     wait::COMMANDS,
+    watch::COMMANDS,
 ];
 
 /// Makes the commands known to the executor, unless they are already.

@@ -34,6 +34,16 @@ pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
     Ok((milliseconds > 0).then(|| Duration::from_millis(milliseconds)))
 }
 
+/// Parses the milliseconds of `BLOCK`; 0 means for ever (`None`).
+pub(super) fn milliseconds(text: &[u8]) -> Result<Option<Duration>, CommandError> {
+    let timeout = parse_i64(text).ok_or(CommandError::line(
+        "ERR timeout is not an integer or out of range",
+    ))?;
+    let timeout =
+        u64::try_from(timeout).map_err(|_| CommandError::line("ERR timeout is negative"))?;
+    Ok((timeout > 0).then(|| Duration::from_millis(timeout)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

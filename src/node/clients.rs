@@ -1,5 +1,6 @@
 //! The shared state of connections, and the registry of all of them. No I/O.
 
+use std::any::Any;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,6 +51,8 @@ pub struct Client {
     pub details: Mutex<ClientDetails>,
     /// Whether it is disconnected because of `client-output-buffer-limit`.
     pub is_too_slow: AtomicBool,
+    /// The watcher of its last `COTERIE.WATCH`, whose type belongs to a higher layer.
+    pub(crate) watcher: Mutex<Option<Box<dyn Any + Send>>>,
     silent: AtomicBool,
     killed: AtomicBool,
     wake: Notify,
@@ -257,6 +260,7 @@ impl Client {
                 listens_to: [0; 3],
             }),
             is_too_slow: AtomicBool::new(false),
+            watcher: Mutex::new(None),
             silent: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             wake: Notify::new(),

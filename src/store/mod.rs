@@ -59,7 +59,7 @@ pub use crate::compat::store::*;
 use crate::order::{PartitionCopy, Term};
 pub use access::AccessClock;
 pub use blocks::Fields;
-pub(crate) use blocks::{Blocks, ColdShelf, ShelfCopy, Shelves};
+pub(crate) use blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, Shelves};
 pub use checksum::Checksum;
 pub use collection::{
     Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,

@@ -7,6 +7,7 @@ mod reflection;
 mod requests;
 mod service;
 mod status;
+mod watch;
 
 use std::sync::Arc;
 

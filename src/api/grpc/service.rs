@@ -2,6 +2,7 @@
 
 use coterie_grpc::coterie_server::Coterie;
 use coterie_grpc::{self as pb, message};
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::requests::{self, condition, configured, target};
@@ -125,6 +126,14 @@ impl Coterie for Service {
         Ok(Response::new(message!(pb::ComputeResponse {
             result: String::from_utf8_lossy(&json).into_owned()
         })))
+    }
+
+    async fn watch(
+        &self,
+        request: Request<pb::WatchRequest>,
+    ) -> Answer<BoxStream<pb::WatchResponse>> {
+        let messages = super::watch::begin(self.0.clone(), request.into_inner()).await?;
+        Ok(Response::new(messages))
     }
 
     async fn metadata(&self, _: Request<pb::MetadataRequest>) -> Answer<pb::MetadataResponse> {

@@ -8,6 +8,7 @@ mod items;
 mod keys;
 mod metadata;
 mod ranges;
+mod watch;
 
 pub use condition::{Condition, Etag};
 pub use functions::{Compute, compute, delete_function, function, functions, register_function};
@@ -15,3 +16,4 @@ pub use items::{Action, Item, Outcome, Target, batch, delete_item, get_item, put
 pub use keys::{KeyWrite, Stored, delete_key, get_key, put_key};
 pub use metadata::{metadata, obstacles};
 pub use ranges::{Page, Range, range};
+pub use watch::watch;

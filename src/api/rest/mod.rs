@@ -12,6 +12,7 @@ mod route;
 mod statistics;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use std::sync::Arc;
 
@@ -47,6 +48,7 @@ pub async fn answer(connection: &Arc<Connection>, request: Request) -> Result<Re
         Endpoint::DeleteFunction => Box::pin(functions::delete(call()?)).await,
         Endpoint::ClusterStatistics => Box::pin(statistics::cluster(call()?)).await,
         Endpoint::AdminStatistics => Box::pin(statistics::admin(call()?)).await,
+        Endpoint::Watch => Box::pin(watch::get(call()?)).await,
         Endpoint::Health => Ok(statistics::health(connection)),
         Endpoint::Description => Ok(response::typed("application/json", OPENAPI)),
     }

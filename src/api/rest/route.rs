@@ -26,6 +26,7 @@ pub enum Endpoint {
     DeleteFunction,
     ClusterStatistics,
     AdminStatistics,
+    Watch,
     Health,
     Description,
 }
@@ -46,6 +47,7 @@ impl Endpoint {
             Range => ["prefix from to reverse limit cursor", COMMON],
             ReadingCall => ["fn arg prefix from to reverse limit", COMMON],
             WritingCall => ["fn prefix from to reverse limit", COMMON],
+            Watch => ["key prefix cursor db", ""],
             ClusterStatistics | AdminStatistics => ["db", ""],
             Functions | PostFunction | GetFunction | DeleteFunction | Health | Description => {
                 ["", ""]
@@ -158,6 +160,7 @@ fn resolve(path: &str) -> Option<(Methods, &str, &str)> {
         "/api/v1/cluster/health" => ("GET, HEAD", &[Health; 2]),
         "/api/v1/cluster/stats" => ("GET, HEAD", &[ClusterStatistics; 2]),
         "/api/v1/admin/stats" => ("GET, HEAD", &[AdminStatistics; 2]),
+        "/api/v1/watch" => ("GET", &[Watch]),
         "/openapi.json" => ("GET, HEAD", &[Description; 2]),
         _ => return None,
     };

@@ -1,6 +1,5 @@
 //! Streams the messages of `SUBSCRIBE` and `PSUBSCRIBE` as server-sent events.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::time::Duration;
 
@@ -9,14 +8,11 @@ use coterie_protocol::OwnedRequest;
 use coterie_protocol::frame::next_token;
 use coterie_protocol::internal::delivery::Fence;
 use futures_util::stream;
-use http_body_util::StreamBody;
-use hyper::body::Frame;
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::connection::{InProgress, SMALL_BYTES};
-use crate::api::{ApiError, Body, Caller, ErrorKind, Response};
+use crate::api::{ApiError, Caller, ErrorKind, Response, response};
 use crate::cluster::replication::peers::NodeSet;
 use crate::executor::execute_one;
 use crate::executor::session::Session;
@@ -64,17 +60,8 @@ pub async fn subscribe(caller: &Caller, request: &OwnedRequest) -> Result<Respon
     // hyper doesn't poll the body of a client that has stopped reading, which must lose its subscription all the same.
     // The response ends with the task, however that ends.
     tokio::spawn(subscriber.serve(sender));
-    let events = stream::poll_fn(move |context| {
-        let events = receiver.poll_recv(context);
-        events.map(|it| it.map(|bytes| Ok::<_, Infallible>(Frame::data(bytes))))
-    });
-    let mut response = Response::new(Body::Stream(tonic::body::Body::new(StreamBody::new(
-        events,
-    ))));
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(response)
+    let events = stream::poll_fn(move |context| receiver.poll_recv(context));
+    Ok(response::event_stream(events))
 }
 
 impl Subscriber {

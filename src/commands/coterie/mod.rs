@@ -50,6 +50,10 @@ const HELP: &[&str] = &[
     "    Wait until this many Redis replicas of this node have every write that the cluster has",
     "    acknowledged. The timeout is in milliseconds; 0 waits forever.",
     "    Reply: the number of Redis replicas that have those writes.",
+    "COTERIE.WATCH <cursor> [KEY <key> | PREFIX <prefix>] [BLOCK <milliseconds>]",
+    "    Return the next committed changes of a key, a prefix or the selected database. The first",
+    "    cursor is `now` or `snapshot`. BLOCK waits for changes; 0 waits forever.",
+    "    Reply: an array of the next cursor and an array of events, each of which is a map.",
 ];
 
 fn help(call: &mut Control<'_, '_>) -> CommandResult {

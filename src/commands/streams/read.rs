@@ -9,6 +9,7 @@ use coterie_protocol::{OwnedRequest, Request};
 use super::id::id;
 use super::reply::{write_entries, write_streams};
 use super::stream;
+use crate::commands::timeout::milliseconds;
 use crate::commands::value::stream_of;
 use crate::executor::blocking::{Patience, Wait};
 use crate::executor::cold::shelves::Direction;
@@ -54,7 +55,7 @@ impl<'a> Reading<'a> {
             let more = request.len() - at - 1;
             let is = |name: &str| request.arg(at).eq_ignore_ascii_case(name.as_bytes());
             if is("block") && more > 0 {
-                reading.block = Some(timeout(request.arg(at + 1))?);
+                reading.block = Some(milliseconds(request.arg(at + 1))?);
                 at += 2;
             } else if is("count") && more > 0 {
                 let count = parse_i64(request.arg(at + 1)).ok_or(CommandError::NotInteger)?;
@@ -116,16 +117,6 @@ impl<'a> Reading<'a> {
         };
         call.wait(refine(Wait::new(Kind::Stream, timeout, self.keys)))
     }
-}
-
-/// Parses the milliseconds of `BLOCK`; 0 means for ever (`None`).
-fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
-    let timeout = parse_i64(text).ok_or(CommandError::line(
-        "ERR timeout is not an integer or out of range",
-    ))?;
-    let timeout =
-        u64::try_from(timeout).map_err(|_| CommandError::line("ERR timeout is negative"))?;
-    Ok((timeout > 0).then(|| Duration::from_millis(timeout)))
 }
 
 fn min_idle(text: &[u8]) -> Result<u64, CommandError> {

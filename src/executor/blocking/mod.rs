@@ -28,8 +28,9 @@ use crate::node::blocked::Interest;
 use crate::node::long_commands::End;
 use crate::store::{Entry, Kind};
 
-pub(super) use elsewhere::Absence;
-pub(super) use park::{UNBLOCKED, ended, park_elsewhere, park_here, until};
+pub(crate) use elsewhere::Absence;
+pub(crate) use park::{UNBLOCKED, ended};
+pub(super) use park::{park_elsewhere, park_here, until};
 pub use places::Answer;
 pub(crate) use places::{Places, Verb};
 pub(super) use serve::{await_woken, serve_after};

@@ -1,0 +1,128 @@
+//! Turns the items of the feed into the events of a page, or into lines of JSON.
+
+use std::ops::Range;
+
+use coterie_protocol::watch::{Event, EventType, Field};
+use coterie_protocol::{DatabaseId, PartitionId, Partitions, Slot};
+
+use super::access::Readable;
+use super::effects::translate;
+use crate::changes::{Batch, ChangesError, Item};
+use crate::store::effect::{Effects, is_expiry};
+
+/// Memory that the events of transactions may take beyond their batch. A packed element grows a hundredfold.
+const GROWTH_BYTES_MAX: usize = 64 << 20;
+
+/// Takes an event with its database, and its key unless it concerns slots. The key is not copied before it is accepted.
+type Visitor<'v> = &'v mut dyn FnMut(DatabaseId, Option<&[u8]>, Event);
+
+/// Returns the events of a batch; `None` if they are so many that a snapshot must replace them. `is_complete` says that
+/// no snapshot is under way after the batch.
+pub(super) fn events_of(
+    batch: &Batch,
+    layout: Partitions,
+    readable: &Readable,
+    is_complete: bool,
+) -> Result<Option<Vec<Event>>, ChangesError> {
+    let (mut events, mut ends_snapshot) = (Vec::new(), false);
+    let mut room = Some(GROWTH_BYTES_MAX + batch.items.len());
+    for item in batch.items() {
+        let item = item?;
+        ends_snapshot |= matches!(item, Item::SnapshotEnd { .. });
+        visit_item(&item, layout, &mut |_, key, event| match key {
+            None => push_slots(&mut events, event),
+            Some(key) if room.is_some() && readable.contains(key) => {
+                let event = event.with_bytes(Field::Key, key);
+                if !matches!(item, Item::Snapshot { .. }) {
+                    room = room.and_then(|it| it.checked_sub(event.size()));
+                }
+                events.push(event);
+            }
+            Some(_) => {}
+        })?;
+    }
+    if ends_snapshot && is_complete {
+        events.push(Event::new(EventType::Synced));
+    }
+    Ok(room.map(|_| events))
+}
+
+/// Appends a line for each event of an item, with its database.
+pub(crate) fn write_json_lines(
+    item: &Item<'_>,
+    layout: Partitions,
+    out: &mut Vec<u8>,
+) -> Result<(), ChangesError> {
+    visit_item(item, layout, &mut |database, key, mut event| {
+        if let Some(key) = key {
+            event = event.with_bytes(Field::Key, key);
+        }
+        let database = (event.kind() != EventType::Reset).then_some(database.0.into());
+        let event = event.with_number(Field::Database, database);
+        serde_json::to_writer(&mut *out, &event).expect("a vector takes any event");
+        out.push(b'\n');
+    })
+}
+
+/// Joins the flushes or resets of neighboring partitions.
+fn push_slots(events: &mut Vec<Event>, event: Event) {
+    let earlier = events.pop_if(|last| {
+        last.kind() == event.kind()
+            && last.number(Field::LastSlot).map(|it| it + 1) == event.number(Field::Slot)
+    });
+    events.push(event.with_number(Field::Slot, earlier.and_then(|it| it.number(Field::Slot))));
+}
+
+fn visit_item(item: &Item<'_>, layout: Partitions, visit: Visitor<'_>) -> Result<(), ChangesError> {
+    let mut visit_effects =
+        |partition: PartitionId, database, effects: &[u8], time_ms| -> Result<(), ChangesError> {
+            let is_expiry = is_expiry(effects);
+            for effect in Effects::new(database, effects) {
+                let (database, effect) = effect.map_err(|_| ChangesError::Malformed)?;
+                let slot = effect.key().map(|key| u64::from(Slot::of(key).number()));
+                translate(&effect, is_expiry, &mut |event| {
+                    let event = match slot {
+                        Some(_) => event.with_number(Field::Slot, slot),
+                        None => with_slots(event, layout.slots(partition)),
+                    };
+                    visit(
+                        database,
+                        effect.key(),
+                        event.with_number(Field::Time, time_ms),
+                    );
+                });
+            }
+            Ok(())
+        };
+    match *item {
+        Item::Transaction(sections) => sections.iter().try_for_each(|it| {
+            visit_effects(
+                it.partition,
+                it.database,
+                it.effects,
+                Some(it.version.millis()),
+            )
+        }),
+        Item::Snapshot {
+            partition,
+            database,
+            effects,
+            ..
+        } => visit_effects(partition, database, effects, None),
+        Item::Merged {
+            partition, effects, ..
+        } => visit_effects(partition, DatabaseId::DEFAULT, effects, None),
+        Item::Reset { partition, .. } => {
+            let reset = with_slots(Event::new(EventType::Reset), layout.slots(partition));
+            visit(DatabaseId::DEFAULT, None, reset);
+            Ok(())
+        }
+        Item::SnapshotEnd { .. } => Ok(()),
+    }
+}
+
+fn with_slots(event: Event, slots: Range<u16>) -> Event {
+    event
+        .with_number(Field::Slot, Some(slots.start.into()))
+        .with_number(Field::LastSlot, slots.max().map(u64::from))
+}

@@ -1,0 +1,166 @@
+//! Watches: the feed of one database as events, within a user's permissions. `docs/guides/watch.md` describes them.
+
+mod access;
+mod effects;
+mod items;
+pub(crate) mod poll;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::DatabaseId;
+use coterie_protocol::watch::{NOW, Page, SNAPSHOT};
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Batch, ChangesError, Keys, Scope, Start, Subscription, Token};
+use crate::acl::Account;
+use crate::cluster::replication::aside::aside;
+use crate::executor::CommandError;
+use crate::node::Node;
+pub(crate) use access::COMMAND;
+use access::Readable;
+pub(crate) use items::write_json_lines;
+
+/// Interval at which an idle watch gets a new cursor, and its permissions are checked.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(5);
+/// Largest batch that is converted on the caller's thread.
+const INLINE_BYTES: usize = 16 << 10;
+/// The bits of a cursor's label that don't depend on permissions.
+const SELECTION_BITS: u32 = 0xff;
+
+/// The keys that a client asks for, and its user.
+#[derive(Clone)]
+pub(crate) struct Selection {
+    pub database: DatabaseId,
+    pub keys: Keys,
+    /// `None` for a client that may do everything.
+    pub account: Option<Arc<Account>>,
+}
+
+impl Selection {
+    /// Identifies the keys whose events have led to a cursor.
+    fn label(&self, readable: &Readable) -> u32 {
+        let (is_one, name): (bool, &[u8]) = match &self.keys {
+            Keys::All => (false, b""),
+            Keys::Prefix(prefix) => (false, prefix),
+            Keys::One(key) => (true, key),
+        };
+        let asked = xxh3_64_with_seed(name, 2 * u64::from(self.database.0) + u64::from(is_one));
+        let allowed = xxh3_64_with_seed(&readable.rules(), asked);
+        (asked as u32 & SELECTION_BITS) | (allowed as u32 & !SELECTION_BITS)
+    }
+
+    fn scope(&self) -> Scope {
+        Scope {
+            database: Some(self.database),
+            keys: self.keys.clone(),
+            ..Scope::default()
+        }
+    }
+}
+
+/// Reads the feed only on demand, so a slow client holds at most one page.
+pub(crate) struct Watcher {
+    node: Arc<Node>,
+    selection: Selection,
+    subscription: Subscription,
+    label: u32,
+    /// The number of partitions that may have its keys.
+    partitions: usize,
+    unconverted: Option<Batch>,
+    last_batch: Instant,
+    is_caught_up: bool,
+}
+
+impl Watcher {
+    /// Begins at `now`, at `snapshot`, or after a cursor.
+    pub async fn open(
+        node: &Arc<Node>,
+        selection: Selection,
+        cursor: &[u8],
+    ) -> Result<Watcher, CommandError> {
+        let mut label = selection.label(&Readable::of(node, &selection)?);
+        let start = match str::from_utf8(cursor).unwrap_or_default() {
+            word if word.eq_ignore_ascii_case(NOW) => Start::Now,
+            word if word.eq_ignore_ascii_case(SNAPSHOT) => Start::Snapshot,
+            text => {
+                let token: Token = text.parse().map_err(refusal)?;
+                if token.label() & SELECTION_BITS != label & SELECTION_BITS {
+                    return Err(CommandError::line(
+                        "ERR This cursor belongs to a watch of other keys or another database. Begin with 'snapshot' or 'now'.",
+                    ));
+                }
+                label = token.label();
+                Start::Token(token)
+            }
+        };
+        let subscription = Subscription::open(node, selection.scope(), start, HEARTBEAT).await;
+        Ok(Watcher {
+            node: node.clone(),
+            subscription: subscription.map_err(refusal)?,
+            label,
+            partitions: selection.scope().partitions(node.engine.store()).len(),
+            selection,
+            unconverted: None,
+            last_batch: Instant::now(),
+            is_caught_up: false,
+        })
+    }
+
+    /// Returns the next page, which may have no events. The watcher must be dropped if this fails or is cancelled.
+    pub async fn next(&mut self) -> Result<Page, CommandError> {
+        loop {
+            self.wait().await?;
+            let readable = self.check_permissions()?;
+            let Some(batch) = self.unconverted.take() else {
+                continue;
+            };
+            let cursor = self.subscription.cursor();
+            let is_complete = !cursor.is_copying() && cursor.iter().count() >= self.partitions;
+            self.is_caught_up = is_complete && batch.heartbeat_ms.is_some();
+            let (layout, is_small) = (
+                self.node.engine.store().layout(),
+                batch.items.len() <= INLINE_BYTES,
+            );
+            let convert = move || items::events_of(&batch, layout, &readable, is_complete);
+            let events = if is_small {
+                convert()
+            } else {
+                aside(convert).await
+            };
+            match events.map_err(refusal)? {
+                Some(events) => {
+                    let cursor = self.subscription.cursor().token(self.label);
+                    return Ok(Page::new(cursor.to_string(), events));
+                }
+                None => self.subscription.reset(),
+            }
+        }
+    }
+
+    /// Waits for the batch of the next page. It may be cancelled.
+    async fn wait(&mut self) -> Result<(), CommandError> {
+        if self.unconverted.is_none() {
+            self.check_permissions()?;
+            self.unconverted = Some(self.subscription.next().await.map_err(refusal)?);
+            self.last_batch = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Starts over if the user's key patterns have changed, since the client lacks some keys and must drop others.
+    fn check_permissions(&mut self) -> Result<Readable, CommandError> {
+        let readable = Readable::of(&self.node, &self.selection)?;
+        let label = self.selection.label(&readable);
+        if label != self.label {
+            (self.label, self.unconverted) = (label, None);
+            self.subscription.reset();
+        }
+        Ok(readable)
+    }
+}
+
+fn refusal(error: ChangesError) -> CommandError {
+    CommandError::Line(format!("{} {error}", error.code()).into())
+}
