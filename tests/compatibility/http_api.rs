@@ -9,7 +9,7 @@ use coterie_harness::{api, repository};
 use crate::clients::packages::python;
 
 /// Returns whether a text is what the guide shows, where `…` stands for anything.
-fn fits(text: &str, shown: &str) -> bool {
+pub fn fits(text: &str, shown: &str) -> bool {
     let Some((head, tail)) = shown.split_once('…') else {
         return text == shown;
     };

@@ -2,6 +2,7 @@
 
 mod api;
 mod backup;
+mod changes;
 mod cluster;
 mod crash;
 mod ctl_data;

@@ -9,7 +9,7 @@ use coterie_harness::{Authority, api, repository};
 
 use super::packages::{python, python_script, run_script};
 
-fn grpcurl() -> String {
+pub fn grpcurl() -> String {
     from_conda("COTERIE_TEST_GRPCURL", "grpcurl", "1.9.3")
 }
 

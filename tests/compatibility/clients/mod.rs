@@ -15,3 +15,4 @@ mod sentinel;
 mod tls;
 mod tools;
 mod upstash;
+mod watch;

@@ -1,0 +1,113 @@
+//! `COTERIE.WATCH`: blocking, permissions and bad requests.
+
+use coterie_harness::{Connection, Reply, wait_until};
+
+use super::{Watcher, run_all, server, summary};
+
+#[track_caller]
+fn fails(reply: Reply, code: &str, part: &str) {
+    assert!(
+        reply.is_error(code) && reply.text().contains(part),
+        "{reply}"
+    );
+}
+
+fn block(watcher: &Watcher, client: &mut Connection, admin: &mut Connection) {
+    client
+        .send(format!("{} BLOCK 0\r\n", watcher.request()).as_bytes())
+        .unwrap();
+    wait_until("the watch blocks", || admin.info("blocked_clients") == 1);
+}
+
+#[test]
+fn bad_requests_are_explained() {
+    let (own, other) = (server(&[]), server(&[]));
+    let client = &mut own.connect();
+    let cursor = client.run("COTERIE.WATCH now").items()[0].text();
+    let foreign = other.connect().run("COTERIE.WATCH now").items()[0].text();
+    for (arguments, part) in [
+        ("now KEY", "syntax"),
+        ("now KEY a PREFIX b", "syntax"),
+        ("now BLOCK -1", "negative"),
+        ("\"\"", "damaged"),
+        ("\"\\xff\"", "damaged"),
+        (&cursor[..cursor.len() - 4], "damaged"),
+        (&cursor.to_lowercase(), "damaged"),
+        (&foreign, "another cluster"),
+        (&format!("{cursor} PREFIX a"), "other keys"),
+    ] {
+        fails(
+            client.run(&format!("COTERIE.WATCH {arguments}")),
+            "ERR",
+            part,
+        );
+    }
+    run_all(client, "SELECT 1");
+    fails(
+        client.run(&format!("COTERIE.WATCH {cursor}")),
+        "ERR",
+        "another database",
+    );
+    run_all(client, "CONFIG SET change-log-size 0");
+    fails(client.run("COTERIE.WATCH now"), "ERR", "change-log-size");
+}
+
+#[test]
+fn a_blocked_watch_ends_with_a_change_a_timeout_or_its_connection() {
+    let mut server = server(&[]);
+    let (admin, mut client) = (&mut server.connect(), server.connect());
+    let id = client.run("CLIENT ID").text();
+    let mut watcher = Watcher::new("KEY k");
+    watcher.catch_up(&mut client);
+    let page = client
+        .run(&format!("{} BLOCK 1", watcher.request()))
+        .items();
+    assert!(page[1].items().is_empty());
+
+    block(&watcher, &mut client, admin);
+    run_all(admin, "SET kk 1; MULTI; SET k 1; DEL k; EXEC");
+    let events = watcher.mirror.apply_reply(&client.read_raw().unwrap().1);
+    assert_eq!(summary(&events.unwrap()), "set k, del k");
+
+    block(&watcher, &mut client, admin);
+    run_all(admin, &format!("CLIENT UNBLOCK {id} ERROR"));
+    fails(client.read(), "UNBLOCKED", "");
+
+    block(&watcher, &mut client, admin);
+    client = server.connect();
+    wait_until("the client has left", || admin.info("blocked_clients") == 0);
+    block(&watcher, &mut client, admin);
+    assert!(server.terminate().success());
+}
+
+#[test]
+fn a_watch_follows_the_permissions_of_its_user() {
+    let server = server(&[]);
+    let (admin, client) = (&mut server.connect(), &mut server.connect());
+    run_all(
+        admin,
+        "ACL SETUSER ada on nopass +@read %R~a* %W~b* \"(+get ~c*)\"; MSET a 1 b 1 c 1",
+    );
+    run_all(client, "AUTH ada any");
+    let mut watcher = Watcher::new("");
+    assert_eq!(summary(&watcher.catch_up(client)), "set a, synced");
+    run_all(admin, "ACL SETUSER ada +ping; MSET a 2 b 2 c 2");
+    assert_eq!(summary(&watcher.catch_up(client)), "set a");
+    fails(client.run("COTERIE.WATCH now KEY c"), "NOPERM", "key");
+
+    block(&watcher, client, admin);
+    run_all(admin, "ACL SETUSER ada resetkeys ~b*; SET a secret");
+    let mut events = watcher
+        .mirror
+        .apply_reply(&client.read_raw().unwrap().1)
+        .unwrap();
+    events.extend(watcher.catch_up(client));
+    assert_eq!(summary(&events), "set b, synced");
+    watcher.compare(admin, "b*").unwrap();
+
+    block(&watcher, client, admin);
+    run_all(admin, "ACL SETUSER ada -coterie.watch; SET b secret");
+    fails(client.read(), "NOPERM", "coterie.watch");
+    // Another user can take the cursor over, and gets the keys that it lacks.
+    watcher.assert_mirrors(admin, "*");
+}
