@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use coterie_protocol::DatabaseId;
 use coterie_protocol::watch::{NOW, Page, SNAPSHOT};
-use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Batch, ChangesError, Keys, Scope, Start, Subscription, Token};
@@ -69,7 +68,6 @@ pub(crate) struct Watcher {
     /// The number of partitions that may have its keys.
     partitions: usize,
     unconverted: Option<Batch>,
-    last_batch: Instant,
     is_caught_up: bool,
 }
 
@@ -103,7 +101,6 @@ impl Watcher {
             partitions: selection.scope().partitions(node.engine.store()).len(),
             selection,
             unconverted: None,
-            last_batch: Instant::now(),
             is_caught_up: false,
         })
     }
@@ -116,8 +113,7 @@ impl Watcher {
             let Some(batch) = self.unconverted.take() else {
                 continue;
             };
-            let cursor = self.subscription.cursor();
-            let is_complete = !cursor.is_copying() && cursor.iter().count() >= self.partitions;
+            let is_complete = self.is_complete();
             self.is_caught_up = is_complete && batch.heartbeat_ms.is_some();
             let (layout, is_small) = (
                 self.node.engine.store().layout(),
@@ -139,12 +135,17 @@ impl Watcher {
         }
     }
 
+    /// Returns whether no snapshot is under way or still to come.
+    fn is_complete(&self) -> bool {
+        let cursor = self.subscription.cursor();
+        !cursor.is_copying() && cursor.iter().count() >= self.partitions
+    }
+
     /// Waits for the batch of the next page. It may be cancelled.
     async fn wait(&mut self) -> Result<(), CommandError> {
         if self.unconverted.is_none() {
             self.check_permissions()?;
             self.unconverted = Some(self.subscription.next().await.map_err(refusal)?);
-            self.last_batch = Instant::now();
         }
         Ok(())
     }

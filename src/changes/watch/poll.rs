@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::watch::Page;
+use futures_util::FutureExt as _;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{HEARTBEAT, Selection, Watcher};
+use super::{Selection, Watcher};
 use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
 use crate::node::clients::Client;
 
 /// Time for which a watcher waits for its client's next request.
 const KEPT_FOR: Duration = Duration::from_secs(60);
+/// Time for which a request without a timeout waits at a watcher that may have more.
+const GRACE: Duration = Duration::from_millis(50);
 
 /// Ends the wait for events, with an empty page or an error.
 pub(crate) type Timeout = Pin<Box<dyn Future<Output = CommandResult> + Send>>;
@@ -36,11 +39,16 @@ pub(crate) async fn poll(
 ) -> Result<Page, CommandError> {
     let mut cursor = cursor.to_vec();
     if let Some((mut watcher, page)) = take(client, &selection, &cursor) {
-        let page = find_events(&mut watcher, page, &mut timeout).await?;
+        let page = if timeout.is_none() && watcher.is_complete() && !watcher.is_caught_up {
+            let grace: Timeout = Box::pin(tokio::time::sleep(GRACE).map(Ok));
+            find_events(&mut watcher, page, &mut Some(grace)).await?
+        } else {
+            find_events(&mut watcher, page, &mut timeout).await?
+        };
         if timeout.is_some() || !page.events.is_empty() {
             return Ok(keep(client, watcher, page));
         }
-        // Its heartbeat may be older than this call.
+        // Only a new subscription has a heartbeat at once, which proves that nothing is missing.
         cursor = page.cursor.into_bytes();
     }
     let mut watcher = Watcher::open(node, selection, &cursor).await?;
@@ -83,10 +91,6 @@ fn take(client: &Client, selection: &Selection, cursor: &[u8]) -> Option<(Watche
 }
 
 fn keep(client: &Arc<Client>, watcher: Watcher, page: Page) -> Page {
-    // Short timeouts must not hide that this node is cut off. Opening a new watcher reports that.
-    if watcher.last_batch.elapsed() > 2 * HEARTBEAT {
-        return page;
-    }
     let weak = Arc::downgrade(client);
     let expiry = tokio::spawn(async move {
         tokio::time::sleep(KEPT_FOR).await;
