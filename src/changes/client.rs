@@ -30,12 +30,32 @@ pub(super) fn by_leader(
     for &partition in partitions {
         let host = match node.others().map(|it| it.leader(partition)) {
             None | Some(Leader::Own(_)) => None,
-            Some(Leader::Peer(peer)) => Some(peer.id),
+            // That peer may only be a relay.
+            Some(Leader::Peer(peer)) => Some(elected(node, partition).unwrap_or(peer.id)),
             Some(Leader::Nobody) => continue,
         };
         led.entry(host).or_default().push(partition);
     }
     led
+}
+
+fn elected(node: &Node, partition: PartitionId) -> Option<NodeId> {
+    let replication = node.others()?;
+    let term = replication.ordered.leaders.term(partition);
+    replication.peer_of(term.leader()).map(|it| it.id)
+}
+
+/// Returns a live node that may reach another, if this one can't (R15).
+fn relay_to(node: &Node, id: NodeId) -> Option<NodeId> {
+    let peers = &node.others()?.peers;
+    peers.find(id).filter(|it| it.is_out_of_reach())?;
+    let all = peers.all();
+    let live: Vec<_> = all[1..]
+        .iter()
+        .filter(|it| it.id != id && it.is_live())
+        .collect();
+    live.get(crate::seams::random_range(0..live.len().max(1)))
+        .map(|it| it.id)
 }
 
 /// Returns the connected nodes, this one last.
@@ -59,9 +79,17 @@ pub(super) async fn ask(node: &Arc<Node>, host: Host, request: Request) -> Answe
     let Some(id) = host else {
         return source::answer(node, request).await;
     };
+    match relay_to(node, id) {
+        Some(relay) => call(node, relay, &Request::Relay(id, request.encode()).encode()).await,
+        None => call(node, id, &request.encode()).await,
+    }
+}
+
+/// Sends an encoded request over the link to a node.
+pub(super) async fn call(node: &Node, id: NodeId, request: &[u8]) -> Answer {
     let peer = node.replication().and_then(|it| it.peers.find(id));
     let (peer, link) = peer.zip(link_to(node, id)).ok_or(Unavailable)?;
-    let reply = link.call_in_background(Service::Order, &request.encode());
+    let reply = link.call_in_background(Service::Order, request);
     tokio::select! {
         biased;
         reply = reply => decode_answer(&reply.map_err(|_| Unavailable)?),

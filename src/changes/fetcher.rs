@@ -216,7 +216,9 @@ impl Fetcher {
         }
         self.failing_since = None;
         let all_at = self.open.iter().map(|it| it.complete_at).min().flatten();
-        let heartbeat = all_at.filter(|_| all_at > self.complete_at);
+        // The time may stay the same, since an idle source reports less often.
+        let has_caught_up = complete_at.is_some() && !delivery.items.is_empty();
+        let heartbeat = all_at.filter(|_| all_at > self.complete_at || has_caught_up);
         self.complete_at = self.complete_at.max(all_at);
         Ok((delivery.items, heartbeat))
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::PartitionId;
+use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::{ChangesError, Cursor, Progress, Scope};
@@ -41,6 +41,8 @@ pub(super) enum Request {
     Ends(Vec<PartitionId>),
     /// Asks any node for the last positions that are not beyond a bound.
     Locate(Vec<PartitionId>, Position),
+    /// Passes an encoded request on to another node.
+    Relay(NodeId, Vec<u8>),
 }
 
 /// The reason why a source ends. It is empty if the targets are reached.

@@ -41,6 +41,11 @@ impl Consensus {
         }
     }
 
+    pub fn drain(&mut self, node: NodeId) {
+        self.agree(&Change::Drain { node });
+        self.rebalance();
+    }
+
     pub fn set_layout(&mut self, layout: Layout) {
         self.agree(&self.topology.layout_change(layout));
     }

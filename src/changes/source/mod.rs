@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::ChangesError::{self, Malformed, Unavailable};
 use super::message::{Answer, Delivery, Plan, Request, encode_answer};
-use super::{Feed, Progress, runtime_of};
+use super::{Feed, Progress, client, runtime_of};
 use crate::clock::now_ns;
 use crate::cluster::replication::aside::aside;
 use crate::cluster::transport::{CallId, Inbound};
@@ -61,6 +61,7 @@ pub(super) async fn answer(node: &Arc<Node>, request: Request) -> Answer {
             let found = runtime_of(node).spawn(ends(node.clone(), partitions));
             return found.await.map_err(|_| Unavailable)?;
         }
+        Request::Relay(to, request) => return client::call(node, to, &request).await,
         Request::Locate(partitions, bound) => return locate(node, partitions, bound).await,
     };
     let (asker, answer) = oneshot::channel();

@@ -130,6 +130,10 @@ impl Source<'_> {
                 delivery.is_cut =
                     delivery.end.is_none() && is_cut(leadership, &reader, is_caught_up);
             }
+            // A consumer that was behind learns at once that it has caught up.
+            if self.idle_since.is_none() {
+                self.heartbeat_at = began;
+            }
             self.reader = Some(reader);
             return Ok(delivery);
         }

@@ -16,3 +16,12 @@ fn a_consumer_ends_with_the_data_and_needs_no_reset() {
     let seeds = (0..count).map(|it| first.unwrap_or(0) + it);
     assert_eq!(Vec::from_iter(seeds.filter_map(failure)), [""; 0]);
 }
+
+#[test]
+fn a_drain_waits_for_a_consumer_and_a_failed_link_does_not_stop_it() {
+    let world = || World::of(4, 2, 1, DEFAULT_TIMEOUT).in_single_layout();
+    assert_eq!(
+        simulate(0, None, move || world().run_drain_with_consumer()).err(),
+        None
+    );
+}

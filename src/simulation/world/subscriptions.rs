@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use super::World;
 use super::layouts::Layouts;
+use super::{World, machine_of};
 use crate::changes::mirror::Mirror;
-use crate::changes::{ChangesError, Scope, Subscription};
+use crate::changes::{ChangesError, Scope, Start, Subscription};
 use crate::lock::{Mutex, place};
 use crate::seams::random_range;
 use crate::simulation::judge::Call;
 use crate::simulation::one_in;
+
+const HEARTBEAT: Duration = Duration::from_millis(100);
 
 type Consumer = Arc<Mutex<Mirror, { place::SETTINGS }>>;
 
@@ -20,10 +22,7 @@ impl World {
     /// One consumer follows throughout the faults, moves and changes of layout. Another reads all of it afterwards, and must
     /// need no reset.
     pub fn run_subscriptions(mut self, layouts: Layouts) -> Result<Vec<Call>, String> {
-        self.machines
-            .iter_mut()
-            .for_each(|it| it.config.change_log_size = 1 << 30);
-        self.heal()?;
+        self.keep_history()?;
         let [live, late] =
             [(); 2].map(|()| Consumer::new(Mutex::new(Mirror::new(&self.running(0).node))));
         self.catch_up(&late)?;
@@ -70,6 +69,52 @@ impl World {
         self.finish()
     }
 
+    /// A drain must wait for a consumer that does not read, and end once that has caught up. Its node then loses the link to the
+    /// leader, and must still get heartbeats.
+    pub fn run_drain_with_consumer(mut self) -> Result<Vec<Call>, String> {
+        self.keep_history()?;
+        let replicas = self.consensus.topology.placements[0].replicas.clone();
+        let [leader, own] = [0, 1].map(|at| machine_of(replicas[at]));
+        let (process, heartbeats) = (self.running(own), Arc::new(Mutex::<u32>::new(0)));
+        let (node, counted) = (process.node.clone(), heartbeats.clone());
+        process.runtime.spawn(async move {
+            let opened = Subscription::open(&node, Scope::default(), Start::Now, HEARTBEAT);
+            let mut subscription = opened.await.expect("the cluster is healthy");
+            tokio::time::sleep(Duration::from_secs(4)).await;
+            while let Ok(batch) = subscription.next().await {
+                *counted.lock() += u32::from(batch.heartbeat_ms.is_some());
+            }
+        });
+        self.pass(100)?;
+        self.consensus.drain(replicas[2]);
+        for (time, has_ended) in [(3800, false), (2000, true)] {
+            self.pass(time)?;
+            if self.consensus.topology.placements[0].involves(replicas[2]) == has_ended {
+                return Err(format!(
+                    "misplaced: a drain with a consumer, at {} ms",
+                    self.now
+                ));
+            }
+        }
+        for (from, to) in [(own, leader), (leader, own)] {
+            self.network.path(from, to).cut_until = self.now + 2000;
+        }
+        self.pass(1500)?;
+        let before = *heartbeats.lock();
+        self.pass(400)?;
+        if *heartbeats.lock() == before {
+            return Err("disturbed: a consumer, by a failed link".to_owned());
+        }
+        self.finish()
+    }
+
+    fn keep_history(&mut self) -> Result<(), String> {
+        self.machines
+            .iter_mut()
+            .for_each(|it| it.config.change_log_size = 1 << 30);
+        self.heal()
+    }
+
     /// Sends a transaction over several partitions.
     fn write_everywhere(&mut self) {
         let command = format!("MSET a{0} 1 b{0} 1 c{0} 1 d{0} 1", self.now);
@@ -96,9 +141,8 @@ impl World {
             consumer.lock().start(),
         );
         Some(process.runtime.spawn(async move {
-            let heartbeat = Duration::from_millis(100);
             let mut subscription =
-                Subscription::open(&node, Scope::default(), start, heartbeat).await?;
+                Subscription::open(&node, Scope::default(), start, HEARTBEAT).await?;
             loop {
                 let batch = subscription.next().await?;
                 consumer.lock().apply(&batch, subscription.cursor());
