@@ -21,6 +21,7 @@ mod recorded;
 mod redis_8;
 mod redis_crate;
 mod reference;
+mod regions;
 mod scenarios;
 mod start;
 mod tls;

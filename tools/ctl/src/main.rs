@@ -13,6 +13,7 @@ mod import;
 mod keys;
 mod local;
 mod output;
+mod region;
 mod tls;
 mod wal;
 
@@ -48,6 +49,9 @@ enum Command {
     /// Restarts, drains, removes and replaces nodes of a cluster
     #[command(subcommand)]
     Node(cluster::node::Command),
+    /// Sets up a standby cluster in another region, and switches or fails over to it
+    #[command(subcommand)]
+    Region(region::Command),
     /// Diagnoses the problems of a cluster and suggests fixes
     ///
     /// Exit codes:
@@ -130,6 +134,7 @@ fn main() -> ExitCode {
         Command::Data(command) => data::run(command, &mut output),
         Command::Cluster(command) => cluster::run(command, &mut output),
         Command::Node(command) => cluster::node::run(command, &mut output),
+        Command::Region(command) => region::run(command, &mut output),
         Command::Doctor(question) => doctor::run(&question, &mut output),
         Command::Keys(command) => keys::run(command, &mut output),
         Command::Clients(arguments) => clients::run(&arguments, &mut output),

@@ -1,0 +1,219 @@
+//! Links and changes of roles: their refusals, the metadata that follows, and interruptions.
+
+use std::thread;
+
+use coterie_harness::{Cluster, Connection, Reply, encode_command, free_port, wait_until};
+
+use super::{assert_same, caught_up, client, follow, setup, side, status};
+use crate::cluster::two_phase::pause;
+
+const LIBRARY: &str = "#!lua name=shop\nredis.register_function{function_name='price', \
+                       callback=function() return 7 end, flags={'no-writes'}}";
+
+#[track_caller]
+fn assert_refused(client: &mut Connection, line: &str, reason: &str) {
+    let reply = client.run(line);
+    assert!(
+        reply.is_error("") && reply.text().contains(reason),
+        "{line}: {reply}"
+    );
+}
+
+fn following(primary: &Cluster) -> String {
+    format!(
+        "COTERIE.REGION FOLLOW 127.0.0.1 {}",
+        primary.address(0).port()
+    )
+}
+
+#[test]
+fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
+    let (mut primary, mut standby) = (side(1), side(1));
+    let (mut there, mut here) = (client(&primary), client(&standby));
+    here.expect_ok("SET own 1");
+    let nobody = format!("127.0.0.1 {}", free_port());
+    for (line, reason) in [
+        (&*following(&primary), "has keys or functions"),
+        (&following(&standby), "this cluster itself"),
+        (&format!("COTERIE.REGION FOLLOW {nobody}"), "can't connect"),
+        (
+            &(following(&primary) + " AUTH coterie-region guess"),
+            "rejected authentication",
+        ),
+        ("COTERIE.REGION FOLLOW 127.0.0.1 0", "Invalid host or port"),
+        ("COTERIE.REGION PEER 1 nonsense", "malformed"),
+        ("COTERIE.REGION PROMOTE", "not linked"),
+        ("COTERIE.WAITREGION 0", "not linked"),
+    ] {
+        assert_refused(&mut here, line, reason);
+    }
+    assert_eq!(status(&primary, "role"), "none");
+    here.expect_ok("FLUSHALL");
+    here.expect_ok("ACL SETUSER local on");
+    there.expect_ok("ACL SETUSER reader on >word ~a* +get (~b* +@read)");
+    assert_refused(
+        &mut here,
+        &(following(&primary) + " AUTH reader word"),
+        "NOPERM",
+    );
+    there.expect_ok("SET a 1");
+    follow(&standby, &primary);
+    here.expect_ok(&following(&primary));
+    assert_refused(&mut there, &following(&standby), "no chain or circle");
+    assert_refused(
+        &mut here,
+        &format!("REPLICAOF {nobody}"),
+        "linked to another region",
+    );
+    for line in [
+        "SET a 2",
+        "FLUSHALL",
+        "BLPOP list 0",
+        "EVAL \"return redis.call('DEL', 'a')\" 1 a",
+        "FUNCTION FLUSH",
+        "ACL SETUSER other",
+        "COTERIE.POLICY SET 0 replicas 1",
+        "COTERIE.BACKUP LOAD file",
+    ] {
+        assert_refused(&mut here, line, "READONLY");
+    }
+
+    there.call(&["FUNCTION", "LOAD", LIBRARY]);
+    there.expect_ok("ITEM.FUNCTION SET total \"return 1\"");
+    there.expect_ok("CONFIG SET region-max-lag-ms 1");
+    wait_until("the functions arrive", || {
+        here.run("ITEM.FUNCTION GET total") != Reply::Null
+    });
+    wait_until("the primary knows the lag", || {
+        status(&primary, "lag-ms") != "(nil)"
+    });
+    standby.terminate(0);
+    wait_until("the lag stops writes", || {
+        there.run("SET b 1").is_error("NOREPLICAS")
+    });
+    there.expect_ok("CONFIG SET region-max-lag-ms 0");
+    there.expect_ok("SET unsent 1");
+    assert_eq!(there.run("COTERIE.WAITREGION 10").text(), "0");
+
+    let users = there.run("ACL LIST");
+    primary.kill(0);
+    standby.restart(0);
+    let mut here = client(&standby);
+    assert_eq!(here.run("ACL LIST"), users);
+    assert_eq!(here.run("FCALL_RO price 0").text(), "7");
+    assert_refused(&mut here, "COTERIE.REGION SWITCHOVER", "can't connect");
+    assert_refused(&mut here, "SET a 2", "READONLY");
+    here.expect_ok("CONFIG SET region-max-lag-ms 1");
+    here.expect_ok("COTERIE.REGION PROMOTE");
+    here.expect_ok("COTERIE.REGION PROMOTE");
+    assert_eq!(status(&standby, "generation"), "2");
+    assert_ne!(status(&standby, "missing-ms"), "(nil)");
+    assert_eq!(here.run("INCR a").text(), "2");
+}
+
+#[test]
+fn a_standby_without_a_complete_copy_is_not_promoted() {
+    let primary = Cluster::start(setup(1).flag("rename-command", "coterie.regionlink"));
+    let standby = side(1);
+    let (mut there, mut here) = (client(&primary), client(&standby));
+    there.expect_ok("CONFIG SET tls-replication yes");
+    assert_refused(
+        &mut here,
+        &following(&primary),
+        "'tls-replication' must be the same",
+    );
+    there.expect_ok("CONFIG SET tls-replication no");
+    here.expect_ok(&following(&primary));
+    for word in ["PROMOTE", "SWITCHOVER", "UNLINK"] {
+        assert_refused(&mut here, &format!("COTERIE.REGION {word}"), "incomplete");
+    }
+    assert_eq!(standby.ctl(0, &["region", "status"]).status.code(), Some(3));
+    there.expect_ok("SET a 1");
+    here.expect_ok("COTERIE.REGION UNLINK FORCE");
+    assert_eq!(here.run("INCR a").text(), "1");
+    assert_eq!(status(&primary, "role"), "none");
+}
+
+/// Increments a counter until the side refuses that. Returns the last acknowledged value.
+fn count_until_sealed(mut client: Connection, database: usize) -> String {
+    client.expect_ok(&format!("SELECT {database}"));
+    let mut last = Reply::Null;
+    loop {
+        match client.run("INCR counter") {
+            Reply::Integer(value) => last = Reply::Integer(value),
+            refusal if refusal.is_error("READONLY") => return last.text(),
+            other => panic!("{other}"),
+        }
+    }
+}
+
+#[test]
+fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
+    let (east, mut west) = (Cluster::start(setup(2).sharded()), side(2));
+    east.set_policy("1", "consistency available");
+    east.wait_until_merging(true);
+    follow(&west, &east);
+    let mut at_east = client(&east);
+    assert_eq!(
+        west.client(1).run("COTERIE.POLICY GET 1"),
+        at_east.run("COTERIE.POLICY GET 1")
+    );
+
+    // The seal waits for a prepared transaction, so the switchover is held up until its node is killed.
+    let (mut writer, pausing) = pause(&east, "PREPARED", &["SET a 1", "SET b 1"]);
+    let mut operator = west.client(1);
+    operator
+        .send(&encode_command(&["COTERIE.REGION", "SWITCHOVER"]))
+        .unwrap();
+    wait_until("the primary is sealed", || {
+        status(&east, "role") == "sealed"
+    });
+    west.kill(1);
+    drop(pausing);
+    assert_eq!(writer.read().items().len(), 2);
+    assert_refused(&mut at_east, "SET c 1", "READONLY");
+    assert_refused(&mut at_east, "COTERIE.REGION UNLINK", "may be the primary");
+    west.restart(1);
+    west.wait_until_settled(2);
+    west.operate(0, &["region", "switchover", "--abort"]);
+    wait_until("the primary is open", || status(&east, "role") == "primary");
+
+    let blocked = [
+        &["BLPOP", "x", "0"][..],
+        &["BLPOP", "x", "y", "z", "w", "0"],
+    ]
+    .map(|words| {
+        let mut client = client(&east);
+        client.send(&encode_command(words)).unwrap();
+        client
+    });
+    wait_until("both are blocked", || {
+        at_east.run("CLIENT LIST").text().matches("flags=b").count() == 2
+    });
+    at_east.expect_ok("ACL SETUSER latest on");
+    at_east.call(&["FUNCTION", "LOAD", LIBRARY]);
+    let writers = [0, 1].map(|number| {
+        let client = east.client(number);
+        thread::spawn(move || count_until_sealed(client, number))
+    });
+    let mut at_west = west.client(1);
+    at_west.expect_ok("COTERIE.REGION SWITCHOVER");
+    at_west.expect_ok("COTERIE.REGION SWITCHOVER");
+    at_west.expect_ok("COTERIE.CONSISTENCY READ all WRITE all");
+    for (database, writer) in writers.into_iter().enumerate() {
+        at_west.expect_ok(&format!("SELECT {database}"));
+        assert_eq!(at_west.run("GET counter").text(), writer.join().unwrap());
+        at_west.expect_ok("SET reversed 1");
+    }
+    for mut client in blocked {
+        assert!(client.read().is_error("READONLY"));
+    }
+    assert_ne!(at_west.run("ACL GETUSER latest"), Reply::Null);
+    assert_eq!(at_west.run("FCALL_RO price 0").text(), "7");
+    caught_up(&west);
+    assert_eq!(
+        [status(&east, "role"), status(&east, "generation")],
+        ["standby", "2"]
+    );
+    assert_same(&west, &east);
+}
