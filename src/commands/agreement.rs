@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::node::agreed::Agreed;
 use crate::node::clients::Client;
 use crate::redis_replication::inbound;
+use crate::regions::control;
 
 /// A client that changes something for the whole cluster.
 pub(super) struct Proposer {
@@ -108,6 +109,7 @@ pub fn put_in_force(node: &Node, common: Arc<Common>) {
         config::agreed::put_in_force(node, &common, &earlier);
         functions::agreed::put_in_force(node, &common, &earlier);
         inbound::plan::put_in_force(node, &common, &earlier);
+        control::storage::put_in_force(node, &common, &earlier);
         node.engine
             .set_sibling_databases(common.sibling_databases());
         node.agreed.set_in_force(common);
@@ -125,6 +127,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     let libraries = functions::agreed::unagreed(node, common);
     entries.extend(functions::agreed::entries(libraries));
     entries.extend(inbound::plan::unagreed(node, common));
+    entries.extend(control::storage::unagreed(node, common));
     entries
 }
 

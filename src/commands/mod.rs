@@ -29,6 +29,7 @@ mod modules;
 mod object;
 mod psync;
 mod pubsub;
+mod region;
 mod region_link;
 pub(crate) mod replicaof;
 pub mod report;

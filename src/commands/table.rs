@@ -3,8 +3,8 @@
 use super::{
     acl, bitmaps, client, cluster, command, config, connection, coterie, debug, dump, expiry,
     functions, geo, hashes, hot_keys, hyperloglog, info, items, keys, latency, lists, memory,
-    modules, object, psync, pubsub, region_link, replicaof, scan, scripts, sentinel, server, sets,
-    slowlog, sort, sorted_sets, streams, strings, transactions, wait, watch,
+    modules, object, psync, pubsub, region, region_link, replicaof, scan, scripts, sentinel,
+    server, sets, slowlog, sort, sorted_sets, streams, strings, transactions, wait, watch,
 };
 use crate::executor::spec::CommandSpec;
 use crate::executor::table::Registry;
@@ -26,6 +26,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     dump::COMMANDS,
     expiry::COMMANDS,
     region_link::COMMANDS,
+    region::COMMANDS,
     replicaof::COMMANDS,
     psync::COMMANDS,
     functions::COMMANDS,

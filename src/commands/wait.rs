@@ -188,7 +188,10 @@ fn written(call: &Control<'_, '_>) -> LogOffset {
 }
 
 /// Returns the end of a timeout in milliseconds; `None` if it is 0, which means no limit. A transaction does not wait.
-fn deadline(call: &Control<'_, '_>, index: usize) -> Result<Option<Instant>, CommandError> {
+pub(super) fn deadline(
+    call: &Control<'_, '_>,
+    index: usize,
+) -> Result<Option<Instant>, CommandError> {
     let timeout = parse_i64(call.request.arg(index)).ok_or(CommandError::line(
         "ERR timeout is not an integer or out of range",
     ))?;

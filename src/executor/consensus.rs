@@ -8,6 +8,11 @@ use crate::node::cluster_view::ProposalError;
 /// Number of drafts after which a change gives way to those of other nodes.
 const DRAFTS_MAX: usize = 200;
 
+/// Refusal of a change in a cluster that has agreed on nothing so far.
+pub(crate) const NOT_BEGUN: CommandError = CommandError::line(
+    "TRYAGAIN Cluster-wide settings are not available yet: the nodes are starting, or some run an older version",
+);
+
 /// The new values of entries, and the result of the command that makes them.
 pub(crate) type Drafted<T> = Result<(Entries, T), CommandError>;
 

@@ -28,6 +28,7 @@ use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::node::configured::Configured;
 use crate::node::{Node, Phase, uses_counted};
 use crate::redis_replication::{self, outbound};
+use crate::regions::control;
 use crate::server::{Server, StartError};
 use crate::tier::ValueStore;
 use crate::tls::{CertificateError, Certificates};
@@ -117,6 +118,7 @@ impl Prepared {
             ..TierOptions::of(&config)
         };
         tier.settings.check().map_err(refused)?;
+        let region = control::storage::read(&mut config)?;
         let first_start = FirstStart::prepare(&config)?;
         let (engine, summary) =
             Engine::open_tiered(engine_options(&config)?, uses_counted(&config), tier)?;
@@ -143,6 +145,9 @@ impl Prepared {
         node.acl.replace(configured.users);
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
+        if let Some(region) = region {
+            control::storage::open(&node, region)?;
+        }
         commands::open_functions(&node)?;
         // Otherwise the next start would have to spill the same values again.
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
@@ -214,6 +219,9 @@ impl Prepared {
             running.keep("compress-values", compression::compress_values);
         }
         running.keep("serve-waiting", blocking::serve_always);
+        running.keep("region-poll", control::upkeep::poll);
+        running.keep("region-resume", control::upkeep::resume);
+        running.keep("region-confirm", control::wait::confirm);
         running.keep("announce-masters", commands::announce_masters);
         running.keep("follow", redis_replication::inbound::follow);
         running.keep("region-link", crate::regions::link::run);

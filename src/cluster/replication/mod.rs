@@ -57,7 +57,7 @@ use crate::lock::{Mutex, place};
 use crate::seams::watch;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use coterie_protocol::internal::{BULK_VERSION, LAYOUT_VERSION, SIBLINGS_VERSION};
+use coterie_protocol::internal::{BULK_VERSION, LAYOUT_VERSION, REGIONS_VERSION, SIBLINGS_VERSION};
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
@@ -374,7 +374,9 @@ impl Replication {
             );
             return;
         };
-        if topology.common.uses_siblings() {
+        if topology.common.region().is_some() {
+            self.transport.require_version(REGIONS_VERSION);
+        } else if topology.common.uses_siblings() {
             self.transport.require_version(SIBLINGS_VERSION);
         } else if topology.uses_layouts() {
             self.transport.require_version(LAYOUT_VERSION);

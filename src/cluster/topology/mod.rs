@@ -15,6 +15,7 @@ mod placement;
 mod plan;
 mod plane;
 mod recovery;
+pub(crate) mod region;
 mod replica_set;
 mod state;
 

@@ -46,18 +46,23 @@ pub fn is_made_by(common: &Common, name: &[u8], digest: &[u8]) -> bool {
         .is_some_and(|(_, made)| made == digest)
 }
 
+/// Parses the rules that another node has written. A user whose rules this version can't read is disabled.
+pub(crate) fn user_of(node: &Node, name: &[u8], rules: &[u8]) -> User {
+    let known = node.acl.known();
+    User::of_rules(known, rules).unwrap_or_else(|| {
+        let user = name.escape_ascii();
+        tracing::error!(%user, "this version can't read a user's cluster-wide ACL rules, so the user is disabled on this node");
+        User::new(known, false)
+    })
+}
+
 /// Applies the users that have changed since `earlier`.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
-    let known = node.acl.known();
     let mut gone = Vec::new();
     for (name, value) in common.since(earlier, Topic::User) {
         match parts(value) {
             Some((rules, _)) => {
-                let user = User::of_rules(known, rules).unwrap_or_else(|| {
-                    let user = name.escape_ascii();
-                    tracing::error!(%user, "this version can't read a user's cluster-wide ACL rules, so the user is disabled on this node");
-                    User::new(known, false)
-                });
+                let user = user_of(node, name, rules);
                 end_listeners(node, &node.acl.set(name, user));
             }
             None if name == DEFAULT_USER => {}

@@ -9,7 +9,7 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 use super::users::{all_channels, end_clients, end_listeners};
 use super::{agreed, known_commands};
 use crate::acl::file::{Users, parse};
-use crate::acl::{DEFAULT_USER, User};
+use crate::acl::{DEFAULT_USER, Dialect, User};
 use crate::commands::agreement::Proposer;
 use crate::commands::config::unsaved;
 use crate::config::{Config, replace_file};
@@ -65,13 +65,16 @@ pub fn configured_users(config: &Config) -> Result<Users, String> {
 
 /// Replaces all users by those of a file, or changes nothing if the file has errors. Blocks on the disk.
 fn load(node: &Node, path: &Path) -> Result<(), String> {
-    let gone = node
-        .acl
-        .load(read(&node.config.load(), path)?, dialect(node));
+    replace_users(node, read(&node.config.load(), path)?, dialect(node));
+    Ok(())
+}
+
+/// Replaces the users of this node, and disconnects the clients that have lost theirs.
+pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
+    let gone = node.acl.load(users, dialect);
     end_clients(node, &gone);
     let accounts: Vec<_> = node.acl.accounts().values().cloned().collect();
     accounts.iter().for_each(|it| end_listeners(node, it));
-    Ok(())
 }
 
 /// Replaces the users of the whole cluster by those of this node's file. The default user stays as it is on each node

@@ -2,7 +2,7 @@
 
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
-use crate::cluster::topology::{Common, Entries, Topic, conflicts, layout};
+use crate::cluster::topology::{Common, Entries, Topic, conflicts, layout, region};
 use crate::commands::acl;
 use crate::commands::agreement::Proposer;
 use crate::config::Config;
@@ -70,6 +70,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
         inbound::plan::NAME.as_bytes(),
         layout::NAME,
         conflicts::NAME,
+        region::NAME.as_bytes(),
     ];
     for (name, value) in news.filter(|(name, _)| !applied_elsewhere.contains(name)) {
         if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {

@@ -9,7 +9,7 @@ mod native;
 mod node;
 mod policy;
 mod recover;
-mod table;
+pub(super) mod table;
 #[cfg(test)]
 mod tests;
 mod topology;
@@ -43,9 +43,15 @@ const HELP: &[&str] = &[
     "    List the subcommands that manage nodes.",
     "COTERIE.POLICY HELP",
     "    List the subcommands that manage the replication policies of databases.",
+    "COTERIE.REGION HELP",
+    "    List the subcommands that manage a standby cluster in another region.",
     "COTERIE.TOPOLOGY",
     "    Return the nodes, the replicas of every partition and the state of rebalancing.",
     "    Reply: a topology map.",
+    "COTERIE.WAITREGION <timeout>",
+    "    Wait until the standby region has committed every write that this cluster has acknowledged.",
+    "    The timeout is in milliseconds; 0 waits forever.",
+    "    Reply: 1 if it has, or 0 after the timeout or a change of roles.",
     "COTERIE.WAITREPLICAS <numreplicas> <timeout>",
     "    Wait until this many Redis replicas of this node have every write that the cluster has",
     "    acknowledged. The timeout is in milliseconds; 0 waits forever.",

@@ -12,7 +12,7 @@ const DOCS: Docs = Docs {
 };
 
 /// Flags of commands that return information, at any time.
-const TELLS: Flags = Flags::LOADING.union(Flags::STALE);
+pub(crate) const TELLS: Flags = Flags::LOADING.union(Flags::STALE);
 /// Flags of commands that change the cluster.
 const CHANGES: Flags = Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE);
 
@@ -27,7 +27,7 @@ const PARTITION: Argument = Argument::new("partition", "integer");
 const DATABASE: Argument = Argument::new("database", "integer");
 const NODE_ID: Argument = Argument::new("node-id", "string");
 
-const fn container(
+pub(crate) const fn container(
     name: &'static str,
     summary: &'static str,
     subcommands: &'static [CommandSpec],
@@ -45,7 +45,7 @@ const fn container(
     }
 }
 
-const fn command(
+pub(crate) const fn command(
     name: &'static str,
     arity: i32,
     handler: Handler,

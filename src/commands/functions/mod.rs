@@ -9,7 +9,7 @@ mod spread;
 mod table;
 
 pub use library::open;
-pub(super) use library::{LOADED_WITHIN, compile as compile_library};
+pub(super) use library::{ACCEPTED_WITHIN, LOADED_WITHIN, compile as compile_library};
 pub(super) use manage::change as change_libraries;
 pub use spread::{hear, tell_again};
 pub use table::COMMANDS;

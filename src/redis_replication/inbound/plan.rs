@@ -68,9 +68,7 @@ pub(crate) async fn change(
         return consensus::agree_for_node(node, draft).await;
     }
     if node.others().is_some() {
-        return Err(CommandError::line(
-            "TRYAGAIN Cluster-wide settings are not available yet: the nodes are starting, or some run an older version",
-        ));
+        return Err(consensus::NOT_BEGUN);
     }
     // The semaphore is never closed.
     let _turn = node.agreed.turn.acquire().await;

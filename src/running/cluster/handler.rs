@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use coterie_protocol::internal::{BULK_VERSION, COMMON_VERSION, LAYOUT_VERSION, SIBLINGS_VERSION};
+use coterie_protocol::internal::{
+    BULK_VERSION, COMMON_VERSION, LAYOUT_VERSION, REGIONS_VERSION, SIBLINGS_VERSION,
+};
 use coterie_protocol::{ClusterId, NodeId};
 
 use super::start::topology_directory;
@@ -191,6 +193,9 @@ async fn admit(cluster: &ClusterNode, version: u16, request: &[u8]) -> Vec<u8> {
     }
     let topology = cluster.topology.current();
     if version < BULK_VERSION || version < COMMON_VERSION && topology.common.is_begun() {
+        return answer_to_outdated();
+    }
+    if version < REGIONS_VERSION && cluster.node().region.state().is_some() {
         return answer_to_outdated();
     }
     if version < SIBLINGS_VERSION && topology.common.uses_siblings() {

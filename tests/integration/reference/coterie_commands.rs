@@ -61,6 +61,7 @@ fn the_page_is_current() {
         "COTERIE.CONSISTENCY",
         "COTERIE.LAYOUT GET",
         "COTERIE.POLICY GET 0",
+        "COTERIE.REGION STATUS",
         "COTERIE.TOPOLOGY",
         "COTERIE.BACKUP BASE 0",
         "COTERIE.BACKUP CURSORS",

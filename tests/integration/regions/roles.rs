@@ -113,7 +113,7 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
 
 #[test]
 fn a_standby_without_a_complete_copy_is_not_promoted() {
-    let primary = Cluster::start(setup(1).flag("rename-command", "coterie.regionlink"));
+    let primary = Cluster::start(setup(1).flag("rename-command", "coterie.regionlink ''"));
     let standby = side(1);
     let (mut there, mut here) = (client(&primary), client(&standby));
     there.expect_ok("CONFIG SET tls-replication yes");
