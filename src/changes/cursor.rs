@@ -18,7 +18,7 @@ pub(crate) struct Copied {
 
 impl Copied {
     /// The state throughout a snapshot of named keys.
-    pub(super) const NAMED: Copied = Copied {
+    pub const NAMED: Copied = Copied {
         next: (DatabaseId(u16::MAX), u64::MAX),
         needs_reader: true,
     };
@@ -99,6 +99,14 @@ impl Cursor {
     /// Returns whether any partition has eventually consistent databases.
     pub(super) fn has_marks(&self) -> bool {
         self.iter().any(|(_, it)| it.mark != Mark::default())
+    }
+
+    /// Returns the cursor with a snapshot of named keys under way in each partition.
+    pub fn copying_named(mut self) -> Cursor {
+        for progress in self.entries.iter_mut().flatten() {
+            progress.snapshot = Some(Copied::NAMED);
+        }
+        self
     }
 
     /// Moves past an item.

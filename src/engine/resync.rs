@@ -90,6 +90,12 @@ impl DivergedKeys {
         effects
     }
 
+    pub fn into_names(self) -> impl Iterator<Item = (DatabaseId, Vec<u8>)> {
+        self.0
+            .into_iter()
+            .map(|(database, key)| (database, key.into_vec()))
+    }
+
     fn pop_in(&mut self, database: DatabaseId) -> Option<Box<[u8]>> {
         self.0.first().filter(|(first, _)| *first == database)?;
         self.0.pop_first().map(|(_, key)| key)

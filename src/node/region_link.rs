@@ -28,7 +28,7 @@ pub(crate) struct LinkStatus {
     pub lag_ms: Option<u64>,
     pub bytes: u64,
     pub uncompressed_bytes: u64,
-    /// Number of copies of partitions that have begun.
+    /// Number of whole copies of partitions that have begun.
     pub resets: u64,
     /// Why the last link ended, unless another works.
     pub error: Option<String>,

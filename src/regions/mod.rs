@@ -3,3 +3,4 @@
 pub(crate) mod apply;
 pub(crate) mod control;
 pub(crate) mod link;
+pub(crate) mod rewind;

@@ -1,4 +1,4 @@
-//! Turns the items of the feed into the events of a page, or into lines of JSON.
+//! Turns the items of the feed into events.
 
 use std::ops::Range;
 
@@ -47,20 +47,18 @@ pub(super) fn events_of(
     Ok(room.map(|_| events))
 }
 
-/// Appends a line for each event of an item, with its database.
-pub(crate) fn write_json_lines(
+/// Visits each event of an item, with its database.
+pub(crate) fn for_each_event(
     item: &Item<'_>,
     layout: Partitions,
-    out: &mut Vec<u8>,
+    visit: &mut dyn FnMut(Event),
 ) -> Result<(), ChangesError> {
     visit_item(item, layout, &mut |database, key, mut event| {
         if let Some(key) = key {
             event = event.with_bytes(Field::Key, key);
         }
         let database = (event.kind() != EventType::Reset).then_some(database.0.into());
-        let event = event.with_number(Field::Database, database);
-        serde_json::to_writer(&mut *out, &event).expect("a vector takes any event");
-        out.push(b'\n');
+        visit(event.with_number(Field::Database, database));
     })
 }
 

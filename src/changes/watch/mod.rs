@@ -19,7 +19,7 @@ use crate::executor::CommandError;
 use crate::node::Node;
 pub(crate) use access::COMMAND;
 use access::Readable;
-pub(crate) use items::write_json_lines;
+pub(crate) use items::for_each_event;
 
 /// Interval at which an idle watch gets a new cursor, and its permissions are checked.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(5);

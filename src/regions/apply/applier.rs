@@ -9,7 +9,7 @@ use super::ApplyError;
 use super::change::{Change, Stage, Target};
 use super::fencing::{Claimant, Progress, claim, position_in};
 use super::leaders::{FIRST, Leaders};
-use super::message::{Blob, Message, Part, Round, encode};
+use super::message::{Blob, Message, Part, Reset, Round, encode};
 use super::sequencer::{Sequencer, Step};
 use crate::changes::{Batch, Cursor};
 use crate::node::Node;
@@ -183,10 +183,14 @@ impl Applier {
         }
     }
 
-    /// Commits the next batch. Returns the number of partitions whose copy it begins.
+    /// Commits the next batch. Returns the number of partitions whose whole copy it begins.
     pub async fn apply(&mut self) -> Result<usize, ApplyError> {
         let mut batch = self.gather();
-        let resets = if batch.resets { batch.parts.len() } else { 0 };
+        let resets = batch
+            .parts
+            .values()
+            .filter(|it| it.reset == Some(Reset::DropKeys))
+            .count();
         self.is_complete &= !batch.resets;
         if batch.resets && !batch.merged.is_empty() {
             self.invalidate(&batch).await?;

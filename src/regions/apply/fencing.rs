@@ -25,7 +25,7 @@ const ROLE_CLAIM: u64 = u64::MAX - 1;
 
 /// The purpose of a claim.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Claimant {
+pub(crate) enum Claimant {
     Link,
     Role,
 }
@@ -54,7 +54,7 @@ impl Progress {
         }
         let marks = || views.iter().map(|it| &it.mark);
         Progress {
-            is_complete: marks().all(|it| it.access == Access::Sealed && !it.position.is_empty()),
+            is_complete: marks().all(|it| it.access == Access::Sealed && !needs_copy(&it.position)),
             cursor,
             applied_until_ms: marks().map(|it| it.until_ms).max().unwrap_or(0),
         }
@@ -69,16 +69,23 @@ pub(super) fn position_in(cursor: &Cursor, partition: PartitionId) -> Vec<u8> {
         .unwrap_or_default()
 }
 
+/// Returns whether such an entry is missing, or in a snapshot.
+pub(super) fn needs_copy(position: &[u8]) -> bool {
+    let progress = postcard::from_bytes::<crate::changes::Progress>(position);
+    position.is_empty() || progress.is_ok_and(|it| it.snapshot.is_some())
+}
+
 /// Returns the cursor at which a standby starts; `None` in other roles.
 fn start_of(node: &Node) -> Option<Cursor> {
     let region = node
         .region
         .state()
         .filter(|it| matches!(it.role, Role::Standby | Role::Promoting))?;
-    let start = region
-        .start
-        .as_ref()
-        .and_then(|bytes| postcard::from_bytes(bytes).ok());
+    let cursor = |bytes: &[u8]| postcard::from_bytes::<Cursor>(bytes).ok();
+    let start = match &region.rewind {
+        Some(rewind) => cursor(&rewind.fork.origin).map(Cursor::copying_named),
+        None => region.start.as_deref().and_then(cursor),
+    };
     Some(start.unwrap_or_else(|| Cursor::new(0, 0)))
 }
 
@@ -144,13 +151,22 @@ pub(super) async fn claim(
 
 /// Ends the history of a primary: afterwards, its change feed has all writes that will ever commit.
 pub(crate) async fn seal(node: &Arc<Node>, epoch: u64) -> Result<(), ApplyError> {
+    seal_as(node, epoch, Claimant::Role).await
+}
+
+/// The same for any claimant. No link of the epoch can follow the claim of a role.
+pub(crate) async fn seal_as(
+    node: &Arc<Node>,
+    epoch: u64,
+    claimant: Claimant,
+) -> Result<(), ApplyError> {
     let mut leaders = Leaders::new(node);
     if leaders.merging().is_empty() {
-        return claim(&leaders, epoch, Claimant::Role).await.map(drop);
+        return claim(&leaders, epoch, claimant).await.map(drop);
     }
     // Each replica of an eventually consistent database accepts writes, and may have some that its leader lacks.
     leaders.origin.consistency.write = Some(Quorum::All);
-    claim(&leaders, epoch, Claimant::Role).await?;
+    claim(&leaders, epoch, claimant).await?;
     let answers = forward::ask_others(node, &session(node), OwnedRequest::new(&[GATHER]).request());
     let mut gathered = BTreeSet::from_iter(gather_here(node).await);
     for answer in answers {

@@ -3,6 +3,7 @@
 use coterie_protocol::DatabaseId;
 use serde::Serialize;
 
+use super::fencing::needs_copy;
 use super::message::{Message, Part, Reset, Round, SUPERSEDED, View, encode};
 use super::writing::{MALFORMED, Writing, check_memory, load};
 use crate::executor::{Call, CommandError, CommandResult};
@@ -127,7 +128,7 @@ fn claimed(
     require(mark.token <= token && token != Token::last(epoch))?;
     (mark.token, mark.access) = (token, mark.access.max(Access::Sealed));
     if let (None, Some((history, position))) = (mark.history, start) {
-        if position.is_empty() {
+        if needs_copy(&position) {
             mark.access = Access::Loading;
         }
         (mark.history, mark.position) = (Some(history), position);

@@ -13,7 +13,7 @@ mod sequencer;
 mod writing;
 
 pub(crate) use applier::Applier;
-pub(crate) use fencing::{fence, gather, open, progress, seal};
+pub(crate) use fencing::{Claimant, fence, gather, open, progress, seal, seal_as};
 pub(crate) use leaders::session;
 
 use crate::changes::ChangesError;

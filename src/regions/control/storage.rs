@@ -72,7 +72,7 @@ pub(super) fn current(node: &Node) -> Arc<Region> {
 }
 
 /// Returns a state that includes every change that was agreed before the call.
-pub(super) async fn latest(node: &Node) -> Result<Arc<Region>, ControlError> {
+pub(crate) async fn latest(node: &Node) -> Result<Arc<Region>, ControlError> {
     if node.agreed.is_begun() {
         consensus::catch_up(node).await?;
     }

@@ -13,6 +13,7 @@ pub(crate) use news::reached;
 pub(crate) use runner::run;
 
 use super::apply::ApplyError;
+use super::rewind::SaveError;
 use crate::changes::ChangesError;
 use crate::redis_replication::inbound::trouble::Trouble;
 
@@ -34,4 +35,6 @@ pub(crate) enum LinkError {
     Changes(#[from] ChangesError),
     #[error(transparent)]
     Apply(#[from] ApplyError),
+    #[error("nothing is copied until the unsent writes are saved: {0}")]
+    Save(#[from] SaveError),
 }

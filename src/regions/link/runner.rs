@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_protocol::PartitionId;
 use coterie_protocol::remote::Reply;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::receiver::{Transport, follow};
 use super::wire::{Ack, COMMAND, Frame, Hello, encode};
@@ -18,6 +18,7 @@ use crate::node::region::{Region, Role};
 use crate::redis_replication::inbound::connection::{Connection, Patience};
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::Applier;
+use crate::regions::rewind::{self, SaveError};
 
 /// Interval at which a node looks whether it is the runner.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -70,7 +71,7 @@ async fn wait_for_lead(node: &Node, wanted: bool) {
 async fn keep_link(node: &Arc<Node>, epoch: u64) {
     let (mut turn, mut pause) = (0, PAUSE_MIN);
     loop {
-        let before = node.region_link.status();
+        let (before, began) = (node.region_link.status(), Instant::now());
         let Err(error) = link(node, epoch, turn).await;
         node.region_link.set_running(false);
         turn += usize::from(!matches!(error, LinkError::Apply(_)));
@@ -85,13 +86,18 @@ async fn keep_link(node: &Arc<Node>, epoch: u64) {
         }
         node.region_link
             .update(|it| (it.is_up, it.error) = (false, Some(error.to_string())));
+        if matches!(error, LinkError::Save(SaveError::File { .. })) {
+            // Each attempt may fill the disk again.
+            pause = pause.max(4 * began.elapsed());
+        }
         sleep(pause).await;
     }
 }
 
 /// Runs one link, to the node of the primary whose turn it is.
 async fn link(node: &Arc<Node>, epoch: u64, turn: usize) -> Result<Infallible, LinkError> {
-    // This comes first, so that a batch is completed even if the primary is gone.
+    rewind::save(node, epoch).await?;
+    // This precedes connecting, so that a batch is completed even if the primary is gone.
     let applier = Applier::claim(node, epoch).await?;
     node.region_link.update(|it| {
         (it.is_complete, it.copied_partitions) = (applier.is_complete, applier.copied_partitions());
@@ -103,15 +109,15 @@ async fn link(node: &Arc<Node>, epoch: u64, turn: usize) -> Result<Infallible, L
         .as_ref()
         .filter(|it| !it.peer.is_empty())
         .ok_or(LinkError::NotPrimary)?;
+    let address = &link.peer[turn % link.peer.len()];
+    let mut connection =
+        Connection::open_as(node.config.load_full(), address, link.credentials()).await?;
     let hello = Hello {
         link: link.id,
         generation: region.generation,
         cursor: applier.cursor().clone(),
-        rewind: None,
+        rewind: rewind::request(node, applier.cursor()).await?,
     };
-    let address = &link.peer[turn % link.peer.len()];
-    let mut connection =
-        Connection::open_as(node.config.load_full(), address, link.credentials()).await?;
     if hello.rewind.is_some() {
         connection.patience = Patience::Configured(node.clone());
     }

@@ -14,6 +14,7 @@ use super::wire::{Ack, Frame, Head, Hello};
 use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
 use crate::node::Node;
 use crate::node::region::Role;
+use crate::regions::rewind;
 use crate::seams::has_threads;
 
 /// Interval of the heartbeats of an idle feed.
@@ -98,14 +99,17 @@ impl Sender {
 
     async fn subscribe(&self, hello: Hello) -> Result<Subscription, LinkError> {
         let is_new = hello.cursor.iter().next().is_none();
-        let cursor = match is_new {
+        let mut cursor = match is_new {
             true => Cursor::new(history_id(&self.node), hello.cursor.partitions()),
             false => hello.cursor,
         };
-        let scope = Scope {
+        let mut scope = Scope {
             is_replica: true,
             ..Scope::default()
         };
+        if let Some(request) = hello.rewind {
+            rewind::answer(&self.node, request, &mut scope, &mut cursor).await?;
+        }
         Ok(Subscription::open(&self.node, scope, Start::After(cursor), HEARTBEAT).await?)
     }
 

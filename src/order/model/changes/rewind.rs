@@ -21,7 +21,7 @@ enum Bug {
     /// S6.
     ResumesIncompleteCopy,
     /// S7.
-    IgnoresTime,
+    ExpiresSilently,
     /// S7.
     ClockRunsOn,
     /// S8.
@@ -33,7 +33,7 @@ enum Bug {
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Write(usize, Effect),
-    /// A side's time passes the deadline. Keys are gone from then on, though their expiry may not be logged yet.
+    /// A side's time passes the deadline.
     Tick(usize),
     Trim(usize),
     Save,
@@ -46,7 +46,6 @@ enum Event {
 #[derive(Clone, Copy, Hash, Default)]
 struct Side {
     data: Data,
-    is_due: bool,
     changed: [bool; 2],
     has_flush_or_swap: bool,
     is_trimmed: bool,
@@ -59,11 +58,6 @@ impl Side {
             Some(key) => self.changed[key] = true,
             None => self.has_flush_or_swap = true,
         }
-    }
-
-    fn reach(&mut self, is_due: bool) {
-        self.is_due |= is_due;
-        self.data = visible(self.data, self.is_due);
     }
 }
 
@@ -98,9 +92,7 @@ impl World {
     }
 
     fn overwrite(&mut self, effect: Effect) {
-        let [old, new] = &mut self.sides;
-        old.reach(new.is_due);
-        old.write(effect);
+        self.sides[OLD].write(effect);
         self.is_overwritten = true;
     }
 
@@ -110,7 +102,6 @@ impl World {
             self.pending.is_none()
                 && (self.saved.is_some() || bug == Some(Bug::CopiesBeforeSaving)),
         )?;
-        require(new.is_due || !old.is_due || bug == Some(Bug::IgnoresTime))?;
         let differs = |side: Side, key: usize| {
             side.changed[key]
                 || side.has_flush_or_swap && bug != Some(Bug::IgnoresFlushAndSwap)
@@ -156,7 +147,13 @@ impl Model for World {
             Event::Write(side, effect) => self.write(side, effect)?,
             Event::Tick(side) => {
                 require(side == NEW || self.saved.is_none() || self.bug == Some(Bug::ClockRunsOn))?;
-                self.sides[side].reach(true);
+                let data = self.sides[side].data;
+                let key = data.iter().position(|it| it.is_some_and(|it| it.expires))?;
+                match side {
+                    NEW => self.write(NEW, Effect::Delete(key))?,
+                    _ if self.bug == Some(Bug::ExpiresSilently) => self.sides[OLD].data[key] = None,
+                    _ => self.sides[OLD].write(Effect::Delete(key)),
+                }
             }
             Event::Trim(side) => {
                 let side = &mut self.sides[side];
@@ -173,8 +170,7 @@ impl Model for World {
             Event::Copy(key) => {
                 require(std::mem::take(&mut self.pending.as_mut()?[key]))?;
                 self.overwrite(Effect::Delete(key));
-                self.sides[OLD].data[key] =
-                    visible(self.sides[NEW].data, self.sides[OLD].is_due)[key];
+                self.sides[OLD].data[key] = self.sides[NEW].data[key];
             }
             Event::Interrupt => _ = self.pending.take_if(|pending| pending.contains(&true))?,
         }
@@ -202,7 +198,7 @@ fn a_rewind_saves_the_unsent_writes_and_ends_with_equal_data() {
             CopiesKeysOf(OLD),
             CopiesKeysOf(NEW),
             ResumesIncompleteCopy,
-            IgnoresTime,
+            ExpiresSilently,
             ClockRunsOn,
             IgnoresFlushAndSwap,
             IgnoresLostHistory,
