@@ -1,5 +1,6 @@
 //! A primary and a standby, each a cluster or a standalone server.
 
+mod data;
 mod failback;
 mod guide;
 mod roles;
