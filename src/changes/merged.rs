@@ -1,4 +1,4 @@
-//! The feed of eventually consistent databases: the log tells which keys have changed, and the store their values (C11).
+//! The feed of eventually consistent databases: the log tells which keys have changed, and the store their values (C10).
 
 use std::collections::{BTreeMap, VecDeque};
 

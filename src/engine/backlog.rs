@@ -70,7 +70,10 @@ impl Backlog {
         }
         let first = change.version.max(self.version.successor());
         let others = checked.effects.saturating_sub(1);
-        self.version = Version::from_bits(first.to_bits().saturating_add(others));
+        self.version = Version::from_bits(match checked.is_expiry {
+            true => first.to_bits() - 1,
+            false => first.to_bits().saturating_add(others),
+        });
         Some(first)
     }
 }

@@ -7,7 +7,9 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use super::replicated::split_received;
 use super::{Engine, FOLLOWED, LONG_PIECE_BYTES};
 use crate::order::{PartitionCopy, Term};
-use crate::store::effect::{Effect, Effects, MalformedEffect, encode_actor, encode_database};
+use crate::store::effect::{
+    Effect, Effects, MalformedEffect, encode_actor, encode_database, is_expiry,
+};
 use crate::store::region::is_mark;
 use crate::store::{Half, Partition, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};
@@ -71,6 +73,8 @@ pub(super) fn split_followed(payload: &[u8]) -> Option<(Actor, LogOffset, &[u8])
 pub(super) struct Checked {
     /// Their number. Each takes a version.
     pub effects: u64,
+    /// Whether they are logged expiries, which take none.
+    pub is_expiry: bool,
     /// Whether any may take long, though it is short.
     pub may_take_long: bool,
 }
@@ -193,6 +197,7 @@ impl Engine {
             checked.effects += 1;
             checked.may_take_long |= effect.may_take_long();
         }
+        checked.is_expiry = is_expiry(effects);
         Ok(checked)
     }
 
@@ -216,6 +221,9 @@ impl Engine {
         is_selected: impl Fn(&Effect<'_>) -> bool,
     ) -> Version {
         guard.keep_to(version);
+        if is_expiry(effects) {
+            return guard.follow_expiries(version, database, effects);
+        }
         let version = guard.adopt(version);
         let access = self.access_at(version.millis());
         let mut next = version;
@@ -236,6 +244,9 @@ fn those_of(
     effects: &[u8],
     is_there: &dyn Fn((DatabaseId, u64)) -> bool,
 ) -> Vec<u8> {
+    if is_expiry(effects) {
+        return effects.to_vec();
+    }
     let (mut kept, mut last) = (Vec::new(), database);
     for (database, effect) in Effects::new(database, effects).flatten() {
         if let Some(key) = effect.key()

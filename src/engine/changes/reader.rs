@@ -38,7 +38,7 @@ struct Decoder {
 
 impl Engine {
     /// Returns a reader of some partitions' changes. Blocks.
-    pub(crate) fn read_changes(&self, wanted: &[ChangeRange]) -> super::ChangeReader {
+    pub(crate) fn read_changes(&self, wanted: &[ChangeRange]) -> ChangeReader {
         let retention = self.retention.lock().clone();
         let (layout, mut tracks, mut slice) =
             (self.store.layout(), BTreeMap::new(), ChangeSlice::default());
@@ -74,18 +74,6 @@ impl Engine {
 }
 
 impl ChangeReader {
-    /// Returns how far the log has been read.
-    pub fn offset(&self) -> LogOffset {
-        self.log
-            .as_ref()
-            .map_or(LogOffset::MAX, TailReader::position)
-    }
-
-    /// Reads no more of a partition.
-    pub fn remove(&mut self, partition: PartitionId) {
-        self.decoder.tracks.remove(&partition);
-    }
-
     /// Returns the changes in the next slice of the log, at most up to a limit. Blocks.
     pub fn read(&mut self, limit: LogOffset) -> ChangeSlice {
         let decoder = &mut self.decoder;

@@ -261,3 +261,17 @@ fn a_checkpoint_keeps_received_offsets_in_their_halves() {
     let received = [Half::Merging, Half::Ordered].map(|half| engine.received(half, Actor(2)));
     assert_eq!(received, [offset, LogOffset::ZERO]);
 }
+
+#[test]
+fn history_gives_way_on_a_full_disk() {
+    let directory = tempdir().unwrap();
+    let engine = retaining(directory.path());
+    let mut cursor = now(&engine);
+    (0..2).for_each(|_| fill_segment(&engine));
+    engine.trim_history();
+    assert!(engine.has_old_segments());
+    engine.log.keep_free(Box::new(|| u64::MAX));
+    engine.trim_history();
+    assert!(!engine.has_old_segments());
+    assert_eq!(read(&engine, &mut cursor), "0 Lost, 1 Lost");
+}

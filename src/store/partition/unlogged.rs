@@ -7,7 +7,7 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
 use crate::store::Entry;
-use crate::store::effect::{Effect, Kind};
+use crate::store::effect::{Effect, Effects, Kind};
 
 /// A key or hash field that has expired.
 pub(crate) struct Expired {
@@ -91,6 +91,25 @@ impl Partition {
         if !self.follows {
             self.unlogged.add(database, key, field, version);
         }
+    }
+
+    /// Applies a leader's logged expiries, and returns the version of their record here. Clients see versions, so the keys
+    /// keep theirs, and the next change can have that of the record, as at the leader.
+    #[cold]
+    pub(crate) fn follow_expiries(
+        &mut self,
+        leader: Version,
+        database: DatabaseId,
+        effects: &[u8],
+    ) -> Version {
+        let (version, clock) = (leader.max(self.next_version(0)), self.clock);
+        for (database, effect) in Effects::new(database, effects).flatten() {
+            self.remove_expired(database, effect.key().unwrap_or_default(), leader);
+        }
+        self.clock = clock;
+        self.clock
+            .observe(Version::from_bits(version.to_bits() - 1));
+        version
     }
 
     #[inline(always)]

@@ -183,3 +183,55 @@ fn a_follower_keeps_the_leaders_time_and_logs_open_expiries_once_it_leads() {
     ExpiryCycle::default().step(&engine, 100, NOW_MS + 10);
     assert_eq!(read(&engine, &mut cursor), "expired b");
 }
+
+#[test]
+fn logged_expiries_leave_followers_with_the_versions_of_their_leader() {
+    let (one, other) = (tempdir().unwrap(), tempdir().unwrap());
+    let (leader, follower) = (retaining(one.path()), follower(other.path()));
+    leader.set_ordered(false);
+    lead(&leader, FIRST);
+    let range = ChangeRange {
+        partition: BOTH[0],
+        after: now(&leader)[0],
+        until: None,
+    };
+    let field = |field, at| Effect::FieldUntil {
+        key: b"c",
+        field,
+        value: b"",
+        at,
+    };
+    write(
+        &leader,
+        NOW_MS,
+        &[
+            put("b", b"", Some(NOW_MS + 1)),
+            field(b"f", NOW_MS + 1),
+            field(b"g", NOW_MS + 9),
+        ],
+    );
+    write(&leader, NOW_MS + 2, &[put("b", b"", None)]);
+    ExpiryCycle::default().step(&leader, 100, NOW_MS + 2);
+    for record in leader.read_changes(&[range]).read(LogOffset::MAX).records {
+        let it = &record.sections[0];
+        follower
+            .follow(
+                FIRST.leader(),
+                (record.end, LogOffset::ZERO),
+                (it.version, it.partition, it.database),
+                &it.effects,
+                None,
+            )
+            .unwrap();
+    }
+    let state = |engine: &Engine| {
+        let guard = engine.store.lock(BOTH[0]);
+        [b"b", b"c"].map(|key| {
+            guard
+                .find(DATABASE, key, 0)
+                .map(|it| (it.version(), it.hash().map(|it| it.len())))
+        })
+    };
+    assert_eq!(state(&follower), state(&leader));
+    assert_eq!(state(&follower)[1].unwrap().1, Some(1));
+}
