@@ -2,6 +2,7 @@
 
 mod cluster;
 mod events;
+mod eventual;
 mod requests;
 mod streaming;
 

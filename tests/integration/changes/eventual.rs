@@ -1,0 +1,56 @@
+//! A watch of an eventually consistent database, through switches of its mode and a failover.
+
+use coterie_harness::{Cluster, Link, Setup};
+use coterie_protocol::watch::EventType;
+
+use super::{Watcher, run_all, summary};
+
+#[test]
+fn a_watch_converges_without_a_reset() {
+    let setup = Setup::new(3, Link::Loopback)
+        .flag("partitions", "4")
+        .flag("anti-entropy-interval", "1");
+    let mut cluster = Cluster::start(setup);
+    run_all(&mut cluster.client(0), "CONFIG SET change-log-size 64mb");
+    let mut watcher = Watcher::new("");
+    watcher.catch_up(&mut cluster.client(1));
+    let mut follows = |cluster: &Cluster, commands: &str, last: &str| {
+        let (client, mut events) = (&mut cluster.client(2), Vec::new());
+        cluster.eventually(|| match client.run("MGET a b c d") {
+            reply if reply.is_error("") => Err(reply.to_string()),
+            _ => Ok(()),
+        });
+        run_all(client, commands);
+        cluster.eventually(|| {
+            events.extend(watcher.catch_up(client));
+            watcher.compare(client, "*")?;
+            summary(&events)
+                .contains(last)
+                .then_some(())
+                .ok_or_else(|| summary(&events))
+        });
+        assert!(
+            events.iter().all(|it| it.kind() != EventType::Reset),
+            "{commands}"
+        );
+    };
+    run_all(&mut cluster.client(1), "SET a 1; RPUSH list x");
+    cluster.set_policy("0", "consistency available");
+    cluster.wait_until_merging(true);
+    let all_types = "INCR a; RPUSH list y; HINCRBY b f 2; ZADD c 1 m; SADD d m; XADD s * f v; PFADD h m; SET e v PX 50";
+    follows(&cluster, all_types, "expired e");
+    run_all(&mut cluster.client(1), "DEL c; LPOP list");
+    cluster.kill(0);
+    follows(&cluster, "INCR a", "del c");
+    cluster.restart(0);
+    cluster.wait_until_replicas_agree(3);
+    let info = cluster.client(0).run("INFO persistence").text();
+    let retained = info
+        .lines()
+        .find_map(|it| it.strip_prefix("change_log_bytes:"));
+    assert!(retained.is_some_and(|it| it != "0"), "{info}");
+    follows(&cluster, "FLUSHDB; SET b 1", "set b");
+    cluster.set_policy("0", "consistency strict");
+    cluster.wait_until_merging(false);
+    follows(&cluster, "APPEND b 2", "b");
+}
