@@ -19,6 +19,9 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if node.following.is_loading() {
         found.push("The full sync from the source has not finished.".to_owned());
     }
+    if node.region.is_standby() && !node.region_link.status().is_complete {
+        found.push("The copy from the primary region has not finished.".to_owned());
+    }
     if let Some(failure) = &view.log_failure {
         found.push(format!("The write-ahead log is not writable: {failure}."));
     }

@@ -17,6 +17,8 @@ use crate::node::region::{Region, Role};
 
 /// Pause between two exchanges with the other side.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(250);
+/// Time that a new standby has to record its link before the primary reports an error.
+const LINKED_WITHIN: Duration = Duration::from_secs(5);
 /// Time that the node which began a change of roles has before the others join in.
 const SETTLED_WITHIN: Duration = Duration::from_secs(1);
 /// Time after which a standby aborts a switchover that nobody finishes. It exceeds the limits of a running one.
@@ -54,9 +56,12 @@ pub(crate) async fn resume(node: Arc<Node>) {
 pub(crate) async fn poll(node: Arc<Node>) {
     loop {
         wait_for(&node, |it| it.link.is_some() && !node.is_removed()).await;
-        let mut poller = Poller::default();
+        let (mut poller, began) = (Poller::default(), Instant::now());
         while current(&node).link.is_some() && !node.is_removed() {
             let error = poller.exchange(&node).await.err().map(|it| it.to_string());
+            // A new standby refuses the login until it has recorded the link.
+            let is_new = began.elapsed() < LINKED_WITHIN && !current(&node).has_standby;
+            let error = error.filter(|_| !is_new || node.region.role() != Role::Primary);
             if let Some(error) = error
                 .as_ref()
                 .filter(|_| node.region.contact().error.is_empty())

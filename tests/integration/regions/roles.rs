@@ -216,4 +216,6 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
         ["standby", "2"]
     );
     assert_same(&west, &east);
+    let has_copied = |side: &Cluster| (side.log(0) + &side.log(1)).contains("copying partitions");
+    assert!(has_copied(&west) && !has_copied(&east));
 }
