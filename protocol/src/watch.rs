@@ -40,6 +40,7 @@ macro_rules! names {
 names!("The kind of change." EventType {
     Set = "set",
     SetRange = "setrange",
+    Sibling = "sibling",
     Delete = "del",
     Expire = "expire",
     Persist = "persist",

@@ -38,7 +38,8 @@ pub(super) fn is_sibling(field: &[u8]) -> bool {
     stamp_of(field).is_some()
 }
 
-fn stamp_of(field: &[u8]) -> Option<Stamp> {
+/// Returns the stamp of a field that is a sibling.
+pub fn stamp_of(field: &[u8]) -> Option<Stamp> {
     Some(stamp_from(field.strip_prefix(PREFIX)?.try_into().ok()?))
 }
 

@@ -4,6 +4,7 @@ use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::watch::{Event, EventType, Field, Value};
 
 use crate::store::effect::Effect;
+use crate::store::siblings::{stamp_bytes, stamp_of};
 use crate::store::{
     Attribute, BlockView, ConsumerState, GroupState, Kind, PendingState, Score, StreamId,
     StreamMark, decode_fields,
@@ -84,6 +85,13 @@ pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnM
 }
 
 fn element_set(kind: Kind, element: &[u8], value: &[u8]) -> Event {
+    if kind == Kind::Hash
+        && let Some(stamp) = stamp_of(element)
+    {
+        return Event::new(EventType::Sibling)
+            .with_bytes(Field::Element, hexadecimal(&stamp_bytes(stamp)))
+            .with_bytes(Field::Value, value);
+    }
     let event = match kind {
         Kind::Hash | Kind::String => Event::new(EventType::HashSet).with_bytes(Field::Value, value),
         Kind::Set => Event::new(EventType::SetAdd),
@@ -192,15 +200,20 @@ fn about(kind: EventType, attribute: Attribute<'_>) -> Event {
 }
 
 fn name_of(kind: Kind, element: &[u8]) -> Vec<u8> {
-    let digit = |number: u8| b"0123456789abcdef"[usize::from(number)];
     match kind {
-        Kind::List => element
-            .iter()
-            .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)])
-            .collect(),
+        Kind::List => hexadecimal(element),
         Kind::Stream => id(StreamId::from_bytes(element)),
         _ => element.to_vec(),
     }
+}
+
+/// Returns a text that sorts like the bytes.
+fn hexadecimal(bytes: &[u8]) -> Vec<u8> {
+    let digit = |number: u8| b"0123456789abcdef"[usize::from(number)];
+    bytes
+        .iter()
+        .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)])
+        .collect()
 }
 
 fn id(id: StreamId) -> Vec<u8> {

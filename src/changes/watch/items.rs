@@ -12,6 +12,8 @@ use crate::store::effect::{Effects, is_expiry};
 
 /// Memory that the events of transactions may take beyond their batch. A packed element grows a hundredfold.
 const GROWTH_BYTES_MAX: usize = 64 << 20;
+/// The same for a snapshot, which has no replacement. Only a very long key can exceed it.
+const SNAPSHOT_GROWTH_BYTES_MAX: usize = 512 << 20;
 
 /// Takes an event with its database, and its key unless it concerns slots. The key is not copied before it is accepted.
 type Visitor<'v> = &'v mut dyn FnMut(DatabaseId, Option<&[u8]>, Event);
@@ -26,20 +28,27 @@ pub(super) fn events_of(
 ) -> Result<Option<Vec<Event>>, ChangesError> {
     let (mut events, mut ends_snapshot) = (Vec::new(), false);
     let mut room = Some(GROWTH_BYTES_MAX + batch.items.len());
+    let mut snapshot_room = Some(SNAPSHOT_GROWTH_BYTES_MAX + batch.items.len());
     for item in batch.items() {
         let item = item?;
         ends_snapshot |= matches!(item, Item::SnapshotEnd { .. });
+        let room = match item {
+            Item::Snapshot { .. } => &mut snapshot_room,
+            _ => &mut room,
+        };
         visit_item(&item, layout, &mut |_, key, event| match key {
             None => push_slots(&mut events, event),
             Some(key) if room.is_some() && readable.contains(key) => {
                 let event = event.with_bytes(Field::Key, key);
-                if !matches!(item, Item::Snapshot { .. }) {
-                    room = room.and_then(|it| it.checked_sub(event.size()));
-                }
+                *room = room.and_then(|it| it.checked_sub(event.size()));
                 events.push(event);
             }
             Some(_) => {}
         })?;
+    }
+    if snapshot_room.is_none() {
+        let reason = "the key of a collection is too long to be repeated for each element";
+        return Err(ChangesError::Unreadable(reason.to_owned()));
     }
     if ends_snapshot && is_complete {
         events.push(Event::new(EventType::Synced));

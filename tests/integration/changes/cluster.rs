@@ -112,3 +112,31 @@ fn ctl_resumes_at_another_node() {
         "set key=\"a\" value=\"2\"\nset key=\"a\" value=\"3\"\n"
     );
 }
+
+#[test]
+fn a_watch_converges_with_an_eventually_consistent_database() {
+    let cluster = start();
+    let (writer, mut watcher) = (&mut cluster.client(1), Watcher::new(""));
+    watcher.catch_up(writer);
+    run_all(
+        writer,
+        "COTERIE.CONSISTENCY WRITE all; HSET h a 1; SET gone 1",
+    );
+    cluster.set_policy("0", "consistency available conflicts siblings");
+    cluster.wait_until_merging(true);
+    for (node, lines) in [
+        (
+            0,
+            r#"HINCRBY h b 2; DEL gone; RPUSH l a b; SIBLINGS.SET s "" x; SIBLINGS.SET s "" y"#,
+        ),
+        (
+            2,
+            "HDEL h a; LPOP l; EXPIRE l 9000; SET s z; XADD x 1-1 a b",
+        ),
+    ] {
+        run_all(writer, lines);
+        let reader = &mut cluster.client(node);
+        watcher.assert_mirrors(reader, "*");
+        Watcher::new("").assert_mirrors(reader, "*");
+    }
+}

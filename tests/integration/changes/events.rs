@@ -58,7 +58,7 @@ fn events_of_every_type_rebuild_the_data() {
     let guide = text(&repository().join("docs/guides/watch.md"));
     for kind in EventType::ALL
         .iter()
-        .filter(|it| **it != EventType::SwapDatabases)
+        .filter(|it| !matches!(it, EventType::SwapDatabases | EventType::Sibling))
     {
         assert!(
             seen.contains(kind) && guide.contains(&format!("`{}`", kind.name())),
@@ -74,7 +74,7 @@ fn a_watch_survives_a_crash_and_gets_a_snapshot_of_cold_values_once_its_history_
     watcher.catch_up(&mut server.connect());
     run_all(
         &mut server.connect(),
-        "SET k1 a; SET other b; APPEND k1 c; SET k2 d",
+        "SET k1 a; SET other 0; APPEND k1 c; SET k2 d",
     );
     server.kill();
     server.restart();
@@ -84,6 +84,9 @@ fn a_watch_survives_a_crash_and_gets_a_snapshot_of_cold_values_once_its_history_
         "set k1, setrange k1, set k2"
     );
 
+    // This one stays connected, and must not hold the log back.
+    let (mut slow, stalled) = (Watcher::new("PREFIX k"), &mut server.connect());
+    slow.catch_up(stalled);
     run_all(client, "CONFIG SET change-log-size 1; DEL k1");
     let value = "v".repeat(50_000);
     for number in 0..70 {
@@ -104,4 +107,5 @@ fn a_watch_survives_a_crash_and_gets_a_snapshot_of_cold_values_once_its_history_
         run_all(client, &format!("HSET k:{number} more 1"));
     }
     assert!(summary(&watcher.assert_mirrors(client, "k*")).contains("synced"));
+    assert!(summary(&slow.assert_mirrors(stalled, "k*")).contains("synced"));
 }

@@ -85,7 +85,7 @@ impl Mirror {
                 entry.string = event.bytes(Field::Value).to_vec();
                 entry.expires_at = event.number(Field::ExpiresAt);
             }
-            HashSet | SetAdd | SortedSetAdd | ListSet | StreamAdd => {
+            Sibling | HashSet | SetAdd | SortedSetAdd | ListSet | StreamAdd => {
                 let element = event.bytes(Field::Element).to_vec();
                 self.entry(key, kind)
                     .elements
@@ -196,6 +196,9 @@ impl Entry {
             ),
             EventType::ListSet => check(&[b"LRANGE", key, b"0", b"-1"], &[Value]),
             EventType::StreamAdd => check(&[b"XRANGE", key, b"-", b"+"], &[Element]),
+            EventType::Sibling => {
+                Check::new(&[b"GET", key], events.last().map(|it| it.bytes(Value)))
+            }
             _ => Check::new(&[b"GET", key], [self.string.as_slice()]),
         }
     }
