@@ -27,7 +27,7 @@ use tokio::runtime::Handle;
 use crate::node::Node;
 pub(crate) use cursor::{Copied, Cursor, Progress};
 pub(crate) use error::ChangesError;
-pub(crate) use item::{Batch, Item, Items, Section, Sections};
+pub(crate) use item::{Batch, Item, Items, Section};
 pub(crate) use merged::Mark;
 pub(crate) use message::FEED_REQUEST;
 pub(crate) use scope::{Keys, Scope};

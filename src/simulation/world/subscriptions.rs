@@ -39,7 +39,7 @@ impl World {
                 following = self.subscribe(&live, false);
             }
             if one_in(20) {
-                self.write_everywhere();
+                self.write_across_partitions();
             }
             self.faults
                 .step(self.now, &mut self.machines, &mut self.network);
@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Sends a transaction over several partitions.
-    fn write_everywhere(&mut self) {
+    fn write_across_partitions(&mut self) {
         let command = format!("MSET a{0} 1 b{0} 1 c{0} 1 d{0} 1", self.now);
         self.send_command(random_range(0..self.machines.len()), &command);
     }
