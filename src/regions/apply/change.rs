@@ -47,7 +47,7 @@ pub(super) struct Piece {
     /// The partition's entry of the cursor after it.
     pub progress: Progress,
     pub reset: Option<Reset>,
-    /// They begin and end in database 0.
+    /// They name their databases, so that those of several pieces can be joined.
     pub effects: Vec<u8>,
     /// Effects for the databases that are eventually consistent here.
     pub merged: BTreeMap<DatabaseId, Vec<u8>>,
@@ -167,10 +167,10 @@ impl Target<'_> {
         let mut piece = Piece {
             partition,
             progress: cursor.get(partition).ok_or(ApplyError::Malformed)?,
-            effects: Vec::with_capacity(effects.len()),
+            effects: Vec::with_capacity(effects.len() + size_of::<u32>()),
             ..Piece::default()
         };
-        let mut last = DatabaseId::DEFAULT;
+        let mut last = None;
         for effect in Effects::new(database, effects).of(Half::Ordered) {
             let (database, effect) = effect.map_err(|_| ApplyError::Malformed)?;
             match effect {
@@ -187,15 +187,12 @@ impl Target<'_> {
                 effect.encode(piece.merged.entry(database).or_default());
                 continue;
             }
-            if std::mem::replace(&mut last, database) != database {
+            if last.replace(database) != Some(database) {
                 encode_database(database, &mut piece.effects);
             }
             piece.is_wide |= effect.key().is_none();
             piece.edits |= effect.needs_value();
             effect.encode(&mut piece.effects);
-        }
-        if last != DatabaseId::DEFAULT {
-            encode_database(DatabaseId::DEFAULT, &mut piece.effects);
         }
         Ok(piece)
     }
