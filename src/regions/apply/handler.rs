@@ -126,8 +126,13 @@ fn claimed(
         claim: claim.unwrap_or(next),
     };
     require(mark.token <= token && token != Token::last(epoch))?;
+    let was_open = mark.access == Access::Open;
     (mark.token, mark.access) = (token, mark.access.max(Access::Sealed));
-    if let (None, Some((history, position))) = (mark.history, start) {
+    if let (None, Some((history, mut position))) = (mark.history, start) {
+        // A switchover has sealed all partitions, so this one has been lost since.
+        if was_open && !needs_copy(&position) {
+            position.clear();
+        }
         if needs_copy(&position) {
             mark.access = Access::Loading;
         }
@@ -288,7 +293,12 @@ mod tests {
 
     #[test]
     fn a_late_claim_neither_takes_a_partition_back_nor_seals_it_again() {
-        let first = claimed(Mark::default(), 3, None, Some((7, vec![1]))).unwrap();
+        let start = Some((7, encode(&crate::changes::Progress::default())));
+        let lost = claimed(Mark::default(), 3, None, start.clone()).unwrap();
+        assert!(lost.access == Access::Loading && lost.position.is_empty());
+
+        let sealed = claimed(Mark::default(), 2, None, None).unwrap();
+        let first = claimed(sealed, 3, None, start).unwrap();
         let second = claimed(first.clone(), 3, None, Some((8, Vec::new()))).unwrap();
         assert!(second.token > first.token);
         assert_eq!((second.access, second.history), (Access::Sealed, Some(7)));

@@ -73,6 +73,12 @@ impl Partition {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
             ordered.operations = Operations::default();
             self.region = Default::default();
+        } else if after == State::Apart
+            && standing.filling.is_some()
+            && ordered.copy.position().term == Term::ZERO
+        {
+            // A recovered cluster keeps what it has of the keys, which is less than a standby's position says.
+            self.region = Default::default();
         }
         self.follows = !ordered.copy.leads();
         if !self.follows {
