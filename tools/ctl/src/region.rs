@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
+use crate::cluster::info::Info;
 use crate::cluster::progress::Progress;
 use crate::cluster::table::Table;
 use crate::cluster::topology::{field, integer, text};
@@ -280,8 +281,19 @@ fn follow(arguments: &Follow, output: &mut dyn Write) -> Result<(), Error> {
     let mut progress = Progress::new();
     let status = wait_for_copy(&mut client, &mut progress);
     progress.end();
-    if let Some(saved) = status?.unsent_writes {
+    let status = status?;
+    if let Some(saved) = status.unsent_writes {
         writeln!(output, "{saved}")?;
+        // The user may lack the permission for `INFO`, which is no reason to fail now.
+        let info = client.call(&["INFO", "replication"]).ok();
+        let info = Info::read(&info.as_ref().and_then(text).unwrap_or_default());
+        if let whole @ 1.. = info.number("region_resets").min(status.partitions) {
+            writeln!(
+                output,
+                "Copied {whole} of {} partitions whole, after a flush, a swap, missing history or too many changed keys.",
+                status.partitions
+            )?;
+        }
     }
     Ok(writeln!(output, "The copy is complete.")?)
 }
