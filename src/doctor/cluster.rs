@@ -7,7 +7,7 @@ use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
 use super::text::{escaped, short};
 use super::topology::{Member, Topology};
-use super::{Answers, stretch};
+use super::{Answers, region, stretch};
 use crate::cluster::topology::Wait;
 
 /// Replication lag behind a source, in milliseconds, from which on it is reported.
@@ -38,6 +38,7 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
             .filter_map(|(_, facts)| source(facts))
             .max_by_key(|it| it.severity),
     );
+    findings.extend(region::examine(&heard));
     findings.extend(clocks(&heard));
     findings.extend(zones(topology));
     findings.extend(stretch::round_trip(&heard));

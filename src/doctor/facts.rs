@@ -11,6 +11,7 @@ use super::topology::{field, integer, text};
 
 /// Settings that change what clients get, so that it would matter which node they use or which one leads.
 pub const SHARED_SETTINGS: &[&str] = &[
+    "change-log-size",
     "cluster-round-trip-ms",
     "databases",
     "durability",

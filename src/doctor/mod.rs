@@ -7,6 +7,7 @@ mod facts;
 mod finding;
 pub mod info;
 mod node;
+mod region;
 mod resources;
 mod stretch;
 pub mod text;

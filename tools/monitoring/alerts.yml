@@ -148,3 +148,35 @@ groups:
         annotations:
           summary: "Reads of cold values are slow on {{ $labels.instance }}."
           description: "Check the health of its disk, and what else uses it."
+
+      - alert: CoterieRegionLinkDown
+        expr: coterie_region_link_up == 0 and coterie_region_linked == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has lost its link to the other region."
+          description: "Run coterie-ctl region status. Once the change log has overflowed, the standby needs a new copy."
+
+      - alert: CoterieRegionLag
+        expr: coterie_region_lag_seconds > 10
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby is {{ $value }} seconds behind, as {{ $labels.instance }} sees it."
+          description: "Check the bandwidth of the link, the load of the standby, and the clocks of both sides."
+
+      - alert: CoterieRegionIncomplete
+        expr: coterie_region_lag_seconds < 0 and coterie_region_linked == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby has no complete copy, as {{ $labels.instance }} sees it."
+          description: "It can't be promoted. If its copy keeps restarting, raise change-log-size at the primary."
+
+      - alert: CoterieRegionRefusesWrites
+        expr: coterie_region_refuses_writes == 1 unless ignoring (role) coterie_region_info{role="standby"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes, although it is no standby."
+          description: "Run coterie-ctl doctor. The region is fenced, in a switchover, or beyond region-max-lag-ms."

@@ -8,6 +8,7 @@ mod commands;
 mod memory;
 mod persistence;
 mod process;
+mod region;
 mod scripts;
 mod server;
 pub(crate) mod tier;
@@ -130,6 +131,7 @@ pub(crate) fn gather_for(kind: PortKind, node: &Node, data: &dyn View, topic: To
     };
     if topic == Topic::Replication {
         fields = super::replicaof::report::with_source(node, fields);
+        fields.extend(region::fields(node));
     }
     fields.extend(absent::fields(topic));
     Section {

@@ -5,6 +5,7 @@ mod commands;
 mod exposition;
 mod fields;
 mod keys;
+mod region;
 mod server;
 mod storage;
 mod tier;
@@ -39,6 +40,7 @@ pub async fn metrics(State(site): State<Arc<Site>>, visitor: Visitor) -> Result<
     storage::write(node, &mut out);
     tier::write(node, counted.as_deref(), &mut out);
     cluster::write(node, &mut out);
+    region::write(node, &mut out);
     let headers = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
     Ok((headers, out.into_text()).into_response())
 }

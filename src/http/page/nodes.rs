@@ -18,6 +18,7 @@ use crate::node::Node;
 use crate::node::cluster_view::log_failure;
 use crate::node::key_count::{count_cold, count_keys};
 use crate::node::memory::total_system_bytes;
+use crate::node::region::Summary;
 
 /// The status of the members that have answered.
 pub type Statuses = BTreeMap<NodeId, Status>;
@@ -48,6 +49,29 @@ pub struct Figures {
     clients: usize,
     /// `None` if the node has none, or while a partition stays locked.
     disk_tier: Option<DiskTier>,
+    change_log_bytes: u64,
+    change_log_limit_bytes: u64,
+    /// `None` without a link to another region.
+    region: Option<Region>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Region {
+    role: String,
+    is_up: bool,
+    lag_ms: Option<u64>,
+}
+
+impl Region {
+    fn of(node: &Node) -> Option<Self> {
+        let summary = Summary::of(node);
+        summary.peer.is_some().then(|| Region {
+            role: summary.role.to_owned(),
+            is_up: summary.is_up,
+            lag_ms: summary.lag_ms,
+        })
+    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -93,6 +117,9 @@ impl Report for Status {
                 keys: count_keys(node),
                 clients: node.clients.len(),
                 disk_tier: DiskTier::of(node),
+                change_log_bytes: node.engine.change_log_bytes(),
+                change_log_limit_bytes: node.config.load().change_log_size,
+                region: Region::of(node),
             },
             load: Reading::take(node),
             run_id: node.run_id.clone(),

@@ -1,11 +1,13 @@
 //! The state of a node whose cluster is linked to another region, as a primary or a standby.
 
 mod state;
+mod summary;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 pub(crate) use state::{Fork, LINK_USER, Link, Region, Rewind, Role};
+pub(crate) use summary::{Summary, standby_status};
 
 use crate::acl::{Account, Acl, PasswordHash, User};
 use crate::config::Address;

@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::endpoints::Endpoints;
 use crate::node::ports::PortKind;
-use crate::node::region::{Link, Region};
+use crate::node::region::{Link, Region, standby_status};
 
 /// The version of the encoding, which is an argument of the command.
 pub(super) const VERSION: &[u8] = b"1";
@@ -70,7 +70,7 @@ pub(super) struct Sender {
 
 impl Sender {
     pub(super) fn of(node: &Node, region: &Region) -> Sender {
-        let status = super::standby_status(node, region);
+        let status = standby_status(node, region);
         let complete = status.filter(|it| it.is_complete && it.applied_until_ms > 0);
         Sender {
             id: history_id(node),

@@ -25,7 +25,7 @@ use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, execute_one};
 use crate::node::Node;
 use crate::redis_replication::inbound::trouble::Trouble;
-pub(crate) use roles::{catch_up, standby_status};
+pub(crate) use roles::catch_up;
 pub(crate) use storage::change;
 pub(crate) use transitions::{Refusal, Step};
 

@@ -11,7 +11,6 @@ use super::storage::{change_log_size, current, latest};
 use super::{ControlError, Refusal, Step, change, run};
 use crate::node::Node;
 use crate::node::region::{Fork, Region, Role};
-use crate::node::region_link::LinkStatus;
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::{self, ApplyError};
 use crate::regions::link;
@@ -48,15 +47,6 @@ pub(super) async fn keep_changes(node: &Arc<Node>) -> Result<(), ControlError> {
 pub(crate) async fn catch_up(node: &Arc<Node>) -> Result<(), ControlError> {
     let reached = timeout(REACHED_WITHIN, link::reached(node)).await;
     Ok(reached.map_err(|_| Refusal::Behind)?)
-}
-
-/// Returns the status of a standby's link, unless that is still about an earlier one.
-pub(crate) fn standby_status(node: &Node, region: &Region) -> Option<LinkStatus> {
-    let link = region
-        .link
-        .as_ref()
-        .filter(|_| region.role == Role::Standby)?;
-    Some(node.region_link.status()).filter(|it| it.pairing == Some((link.id, region.generation)))
 }
 
 /// Takes in the other side's state, and acts on it.

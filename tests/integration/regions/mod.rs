@@ -3,6 +3,7 @@
 mod data;
 mod failback;
 mod guide;
+mod monitoring;
 mod roles;
 
 use coterie_harness::{Cluster, Connection, Link, Reply, Setup};

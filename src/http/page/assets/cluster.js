@@ -12,7 +12,9 @@ import { byId, counted, duration, element, fill, size, table } from "./elements.
  * @typedef {{epoch: number, hasQuorum: boolean, obstacles: string[], nodes: Member[], partitions: Partition[],
  *   moves: Move[], layout: Layout, following: {isUp: boolean, text: string} | null}} Cluster
  * @typedef {{version: string, memoryBytes: number, memoryLimitBytes: number, diskFreeBytes: number,
- *   diskTotalBytes: number, keys: number | null, clients: number, diskTier: DiskTier | null}} Figures
+ *   diskTotalBytes: number, keys: number | null, clients: number, diskTier: DiskTier | null,
+ *   changeLogBytes: number, changeLogLimitBytes: number, region: Region | null}} Figures
+ * @typedef {{role: string, isUp: boolean, lagMs: number | null}} Region
  * @typedef {{keys: number, diskBytes: number, compressionRatio: number, hitRate: number,
  *   readP99Microseconds: number}} DiskTier
  * @typedef {{severity: "failure" | "warning" | "note", problem: string, advice: string}} Finding
@@ -134,15 +136,23 @@ const rowsOf = (tier) => ({
   "Read p99": duration(1000 * tier.readP99Microseconds),
 });
 
+/** @param {Region} region */
+const regionRows = ({ role, isUp, lagMs }) => ({
+  Region: `${role}, link ${isUp ? "up" : "down"}`,
+  "Standby lag": lagMs === null ? "no complete copy" : duration(1e6 * lagMs),
+});
+
 /** @param {Figures | undefined} figures */
 function listOf(figures) {
   if (!figures) return element("p", "quiet", "It has reported no metrics.");
-  const { diskFreeBytes, diskTotalBytes } = figures;
+  const { diskFreeBytes, diskTotalBytes, changeLogBytes, changeLogLimitBytes } = figures;
   const rows = Object.entries({
     Memory: `${size(figures.memoryBytes)} of ${size(figures.memoryLimitBytes)}`,
     Disk: diskTotalBytes > 0 ? `${size(diskFreeBytes)} free of ${size(diskTotalBytes)}` : "unknown",
     Keys: figures.keys?.toLocaleString() ?? "not counted",
     ...(figures.diskTier && rowsOf(figures.diskTier)),
+    ...(changeLogLimitBytes > 0 && { "Change log": `${size(changeLogBytes)} of ${size(changeLogLimitBytes)}` }),
+    ...(figures.region && regionRows(figures.region)),
     Clients: figures.clients.toLocaleString(),
     Version: figures.version,
   });

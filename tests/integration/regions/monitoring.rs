@@ -1,0 +1,65 @@
+//! The link between regions in `INFO`, in metrics, on the cluster page and in the doctor's findings.
+
+use coterie_harness::site::Site;
+use coterie_harness::{Cluster, free_port, wait_until};
+
+use super::{client, follow, setup};
+
+fn monitored() -> (Cluster, Site) {
+    let site = Site::at(free_port());
+    (
+        Cluster::start(setup(1).flag("http-port", &site.port.to_string())),
+        site,
+    )
+}
+
+fn wait_for_finding(side: &Cluster, code: i32, words: &str) {
+    side.eventually(|| {
+        let output = side.ctl(0, &["doctor"]);
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        (output.status.code() == Some(code) && text.contains(words))
+            .then_some(())
+            .ok_or(text)
+    });
+}
+
+#[test]
+fn both_sides_report_the_lag_and_a_broken_link() {
+    let ((mut primary, primary_site), (mut standby, standby_site)) = (monitored(), monitored());
+    assert_eq!(primary_site.metric("coterie_region_linked"), Some(0.0));
+    client(&primary).expect_ok(&format!("SET key {}", "a".repeat(30_000)));
+    follow(&standby, &primary);
+    for (side, site, role) in [
+        (&primary, &primary_site, "primary"),
+        (&standby, &standby_site, "standby"),
+    ] {
+        wait_for_finding(side, 0, "ms behind");
+        assert_eq!(
+            site.metric(&format!("coterie_region_info{{role=\"{role}\"}}")),
+            Some(1.0)
+        );
+        assert!(site.metric("coterie_change_log_max_bytes") > Some(0.0));
+        assert!(client(side).info("region_link_uncompressed_bytes") >= 30_000);
+        wait_until("the page shows the link", || {
+            let nodes = site.json("/api/nodes");
+            let mut regions = nodes.as_object().unwrap().values().map(|it| &it["region"]);
+            regions.any(|it| it["role"] == role && it["isUp"] == true && it["lagMs"].is_u64())
+        });
+    }
+
+    standby.kill(0);
+    wait_for_finding(&primary, 3, "other region is down");
+    client(&primary).expect_ok("CONFIG SET region-max-lag-ms 1000");
+    wait_for_finding(&primary, 2, "region-max-lag-ms 0");
+    assert!(primary_site.metric("coterie_region_lag_seconds") >= Some(1.0));
+    standby.restart(0);
+    wait_for_finding(&standby, 0, "ms behind");
+
+    primary.kill(0);
+    wait_for_finding(&standby, 3, "other region is down");
+    assert_eq!(standby_site.metric("coterie_region_link_up"), Some(0.0));
+    assert!(standby_site.text("/api/findings").contains("region-down"));
+    wait_until("the lag grows", || {
+        client(&standby).info("region_lag_ms") > 1000
+    });
+}
