@@ -345,7 +345,7 @@ fn planted_ignores_higher_term() {
 
 #[test]
 fn planted_filled_without_pieces() {
-    is_found(Flaw::FilledWithoutPieces, 1, &["lost", "unequal"]);
+    is_found(Flaw::FilledWithoutPieces, 3, &["lost", "unequal"]);
 }
 
 #[test]
@@ -355,7 +355,7 @@ fn planted_reads_without_lease() {
 
 #[test]
 fn planted_promises_during_lease() {
-    is_found(Flaw::PromisesDuringLease, 75, &["stale"]);
+    is_found(Flaw::PromisesDuringLease, 52, &["stale"]);
 }
 
 #[test]

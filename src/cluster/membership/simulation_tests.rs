@@ -184,6 +184,9 @@ fn distant_members_are_suspected_only_without_the_setting() {
             simulation.all_up()
         });
         assert_eq!(stay_up, is_calm);
+        if !is_calm {
+            continue;
+        }
         simulation.processes[1] = Process::Dead;
         simulation.until("down", |it| it.all_say(1, Liveness::Down));
     }

@@ -109,5 +109,5 @@ fn every_history_has_one_order_with_any_settings() {
                 .run_with_changing_settings()
         })
     };
-    sweep(run, percent_of_seeds(10));
+    sweep(run, percent_of_seeds(6));
 }

@@ -74,7 +74,7 @@ impl World {
     /// Lets clients work without faults. No leader may change, and no request fail.
     pub fn run_undisturbed(mut self, length: Ms) -> Verdict {
         self.settle()?;
-        let (first, terms) = (self.history.lock().calls.len(), self.terms());
+        let (terms, first) = (self.terms(), self.history.lock().calls.len());
         (0..length).try_for_each(|_| self.work(64))?;
         self.faults.over_at = self.now;
         self.heal()?;

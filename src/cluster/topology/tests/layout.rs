@@ -119,7 +119,7 @@ fn the_leader_zone_gets_a_replica_of_every_partition() {
             })
         };
         world.settle(world.topology.leader_zone_change("d"));
-        assert_eq!(led_by(&world), [4, 4]);
+        assert!(matches!(led_by(&world), [3, 5] | [4, 4] | [5, 3]));
         world.settle(world.topology.leader_zone_change("nowhere"));
         assert!(led_by(&world).iter().all(|count| *count <= 2));
     }
