@@ -350,9 +350,11 @@ fn clear(call: &mut Call<'_, '_>, wanted: impl Fn(DatabaseId) -> bool) -> Comman
         );
     }
     let bytes = used.len() * Effect::encoded_bytes_max(0, 0);
-    call.transaction
-        .reserve(bytes)
-        .map_err(|error| CommandError::NoRoom(error, bytes))?;
+    let room = match call.transaction.is_of_several() {
+        true => call.transaction.reserve(bytes),
+        false => call.node.engine.log().room_for_deletes(bytes),
+    };
+    room.map_err(|error| CommandError::NoRoom(error, bytes))?;
     call.transaction.note_cleared();
     for database in used {
         call.transaction.apply_everywhere(database, &Effect::Clear);

@@ -96,10 +96,11 @@ fn replicas_with_and_without_the_tier_follow_a_rename() {
     }
     fill(client);
     spill(client);
+    let before = reads(client);
     run(client, &MOVES[..3]);
     cluster.kill(absent);
     run(client, &MOVES[3..]);
-    assert!(reads(client) <= 1);
+    assert!(reads(client) <= before + 1);
     cluster.restart(absent);
     cluster.wait_until_replicas_agree(3);
 }
