@@ -134,6 +134,11 @@ fn only_changed_keys_are_copied_unless_a_history_cannot_name_them() {
     assert!(text.contains("history is missing"), "{text}");
     assert_saved(&text, &["reset", "set 0 unlogged 1", "set 1 both 10"]);
     assert_same(&east, &west);
+
+    fail_over(&mut east, &mut west, |_| {});
+    write(&west, "CONFIG SET change-log-size 0; SET unlogged 2");
+    assert!(follow(&east, &west).contains("4 of 4"));
+    assert_same(&west, &east);
 }
 
 #[test]
@@ -164,6 +169,14 @@ fn a_failback_waits_for_its_file_and_goes_on_after_a_crash() {
     kill(&mut east);
     write(&west, "DEL key:1 key:2 key:3 key:4; APPEND key:0 y");
     restart(&mut east);
+    let mut appends = (0..80)
+        .cycle()
+        .step_by(7)
+        .map(|it| format!("APPEND key:{it} z"));
+    wait_until("the copy ends during writes", || {
+        write(&west, &Vec::from_iter(appends.by_ref().take(5)).join("; "));
+        status(&east, "lag-ms") != "(nil)"
+    });
     let text = follow(&east, &west);
     assert!(!text.contains("whole"), "{text}");
     assert_eq!(saved(&text), ["set 0 key:0 unsent", "set 0 own 1"]);
