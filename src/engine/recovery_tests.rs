@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod copies;
+mod history;
 mod tiered;
 
 use std::collections::BTreeMap;
@@ -207,6 +208,19 @@ impl<'d> World<'d> {
         let empty = tempfile::tempdir().expect("a directory");
         drop(std::mem::replace(&mut self.engine, open(empty.path())));
         self.engine = open(self.directory);
+    }
+
+    fn go_through(&mut self, chapter: &Chapter) -> Result<(), TestCaseError> {
+        match chapter {
+            Chapter::Checkpoint(steps, pace) => self.checkpoint(steps, *pace),
+            Chapter::Restart(steps) => {
+                steps.iter().for_each(|step| self.take(step));
+                let before = self.state();
+                self.restart();
+                prop_assert_eq!(self.state(), before);
+            }
+        }
+        Ok(())
     }
 
     fn state(&self) -> BTreeMap<(u16, Vec<u8>), Seen> {
@@ -603,15 +617,7 @@ proptest! {
         let directory = tempfile::tempdir().expect("a directory");
         let mut world = World::new(directory.path());
         for chapter in &chapters {
-            match chapter {
-                Chapter::Checkpoint(steps, pace) => world.checkpoint(steps, *pace),
-                Chapter::Restart(steps) => {
-                    steps.iter().for_each(|step| world.take(step));
-                    let before = world.state();
-                    world.restart();
-                    prop_assert_eq!(world.state(), before);
-                }
-            }
+            world.go_through(chapter)?;
         }
         let before = world.state();
         world.restart();

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use coterie_protocol::{PartitionId, Partitions};
 
 use super::reorder::Reorder;
-use super::standalone::{Terms, split};
+use super::standalone::split;
 use super::track::Track;
-use super::{ChangeRange, ChangeRecord, ChangeSection, ChangeSlice, Missing};
+use super::{ChangeRange, ChangeRecord, ChangeSection, ChangeSlice, Missing, Retention};
 use crate::engine::history::SLICE_BYTES;
 use crate::engine::sections::{self, Section};
-use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, MANY, RECEIVED};
+use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, LAYOUT, MANY, RECEIVED};
 use crate::order::Position;
 use crate::store::effect::MalformedEffect;
 use crate::wal::{LogOffset, Record, TailError, TailReader};
@@ -26,7 +26,7 @@ pub(crate) struct ChangeReader {
 struct Decoder {
     layout: Partitions,
     tracks: BTreeMap<PartitionId, Track>,
-    terms: Terms,
+    retention: Retention,
     boundary: Option<Position>,
     reorder: Reorder,
     /// The changes of the current record.
@@ -56,7 +56,7 @@ impl Engine {
         let mut decoder = Decoder {
             layout,
             tracks,
-            terms: retention.terms,
+            retention,
             boundary: None,
             reorder: Reorder::default(),
             sections: Vec::new(),
@@ -103,6 +103,9 @@ impl Decoder {
     fn decode(&mut self, record: &Record<'_>) -> Result<(), MalformedEffect> {
         let end = record.end();
         self.bytes += (end.position() - record.offset.position()) as usize;
+        if record.kind == LAYOUT && self.retention.is_ended_by(record) {
+            self.give_up(Missing::Lost);
+        }
         self.pass_boundary(end);
         let mut is_ordinary = self.reorder.is_idle();
         for section in sections::of(record) {
@@ -138,7 +141,7 @@ impl Decoder {
     }
 
     fn pass_boundary(&mut self, end: LogOffset) {
-        let boundary = self.terms.boundary(end);
+        let boundary = self.retention.terms.boundary(end);
         if std::mem::replace(&mut self.boundary, boundary) != boundary
             && let Some(boundary) = boundary
         {

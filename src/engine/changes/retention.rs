@@ -8,12 +8,12 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::standalone::Terms;
-use crate::engine::checkpoint::layout_payload;
+use crate::engine::checkpoint::{LAYOUT_BYTES, layout_payload};
 use crate::engine::ordered::numbers;
 use crate::engine::{Engine, LAYOUT, MANY};
 use crate::order::Position;
 use crate::store::PartitionGuard;
-use crate::wal::{LogOffset, Loss, RecordHeader};
+use crate::wal::{LogOffset, Loss, Record, RecordHeader};
 
 /// The state of retention, as a [`LAYOUT`] record and the metadata of a checkpoint end with it: little-endian `u64`s.
 #[derive(Clone, Default)]
@@ -38,6 +38,16 @@ impl Retention {
             .into_iter()
             .chain(starts);
         out.extend(numbers.flat_map(u64::to_le_bytes));
+    }
+
+    /// Reads it from a [`LAYOUT`] record.
+    pub fn of(record: &Record<'_>) -> Retention {
+        Retention::decode(record.payload.get(LAYOUT_BYTES..).unwrap_or_default())
+    }
+
+    /// Returns whether such a record turns this history off.
+    pub(super) fn is_ended_by(&self, record: &Record<'_>) -> bool {
+        record.end() > self.since && Retention::of(record).bytes == 0
     }
 
     /// Returns the default for data that was written without it.

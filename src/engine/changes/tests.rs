@@ -146,8 +146,17 @@ fn a_standalone_history_outlasts_checkpoints_and_restarts_up_to_its_size() {
     }
     assert!((128 << 10..=192 << 10).contains(&engine.change_log_bytes()));
     assert_eq!(read(&engine, &mut first), "0 Lost, 1 Lost");
+    let mut paused = engine.read_changes(&[ChangeRange {
+        partition: BOTH[0],
+        after: cursor[0],
+        until: None,
+    }]);
     engine.set_change_log_size(0);
     engine.set_change_log_size(1 << 20);
+    assert_eq!(
+        paused.read(LogOffset::MAX).missing,
+        [(BOTH[0], Missing::Lost)]
+    );
     assert_eq!(read(&engine, &mut cursor), "0 Lost, 1 Lost");
 }
 

@@ -7,7 +7,7 @@ use coterie_protocol::{PartitionId, Stamp, Version};
 
 use super::{Loader, Loading, RecoveryError};
 use crate::engine::changes::Retention;
-use crate::engine::checkpoint::{LAYOUT_BYTES, has_shelves, restore_block};
+use crate::engine::checkpoint::{has_shelves, restore_block};
 use crate::engine::followed::split_followed;
 use crate::engine::sections::{self, Section};
 use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, LAYOUT, MANY, RECEIVED, effects_of};
@@ -65,11 +65,8 @@ impl Load<'_> {
             }
         }
         let records = self.log.records().inspect(|record| {
-            if record.kind == LAYOUT
-                && turn == 0
-                && let Some(encoded) = record.payload.get(LAYOUT_BYTES..)
-            {
-                *self.engine.retention.lock() = Retention::decode(encoded);
+            if record.kind == LAYOUT && turn == 0 {
+                *self.engine.retention.lock() = Retention::of(record);
             }
         });
         let (mut records, mut indexed) = (records.peekable(), LogOffset::ZERO);

@@ -44,12 +44,10 @@ fn a_watch_converges_without_a_reset() {
     follows(&cluster, "INCR a", "del c");
     cluster.restart(0);
     cluster.wait_until_replicas_agree(3);
-    let info = cluster.client(0).run("INFO persistence").text();
-    let retained = info
-        .lines()
-        .find_map(|it| it.strip_prefix("change_log_bytes:"));
-    assert!(retained.is_some_and(|it| it != "0"), "{info}");
     follows(&cluster, "FLUSHDB; SET b 1", "set b");
+    // A read repair that is not delivered before the switch would cause a reset.
+    cluster.wait_until_replicas_agree(3);
+    follows(&cluster, "PING", "");
     cluster.set_policy("0", "consistency strict");
     cluster.wait_until_merging(false);
     follows(&cluster, "APPEND b 2", "b");

@@ -3,6 +3,7 @@
 mod cluster;
 mod events;
 mod eventual;
+mod history;
 mod requests;
 mod streaming;
 
