@@ -9,6 +9,7 @@ use super::layouts::Layouts;
 use super::{World, machine_of};
 use crate::changes::mirror::Mirror;
 use crate::changes::{ChangesError, Scope, Start, Subscription};
+use crate::cluster::topology::Step;
 use crate::lock::{Mutex, place};
 use crate::seams::random_range;
 use crate::simulation::judge::Call;
@@ -77,25 +78,25 @@ impl World {
         let [leader, own] = [0, 1].map(|at| machine_of(replicas[at]));
         let (process, heartbeats) = (self.running(own), Arc::new(Mutex::<u32>::new(0)));
         let (node, counted) = (process.node.clone(), heartbeats.clone());
+        let (resume, resumed) = tokio::sync::oneshot::channel::<()>();
         process.runtime.spawn(async move {
             let opened = Subscription::open(&node, Scope::default(), Start::Now, HEARTBEAT);
             let mut subscription = opened.await.expect("the cluster is healthy");
-            tokio::time::sleep(Duration::from_secs(4)).await;
+            let _ = resumed.await;
             while let Ok(batch) = subscription.next().await {
                 *counted.lock() += u32::from(batch.heartbeat_ms.is_some());
             }
         });
         self.pass(100)?;
         self.consensus.drain(replicas[2]);
-        for (time, has_ended) in [(3800, false), (2000, true)] {
-            self.pass(time)?;
-            if self.consensus.topology.placements[0].involves(replicas[2]) == has_ended {
-                return Err(format!(
-                    "misplaced: a drain with a consumer, at {} ms",
-                    self.now
-                ));
-            }
+        self.move_until(Some(Step::WriteBothReadNew))?;
+        self.pass(2000)?;
+        if !self.consensus.topology.placements[0].involves(replicas[2]) {
+            return Err("hasty: a drain has left a consumer behind".to_owned());
         }
+        drop(resume);
+        self.move_until(None)?;
+        self.heal()?;
         for (from, to) in [(own, leader), (leader, own)] {
             self.network.path(from, to).cut_until = self.now + 2000;
         }
@@ -106,6 +107,24 @@ impl World {
             return Err("disturbed: a consumer, by a failed link".to_owned());
         }
         self.finish()
+    }
+
+    /// Lets the move of the first partition reach a step, or its end. One that is rolled back is planned again.
+    fn move_until(&mut self, step: Option<Step>) -> Result<(), String> {
+        self.faults.over_at = self.now;
+        while self.consensus.topology.placements[0]
+            .change
+            .as_ref()
+            .map(|it| it.step)
+            != step
+        {
+            if self.is_overdue() {
+                return Err(format!("stuck: a move before {step:?}"));
+            }
+            self.pass(8)?;
+            self.consensus.rebalance();
+        }
+        Ok(())
     }
 
     fn keep_history(&mut self) -> Result<(), String> {
