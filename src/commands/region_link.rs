@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::acl;
-use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Keys, Locks};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Keys, Locks, Secrets};
 use crate::executor::{CommandError, CommandResult, Control};
 use crate::regions::apply::{self, handler, message};
 use crate::regions::link::{news, sender, wire};
@@ -93,6 +93,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         name: wire::COMMAND,
         arity: 3,
         handler: Handler::Control(link),
+        // A hello may name keys.
+        secrets: Secrets::From(2),
         flags: QUIET
             .union(Flags::ADMIN)
             .union(Flags::NO_MULTI)

@@ -16,6 +16,8 @@ use crate::regions::apply::Applier;
 
 /// Least interval of acknowledgements without a new barrier.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(10);
+/// Time for which the last error stays unless the new link catches up. It may well fail at the same change.
+const PROBATION: Duration = Duration::from_secs(3);
 /// Number of frames that are taken in before a batch is applied, however little of them is ready.
 const FRAMES_MAX: usize = 256;
 
@@ -35,6 +37,8 @@ struct Receiver<'a> {
     /// The barrier that is passed next. Later ones wait, so that they can't starve it.
     awaited: (u64, u64),
     is_up: bool,
+    /// From then on, any progress shows that it works.
+    proven_at: Instant,
 }
 
 /// Follows the primary until the link fails.
@@ -49,6 +53,12 @@ pub(crate) async fn follow(
         repeated: (0, 0),
         awaited: (0, 0),
         is_up: false,
+        proven_at: Instant::now()
+            + node
+                .region_link
+                .status()
+                .error
+                .map_or(Duration::ZERO, |_| PROBATION),
     };
     let (mut told, mut told_at) = (0, Instant::now());
     loop {
@@ -112,8 +122,9 @@ impl Receiver<'_> {
 
     async fn apply(&mut self) -> Result<Ack, LinkError> {
         let (link, applier) = (&self.node.region_link, &mut self.applier);
-        self.is_up |= applier.has_work();
+        self.is_up |= applier.has_work() && Instant::now() >= self.proven_at;
         let resets = applier.apply().await?;
+        self.is_up |= applier.heartbeat_ms > 0;
         let ack = Ack {
             is_complete: applier.is_complete,
             copied_partitions: applier.copied_partitions(),
@@ -129,6 +140,8 @@ impl Receiver<'_> {
         }
         if self.is_up {
             note_progress(self.node, ack);
+        } else {
+            link.update(|it| it.is_complete = ack.is_complete);
         }
         while applier.is_complete && self.awaited.1 < applier.heartbeat_ms {
             link.pass_barrier(self.awaited.0);
