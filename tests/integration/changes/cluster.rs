@@ -72,8 +72,13 @@ fn no_change_is_lost_or_repeated() {
 }
 
 #[test]
-fn ctl_resumes_at_another_node() {
-    let mut cluster = start();
+fn siblings_and_ctl() {
+    let cluster = start();
+    a_watch_converges_with_siblings(&cluster);
+    ctl_resumes_at_another_node(cluster);
+}
+
+fn ctl_resumes_at_another_node(mut cluster: Cluster) {
     let directory = tempfile::tempdir().unwrap();
     let [cursor, output] = ["cursor", "output"].map(|name| directory.path().join(name));
     let words = [
@@ -113,16 +118,15 @@ fn ctl_resumes_at_another_node() {
     );
 }
 
-#[test]
-fn a_watch_converges_with_an_eventually_consistent_database() {
-    let cluster = start();
+fn a_watch_converges_with_siblings(cluster: &Cluster) {
     let (writer, mut watcher) = (&mut cluster.client(1), Watcher::new(""));
+    run_all(writer, "SELECT 1");
     watcher.catch_up(writer);
     run_all(
         writer,
         "COTERIE.CONSISTENCY WRITE all; HSET h a 1; SET gone 1",
     );
-    cluster.set_policy("0", "consistency available conflicts siblings");
+    cluster.set_policy("1", "consistency available conflicts siblings");
     cluster.wait_until_merging(true);
     for (node, lines) in [
         (
@@ -136,6 +140,7 @@ fn a_watch_converges_with_an_eventually_consistent_database() {
     ] {
         run_all(writer, lines);
         let reader = &mut cluster.client(node);
+        run_all(reader, "SELECT 1");
         watcher.assert_mirrors(reader, "*");
         Watcher::new("").assert_mirrors(reader, "*");
     }

@@ -7,7 +7,9 @@ mod history;
 mod requests;
 mod streaming;
 
-use coterie_harness::{Connection, Options, Program, Server, split_line, wait_until};
+use coterie_harness::{
+    Connection, Options, Program, Server, encode_command, split_line, wait_until,
+};
 use coterie_protocol::watch::{Event, EventType, Field};
 use coterie_torture::mirror::Mirror;
 
@@ -94,9 +96,13 @@ impl Watcher {
 
     fn compare(&self, client: &mut Connection, pattern: &str) -> Result<(), String> {
         let checks = self.mirror.checks(pattern);
+        let commands = checks.iter().flat_map(|it| encode_command(&it.command));
+        client.send(&Vec::from_iter(commands)).unwrap();
+        let replies = Vec::from_iter(checks.iter().map(|_| client.read_raw().unwrap().1));
         checks
             .iter()
-            .try_for_each(|it| it.verify(&client.try_call_raw(&it.command).unwrap().1))
+            .zip(replies)
+            .try_for_each(|(check, reply)| check.verify(&reply))
     }
 
     /// Catches up, and compares the mirror with the keys that match a pattern. Returns the events.
