@@ -10,7 +10,7 @@ use super::message::{Sender, encode};
 use super::storage::{change_log_size, current, latest};
 use super::{ControlError, Refusal, Step, change, run};
 use crate::node::Node;
-use crate::node::region::{Fork, Region, Role};
+use crate::node::region::{Fork, Role};
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::{self, ApplyError};
 use crate::regions::link;
