@@ -1,13 +1,13 @@
 //! The feed of eventually consistent databases: the log tells which keys have changed, and the store their values (C10).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use coterie_protocol::{DatabaseId, PartitionId, Stamp, Version};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::engine::history::history_start;
-use crate::engine::{COORDINATED, Engine, FORGET, MANY, RECEIVED, effects_of};
+use crate::engine::{COORDINATED, Engine, MANY, Modes, RECEIVED, effects_of};
 use crate::store::cold::PinnedQueue;
 use crate::store::effect::{Effect, Stamped, encode_database, encode_expiry, is_expiry};
 use crate::store::{Entry, Half, Kind, PartitionGuard};
@@ -17,8 +17,6 @@ use crate::wal::{LogOffset, Record, TailReader};
 const SLICE_BYTES: usize = 128 << 10;
 /// Keys that a flush may leave in a partition. More are sent as a snapshot.
 const SURVIVORS_MAX: usize = 4096;
-/// Number of partitions whose marks one call brings up to date, although they may be quiet.
-const REFRESHED: usize = 8;
 
 /// The progress in a partition's eventually consistent databases. The default stands for a partition that has none.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -114,8 +112,6 @@ pub(crate) struct MergedReader {
     marks: BTreeMap<PartitionId, Mark>,
     /// With whether the last change was an expiry. The log is read on only when all are delivered.
     changed: BTreeMap<Name, bool>,
-    /// The partitions in the order of their next refresh.
-    turns: VecDeque<PartitionId>,
     /// Marks that hold once the log is read up to an offset.
     coming: (LogOffset, Vec<(PartitionId, Mark)>),
     slice: MergedSlice,
@@ -138,7 +134,6 @@ impl MergedReader {
                 _ => reader.slice.lost.push(partition),
             }
         }
-        reader.turns = reader.marks.keys().copied().collect();
         let from = reader.marks.values().map(|it| it.offset()).min();
         reader.log = from.and_then(|from| log.tail(from).ok());
         reader
@@ -207,9 +202,12 @@ impl MergedReader {
         let (store, end) = (engine.store(), record.end());
         let horizon_of = |id| Some(self.marks.get(&id).filter(|it| it.offset() < end)?.horizon);
         // A replica that has moved here lacks the deletions whose tombstones were collected before.
-        if record.kind == FORGET
-            && horizon_of(record.partition)
-                .is_some_and(|it| it < store.lock_merging(record.partition).stable_horizon())
+        if Modes::are_copied_by(record)
+            && horizon_of(record.partition).is_some_and(|it| {
+                !store
+                    .lock_merging(record.partition)
+                    .sees_deletions_after(it)
+            })
         {
             return self.lose(record.partition);
         }
@@ -280,15 +278,13 @@ impl MergedReader {
         Some(effects)
     }
 
-    /// Advances the marks of a few partitions, once everything up to an offset is delivered.
+    /// Advances the marks of quiet partitions too, once everything up to an offset is delivered.
     fn refresh(&mut self, engine: &Engine, offset: LogOffset) {
         if self.coming.1.is_empty() {
-            let count = self.turns.len().min(REFRESHED);
-            self.turns.rotate_right(count);
             let now = |id: &PartitionId| {
                 Some((*id, Mark::now(engine, &mut engine.store().try_lock(*id)?)))
             };
-            let marks = self.turns.iter().take(count).filter_map(now).collect();
+            let marks = self.marks.keys().filter_map(now).collect();
             self.coming = (engine.log().appended(), marks);
         }
         if offset < self.coming.0 {

@@ -10,7 +10,7 @@ use super::Engine;
 use super::recovery::Problem;
 use crate::order::{PartitionCopy, Position, Term};
 use crate::store::{Carry, Databases, Half, PartitionGuard};
-use crate::wal::LogOffset;
+use crate::wal::{LogOffset, Record};
 
 /// Kind of a record that tells which databases replicas merge.
 pub const MODES: u8 = 10;
@@ -66,6 +66,12 @@ impl Modes {
             closed,
             digests: digests.collect::<Option<_>>()?,
         })
+    }
+
+    /// Returns whether a record begins the full resynchronization of a partition that has merging databases.
+    pub(crate) fn are_copied_by(record: &Record<'_>) -> bool {
+        record.kind == MODES
+            && Modes::decode(record.payload).is_some_and(|it| !it.is_good && !it.merged.is_empty())
     }
 
     fn carry(&self) -> Carry {

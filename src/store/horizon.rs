@@ -15,12 +15,21 @@ impl Partition {
             .map_or(Version::ZERO, |replica| replica.horizon())
     }
 
+    /// Returns whether this replica is known to get every deletion after a version, even if it has moved here.
+    pub(crate) fn sees_deletions_after(&self, version: Version) -> bool {
+        let first = self.replica.as_ref().and_then(|it| it.first_horizon);
+        first.is_some_and(|first| first <= version)
+    }
+
     /// Raises the stable horizon and forgets deletions at or before it. From then on, a late change from at or before
     /// the horizon is discarded if it concerns an unknown key or element. This replica stamps nothing at or before the
     /// horizon any more. No other replica may do so either, so a horizon must not exceed the earliest of the replicas'
     /// clocks.
     pub fn set_stable_horizon(&mut self, horizon: Version) {
         self.clock.observe(horizon);
+        if let Some(replica) = self.replica.as_mut().filter(|_| horizon > Version::ZERO) {
+            replica.first_horizon.get_or_insert(horizon);
+        }
         if let Some(replica) = &mut self.replica
             && replica.raise_horizon(horizon)
         {

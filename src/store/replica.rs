@@ -20,6 +20,8 @@ pub(super) struct Replica {
     /// Horizon that takes effect once tombstones are no longer held.
     due: Version,
     held: bool,
+    /// The first horizon since the start or the move here, which may have been taken over from another replica.
+    pub first_horizon: Option<Version>,
 }
 
 /// Replication state of one database.
@@ -43,6 +45,7 @@ impl Replica {
             horizon: Version::ZERO,
             due: Version::ZERO,
             held: false,
+            first_horizon: None,
         }
     }
 

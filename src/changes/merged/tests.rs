@@ -98,3 +98,34 @@ fn consumers_get_merged_values_and_resume_elsewhere_from_the_horizon() {
     );
     assert_eq!(read(&engine, &mut elsewhere), "lost");
 }
+
+#[test]
+fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
+    for (merged_databases, outcome) in [(0, ""), (1, "lost")] {
+        let directory = tempfile::tempdir().unwrap();
+        let (engine, mut modes) = (open(directory.path()), Vec::new());
+        wait_for_room(&engine, 4096);
+        engine.set_ordered(false);
+        engine.join(PARTITION, coterie_protocol::Epoch(1));
+        Modes {
+            merged: Databases::first(merged_databases),
+            ..Modes::default()
+        }
+        .encode(&mut modes);
+        engine.copy_modes(PARTITION, &modes).unwrap();
+        for ms in [20, 30] {
+            engine.tidy(PARTITION, |it| it.set_stable_horizon(Version::new(ms, 0)));
+        }
+        let read_from = |ms| {
+            read(
+                &engine,
+                &mut Mark {
+                    horizon: Version::new(ms, 0),
+                    run: 1,
+                    offset: 0,
+                },
+            )
+        };
+        assert_eq!([read_from(10), read_from(20)], [outcome, ""]);
+    }
+}
