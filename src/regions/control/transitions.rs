@@ -280,7 +280,7 @@ impl Region {
                 Some(fork) if fork.is_planned && self.role == Role::Sealed => {
                     self.become_standby(other, Some(fork))
                 }
-                _ => self.role = Role::Fenced,
+                _ => (self.role, self.has_standby) = (Role::Fenced, false),
             }
         } else if self.is_followed_by(other) {
             self.has_standby |= other.applied_until_ms.is_some();

@@ -1,5 +1,6 @@
 //! `coterie-ctl region`: sets up a standby cluster, and changes which side is the primary.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::thread::sleep;
@@ -299,7 +300,7 @@ fn follow(arguments: &Follow, output: &mut dyn Write) -> Result<(), Error> {
 }
 
 fn wait_for_copy(client: &mut Client, progress: &mut Progress) -> Result<Status, ClientError> {
-    let mut was_up = Instant::now();
+    let (mut was_up, mut shown) = (Instant::now(), BTreeSet::new());
     loop {
         let status = Status::ask(client)?;
         progress.show_steps(status.copied_partitions.unwrap_or(0), status.partitions);
@@ -316,6 +317,10 @@ fn wait_for_copy(client: &mut Client, progress: &mut Progress) -> Result<Status,
                 return Err(ClientError::Refused(format!(
                     "the standby keeps trying, but its link is down: {error}"
                 )));
+            }
+            Some(error) if shown.insert(error.clone()) => {
+                progress.end();
+                eprintln!("The standby keeps trying: {error}");
             }
             Some(_) => {}
         }
