@@ -120,7 +120,9 @@ impl Control {
     /// Executes a command whose reply is a text, such as INFO.
     pub fn text(&mut self, args: &[&[u8]]) -> Result<String> {
         self.call(args, |reply| match reply {
-            Reply::Bulk(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+            Reply::Bulk(bytes) | Reply::Status(bytes) => {
+                Some(String::from_utf8_lossy(bytes).into_owned())
+            }
             _ => None,
         })
     }

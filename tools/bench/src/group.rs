@@ -157,19 +157,9 @@ impl Group {
                 Ok((online + 1 < count).then_some(text))
             }
             Product::Coterie | Product::Echo => {
-                let known = format!("cluster_known_nodes:{count}");
-                let size = format!("cluster_size:{count}");
-                let wanted = [
-                    &*known,
-                    &size,
-                    "cluster_state:ok",
-                    "cluster_moving_partitions:0",
-                    "cluster_nodes_down:0",
-                ];
                 for server in &self.servers {
                     let text = server.control()?.text(&[b"CLUSTER", b"INFO"])?;
-                    let has = |line: &&str| text.lines().any(|it| it == *line);
-                    if !wanted.iter().all(has) {
+                    if !is_complete(&text, count) {
                         return Ok(Some(text));
                     }
                 }
@@ -177,6 +167,20 @@ impl Group {
             }
         }
     }
+}
+
+/// Whether a node's `CLUSTER INFO` shows this many healthy nodes, which all have their replicas.
+pub fn is_complete(info: &str, count: usize) -> bool {
+    let known = format!("cluster_known_nodes:{count}");
+    let size = format!("cluster_size:{count}");
+    let wanted = [
+        &*known,
+        &size,
+        "cluster_state:ok",
+        "cluster_moving_partitions:0",
+        "cluster_nodes_down:0",
+    ];
+    wanted.iter().all(|line| info.lines().any(|it| it == *line))
 }
 
 /// Returns the slots that a node of a cluster is the master of.

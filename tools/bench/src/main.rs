@@ -13,6 +13,7 @@ mod proc;
 mod report;
 mod resp;
 mod server;
+mod sites;
 mod sockets;
 mod timeline;
 mod tls;
@@ -24,7 +25,7 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Settings, bullmq, embedded, tier},
+    cases::{Settings, bullmq, embedded, regions, tier},
     error::{Context, Result},
     report::combined,
     server::{Launcher, Product},
@@ -73,6 +74,9 @@ struct Args {
     /// Processors for the load generator.
     #[arg(long, value_delimiter = ',', default_value = "1")]
     client_cpu: Vec<usize>,
+    /// Processors for the standby in the cases region-*, which need root and run only if --case selects them.
+    #[arg(long, value_delimiter = ',', default_value = "1")]
+    standby_cpu: Vec<usize>,
     /// Do not pin the servers and the load generator to processors.
     #[arg(long)]
     no_pin: bool,
@@ -90,6 +94,9 @@ struct Args {
     /// Requests per second in the case timeline, of all clients together.
     #[arg(long, value_name = "NUMBER", default_value_t = 6000.0, value_parser = rate)]
     timeline_rate: f64,
+    /// Writes per second at the fixed rate of the cases region-*lag.
+    #[arg(long, value_name = "NUMBER", default_value_t = 10_000.0, value_parser = rate)]
+    region_rate: f64,
     /// Write a chart of the case timeline to this file (SVG), and its figures to a file beside it
     /// (CSV). With several rounds, those of the last one.
     #[arg(long, value_name = "PATH")]
@@ -156,7 +163,10 @@ fn run(args: &Args) -> Result<()> {
         _ if args.cases.contains(&case.name) => true,
         bullmq::NAME => args.bullmq.is_some(),
         embedded::NAME => embedded::program(&settings).exists(),
-        name => !name.starts_with(tier::PREFIX) || !args.cases.is_empty(),
+        name if name.starts_with(tier::PREFIX) || name.starts_with(regions::PREFIX) => {
+            !args.cases.is_empty()
+        }
+        _ => true,
     });
     let facts = facts(args, &settings)?;
     for (name, value) in &facts {
@@ -225,6 +235,8 @@ fn settings(args: &Args) -> Result<Settings> {
             .unwrap_or(if args.quick { 512 } else { 10_240 }),
         tick: std::time::Duration::from_millis(args.tick),
         timeline_rate: args.timeline_rate,
+        region_rate: args.region_rate,
+        standby_cpus: (!args.no_pin).then(|| args.standby_cpu.clone()),
         picture: args.picture.clone(),
         scenarios: args.scenarios.clone(),
         bullmq: args.bullmq.clone(),

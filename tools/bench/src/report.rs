@@ -95,6 +95,9 @@ impl Outcome {
         let Some(((subject, samples), references)) = self.contenders.split_last() else {
             return Vec::new();
         };
+        if self.metrics.iter().all(|metric| !metric.ratio) {
+            return Vec::new();
+        }
         let ours = medians(samples);
         let one = |(label, samples): &(String, Vec<Sample>)| {
             let ratios = medians(samples)

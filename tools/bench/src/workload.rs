@@ -349,6 +349,34 @@ impl<A: Workload, B: Workload> Workload for Mix<A, B> {
     }
 }
 
+/// Sets keys to random bytes. No two values are alike, since a dictionary would compress a repeated one to nothing.
+pub struct Incompressible<K> {
+    keys: K,
+    value: Vec<u8>,
+    rng: Rng,
+}
+
+impl<K> Incompressible<K> {
+    pub fn new(keys: K, value_len: usize, seed: u64) -> Self {
+        Self {
+            keys,
+            value: vec![0; value_len],
+            rng: Rng::new(seed),
+        }
+    }
+}
+
+impl<K: Iterator<Item = u64>> Workload for Incompressible<K> {
+    fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected> {
+        let key = key_name(self.keys.next()?);
+        for word in self.value.as_chunks_mut().0 {
+            *word = self.rng.below(u64::MAX).to_le_bytes();
+        }
+        write_command(out, &[b"SET", &key, &self.value]);
+        Some(Expected::Ok)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

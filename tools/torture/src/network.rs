@@ -41,6 +41,8 @@ pub struct Path {
     pub cut: bool,
     /// Delay of each packet.
     pub delay: Duration,
+    /// Upper bound of a further, random delay. It does not reorder packets.
+    pub jitter: Duration,
     /// Share of packets that are lost, 0 to 1.
     pub loss: f64,
     /// Bandwidth; `None` for unlimited.
@@ -52,6 +54,7 @@ impl Path {
     pub const CUT: Self = Self {
         cut: true,
         delay: Duration::ZERO,
+        jitter: Duration::ZERO,
         loss: 0.0,
         bytes_per_second: None,
     };
@@ -103,6 +106,7 @@ impl Network {
             sequence: 0,
             held_back: 0,
             free_at: BTreeMap::new(),
+            last_due: BTreeMap::new(),
         };
         let thread = std::thread::Builder::new()
             .name("switch".to_owned())
@@ -364,6 +368,8 @@ struct Switch {
     held_back: usize,
     /// Time at which each throttled path will have transmitted the packets it accepted.
     free_at: BTreeMap<(usize, usize), Instant>,
+    /// Arrival of the latest packet on each path with jitter.
+    last_due: BTreeMap<(usize, usize), Instant>,
 }
 
 impl Switch {
@@ -458,6 +464,11 @@ impl Switch {
             }
             *free_at = start + Duration::from_secs_f64(packet.len() as f64 / rate.max(1) as f64);
             due = *free_at + path.delay;
+        }
+        if !path.jitter.is_zero() {
+            let last = self.last_due.entry((from, to)).or_insert(now);
+            due = (due + path.jitter.mul_f64(self.random.random())).max(*last);
+            *last = due;
         }
         if due <= now {
             deliver(&devices[to], packet);

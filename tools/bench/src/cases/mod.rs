@@ -10,6 +10,7 @@ mod failover;
 mod import;
 mod load;
 mod memory;
+pub mod regions;
 mod restart;
 mod scenarios;
 mod sizes;
@@ -46,6 +47,10 @@ pub struct Settings {
     pub tick: std::time::Duration,
     /// Requests per second in the case timeline.
     pub timeline_rate: f64,
+    /// Writes per second in the cases that measure a standby's lag.
+    pub region_rate: f64,
+    /// Processors of a standby.
+    pub standby_cpus: Option<Vec<usize>>,
     /// Path of the chart of the case timeline. Its figures are written to a CSV file beside it.
     pub picture: Option<PathBuf>,
     /// Directory with the configuration files of the scenarios.
@@ -189,6 +194,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(failover::entries());
     cases.extend(scenarios::entries());
     cases.extend(tier::entries());
+    cases.extend(regions::entries());
     cases
 }
 

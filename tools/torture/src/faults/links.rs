@@ -29,7 +29,7 @@ impl Round<'_, '_> {
                 delay: Duration::from_millis(self.pick(&[1, 10, 30, 100])),
                 loss: self.pick(&[0.01, 0.05, 0.3]),
                 bytes_per_second: self.pick(&[None, Some(1 << 20)]),
-                cut: false,
+                ..Path::default()
             },
             _ => Path::CUT,
         };

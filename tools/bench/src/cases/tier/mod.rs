@@ -9,9 +9,8 @@ use crate::{
     error::Result,
     generator::{Generator, Pacing, Tally, Until},
     group::Group,
-    resp::write_command,
     server::{Contender, Durability, Launcher, Product},
-    workload::{Expected, Random, Rng, Workload, key_name},
+    workload::{Incompressible, Random},
 };
 
 /// Start of the names of these cases.
@@ -107,11 +106,7 @@ impl Dataset {
     }
 
     fn write(self, port: u16, keys: impl Iterator<Item = u64>) -> Result<Tally> {
-        let mut requests = Incompressible {
-            keys,
-            value: vec![0; self.value_len],
-            rng: Rng::new(port.into()),
-        };
+        let mut requests = Incompressible::new(keys, self.value_len, port.into());
         let pacing = Pacing::Closed { pipeline: 16 };
         Generator::connect(port, 16)?.run(&mut requests, pacing, Until::Exhausted)
     }
@@ -126,23 +121,5 @@ fn durable(product: Product) -> Contender {
     Contender {
         product,
         durability: Durability::Everysec,
-    }
-}
-
-/// Sets keys to random bytes. No two values are alike, since a dictionary would compress a repeated one to nothing.
-struct Incompressible<K> {
-    keys: K,
-    value: Vec<u8>,
-    rng: Rng,
-}
-
-impl<K: Iterator<Item = u64>> Workload for Incompressible<K> {
-    fn next(&mut self, out: &mut Vec<u8>) -> Option<Expected> {
-        let key = key_name(self.keys.next()?);
-        for word in self.value.as_chunks_mut().0 {
-            *word = self.rng.below(u64::MAX).to_le_bytes();
-        }
-        write_command(out, &[b"SET", &key, &self.value]);
-        Some(Expected::Ok)
     }
 }
