@@ -170,7 +170,14 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
     });
     west.kill(1);
     drop(pausing);
-    assert_eq!(writer.read().items().len(), 2);
+    // It commits only if its decision comes before the seal of that partition.
+    let outcome = writer.read();
+    let written = if outcome.text().contains("READONLY") {
+        "0"
+    } else {
+        "2"
+    };
+    assert_eq!(at_east.run("EXISTS a b").text(), written, "{outcome}");
     assert_refused(&mut at_east, "SET c 1", "READONLY");
     assert_refused(&mut at_east, "COTERIE.REGION UNLINK", "may be the primary");
     west.restart(1);
