@@ -204,6 +204,11 @@ impl Fetcher {
             Err(error) => return self.retry().and(Err(error)),
         };
         if let Some(gap) = delivery.end {
+            let (host, from) = (
+                open.source.host,
+                self.cursor.iter().map(|it| it.1.position).min(),
+            );
+            tracing::debug!(?host, ?from, ?gap, "a source of the change feed has ended");
             self.bridge(gap);
             return Ok((delivery.items, None));
         }

@@ -46,7 +46,7 @@ pub(super) enum Request {
 }
 
 /// The reason why a source ends. It is empty if the targets are reached.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Debug, Serialize, Deserialize)]
 pub(super) struct Gap {
     /// The changes up to these positions must come from another source.
     pub elsewhere: Targets,

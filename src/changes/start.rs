@@ -109,5 +109,6 @@ async fn locate(
             }
         }
     }
+    tracing::debug!(?bound, "no node has the history of a cursor");
     Ok(empty(node))
 }
