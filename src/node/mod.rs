@@ -192,8 +192,6 @@ pub struct Node {
     overhead_bytes: AtomicU64,
     /// Memory of the data from which on this node evicts for the sake of other replicas.
     shared_limit_bytes: AtomicU64,
-    /// The limit that keeps the data from growing while another node can't spill; otherwise `u64::MAX`.
-    overflow_limit_bytes: AtomicU64,
     place: OnceLock<ClusterPlace>,
     log_control: OnceLock<LogControl>,
     phase: watch::Sender<Phase>,
@@ -278,7 +276,6 @@ impl Node {
             ticks: quanta::Clock::new(),
             run_id,
             started_ms: clock.now_ms(),
-            overflow_limit_bytes: AtomicU64::new(u64::MAX),
             shared_limit_bytes: AtomicU64::new(u64::MAX),
             port: AtomicU64::new(0),
             threads: AtomicUsize::new(0),
@@ -388,16 +385,9 @@ impl Node {
     /// Returns the memory limit of the data and the eviction policy; `None` without `maxmemory`, and while the disk tier
     /// keeps it. The limit is `maxmemory` minus the latest measurement of memory that is not data.
     pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
-        self.eviction_within(config, self.overflow_limit_bytes.load(Ordering::Relaxed))
-    }
-
-    #[inline]
-    fn eviction_within(&self, config: &Config, most: u64) -> Option<EvictionSettings> {
         let overhead = self.overhead_bytes.load(Ordering::Relaxed);
-        let applies =
-            config.maxmemory > 0 && (most < u64::MAX || !self.engine.tiering().keeps_limit());
-        applies.then(|| EvictionSettings {
-            limit_bytes: config.maxmemory.saturating_sub(overhead).min(most),
+        (config.maxmemory > 0 && !self.engine.tiering().keeps_limit()).then(|| EvictionSettings {
+            limit_bytes: config.maxmemory.saturating_sub(overhead),
             // The source decides which keys there are.
             policy: EvictionPolicy::of(
                 match self.following.is_on() || self.region.is_read_only() {
@@ -451,24 +441,10 @@ impl Node {
     pub fn share_eviction(&self, config: &Config) {
         if let Some(replication) = self.replication().filter(|it| it.is_clustered()) {
             let settings = self
-                .eviction_within(config, u64::MAX)
+                .eviction(config)
                 .filter(|_| config.maxmemory_policy != MaxmemoryPolicy::Noeviction);
             let limit = replication.share_eviction(settings.map(|it| it.limit_bytes));
             self.shared_limit_bytes.store(limit, Ordering::Relaxed);
-            self.note_overflow(replication.share_overflow());
-        }
-    }
-
-    /// Stops the growth of the data while another node is overfull, since a follower can refuse no change.
-    fn note_overflow(&self, overfull: Option<coterie_protocol::NodeId>) {
-        let limit = &self.overflow_limit_bytes;
-        let Some(node) = overfull else {
-            return limit.store(u64::MAX, Ordering::Relaxed);
-        };
-        // It only falls, since the room that spilling makes here does not exist there.
-        let used = self.engine.store().allocated_bytes() as u64;
-        if limit.fetch_min(used, Ordering::Relaxed) == u64::MAX {
-            tracing::warn!(%node, "another node can't move values to disk; maxmemory-policy applies");
         }
     }
 

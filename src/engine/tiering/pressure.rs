@@ -116,6 +116,11 @@ impl Tiering {
         self.is_on() && !self.pressure.is_stuck()
     }
 
+    /// Returns whether values can't be spilled for lack of disk space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Relaxed)
+    }
+
     /// Sets how many bytes of the memory limit are not available for data.
     pub fn set_overhead(&self, bytes: u64) {
         self.pressure.overhead.store(bytes, Relaxed);

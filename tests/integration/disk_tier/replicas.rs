@@ -252,24 +252,25 @@ fn a_follower_loads_the_values_that_are_hot_at_its_leader() {
 }
 
 #[test]
-fn a_follower_that_cannot_spill_has_writes_refused_but_not_deletes() {
-    let cluster = Cluster::start(limited(2));
+fn a_follower_with_a_full_disk_causes_no_refusal_or_eviction() {
+    let cluster = Cluster::start(limited(3));
     let leader = cluster.only_leader();
-    let (mut client, mut follower) = (writer(&cluster, leader), cluster.client(1 - leader));
-    client.expect_ok("CONFIG SET maxmemory 1gb");
+    let (mut client, mut follower) = (writer(&cluster, leader), writer(&cluster, (leader + 1) % 3));
+    client.expect_ok("CONFIG SET disk-tier no maxmemory 1gb maxmemory-policy allkeys-lru");
     follower.expect_ok("CONFIG SET disk-tier-max-size 1 maxmemory 1mb");
-    let mut keys = 0;
-    wait_until("a refusal", || {
-        keys += 1;
-        client
-            .run(&format!("SETRANGE {keys} 200000 x"))
-            .is_error("OOM")
+    for_each_key(&mut client, &["SETRANGE # 100000 x"]);
+    wait_until("the disk is full", || follower.info("disk_tier_full") == 1);
+    for policy in ["noeviction", "allkeys-lru"] {
+        follower.expect_ok(&format!("CONFIG SET maxmemory-policy {policy}"));
+        for_each_key(&mut follower, &["APPEND # x"]);
+    }
+    // Nodes tell each other their limits in the background.
+    client.expect_ok("SET timer x PX 500");
+    wait_until("the expiry", || {
+        client.run("EXISTS timer").integer() == Some(0)
     });
-    assert_eq!(client.run("DEL 1").integer(), Some(1));
-    follower.expect_ok("CONFIG SET maxmemory 1gb");
-    wait_until("writes resume", || {
-        client.run("SETRANGE 1 2000000 x").integer().is_some() && client.run("SET a b").is_ok()
-    });
+    for_each_key(&mut client, &["APPEND # x"]);
+    assert_eq!(client.info("evicted_keys"), 0);
 }
 
 #[test]

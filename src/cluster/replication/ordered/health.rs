@@ -8,7 +8,6 @@ use coterie_protocol::PartitionId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::memory::OVERFULL;
 use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::sending_time;
@@ -62,8 +61,6 @@ pub(super) struct Symptoms {
     pub is_stopping: AtomicBool,
     /// See [`Health::bytes_per_partition`].
     pub bytes_per_partition: AtomicU64,
-    /// Whether [`OVERFULL`] is reported instead.
-    pub is_overfull: AtomicBool,
 }
 
 impl Replication {
@@ -81,10 +78,7 @@ impl Replication {
                 *window = None;
             }
         }
-        health.bytes_per_partition = match symptoms.is_overfull.load(Ordering::Relaxed) {
-            true => OVERFULL,
-            false => symptoms.bytes_per_partition.load(Ordering::Relaxed),
-        };
+        health.bytes_per_partition = symptoms.bytes_per_partition.load(Ordering::Relaxed);
         let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
         let is_slow = self.engine.log().is_slow();
         let is_full = self.lacks_room() || !self.engine.log().can_grow();

@@ -6,15 +6,11 @@
 
 use std::sync::atomic::Ordering;
 
-use coterie_protocol::NodeId;
-
 use crate::cluster::replication::Replication;
 use crate::engine::EvictionPolicy;
 
 /// One part in this many of the limit is left for writes whose evictions are still under way.
 const HEADROOM: u64 = 32;
-/// A node reports this limit while its data exceeds its memory and can't be spilled. Older versions take it for none.
-pub(super) const OVERFULL: u64 = u64::MAX;
 
 impl Replication {
     /// Returns whether this node passes writes on although its memory is full. It leads nothing, as after a restart, so it
@@ -22,29 +18,10 @@ impl Replication {
     pub(crate) fn leaves_eviction_to_leaders(&self, policy: EvictionPolicy) -> bool {
         let store = self.engine.store();
         self.is_clustered()
-            && policy.evicts()
+            && (policy.evicts() || self.engine.tiering().is_full())
             // Writes of a database that merges pass no leader, so a node that is cut off would take them without end.
             && !store.is_merging()
             && !store.ids().any(|id| self.ordered.leaders.is_ready(id))
-    }
-
-    /// Tells others whether this node's data exceeds its memory for lack of disk space. Returns another node that says so.
-    pub(crate) fn share_overflow(&self) -> Option<NodeId> {
-        let (tiering, is_overfull) = (self.engine.tiering(), &self.ordered.symptoms.is_overfull);
-        let (tier, used) = (
-            tiering.settings(),
-            self.engine.store().allocated_bytes() as u64,
-        );
-        if !tier.is_on || !(1..used).contains(&tier.memory_bytes) {
-            is_overfull.store(false, Ordering::Relaxed);
-        } else if !tiering.keeps_limit() {
-            is_overfull.store(true, Ordering::Relaxed);
-        }
-        let peers = self.peers.all();
-        let mut others = peers.iter().skip(1).filter(|peer| peer.is_connected());
-        others
-            .find(|peer| peer.health().bytes_per_partition == OVERFULL)
-            .map(|peer| peer.id)
     }
 
     /// Tells others this node's limit for data, or that it evicts nothing. Returns from how many bytes on it is this node's
@@ -54,10 +31,12 @@ impl Replication {
         let count_held = |_| store.ids().filter(|id| self.holds(*id)).count() as u64;
         let held = limit_bytes.map_or(0, count_held);
         let own = limit_bytes.and_then(|bytes| bytes.checked_div(held));
+        // A full disk is no reason for other nodes to give up data.
+        let told = own.filter(|_| !self.engine.tiering().is_full());
         self.ordered
             .symptoms
             .bytes_per_partition
-            .store(own.unwrap_or(0), Ordering::Relaxed);
+            .store(told.unwrap_or(0), Ordering::Relaxed);
         let senders = self.routes().topology.members.len().max(2) as u64 - 1;
         let Some(own) = own else {
             let tier = self.engine.tiering().settings();
