@@ -143,12 +143,7 @@ impl Deferred {
             return Ok(());
         };
         let in_bulk = engine.peers_read_bulk.load(Relaxed);
-        // The receiver must not take a part for the value of that version, should it be damaged here later.
-        let version = match on_damage == OnDamage::PassOn && !long.shelves.is_at_last() {
-            true => Version::ZERO,
-            false => long.header.version,
-        };
-        let has_more = encode_entry((version, long.header.access), block, |block| {
+        let has_more = encode_entry((long.header.version, long.header.access), block, |block| {
             let has_more = long.shelves.encode_next(&long.header.key, in_bulk, block);
             if has_more == Ok(false) {
                 block.append(&mut long.tail);

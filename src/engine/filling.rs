@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::checkpoint::{begin_plain, encode_entry, hold_back_doubtful, restore_plain};
+use super::checkpoint::{begin_plain, encode_entry, restore_plain};
 use super::deferred::{Deferred, OnDamage};
 use super::long_commands::Needs;
 use super::ordered::{FILLED, numbers};
@@ -253,9 +253,7 @@ pub(super) fn replace_part(
     let block = &payload[16..];
     let database = block.get(1..3).and_then(|bytes| bytes.try_into().ok());
     let database = DatabaseId(u16::from_le_bytes(database.ok_or(Problem::Block)?));
-    hold_back_doubtful(partition, block)?;
     partition.clear_range(database, from, (to < u64::MAX).then_some(to));
     restore_plain(partition, block, access)?;
-    partition.salvage_held();
     Ok(())
 }

@@ -187,22 +187,6 @@ pub(in crate::engine) fn restore_plain(
     })
 }
 
-/// Holds back the keys that a leader's block has as damaged or unfinished.
-pub(in crate::engine) fn hold_back_doubtful(
-    partition: &mut Partition,
-    block: &[u8],
-) -> Result<u64, Problem> {
-    decode_block(block.get(1..).ok_or(Problem::Block)?, |saved| {
-        if (saved.access == DAMAGED || saved.version == Version::ZERO)
-            && let Some(first) = Stamped::new(saved.database, Stamp::ZERO, saved.effects).next()
-            && let Some(key) = first?.1.key()
-        {
-            partition.hold_back(saved.database, key);
-        }
-        Ok(())
-    })
-}
-
 /// Appends the effects of a plain block that this node has just encoded.
 pub(in crate::engine) fn append_effects(block: &[u8], out: &mut Vec<u8>) {
     let decoded = decode_block(&block[1..], |saved| {

@@ -41,11 +41,6 @@ impl Shelves {
         self.0.iter().map(|shelf| shelf.len).sum()
     }
 
-    /// Whether no shelf follows the next one.
-    pub fn is_at_last(&self) -> bool {
-        self.0.len() <= 1
-    }
-
     /// The next shelf, if it is cold.
     pub fn next_cold(&self) -> Option<&ColdShelf> {
         self.0.front()?.cold()

@@ -6,7 +6,6 @@ mod due;
 mod lapse;
 mod ordered;
 mod parts;
-mod salvage;
 mod tapped;
 mod undo;
 mod unlogged;

@@ -6,7 +6,6 @@
 
 use coterie_protocol::{DatabaseId, Version};
 
-use super::salvage::Salvage;
 use super::{Partition, discard};
 use crate::order::{PartitionCopy, Position, State, Term};
 use crate::store::Departure;
@@ -29,7 +28,6 @@ pub(super) struct Ordered {
     past: Past,
     last_writes: Option<Box<LastWrites>>,
     index: LogIndex,
-    salvage: Option<Salvage>,
     /// Whether this is one of two parts, of which the other has all of the above and makes the changes.
     is_read_only: bool,
 }
@@ -63,11 +61,6 @@ impl Partition {
         let after = ordered.copy.state();
         if after != before {
             ordered.index.state_changed(after);
-            if !matches!(after, State::Filling(_)) {
-                ordered.salvage = None;
-            } else if standing.is_complete() && standing.position.term > Term::ZERO {
-                ordered.salvage = Some(Salvage::default());
-            }
         }
         if after != before && matches!(after, State::Filling(_)) {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
@@ -162,10 +155,6 @@ impl Partition {
 
     /// Notes that the records after an offset continue from an earlier position.
     pub(crate) fn index_rewind(&mut self, position: Position, offset: LogOffset) {
-        // Until its end, a partial resynchronization edits diverged keys without their former values.
-        if let Some(ordered) = &mut self.ordered {
-            ordered.salvage = None;
-        }
         if let Some(index) = self.log_index() {
             index.add(Anchor {
                 position,
@@ -174,10 +163,6 @@ impl Partition {
                 is_rewind: true,
             });
         }
-    }
-
-    pub(super) fn salvage(&mut self) -> Option<&mut Salvage> {
-        self.ordered.as_mut()?.salvage.as_mut()
     }
 
     /// Makes it the partition of a node that is alone.

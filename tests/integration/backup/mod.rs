@@ -6,6 +6,6 @@ mod clusters;
 pub mod data;
 mod distributed;
 mod faults;
-pub mod single;
+mod single;
 mod slow;
 pub mod tool;

@@ -88,14 +88,14 @@ fn transactions_over_several_partitions_stay_whole() {
     }
 }
 
-pub fn state(client: &mut Connection, name: &str) -> i64 {
+fn state(client: &mut Connection, name: &str) -> i64 {
     let fields = client.run("COTERIE.BACKUP STATE").items();
     let pair = fields.chunks(2).find(|pair| pair[0].text() == name);
     pair.and_then(|pair| pair[1].integer()).expect("the field")
 }
 
 /// Writes more than a segment, and makes a checkpoint. Returns where the log begins then.
-pub fn outgrow_the_log(client: &mut Connection) -> i64 {
+fn outgrow_the_log(client: &mut Connection) -> i64 {
     for _ in 0..3 {
         assert!(
             client

@@ -3,7 +3,6 @@
 use coterie_harness::{Cluster, Connection, Link, Setup, wait_until};
 
 use super::{assert_never_blocked, damage, noise, reads, spill, tiered_cluster};
-use crate::backup::single::{outgrow_the_log, state};
 
 fn nodes(count: usize, layout: &str) -> Setup {
     let setup = Setup::new(count, Link::Loopback).flag("layout", layout);
@@ -271,45 +270,4 @@ fn a_follower_with_a_full_disk_causes_no_refusal_or_eviction() {
     });
     for_each_key(&mut client, &["APPEND # x"]);
     assert_eq!(client.info("evicted_keys"), 0);
-}
-
-#[test]
-fn a_full_resynchronization_keeps_the_last_intact_copy_unless_it_is_outdated() {
-    let setup = nodes(3, "single")
-        .flag("log-segment-size", "1mb")
-        .flag("hint-log-size", "0");
-    let mut cluster = Cluster::start(tiered_cluster(setup));
-    let leader = cluster.only_leader();
-    let (absent, mut client) = ((leader + 1) % 3, writer(&cluster, leader));
-    write(&mut client, "SET", "same", &noise(100, 200));
-    write(&mut client, "SET", "changed", b"outdated");
-    (0..8).for_each(|it| write(&mut client, "RPUSH", "list", &noise(it, 200_000)));
-    cluster.kill(absent);
-    let mut client = cluster.client(leader);
-    write(&mut client, "SET", "changed", &noise(101, 200));
-    let end = state(&mut client, "end");
-    wait_until("the log is removed", || outgrow_the_log(&mut client) > end);
-    for node in cluster.running() {
-        spill(&mut cluster.client(node));
-        for seed in [5, 100, 101] {
-            damage(&cluster.dir(node), &noise(seed, 32));
-        }
-    }
-
-    let full = client.info("resync_full");
-    cluster.restart(absent);
-    wait_until("the copy", || client.info("resync_full") >= full + 4);
-    for (line, value) in [
-        ("GET same", noise(100, 200)),
-        ("LINDEX list 5", noise(5, 200_000)),
-    ] {
-        wait_until("the leader's repair", || {
-            client.run(line).bytes() == Some(&value[..])
-        });
-    }
-    assert!(
-        reader(&cluster, absent)
-            .run("GET changed")
-            .is_error("DAMAGED")
-    );
 }
