@@ -12,7 +12,7 @@ use crate::engine::history::SLICE_BYTES;
 use crate::engine::sections::{self, Section};
 use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, LAYOUT, MANY, RECEIVED};
 use crate::order::Position;
-use crate::store::effect::MalformedEffect;
+use crate::store::effect::{Effects, MalformedEffect};
 use crate::wal::{LogOffset, Record, TailError, TailReader};
 
 /// A reader of the history. It keeps no segment from being removed.
@@ -99,6 +99,17 @@ impl ChangeReader {
     }
 }
 
+/// Refuses changes that name a key in place of its value. They were made just before their leader began to retain history.
+fn check_values(sections: &[ChangeSection]) -> Result<(), Missing> {
+    let mut effects = sections
+        .iter()
+        .flat_map(|it| Effects::new(it.database, &it.effects).map_while(Result::ok));
+    match effects.any(|(_, effect)| effect.copied_key().is_some()) {
+        true => Err(Missing::Lost),
+        false => Ok(()),
+    }
+}
+
 impl Decoder {
     fn decode(&mut self, record: &Record<'_>) -> Result<(), MalformedEffect> {
         let end = record.end();
@@ -158,7 +169,9 @@ impl Decoder {
     fn decode_section(&mut self, section: &Section<'_>) {
         let count = self.sections.len();
         if let Some(track) = self.tracks.get_mut(&section.partition)
-            && let Err(missing) = track.read(section, &mut self.sections)
+            && let Err(missing) = track
+                .read(section, &mut self.sections)
+                .and_then(|()| check_values(&self.sections[count..]))
         {
             self.sections.truncate(count);
             if track.range.until.is_some_and(|it| it.term.is_grouped()) {

@@ -161,6 +161,18 @@ fn a_standalone_history_outlasts_checkpoints_and_restarts_up_to_its_size() {
 }
 
 #[test]
+fn a_key_that_is_copied_by_name_ends_the_history_of_its_partition() {
+    let directory = tempdir().unwrap();
+    let engine = retaining(directory.path());
+    let (mut before, source) = (now(&engine), crate::store::CopiedKey::new(DATABASE, b"b"));
+    write(&engine, NOW_MS, &[put("b", b"", None), source.effect(b"c")]);
+    let mut after = now(&engine);
+    write(&engine, NOW_MS, &[put("c", b"", None)]);
+    assert_eq!(read(&engine, &mut before), "0 Lost");
+    assert_eq!(read(&engine, &mut after), "c");
+}
+
+#[test]
 fn a_position_in_a_lost_end_of_the_log_is_not_used_again() {
     let (directory, before_loss) = (tempdir().unwrap(), tempdir().unwrap());
     let engine = retaining(directory.path());
