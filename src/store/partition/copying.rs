@@ -1,7 +1,7 @@
 //! The effect that gives a key the value of another key of its partition, which may be larger than memory.
 //!
-//! All other effects on a key depend on that key alone. So whoever copies a partition key by key must begin again after this
-//! one, as after [`Effect::Swap`]. [`Effect`] was released as exhaustive, which makes it a `BlockSet` of a type without blocks.
+//! All other effects on a key depend on that key alone. So whoever copies a partition key by key may have to begin again after
+//! this one, as after [`Effect::Swap`]. [`Effect`] was released as exhaustive, which makes it a `BlockSet` of a type without blocks.
 
 use coterie_protocol::{DatabaseId, Version};
 
@@ -47,6 +47,18 @@ impl<'a> Effect<'a> {
     pub(crate) fn moves_values(&self) -> bool {
         matches!(self, Effect::Swap { .. }) || self.copied_key().is_some()
     }
+
+    /// Returns whether it may give a key that an incomplete replica `has` the value of one that it lacks.
+    pub(crate) fn needs_missing_key(
+        &self,
+        database: DatabaseId,
+        has: impl Fn(DatabaseId, &[u8]) -> bool,
+    ) -> bool {
+        match self.copied_key().zip(self.key()) {
+            Some(((within, source), key)) => has(database, key) && !has(within, source),
+            None => self.moves_values(),
+        }
+    }
 }
 
 impl Partition {
@@ -83,5 +95,27 @@ impl Partition {
             keyspace.insert(hash, copy);
         });
         self.count_birth(database, hash);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_copy_from_a_missing_to_a_present_key_needs_a_restart() {
+        let (present, missing) = (DatabaseId(0), DatabaseId(1));
+        let restarts = |from, to| {
+            CopiedKey::new(from, b"a")
+                .effect(b"b")
+                .needs_missing_key(to, |it, _| it == present)
+        };
+        assert!(restarts(missing, present));
+        assert!(
+            !restarts(present, present)
+                && !restarts(present, missing)
+                && !restarts(missing, missing)
+        );
+        assert!(Effect::Swap { with: missing }.needs_missing_key(present, |_, _| true));
     }
 }

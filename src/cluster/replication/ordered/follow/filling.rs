@@ -57,16 +57,17 @@ impl Follower {
         news: &mut Vec<News>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let (partition, bytes) = (change.partition, effects.len());
+        let store = self.source.replication.engine.store();
+        let has = |database: DatabaseId, key: &[u8]| (database, store.place_of(key)) < filled;
         if Effects::new(change.database, &effects)
-            .any(|it| it.is_ok_and(|(_, effect)| effect.moves_values()))
+            .any(|it| it.is_ok_and(|(database, effect)| effect.needs_missing_key(database, has)))
         {
             // Keys that are here would get values that are not: the leader begins again.
             self.filled.remove(&partition);
             self.source.disconnect();
             return Ok(None);
         }
-        let may_read = self.source.replication.engine.store().may_have_stubs()
-            && edits(change.database, &effects).next().is_some();
+        let may_read = store.may_have_stubs() && edits(change.database, &effects).next().is_some();
         let logged = self.fill(partition, bytes, may_read, move |engine| {
             let (end, is_there) = ((change.end, change.everywhere), |place| place < filled);
             let about = (change.version, partition, change.database);
