@@ -93,15 +93,20 @@ impl Mirror {
         }
     }
 
+    pub fn contents(&self, partition: PartitionId) -> BTreeSet<String> {
+        contents(&self.store, partition, &Scope::default())
+    }
+
     /// Returns the keys of a partition in which it differs from a scope of a node's data.
     pub fn differences(&self, node: &Node, partition: PartitionId, scope: &Scope) -> Vec<String> {
-        let own = contents(&self.store, partition, &Scope::default());
+        let own = self.contents(partition);
         let expected = contents(node.engine.store(), partition, scope);
         own.symmetric_difference(&expected).cloned().collect()
     }
 }
 
-fn contents(store: &Store, partition: PartitionId, scope: &Scope) -> BTreeSet<String> {
+/// Returns the keys of a partition, with checksums of their values.
+pub(crate) fn contents(store: &Store, partition: PartitionId, scope: &Scope) -> BTreeSet<String> {
     let (guard, mut all) = (store.lock(partition), BTreeSet::new());
     for database in guard.databases().filter(|it| scope.has_database(*it)) {
         guard.scan_entries(database, 0, |entry| {

@@ -8,6 +8,7 @@ use super::filling::{SLICE_BYTES, is_large, put_entry};
 use super::long_commands::Needs;
 use super::{Engine, Piece};
 use crate::order::Position;
+use crate::seams::batch_limit;
 use crate::store::cold::UnreadableKey;
 use crate::store::effect::{Effect, Effects};
 use crate::store::{Entry, Partition, PartitionGuard};
@@ -102,7 +103,7 @@ impl Chunk {
     }
 
     pub fn is_full(&self) -> bool {
-        self.bytes() > SLICE_BYTES || !self.large.is_empty() || self.deferred.is_full()
+        self.bytes() > batch_limit(SLICE_BYTES) || !self.large.is_empty() || self.deferred.is_full()
     }
 
     /// Returns its next effects, and whether they are the last. Blocks.

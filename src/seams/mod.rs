@@ -18,7 +18,7 @@ pub(crate) use {
 };
 #[cfg(test)]
 pub(crate) use {
-    simulated::{has_threads, random_range, select},
+    simulated::{batch_limit, has_threads, random_range, select},
     socket::{OwnedReadHalf, OwnedWriteHalf, TcpStream},
 };
 
@@ -26,6 +26,12 @@ pub(crate) use {
 #[cfg(not(test))]
 pub const fn has_threads() -> bool {
     true
+}
+
+/// Returns the size at which a batch ends.
+#[cfg(not(test))]
+pub(crate) const fn batch_limit(bytes: usize) -> usize {
+    bytes
 }
 
 /// Breaks a rule if a simulation has planted this flaw, to show that it would be found. Other builds have none of it.

@@ -2,10 +2,13 @@
 
 use std::cell::RefCell;
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::Instant;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
+
+use super::TcpStream;
 
 /// A way to break a rule of `docs/internals/leaders.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,12 +92,27 @@ pub enum Flaw {
     CountsPartialReplica,
     /// G5: a group counts as dissolved as soon as the topology asks for that.
     DissolvesByTopology,
+    /// C3: a source does not wait for the commit.
+    DeliversUncommitted,
+    /// C5: each link begins with a new copy.
+    IgnoresCursor,
+    /// C9: an expiry has no event.
+    HidesExpiry,
+    /// S1: a standby logs effects without their position.
+    KeepsPosition,
+    /// S10: a claim does not complete the staged parts.
+    ForgetsStaged,
+    /// S11: a promotion aborts the intents of decided transactions.
+    AbortsDecided,
 }
+
+type Dialer = Rc<dyn Fn(u16, u16) -> TcpStream>;
 
 struct Surroundings {
     chance: Xoshiro256PlusPlus,
     flaw: Option<Flaw>,
     uptime_ns: u64,
+    dialer: Option<Dialer>,
 }
 
 thread_local!(static CURRENT: RefCell<Option<Surroundings>> = const { RefCell::new(None) });
@@ -109,6 +127,7 @@ pub fn begin(seed: u64, flaw: Option<Flaw>) {
         chance: SeedableRng::seed_from_u64(seed),
         flaw,
         uptime_ns: 0,
+        dialer: None,
     }));
 }
 
@@ -127,6 +146,26 @@ where
     T: rand::distr::uniform::SampleUniform + PartialOrd + Clone,
 {
     with(|it| it.chance.random_range(range.clone())).unwrap_or_else(|| rand::random_range(range))
+}
+
+/// Returns the size at which a batch ends. A simulation often lowers it, so that little data has many boundaries.
+pub fn batch_limit(bytes: usize) -> usize {
+    let lower = with(|it| {
+        it.chance
+            .random_bool(0.5)
+            .then(|| it.chance.random_range(1..500))
+    });
+    lower.flatten().unwrap_or(bytes)
+}
+
+/// Sets how the node with one client port connects to another client port.
+pub fn set_dialer(dialer: impl Fn(u16, u16) -> TcpStream + 'static) {
+    with(|it| it.dialer = Some(Rc::new(dialer)));
+}
+
+/// Makes such a connection; `None` outside of a simulation.
+pub fn dial(from: u16, to: u16) -> Option<TcpStream> {
+    with(|it| it.dialer.clone()).map(|dialer| dialer.expect("a simulated network")(from, to))
 }
 
 /// Sets the clock of leases for the machine that runs next.

@@ -141,7 +141,7 @@ fn paths_of(victim: usize, count: usize) -> Vec<(usize, usize)> {
     }
 }
 
-fn disturb(network: &mut Network, fault: Fault, paths: Vec<(usize, usize)>, until: Ms) {
+pub fn disturb(network: &mut Network, fault: Fault, paths: Vec<(usize, usize)>, until: Ms) {
     for (from, to) in paths {
         tracing::info!(from = from + 1, to = to + 1, "FAULT on the path");
         let path = network.path(from, to);

@@ -39,6 +39,8 @@ pub struct Machine {
     number: usize,
     /// Settings of the next process.
     pub config: Config,
+    /// It tells the histories of clusters apart.
+    pub hash_seed: u64,
     view: ClusterView,
     directory: TempDir,
     /// The files of its disk tier, if it has one.
@@ -70,6 +72,7 @@ impl Machine {
             next_topology: None,
             number,
             config,
+            hash_seed: 0,
             view,
             directory: directory.expect("a temporary directory"),
             values: None,
@@ -170,7 +173,7 @@ impl Machine {
             directory: self.directory.path().to_owned(),
             databases: self.config.databases,
             partitions: Partitions::new(self.config.partitions).expect("a power of two"),
-            seed: Some(0),
+            seed: Some(self.hash_seed),
             threads: 1,
             log,
         };

@@ -3,6 +3,7 @@
 mod disk_tier;
 mod group;
 mod idle;
+mod regions;
 mod resync;
 mod series;
 mod stretch;

@@ -4,12 +4,15 @@ mod disk_tier;
 mod group;
 mod idle;
 pub mod layouts;
+pub mod regions;
 mod resync;
 mod series;
 mod stretch;
 mod subscriptions;
 mod transactions;
 pub mod two_phase;
+mod watchers;
+pub mod workload;
 
 use std::sync::Arc;
 

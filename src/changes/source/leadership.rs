@@ -11,6 +11,7 @@ use crate::cluster::replication::Barrier;
 use crate::cluster::replication::ordered::Leader;
 use crate::node::Node;
 use crate::order::{Position, Term};
+use crate::seams::plant;
 use crate::wal::LogOffset;
 
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(10);
@@ -79,6 +80,7 @@ impl Leadership {
         positions: &[Position],
         offset: LogOffset,
     ) -> Result<(), ChangesError> {
+        plant!(DeliversUncommitted, return Ok(()));
         self.node.engine.log().wait_until_acknowledged(offset).await;
         if let Some(replication) = self.node.others() {
             let (routes, mut barrier) = (replication.routes(), Barrier::default());

@@ -12,6 +12,7 @@ use crate::changes::{ChangesError, Item, Mark, Progress, Section};
 use crate::engine::Engine;
 use crate::engine::changes::{ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing};
 use crate::order::Position;
+use crate::seams::batch_limit;
 use crate::store::PartitionGuard;
 use crate::wal::LogOffset;
 
@@ -129,7 +130,7 @@ impl Reader {
                 }
                 self.snapshots.add_part(&self.engine, &mut self.filter)?;
             }
-            if self.filter.bytes() >= BATCH_BYTES {
+            if self.filter.bytes() >= batch_limit(BATCH_BYTES) {
                 break;
             }
         }

@@ -3,6 +3,7 @@
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::watch::{Event, EventType, Field, Value};
 
+use crate::seams::plant;
 use crate::store::effect::Effect;
 use crate::store::siblings::{stamp_bytes, stamp_of};
 use crate::store::{
@@ -12,6 +13,12 @@ use crate::store::{
 
 /// Emits the events of an effect. `is_expiry` says that time has caused it, and not a command.
 pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnMut(Event)) {
+    plant!(
+        HidesExpiry,
+        if is_expiry {
+            return;
+        }
+    );
     let string = |kind, value: &[u8]| Event::new(kind).with_bytes(Field::Value, value);
     let splice = |offset, bytes: &[u8]| {
         string(EventType::SetRange, bytes).with_number(Field::Offset, Some(offset))

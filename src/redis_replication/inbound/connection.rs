@@ -243,6 +243,11 @@ fn answer(reply: Reply) -> Answer {
 }
 
 async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Socket>> {
+    #[cfg(test)]
+    if let Some(stream) = crate::seams::simulated::dial(config.port, address.port) {
+        let (reader, writer) = stream.into_split();
+        return Ok(Box::new(tokio::io::join(reader, writer)));
+    }
     let socket = TcpStream::connect((address.host.as_str(), address.port)).await?;
     socket.set_nodelay(true)?;
     if !config.tls_replication {

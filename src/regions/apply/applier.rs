@@ -13,6 +13,7 @@ use super::message::{Blob, Message, Part, Reset, Round, encode};
 use super::sequencer::{Sequencer, Step};
 use crate::changes::{Batch, Cursor};
 use crate::node::Node;
+use crate::seams::batch_limit;
 use crate::store::region::Token;
 
 /// Size at which a batch is full, in bytes of memory.
@@ -44,8 +45,9 @@ struct Gathered {
 impl Gathered {
     /// Returns whether a step can join it. Resets and completions are committed apart from the data that they guard.
     fn takes(&self, step: &Step, is_cold: bool) -> bool {
-        let is_full =
-            self.completes || self.bytes >= BATCH_BYTES || is_cold && self.edits >= COLD_EDITS_MAX;
+        let is_full = self.completes
+            || self.bytes >= batch_limit(BATCH_BYTES)
+            || is_cold && self.edits >= COLD_EDITS_MAX;
         match step {
             Step::Heartbeat(_) => true,
             _ if self.parts.is_empty() => true,

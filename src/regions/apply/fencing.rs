@@ -14,6 +14,7 @@ use crate::changes::{Cursor, Scope, Start, Subscription};
 use crate::executor::{CommandError, Control, Deferred, forward};
 use crate::node::Node;
 use crate::node::region::Role;
+use crate::seams::plant;
 use crate::store::intents::Phase;
 use crate::store::region::{Access, Token};
 
@@ -127,6 +128,7 @@ pub(super) async fn claim(
                 .get(part.partition.index())
                 .is_some_and(|it| it.mark.sequence == part.sequence)
         });
+        plant!(ForgetsStaged, parts.clear());
         let round = Round {
             token,
             until_ms: 0,
@@ -249,6 +251,7 @@ async fn is_any_open(leaders: &Leaders, epoch: u64) -> Result<bool, ApplyError> 
 }
 
 fn resolutions(leaders: &Leaders, epoch: u64, views: &[View]) -> Vec<OwnedRequest> {
+    plant!(AbortsDecided, return Vec::new());
     let intents = views.iter().flat_map(|it| &it.intents);
     let committed = intents
         .filter(|(_, phase)| matches!(phase, Phase::Committed { .. }))

@@ -7,6 +7,7 @@ use super::fencing::needs_copy;
 use super::message::{Message, Part, Reset, Round, SUPERSEDED, View, encode};
 use super::writing::{MALFORMED, Writing, check_memory, load};
 use crate::executor::{Call, CommandError, CommandResult};
+use crate::seams::plant;
 use crate::store::Half;
 use crate::store::effect::{Effect, Effects};
 use crate::store::intents::{Intent, Phase};
@@ -188,6 +189,15 @@ fn apply(call: &mut Call<'_, '_>, round: Round, parts: &[Part<'_>]) -> CommandRe
 
 /// Returns the mark after a part. Unless that `is_applied`, the partition has no position any more.
 fn advanced(mark: Mark, round: Round, part: &Part<'_>, is_applied: bool) -> Mark {
+    plant!(
+        KeepsPosition,
+        if mark.access == Access::Sealed {
+            return Mark {
+                sequence: mark.sequence + 1,
+                ..mark
+            };
+        }
+    );
     Mark {
         access: match part.completes {
             _ if part.reset.is_some() || !is_applied => Access::Loading,

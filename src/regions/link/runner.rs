@@ -74,6 +74,7 @@ async fn keep_link(node: &Arc<Node>, epoch: u64) {
         let (before, began) = (node.region_link.status(), Instant::now());
         let Err(error) = link(node, epoch, turn).await;
         node.region_link.set_running(false);
+        tracing::debug!(%error, "a link has ended");
         turn += usize::from(!matches!(error, LinkError::Apply(_)));
         let has_advanced = node.region_link.status().applied_until_ms > before.applied_until_ms;
         pause = if has_advanced {

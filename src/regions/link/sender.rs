@@ -15,7 +15,7 @@ use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
 use crate::node::Node;
 use crate::node::region::Role;
 use crate::regions::rewind;
-use crate::seams::has_threads;
+use crate::seams::{has_threads, plant};
 
 /// Interval of the heartbeats of an idle feed.
 const HEARTBEAT: Duration = Duration::from_millis(50);
@@ -103,6 +103,10 @@ impl Sender {
             true => Cursor::new(history_id(&self.node), hello.cursor.partitions()),
             false => hello.cursor,
         };
+        plant!(
+            IgnoresCursor,
+            cursor = Cursor::new(cursor.history(), cursor.partitions())
+        );
         let mut scope = Scope {
             is_replica: true,
             ..Scope::default()

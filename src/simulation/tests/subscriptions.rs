@@ -1,6 +1,7 @@
 //! The change feed has no gap, whatever happens to the cluster.
 
-use super::{DEFAULT_TIMEOUT, Layouts, World, seeds, simulate};
+use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, World, is_found_by, seeds, simulate, sweep};
+use crate::simulation::world::workload::Workload;
 
 #[test]
 fn a_consumer_ends_with_the_data_and_needs_no_reset() {
@@ -21,4 +22,31 @@ fn a_drain_waits_for_a_consumer_and_a_failed_link_does_not_stop_it() {
         simulate(0, None, move || world().run_drain_with_consumer()).err(),
         None
     );
+}
+
+fn watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        let layouts = Layouts::choose();
+        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_watchers(Workload::choose(layouts))
+    })
+}
+
+#[test]
+fn a_watcher_that_applies_its_events_ends_with_the_data() {
+    sweep(watchers, seeds(6));
+}
+
+#[test]
+fn planted_delivers_uncommitted() {
+    is_found_by(
+        watchers,
+        Flaw::DeliversUncommitted,
+        0,
+        &["unequal", "wasteful"],
+    );
+}
+
+#[test]
+fn planted_hides_expiry() {
+    is_found_by(watchers, Flaw::HidesExpiry, 0, &["unequal"]);
 }

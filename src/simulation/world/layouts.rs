@@ -43,6 +43,10 @@ impl World {
         } else {
             one_of(&[2, 4, 4])
         };
+        World::with_partitions(layouts, partitions, failure_timeout)
+    }
+
+    pub fn with_partitions(layouts: Layouts, partitions: u16, failure_timeout: Ms) -> World {
         let world = World::of(
             one_of(&[3, 3, 3, 4, 5]),
             partitions,

@@ -140,13 +140,13 @@ fn read_copy(process: &Process, words: &[String]) -> Option<OwnedFrame> {
     reply.ok().filter(|it| !matches!(it, OwnedFrame::Error(_)))
 }
 
-fn session(node: &Arc<Node>) -> Session {
+pub(super) fn session(node: &Arc<Node>) -> Session {
     let mut session = Session::of(Origin::of_caller(node, ""));
     session.set_resp(RespVersion::Resp2);
     session
 }
 
-async fn ask(node: &Arc<Node>, session: &mut Session, words: &[String]) -> OwnedFrame {
+pub(super) async fn ask(node: &Arc<Node>, session: &mut Session, words: &[String]) -> OwnedFrame {
     let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
     let reply = execute_one(node, session, &OwnedRequest::new(&words)).await;
     decode(&reply.bytes)

@@ -1,0 +1,68 @@
+//! A standby always has a prefix of its primary's history, and no half transaction after a promotion.
+
+use super::Layouts::{Sharded, Single};
+use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, is_found_by, seeds, simulate, sweep};
+use crate::simulation::world::regions::Regions;
+use crate::simulation::world::workload::Workload;
+
+fn random_faults(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        let [primary, standby] = [(); 2].map(|()| Workload::choose(Layouts::choose()));
+        Regions::new(primary, standby, DEFAULT_TIMEOUT).run()
+    })
+}
+
+/// Four seeds in a row have all pairs of layouts.
+fn steady(seed: u64) -> Regions {
+    let [primary, standby] =
+        [seed, seed / 2].map(|it| Workload::steady([Single, Sharded][it as usize % 2]));
+    Regions::new(primary, standby, DEFAULT_TIMEOUT)
+}
+
+fn lost_nodes(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, move || steady(seed).run_lost_nodes())
+}
+
+fn promotion(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, move || steady(seed).run_promotion())
+}
+
+#[test]
+fn a_standby_has_a_prefix_of_the_history() {
+    sweep(random_faults, seeds(6));
+}
+
+#[test]
+fn the_loss_of_a_node_causes_no_new_copy() {
+    sweep(lost_nodes, seeds(4));
+}
+
+#[test]
+fn a_promotion_leaves_no_half_transaction() {
+    sweep(promotion, seeds(4));
+}
+
+#[test]
+fn a_seed_gives_the_same_history_twice() {
+    assert_eq!(random_faults(0, None), random_faults(0, None));
+}
+
+#[test]
+fn planted_keeps_position() {
+    is_found_by(promotion, Flaw::KeepsPosition, 0, &["diverged"]);
+}
+
+#[test]
+fn planted_ignores_cursor() {
+    is_found_by(lost_nodes, Flaw::IgnoresCursor, 0, &["wasteful"]);
+}
+
+#[test]
+fn planted_forgets_staged() {
+    is_found_by(promotion, Flaw::ForgetsStaged, 2, &["torn"]);
+}
+
+#[test]
+fn planted_aborts_decided() {
+    is_found_by(promotion, Flaw::AbortsDecided, 1, &["torn"]);
+}
