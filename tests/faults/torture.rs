@@ -99,6 +99,17 @@ fn faults_overlap() {
 }
 
 #[test]
+fn a_standby_and_watchers_keep_up() {
+    let text = survive("kill,region-link,switchover", "--standby");
+    assert!(
+        figures(&text, "prefixes seen at the standby:")[0] > 0,
+        "{text}"
+    );
+    assert!(figures(&text, "events watched:")[0] > 0, "{text}");
+    assert_eq!(figures(&text, "resets of watches:"), [0], "{text}");
+}
+
+#[test]
 fn machines_lose_power() {
     survive("power,power-majority,power-all", "--durability always");
 }
@@ -193,6 +204,7 @@ fn options_that_can_not_work_are_refused() {
         ("run --nodes 2 --dir", "two nodes"),
         ("run --nodes 1 --faults link --dir", "needs 3 nodes"),
         ("run --faults upgrade --dir", "needs --older"),
+        ("run --faults promote --dir", "needs --standby"),
         ("run --server", "missing: No such file"),
         ("check", "history.json"),
     ] {

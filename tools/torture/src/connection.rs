@@ -58,13 +58,24 @@ impl Connection {
     }
 
     pub fn receive(&mut self) -> io::Result<Frame> {
+        let (frame, length) = self.peek()?;
+        self.received.drain(..length);
+        Ok(frame)
+    }
+
+    pub fn receive_encoded(&mut self) -> io::Result<Vec<u8>> {
+        let (_, length) = self.peek()?;
+        Ok(self.received.drain(..length).collect())
+    }
+
+    /// Waits for a whole reply, and returns it with its length.
+    fn peek(&mut self) -> io::Result<(Frame, usize)> {
         let mut chunk = [0; 16 << 10];
         loop {
             if self.received.ends_with(b"\r\n")
-                && let Some((frame, length)) = decode(&self.received).map_err(io::Error::other)?
+                && let Some(reply) = decode(&self.received).map_err(io::Error::other)?
             {
-                self.received.drain(..length);
-                return Ok(frame);
+                return Ok(reply);
             }
             match self.stream.read(&mut chunk) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -86,6 +97,48 @@ impl Connection {
             .iter()
             .map(|line| reply(line.as_ref(), self.receive()?))
             .collect()
+    }
+}
+
+/// A client that moves to the next host after an error, and now and then without one.
+pub struct Roaming {
+    hosts: Vec<Remote>,
+    connection: Option<Connection>,
+    successes: usize,
+}
+
+impl Roaming {
+    /// Short, so that it does not sit out a fault at a frozen node.
+    const PATIENCE: Duration = Duration::from_secs(1);
+    const MOVES_EVERY: usize = 50;
+
+    pub fn new(hosts: Vec<Remote>) -> Self {
+        Roaming {
+            hosts,
+            connection: None,
+            successes: 0,
+        }
+    }
+
+    pub fn attempt<T>(
+        &mut self,
+        request: impl FnOnce(&mut Connection) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut connection = self
+            .connection
+            .take()
+            .map_or_else(|| self.connect_to_next(), Ok)?;
+        let result = request(&mut connection)?;
+        self.successes += 1;
+        self.connection = (!self.successes.is_multiple_of(Self::MOVES_EVERY)).then_some(connection);
+        Ok(result)
+    }
+
+    fn connect_to_next(&mut self) -> io::Result<Connection> {
+        self.hosts.rotate_left(1);
+        let connection = Connection::open(&self.hosts[0])?;
+        connection.wait_at_most(Self::PATIENCE)?;
+        Ok(connection)
     }
 }
 

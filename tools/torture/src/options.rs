@@ -18,7 +18,7 @@ pub struct Options {
     /// Run this many rounds
     #[arg(long, group = "length", value_parser = value_parser!(u64).range(1..))]
     pub rounds: Option<u64>,
-    /// Faults, one a round, separated by commas [default: all that the number of nodes allows]
+    /// Faults, one a round, separated by commas [default: all that the other options allow]
     #[arg(long, value_delimiter = ',')]
     pub faults: Vec<Fault>,
     /// Time that a fault lasts [default: from a moment to 8 seconds]
@@ -30,6 +30,14 @@ pub struct Options {
     /// Number of nodes: 1 for a server of its own, or 3 to 9
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..=9))]
     pub nodes: u8,
+    /// Retain history, and check that a watcher that applies its events has the cluster's data
+    #[arg(long, conflicts_with = "older")]
+    #[serde(default)]
+    pub watch: bool,
+    /// Add a standby with as many nodes, 80 ms away. Faults hit either side or both, and each has a watcher
+    #[arg(long, conflicts_with = "older")]
+    #[serde(default)]
+    pub standby: bool,
     /// Clients at each node
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..=16))]
     pub clients: u8,
@@ -140,9 +148,25 @@ pub enum Fault {
     CatchUp,
     /// Several faults overlap
     Mixed,
+    /// The link to the standby is cut in one direction or both, or loses packets
+    RegionLink,
+    /// The primary and the standby swap their roles
+    Switchover,
+    /// Nodes are killed or the link fails during a switchover, which is then repeated
+    InterruptedSwitchover,
+    /// The primary is lost and the standby promoted, which the old primary then follows
+    Promote,
 }
 
 impl Fault {
+    pub(crate) fn needs_standby(self) -> bool {
+        use Fault::*;
+        matches!(
+            self,
+            RegionLink | Switchover | InterruptedSwitchover | Promote
+        )
+    }
+
     fn needs_cluster(self) -> bool {
         use Fault::*;
         !matches!(
@@ -187,8 +211,10 @@ impl Options {
                 "two nodes survive no fault: use 1, or 3 and more".to_owned(),
             ));
         }
+        self.watch |= self.standby;
         let lacks = |fault: &Fault| match fault {
             Fault::Upgrade if self.older.is_none() => Some("--older"),
+            _ if fault.needs_standby() => (!self.standby).then_some("--standby"),
             _ if self.nodes == 1 && fault.needs_cluster() => Some("3 nodes or more"),
             _ => None,
         };
@@ -214,6 +240,12 @@ impl Options {
             *path = find(path)?;
         }
         Ok(self)
+    }
+
+    /// Returns how long a fault lasts, given the time that the seed has chosen.
+    pub(crate) fn fault_ms(&self, chosen: u64) -> u64 {
+        self.fault_seconds
+            .map_or(chosen, |seconds| u64::from(seconds) * 1000)
     }
 
     /// Whether a run ends after this many rounds and seconds.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::IsTerminal;
+use std::iter::once;
 use std::path::Path;
 use std::time::Instant;
 
@@ -18,9 +19,11 @@ use crate::faults::{Harm, Round};
 use crate::history::{History, Micros};
 use crate::load::{LOAD_LIBRARY, Load};
 use crate::options::{Fault, Options, name};
+use crate::regions::{Regions, Sequence};
 use crate::summary::{Summary, error};
 use crate::system::{catch_signals, command, now, output};
 use crate::transactions::Bank;
+use crate::watcher::Watcher;
 
 const OPTIONS_FILE: &str = "options.json";
 const HISTORY_FILE: &str = "history.json";
@@ -29,7 +32,11 @@ const TRANSACTIONS_FILE: &str = "transactions.json";
 const LAYOUTS: [&str; 4] = ["sharded", "auto", "sharded", "single"];
 
 struct Run<'r> {
+    /// The present primary.
     cluster: Cluster<'r>,
+    standby: Option<Cluster<'r>>,
+    /// One for each cluster, in the same order, or none.
+    watchers: Vec<Watcher>,
     load: Load,
     random: StdRng,
     began: Instant,
@@ -51,6 +58,8 @@ pub fn run(options: Options) -> Result<bool> {
     let cluster = Cluster::new(&options, &path)?;
     let mut run = Run {
         load: Load::new(cluster.hosts(), &options),
+        standby: options.standby.then(|| cluster.neighbour()).transpose()?,
+        watchers: Vec::new(),
         cluster,
         random: StdRng::seed_from_u64(options.seed),
         began: Instant::now(),
@@ -60,6 +69,7 @@ pub fn run(options: Options) -> Result<bool> {
     run.start()
         .map_err(|error| Error::Usage(format!("the cluster does not start: {error}")))?;
     let ended = run.play();
+    run.summary.watched = run.watchers.iter().map(|it| it.figures).collect();
     println!(
         "\n{}\nseconds: {}",
         run.summary,
@@ -77,19 +87,29 @@ pub fn run(options: Options) -> Result<bool> {
 
 impl Run<'_> {
     fn start(&mut self) -> Result {
-        let options = self.cluster.options;
-        for _ in 0..options.nodes {
-            self.cluster
-                .add(options.older.as_ref().unwrap_or(&options.server))?;
-        }
-        if self.cluster.may_change_layout() {
-            self.cluster.set_layout(self.layout())?;
+        let (options, layout) = (self.cluster.options, self.layout());
+        for cluster in once(&mut self.cluster).chain(&mut self.standby) {
+            for _ in 0..options.nodes {
+                cluster.add(options.older.as_ref().unwrap_or(&options.server))?;
+            }
+            if cluster.may_change_layout() {
+                cluster.set_layout(layout)?;
+            }
         }
         self.cluster.wait_until_well()?;
         self.cluster
             .wait_for("a function to load", |cluster| cluster.ask(0, LOAD_LIBRARY))?;
         self.cluster.write_constants()?;
-        self.cluster.wait_until_whole()
+        self.cluster.wait_until_whole()?;
+        if let Some(standby) = &mut self.standby {
+            standby.wait_until_well()?;
+            Regions::new(&mut self.cluster, standby).follow()?;
+        }
+        if options.watch {
+            let clusters = once(&mut self.cluster).chain(&mut self.standby);
+            self.watchers = clusters.map(Watcher::start).collect::<Result<_>>()?;
+        }
+        Ok(())
     }
 
     /// Goes through the faults again and again, each time in another order.
@@ -142,10 +162,12 @@ impl Run<'_> {
     fn play_round(&mut self, fault: Fault) -> Result {
         let layout = self.next_layout();
         let keeps_one_leader = layout.is_none() && self.cluster.has_one_leader();
-        let (began, load) = (now(), &self.load);
-        let mut round = Round::new(&mut self.cluster, load, self.random.random())?;
-        let suffered = load.during(self.random.random(), || round.suffer(fault, layout));
-        let harm = round.harm;
+        let began = now();
+        once(&mut self.cluster)
+            .chain(&mut self.standby)
+            .try_for_each(Cluster::sync)?;
+        let (harm, suffered) = self.suffer(fault, layout, keeps_one_leader);
+        let load = &self.load;
         let members = self.cluster.members();
         let reader = members[self.random.random_range(0..members.len())];
         let mut read_back = load.read_back(reader);
@@ -161,13 +183,65 @@ impl Run<'_> {
             })
             .and_then(|()| self.cluster.check_constants(reader));
         drop(read_back);
-        match recovered {
+        match recovered.and_then(|()| self.check_copies()) {
             Err(Error::Violation(violation)) => self.violations.push(violation),
             other => other?,
         }
         self.judge_transactions(&harm, keeps_one_leader && !harm.has_joined);
         self.judge_round(fault, &harm, began);
         Ok(())
+    }
+
+    /// Inflicts a fault while all clients work.
+    fn suffer(
+        &mut self,
+        fault: Fault,
+        layout: Option<&str>,
+        keeps_one_leader: bool,
+    ) -> (Harm, Result) {
+        let (load, number) = (&self.load, self.summary.total.rounds + 1);
+        let (fault_seed, load_seed) = (self.random.random(), self.random.random());
+        let mut sequence = Sequence::new(number);
+        let watchers = self
+            .watchers
+            .iter_mut()
+            .zip(once(&self.cluster).chain(&self.standby));
+        let mut clients =
+            Vec::from_iter(watchers.map(|(watcher, cluster)| watcher.follow(cluster)));
+        let Some(standby) = &mut self.standby else {
+            let mut round = Round::new(&mut self.cluster, load, fault_seed);
+            let suffered = load.during(load_seed, clients, || round.suffer(fault, layout));
+            return (round.harm, suffered);
+        };
+        clients.extend(sequence.clients(self.cluster.hosts(), standby.hosts()));
+        let one_leader = keeps_one_leader && standby.has_one_leader();
+        let mut regions = Regions::new(&mut self.cluster, standby);
+        let suffered = load
+            .during(load_seed, clients, || {
+                regions.suffer(load, fault, layout, fault_seed)
+            })
+            .and_then(|()| regions.conclude(number, &sequence, one_leader))
+            .map(|states| *self.summary.prefixes.get_or_insert(0) += states);
+        let Regions {
+            harm, has_swapped, ..
+        } = regions;
+        if has_swapped {
+            self.watchers.reverse();
+            self.load.hosts = self.cluster.hosts();
+        }
+        (harm, suffered)
+    }
+
+    /// Waits until the standby and the watchers have the data that the round has left.
+    fn check_copies(&mut self) -> Result {
+        if let Some(standby) = &mut self.standby {
+            Regions::new(&mut self.cluster, standby).wait_until_equal()?;
+        }
+        let clusters = once(&mut self.cluster).chain(&mut self.standby);
+        self.watchers
+            .iter_mut()
+            .zip(clusters)
+            .try_for_each(|(watcher, cluster)| watcher.check(cluster))
     }
 
     fn judge_transactions(&mut self, harm: &Harm, had_one_leader: bool) {
@@ -235,7 +309,9 @@ impl Run<'_> {
             "repeat the faults: coterie-torture replay {}",
             directory.display()
         );
-        self.cluster.keep_evidence()
+        once(&mut self.cluster)
+            .chain(&mut self.standby)
+            .try_for_each(Cluster::keep_evidence)
     }
 }
 

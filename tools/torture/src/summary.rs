@@ -6,6 +6,7 @@ use std::fmt;
 use crate::faults::Harm;
 use crate::history::{Event, Micros, Outcome, Request};
 use crate::options::{Fault, name};
+use crate::watcher;
 
 #[derive(Default)]
 pub struct Figures {
@@ -53,6 +54,9 @@ pub struct Summary {
     messages: u64,
     pub transactions: usize,
     pub layout_changes: u64,
+    pub watched: Vec<watcher::Figures>,
+    /// States of the standby that were checked; `None` without one.
+    pub prefixes: Option<usize>,
     stuck_logs: u64,
     damaged_files: u64,
     repairs: u64,
@@ -141,6 +145,16 @@ impl fmt::Display for Summary {
         writeln!(f, "transactions committed: {}", self.transactions)?;
         writeln!(f, "layout changes: {}", self.layout_changes)?;
         writeln!(f, "messages heard: {}", self.messages)?;
+        if !self.watched.is_empty() {
+            let sum = |count: fn(&watcher::Figures) -> usize| {
+                self.watched.iter().map(count).sum::<usize>()
+            };
+            writeln!(f, "events watched: {}", sum(|it| it.events))?;
+            writeln!(f, "resets of watches: {}", sum(|it| it.resets))?;
+        }
+        if let Some(count) = self.prefixes {
+            writeln!(f, "prefixes seen at the standby: {count}")?;
+        }
         writeln!(f, "logs that could not grow: {}", self.stuck_logs)?;
         writeln!(f, "damaged files: {}", self.damaged_files)?;
         writeln!(f, "repairs: {}", self.repairs)?;

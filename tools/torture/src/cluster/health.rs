@@ -112,10 +112,8 @@ impl Cluster<'_> {
 
     /// Waits until a cluster without clients has equal replicas, and functions and messages work at all nodes.
     pub fn wait_until_whole(&mut self) -> Result {
-        if self.nodes.len() > 1 {
-            // Before further writes, which could hide that a replica was left behind.
-            self.wait_for("equal replicas", Self::compare_replicas)?;
-        }
+        // Before further writes, which could hide that a replica was left behind.
+        self.wait_for_equal_replicas()?;
         for node in self.members() {
             self.write_everywhere(node, "all")?;
             self.wait_for(
@@ -146,6 +144,36 @@ impl Cluster<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the number of keys and the digest of each partition, which only its leader tells.
+    pub fn digests(&self) -> io::Result<BTreeMap<usize, String>> {
+        let lines =
+            Vec::from_iter((0..self.probes.len()).map(|it| format!("COTERIE.BACKUP DIGEST {it}")));
+        let mut digests = BTreeMap::new();
+        for node in self.members() {
+            let mut connection = self.connect(node)?;
+            connection.send(&lines)?;
+            for partition in 0..lines.len() {
+                // The first field is the time.
+                if let Frame::Array(fields) = connection.receive()? {
+                    digests.insert(partition, text(&Frame::Array(fields[2..].to_vec())));
+                }
+            }
+        }
+        match lines.len() - digests.len() {
+            0 => Ok(digests),
+            missing => Err(io::Error::other(format!(
+                "{missing} partitions have no digest"
+            ))),
+        }
+    }
+
+    pub fn wait_for_equal_replicas(&mut self) -> Result {
+        match self.nodes.len() {
+            1 => Ok(()),
+            _ => self.wait_for("equal replicas", Self::compare_replicas),
+        }
     }
 
     fn compare_replicas(&self) -> io::Result<()> {

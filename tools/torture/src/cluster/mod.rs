@@ -2,6 +2,7 @@
 
 mod disk;
 mod health;
+mod lan;
 mod layout;
 mod node;
 
@@ -9,18 +10,19 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use rustix::process::Signal;
 
 use crate::connection::{Connection, PORT, text};
 use crate::error::{During, Error, Result};
-use crate::history::time_of_day;
-use crate::network::{Host, Network, Remote};
+use crate::history::{Micros, time_of_day};
+use crate::network::{Host, Remote};
 use crate::options::{Options, name};
 use crate::system::{now, pause};
 use disk::Disk;
+use lan::Lan;
 use node::Node;
 
 /// Hosts for nodes that join. A new node may get the address of a removed one.
@@ -38,42 +40,67 @@ const SETTINGS: [(&str, &str); 6] = [
 /// Further settings with `COTERIE_TEST_COLD=1`, which an older server does not know.
 const COLD: [(&str, &str); 2] = [("disk-tier", "yes"), ("disk-tier-spill", "always")];
 
+/// Enough for the writes during a fault, and little enough that a long run discards some.
+const HISTORY: (&str, &str) = ("change-log-size", "64mb");
+
 pub struct Cluster<'r> {
-    // Dropped in this order: nodes end before their hosts, and hosts before their network.
+    // Dropped in this order: nodes end before their hosts.
     pub nodes: BTreeMap<usize, Node>,
-    hosts: Vec<Host>,
-    pub network: Network,
+    pub network: Lan,
     pub options: &'r Options,
-    directory: &'r Path,
+    directory: PathBuf,
+    /// Start of its violations, which tells two clusters apart.
+    label: &'static str,
     journal: File,
     disks_made: usize,
+    /// All disks were synced at this time.
+    pub synced: Micros,
     /// A key in each partition.
     probes: Vec<String>,
 }
 
 impl<'r> Cluster<'r> {
     /// Makes the hosts, without nodes.
-    pub fn new(options: &'r Options, directory: &'r Path) -> Result<Self> {
+    pub fn new(options: &'r Options, directory: &Path) -> Result<Self> {
         disk::keep_mounts_private()?;
-        let network = Network::new(options.seed);
         let spare = if options.nodes > 1 { SPARE_HOSTS } else { 0 };
-        let hosts: io::Result<_> = (0..options.nodes + spare)
-            .map(|_| network.try_add_host())
-            .collect();
+        let network = Lan::new(options.seed, (options.nodes + spare).into())?;
+        Self::on(network, options, directory.to_owned(), "")
+    }
+
+    /// Makes the hosts of a second cluster, whose files are in a subdirectory.
+    pub fn neighbour(&self) -> Result<Self> {
+        let directory = self.directory.join("second");
+        std::fs::create_dir(&directory).during(directory.display())?;
+        Self::on(
+            self.network.neighbour()?,
+            self.options,
+            directory,
+            "second cluster: ",
+        )
+    }
+
+    fn on(
+        network: Lan,
+        options: &'r Options,
+        directory: PathBuf,
+        label: &'static str,
+    ) -> Result<Self> {
         Ok(Cluster {
             nodes: BTreeMap::new(),
-            hosts: hosts.during("making a network namespace with a TUN device")?,
             network,
+            label,
             options,
-            directory,
             journal: File::create(directory.join("faults.log")).during("creating faults.log")?,
+            directory,
             disks_made: 0,
+            synced: 0,
             probes: health::probes(options),
         })
     }
 
     pub fn hosts(&self) -> Vec<Remote> {
-        self.hosts.iter().map(Host::remote).collect()
+        self.network.hosts.iter().map(Host::remote).collect()
     }
 
     pub fn members(&self) -> Vec<usize> {
@@ -91,7 +118,7 @@ impl<'r> Cluster<'r> {
     }
 
     pub fn free_host(&self) -> Option<usize> {
-        (0..self.hosts.len()).find(|host| !self.nodes.contains_key(host))
+        (0..self.network.hosts.len()).find(|host| !self.nodes.contains_key(host))
     }
 
     /// Starts a node with an empty disk on a free host, and waits until it is a member.
@@ -112,7 +139,7 @@ impl<'r> Cluster<'r> {
         if self.node(node).pid().is_some() {
             return Ok(());
         }
-        let host = self.hosts[node].remote();
+        let host = self.network.hosts[node].remote();
         let (address, durability) = (host.address().to_string(), name(&self.options.durability));
         let mut settings = BTreeMap::from(SETTINGS);
         if std::env::var_os("COTERIE_TEST_COLD").is_some_and(|it| it == "1")
@@ -120,6 +147,7 @@ impl<'r> Cluster<'r> {
         {
             settings.extend(COLD);
         }
+        settings.extend(self.options.watch.then_some(HISTORY));
         settings.extend([("bind", &*address), ("durability", &*durability)]);
         settings.extend(
             self.options
@@ -132,11 +160,26 @@ impl<'r> Cluster<'r> {
         if self.nodes.len() > 1 {
             flags.push("--join".to_owned());
             let others = self.nodes.keys().filter(|other| **other != node);
-            flags.extend(others.map(|other| format!("{}:{PORT}", self.hosts[*other].address())));
+            flags.extend(
+                others.map(|other| format!("{}:{PORT}", self.network.hosts[*other].address())),
+            );
         }
         self.note(format_args!("node {node} starts"));
         let log = self.directory.join(format!("node{node}.log"));
         self.node(node).spawn(&host, &flags, log)
+    }
+
+    pub fn start_all(&mut self) -> Result {
+        self.members()
+            .into_iter()
+            .try_for_each(|node| self.start(node))
+    }
+
+    /// Syncs all disks, so that no power loss undoes an earlier round.
+    pub fn sync(&mut self) -> Result {
+        self.nodes.values().try_for_each(|node| node.disk.sync())?;
+        self.synced = now();
+        Ok(())
     }
 
     /// Kills nodes at the same moment.
@@ -168,7 +211,7 @@ impl<'r> Cluster<'r> {
     }
 
     pub fn connect(&self, node: usize) -> io::Result<Connection> {
-        Connection::open(&self.hosts[node].remote())
+        Connection::open(&self.network.hosts[node].remote())
     }
 
     /// Executes a command at a node, and returns its reply as text.
@@ -178,18 +221,19 @@ impl<'r> Cluster<'r> {
 
     /// Fails if a node has panicked, or has ended without being told to.
     pub fn check_processes(&mut self) -> Result {
+        let label = self.label;
         for (number, node) in &mut self.nodes {
             let (ended, said) = (node.reap(), node.said());
             if let Some(at) = said.find("panicked") {
                 return Err(Error::Violation(format!(
-                    "node {number} {:.300}",
+                    "{label}node {number} {:.300}",
                     &said[at..]
                 )));
             }
             if let Some(status) = ended {
                 let last = said.lines().last().unwrap_or_default();
                 return Err(Error::Violation(format!(
-                    "node {number} has ended ({status}): {last}"
+                    "{label}node {number} has ended ({status}): {last}"
                 )));
             }
         }
@@ -200,7 +244,10 @@ impl<'r> Cluster<'r> {
     pub fn be_patient(&self, began: Instant, aim: impl Display) -> Result {
         let (waited, patience) = (began.elapsed(), self.options.patience);
         if waited.as_secs() >= patience.into() {
-            return Err(Error::Violation(format!("waited {patience} s for {aim}")));
+            return Err(Error::Violation(format!(
+                "{}waited {patience} s for {aim}",
+                self.label
+            )));
         }
         // From here on, attempts are a second apart at least.
         if waited.as_secs() >= 10 && waited.as_secs().is_multiple_of(5) {

@@ -15,10 +15,10 @@ use rustix::process::Signal;
 
 use crate::cluster::Cluster;
 use crate::error::Result;
-use crate::history::{Micros, Outage};
+use crate::history::Outage;
 use crate::load::Load;
 use crate::options::{Fault, name};
-use crate::system::{now, pause};
+use crate::system::pause;
 
 /// Facts about a round that its judgement needs.
 #[derive(Default)]
@@ -40,37 +40,25 @@ pub struct Round<'a, 'r> {
     load: &'a Load,
     /// Draws must not depend on timing, or a seed would not repeat its faults.
     random: StdRng,
-    /// All disks were synced at this time.
-    began: Micros,
     leaving: Option<members::Leaving>,
     pub harm: Harm,
 }
 
 impl<'a, 'r> Round<'a, 'r> {
-    pub fn new(cluster: &'a mut Cluster<'r>, load: &'a Load, seed: u64) -> Result<Self> {
-        cluster
-            .nodes
-            .values()
-            .try_for_each(|node| node.disk.sync())?;
-        let random = StdRng::seed_from_u64(seed);
-        Ok(Round {
+    pub fn new(cluster: &'a mut Cluster<'r>, load: &'a Load, seed: u64) -> Self {
+        Round {
             cluster,
             load,
-            random,
-            began: now(),
+            random: StdRng::seed_from_u64(seed),
             leaving: None,
             harm: Harm::default(),
-        })
+        }
     }
 
     /// Has the cluster suffer a fault, and waits until it is well again. The fault may interrupt a change to `layout`.
     pub fn suffer(&mut self, fault: Fault, layout: Option<&str>) -> Result {
         let lasts = self.some_time(8000);
-        let lasts = self
-            .cluster
-            .options
-            .fault_seconds
-            .map_or(lasts, |seconds| u64::from(seconds) * 1000);
+        let lasts = self.cluster.options.fault_ms(lasts);
         pause(self.random.random_range(300..1000))?;
         if let Some(layout) = layout {
             self.load.rush();
@@ -155,6 +143,9 @@ impl<'a, 'r> Round<'a, 'r> {
             DamageLog | DamageCheckpoint | DamageTopology => self.damage_one(fault)?,
             Rot => self.rot()?,
             DamageTwo => self.damage_two()?,
+            RegionLink | Switchover | InterruptedSwitchover | Promote => {
+                unreachable!("it takes two clusters")
+            }
         }
         pause(lasts)
     }

@@ -63,8 +63,11 @@ impl Round<'_, '_> {
         let nodes = self.victims(machines);
         let began = self.cut_power(&nodes)?;
         let safe = match is_timely {
-            true => self.began.max(began - Micros::from(options.loss_ms) * 1000),
-            false => self.began,
+            true => self
+                .cluster
+                .synced
+                .max(began - Micros::from(options.loss_ms) * 1000),
+            false => self.cluster.synced,
         };
         // A node that is left reads until its lease is over.
         pause(100)?;

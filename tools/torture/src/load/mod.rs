@@ -34,8 +34,14 @@ const ROUNDS_KEPT: u64 = 2;
 /// Share of the steps of a client that are transactions of a bank.
 const BANK_SHARE: f64 = 0.25;
 
+/// Pause between two steps of a further client.
+const STEP_PAUSE: Duration = Duration::from_millis(10);
+
+/// Makes one request of a further client.
+pub type Step<'s> = Box<dyn FnMut() + Send + 's>;
+
 pub struct Load {
-    hosts: Vec<Remote>,
+    pub hosts: Vec<Remote>,
     clients_per_node: usize,
     /// Mean pause of a client between two steps.
     pause: Micros,
@@ -93,7 +99,7 @@ impl Load {
     }
 
     /// Has the clients work while `action` runs.
-    pub fn during<T>(&self, seed: u64, action: impl FnOnce() -> T) -> T {
+    pub fn during<T>(&self, seed: u64, further: Vec<Step<'_>>, action: impl FnOnce() -> T) -> T {
         self.is_on.store(true, Relaxed);
         std::thread::scope(|scope| {
             let _running = Running(self);
@@ -104,6 +110,14 @@ impl Load {
                 scope.spawn(move || {
                     while self.is_on.load(Relaxed) && self.listen(node).is_err() {
                         sleep(BACKOFF * 5);
+                    }
+                });
+            }
+            for mut step in further {
+                scope.spawn(move || {
+                    while self.is_on.load(Relaxed) {
+                        step();
+                        sleep(STEP_PAUSE);
                     }
                 });
             }

@@ -16,7 +16,7 @@ end
 return replies";
 
 /// Beginnings of the errors that a fault can cause, and that promise that nothing was done.
-const REFUSALS: [&str; 8] = [
+const REFUSALS: [&str; 9] = [
     "CLUSTERDOWN",
     "NOREPLICAS",
     "TRYAGAIN",
@@ -24,6 +24,7 @@ const REFUSALS: [&str; 8] = [
     "OOM",
     "BUSY",
     "MOVED",
+    "READONLY",
     "ERR max number of clients",
 ];
 /// What `EXEC` puts before an error of its own.
