@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::entry::is_same_key;
 use super::keyspace::Keyspace;
 use super::table::Table;
-use super::{Entry, Store};
+use super::{Entry, Partition, Store};
 
 /// Number of keys that are worth prefetching together: more would push each other out of the caches.
 pub const PREFETCH_KEYS: usize = 32;
@@ -162,6 +162,29 @@ impl<'a> Prefetch<'a> {
             0 | 1 => all.clear(),
             _ => store.prefetch_all(all),
         });
+    }
+}
+
+impl Partition {
+    /// Prefetches the buckets and the entries of keys, for a caller that has the lock.
+    pub(crate) fn prefetch_keys<'k>(
+        &self,
+        database: DatabaseId,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) {
+        let Some(table) = self.keyspace(database).map(Keyspace::table) else {
+            return;
+        };
+        let hashes: SmallVec<[u64; PREFETCH_KEYS]> = keys.map(|key| self.hash(key)).collect();
+        let (mut buckets, mut entries) = (Burst::default(), Burst::default());
+        for &hash in &hashes {
+            buckets.add(table.bucket_address(hash));
+        }
+        buckets.load([0]);
+        for &hash in &hashes {
+            entries.add_entry(table, hash);
+        }
+        entries.load(ENTRY_LINES);
     }
 }
 

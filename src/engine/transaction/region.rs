@@ -3,7 +3,6 @@
 use coterie_protocol::DatabaseId;
 
 use super::Transaction;
-use super::record::Undo;
 use crate::store::Half;
 use crate::store::effect::Effect;
 use crate::store::region::{Access, RegionTable};
@@ -39,12 +38,25 @@ impl Transaction<'_> {
         }
     }
 
+    /// Stops saving old values, before changes that can't fail.
+    pub(crate) fn forgo_rollback(&mut self) {
+        debug_assert!(!self.has_changes());
+        self.undo = None;
+    }
+
+    /// Prefetches the keys of some effects, which are all in one partition.
+    pub(crate) fn prefetch(&self, database: DatabaseId, effects: &[Effect<'_>]) {
+        if let [first, _, ..] = effects
+            && let Some(key) = first.key()
+        {
+            self.guards[self.guard(key)]
+                .prefetch_keys(database, effects.iter().filter_map(Effect::key));
+        }
+    }
+
     /// Swaps two databases in its only partition.
     pub(crate) fn swap_in_partition(&mut self, database: DatabaseId, with: DatabaseId) {
-        debug_assert!(self.guards.len() == 1 && !self.is_replicated());
-        if let Some(undo) = &mut self.undo {
-            undo.push(Undo::Swap(database, with));
-        }
+        debug_assert!(self.guards.len() == 1 && !self.is_replicated() && self.undo.is_none());
         let effect = Effect::Swap { with };
         let version = self.record(database, &effect);
         // Redis replicas can only swap all partitions at once.

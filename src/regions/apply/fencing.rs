@@ -123,10 +123,11 @@ pub(super) async fn claim(
     if !staged.is_empty() {
         let mut parts: Vec<Part<'_>> =
             postcard::from_bytes(&staged).map_err(|_| ApplyError::Malformed)?;
+        // A partition that has been lost since counts its batches anew.
         parts.retain(|part| {
-            views
-                .get(part.partition.index())
-                .is_some_and(|it| it.mark.sequence == part.sequence)
+            views.get(part.partition.index()).is_some_and(|it| {
+                it.mark.sequence == part.sequence && it.mark.access == Access::Sealed
+            })
         });
         plant!(ForgetsStaged, parts.clear());
         let round = Round {

@@ -81,14 +81,19 @@ fn intents(call: &Call<'_, '_>, key: &[u8]) -> Result<Vec<(u64, Intent)>, Comman
         .collect()
 }
 
-fn drop_intents(call: &mut Call<'_, '_>, key: &[u8]) -> CommandResult {
-    let ids = Vec::from_iter(call.transaction.region(key).intents().map(|(id, _)| id));
+/// Reserves room in the log for the request, and for dropping all intents and databases.
+fn reserve_to_drop(call: &mut Call<'_, '_>, key: &[u8]) -> CommandResult {
+    let count =
+        call.transaction.region(key).intents().count() + call.transaction.databases() as usize;
     let each = Effect::encoded_bytes_max(key.len(), 0);
-    call.reserve_bytes(ids.len() * each + 2 * call.request.bytes_max())?;
+    call.reserve_bytes(count * each + 2 * call.request.bytes_max())
+}
+
+fn drop_intents(call: &mut Call<'_, '_>, key: &[u8]) {
+    let ids = Vec::from_iter(call.transaction.region(key).intents().map(|(id, _)| id));
     for id in ids {
         store(call, key, Name::Intent(id), &[]);
     }
-    Ok(())
 }
 
 fn is_prepared(intent: &Intent) -> bool {
@@ -164,10 +169,15 @@ fn apply(call: &mut Call<'_, '_>, round: Round, parts: &[Part<'_>]) -> CommandRe
             return answer(call, &true);
         }
         require(mark.token == round.token && mark.sequence == part.sequence)?;
+        if part.reset.is_some() {
+            reserve_to_drop(call, key)?;
+        }
         marks.push((key, mark));
         writings.push(Writing::check(call, part.partition, &part.effects.0)?);
     }
     load(call, &writings)?;
+    // Nothing may fail from here on, since a mark can't be rolled back.
+    call.transaction.forgo_rollback();
     let mut all_suit = true;
     for ((part, (key, mark)), writing) in parts.iter().zip(marks).zip(&writings) {
         let suits = writing.suits(call);
@@ -177,7 +187,7 @@ fn apply(call: &mut Call<'_, '_>, round: Round, parts: &[Part<'_>]) -> CommandRe
             store(call, key, Name::Staged, &[]);
         }
         if let Some(reset) = part.reset {
-            begin_copy(call, key, reset)?;
+            begin_copy(call, key, reset);
         }
         match suits {
             true => writing.apply(call),
@@ -216,16 +226,16 @@ fn advanced(mark: Mark, round: Round, part: &Part<'_>, is_applied: bool) -> Mark
     }
 }
 
-fn begin_copy(call: &mut Call<'_, '_>, key: &[u8], reset: Reset) -> CommandResult {
-    if reset == Reset::DropKeys {
-        let partition = call.transaction.partitions().next().ok_or(MALFORMED)?;
+fn begin_copy(call: &mut Call<'_, '_>, key: &[u8], reset: Reset) {
+    let partition = call.transaction.partitions().next();
+    if let Some(partition) = partition.filter(|_| reset == Reset::DropKeys) {
         let has_keys = |id: &DatabaseId| partition.keyspace(*id).is_some_and(|it| !it.is_empty());
         let used = Vec::from_iter(partition.databases().filter(has_keys));
         for database in used {
             call.transaction.clear(database);
         }
     }
-    drop_intents(call, key)
+    drop_intents(call, key);
 }
 
 /// Needs no rollback, because it is idempotent and its position is stored only afterwards.
@@ -286,7 +296,8 @@ fn resolve(call: &mut Call<'_, '_>, key: &[u8], committed: &[u64]) -> CommandRes
 }
 
 fn open(call: &mut Call<'_, '_>, key: &[u8], mark: &Mark) -> CommandResult {
-    drop_intents(call, key)?;
+    reserve_to_drop(call, key)?;
+    drop_intents(call, key);
     store(call, key, Name::Staged, &[]);
     let opened = Mark {
         token: Token::last(mark.token.epoch),

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Half;
 use crate::store::effect::{Effect, Effects};
+use crate::store::{Half, PREFETCH_KEYS};
 
 /// Size of the cold values that are read ahead of the locks. Any others are read one by one.
 const LOADED_BYTES_MAX: usize = 32 << 20;
@@ -70,12 +70,21 @@ impl<'e> Writing<'e> {
     }
 
     pub fn apply(&self, call: &mut Call<'_, '_>) {
-        for (database, effects) in self.by_key() {
-            match effects[0] {
-                Effect::Clear => call.transaction.clear(database),
-                Effect::Swap { with } => call.transaction.swap_in_partition(database, with),
-                Effect::Operation { .. } => call.transaction.note_operation(database, &effects[0]),
-                _ => _ = call.transaction.apply_another(database, effects),
+        let transaction = &mut *call.transaction;
+        for &(database, ref run) in &self.0 {
+            let (mut applied, mut prefetched) = (0, 0);
+            for effects in run.chunk_by(shares_key) {
+                if applied >= prefetched {
+                    prefetched = run.len().min(applied + PREFETCH_KEYS);
+                    transaction.prefetch(database, &run[applied..prefetched]);
+                }
+                applied += effects.len();
+                match effects[0] {
+                    Effect::Clear => transaction.clear(database),
+                    Effect::Swap { with } => transaction.swap_in_partition(database, with),
+                    Effect::Operation { .. } => transaction.note_operation(database, &effects[0]),
+                    _ => _ = transaction.apply_another(database, effects),
+                }
             }
         }
     }
