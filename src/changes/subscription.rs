@@ -59,6 +59,11 @@ impl Subscription {
         &self.fetcher.cursor
     }
 
+    /// Returns the time of the last heartbeat by the monotonic clock.
+    pub fn heartbeat_at(&self) -> Option<tokio::time::Instant> {
+        *self.caught_up.lock()
+    }
+
     /// Starts again with a reset and a snapshot of each partition.
     pub fn reset(&mut self) {
         self.member = None;

@@ -25,9 +25,9 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    /// Returns whether the connection has sent `PSYNC` or `SYNC`.
+    /// Returns whether the connection has sent `PSYNC` or `SYNC`, or is the link of a standby region.
     pub(crate) fn is_replica(&self) -> bool {
-        self.replica.is_some()
+        self.replica.is_some() || self.barrier.is_some()
     }
 
     /// Returns whether the connection is a replica that has to be heard from.

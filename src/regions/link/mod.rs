@@ -15,7 +15,13 @@ pub(crate) use runner::run;
 use super::apply::ApplyError;
 use super::rewind::SaveError;
 use crate::changes::ChangesError;
+use crate::node::region::Region;
 use crate::redis_replication::inbound::trouble::Trouble;
+
+/// Returns the link and the generation of a side.
+fn pairing(region: &Region) -> Option<(u64, u64)> {
+    Some((region.link.as_ref()?.id, region.generation))
+}
 
 /// Why a link has ended. Another one can go on from the stored positions.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -31,6 +37,8 @@ pub(crate) enum LinkError {
     NotPrimary,
     #[error("both sides need the same number of partitions")]
     Partitions,
+    #[error("its clock has jumped")]
+    Clock,
     #[error(transparent)]
     Changes(#[from] ChangesError),
     #[error(transparent)]

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::LinkError;
 use super::news::note_progress;
@@ -18,6 +18,10 @@ use crate::regions::apply::Applier;
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(10);
 /// Time for which the last error stays unless the new link catches up. It may well fail at the same change.
 const PROBATION: Duration = Duration::from_secs(3);
+/// Least interval of batches at the end of the feed. Each logs a mark in every partition that it changes.
+const PACE: Duration = Duration::from_millis(5);
+/// Silence from which barriers wait for the next frame. Each interrupts the transport, whose timeout starts again.
+const QUIET: Duration = Duration::from_secs(1);
 /// Number of frames that are taken in before a batch is applied, however little of them is ready.
 const FRAMES_MAX: usize = 256;
 
@@ -39,6 +43,9 @@ struct Receiver<'a> {
     is_up: bool,
     /// From then on, any progress shows that it works.
     proven_at: Instant,
+    /// When the last frame came, and whether it reached the end of the feed.
+    heard_at: Instant,
+    is_at_end: bool,
 }
 
 /// Follows the primary until the link fails.
@@ -52,6 +59,8 @@ pub(crate) async fn follow(
         applier,
         repeated: (0, 0),
         awaited: (0, 0),
+        heard_at: Instant::now(),
+        is_at_end: false,
         is_up: false,
         proven_at: Instant::now()
             + node
@@ -69,11 +78,15 @@ pub(crate) async fn follow(
             }
             return Err(error);
         }
+        let (began, is_small) = (Instant::now(), receiver.applier.has_room());
         let ack = receiver.apply().await?;
         if ack.barrier != told || told_at.elapsed() >= ACKNOWLEDGE_EVERY {
             (told, told_at) = (ack.barrier, Instant::now());
             // A broken connection may still have frames, and then fails too.
             let _broken = transport.acknowledge(ack).await;
+        }
+        if is_small && receiver.is_at_end && !receiver.applier.has_work() {
+            sleep_until(began + PACE).await;
         }
         // A single server never has to wait, and would keep the thread from its other tasks.
         tokio::task::yield_now().await;
@@ -88,7 +101,7 @@ impl Receiver<'_> {
             tokio::select! {
                 biased;
                 frame = transport.receive() => self.take(frame?)?,
-                () = link.has_barrier.notified() => {}
+                () = link.has_barrier.notified(), if self.heard_at.elapsed() < QUIET => {}
             }
         }
         for _ in 0..FRAMES_MAX {
@@ -110,6 +123,7 @@ impl Receiver<'_> {
             return Err(LinkError::Refused(shown(reason.as_bytes())));
         }
         self.node.region_link.count(bytes, items.len());
+        (self.heard_at, self.is_at_end) = (Instant::now(), head.heartbeat_ms.is_some());
         if head.barrier > self.repeated.0 {
             self.repeated = (head.barrier, head.sent_ms);
         }
@@ -150,5 +164,45 @@ impl Receiver<'_> {
             }
         }
         Ok(ack)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::executor::attempt::tests::durable_node;
+
+    struct Silent;
+
+    impl Transport for Silent {
+        async fn receive(&mut self) -> Result<Frame, LinkError> {
+            sleep(5 * QUIET).await;
+            Err(LinkError::NotPrimary)
+        }
+
+        async fn acknowledge(&mut self, _: Ack) -> Result<(), LinkError> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn barriers_do_not_keep_a_silent_link_alive() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = durable_node(directory.path());
+        let (applier, mut transport) = (Applier::claim(&node, 1).await.unwrap(), Silent);
+        tokio::time::pause();
+        let barriers = async {
+            for _ in 0..20 {
+                node.region_link.barrier().await;
+                sleep(QUIET).await;
+            }
+        };
+        tokio::select! {
+            ended = follow(&node, applier, &mut transport) => assert_eq!(ended, Err(LinkError::NotPrimary)),
+            () = barriers => panic!("the link has outlived its timeout"),
+        }
+        node.engine.close().unwrap();
     }
 }

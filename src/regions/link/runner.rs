@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use super::receiver::{Transport, follow};
 use super::wire::{Ack, COMMAND, Frame, Hello, encode};
-use super::{LinkError, news};
+use super::{LinkError, news, pairing};
+use crate::changes::Cursor;
 use crate::cluster::replication::ordered::Leader;
 use crate::executor::forward::time_limit::tolerance;
 use crate::node::Node;
@@ -33,10 +34,12 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut states = node.region.watch();
     loop {
         let region = node.region.state().unwrap_or_default();
-        node.region_link
-            .begin(region.link.as_ref().map(|it| (it.id, region.generation)));
-        let is_other =
-            |state: &Option<Arc<Region>>| state.as_ref().is_some_and(|it| it.epoch != region.epoch);
+        node.region_link.begin(pairing(&region));
+        let is_other = |state: &Option<Arc<Region>>| {
+            state
+                .as_ref()
+                .is_some_and(|it| it.epoch != region.epoch || pairing(it) != pairing(&region))
+        };
         tokio::select! {
             biased;
             _ = async { states.wait_for(is_other).await.is_ok() } => {}
@@ -69,10 +72,10 @@ async fn wait_for_lead(node: &Node, wanted: bool) {
 }
 
 async fn keep_link(node: &Arc<Node>, epoch: u64) {
-    let (mut turn, mut pause) = (0, PAUSE_MIN);
+    let (mut turn, mut pause, mut unused) = (0, PAUSE_MIN, None);
     loop {
         let (before, began) = (node.region_link.status(), Instant::now());
-        let Err(error) = link(node, epoch, turn).await;
+        let Err(error) = link(node, epoch, turn, &mut unused).await;
         node.region_link.set_running(false);
         tracing::debug!(%error, "a link has ended");
         turn += usize::from(!matches!(error, LinkError::Apply(_)));
@@ -95,15 +98,42 @@ async fn keep_link(node: &Arc<Node>, epoch: u64) {
     }
 }
 
-/// Runs one link, to the node of the primary whose turn it is.
-async fn link(node: &Arc<Node>, epoch: u64, turn: usize) -> Result<Infallible, LinkError> {
+/// Runs one link. A claim logs a record in each partition, so it stays `unused` while the primary can't be reached.
+async fn link(
+    node: &Arc<Node>,
+    epoch: u64,
+    turn: usize,
+    unused: &mut Option<Applier>,
+) -> Result<Infallible, LinkError> {
+    let applier = match unused.take() {
+        Some(applier) => applier,
+        // This precedes connecting, so that a batch is completed even if the primary is gone.
+        None => claim(node, epoch).await?,
+    };
+    match connect(node, turn, applier.cursor()).await {
+        Ok(mut connection) => {
+            node.region_link.set_running(true);
+            follow(node, applier, &mut connection).await
+        }
+        Err(error) => {
+            *unused = Some(applier);
+            Err(error)
+        }
+    }
+}
+
+async fn claim(node: &Arc<Node>, epoch: u64) -> Result<Applier, LinkError> {
     rewind::save(node, epoch).await?;
-    // This precedes connecting, so that a batch is completed even if the primary is gone.
     let applier = Applier::claim(node, epoch).await?;
     node.region_link.update(|it| {
         (it.is_complete, it.copied_partitions) = (applier.is_complete, applier.copied_partitions());
         it.applied_until_ms = it.applied_until_ms.max(applier.applied_until_ms);
     });
+    Ok(applier)
+}
+
+/// Asks the node of the primary whose turn it is for the changes after a cursor.
+async fn connect(node: &Arc<Node>, turn: usize, cursor: &Cursor) -> Result<Connection, LinkError> {
     let region = node.region.state().unwrap_or_default();
     let link = region
         .link
@@ -116,8 +146,8 @@ async fn link(node: &Arc<Node>, epoch: u64, turn: usize) -> Result<Infallible, L
     let hello = Hello {
         link: link.id,
         generation: region.generation,
-        cursor: applier.cursor().clone(),
-        rewind: rewind::request(node, applier.cursor()).await?,
+        cursor: cursor.clone(),
+        rewind: rewind::request(node, cursor).await?,
     };
     if hello.rewind.is_some() {
         connection.patience = Patience::Configured(node.clone());
@@ -128,10 +158,8 @@ async fn link(node: &Arc<Node>, epoch: u64, turn: usize) -> Result<Infallible, L
     {
         return Err(LinkError::Refused(shown(line.as_bytes())));
     }
-    drop(hello);
     connection.patience = Patience::Fixed(SILENCE_MAX + tolerance(node));
-    node.region_link.set_running(true);
-    follow(node, applier, &mut connection).await
+    Ok(connection)
 }
 
 impl Transport for Connection {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
-use super::LinkError;
 use super::wire::{Ack, Frame, Head, Hello};
+use super::{LinkError, pairing};
 use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
 use crate::node::Node;
 use crate::node::region::Role;
@@ -21,10 +21,29 @@ use crate::seams::{has_threads, plant};
 const HEARTBEAT: Duration = Duration::from_millis(50);
 /// Interval of empty frames while the feed has nothing, as during a failover.
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
-/// A batch below this size is compressed on the spot, and the next one waits for [`PACE`].
+/// A batch below this size is compressed on the spot.
 const SMALL_BYTES: usize = 64 << 10;
-/// Each batch costs both sides about as much as many writes.
-const PACE: Duration = Duration::from_millis(2);
+/// A link ends once its clock is further from the node's, in milliseconds.
+const DEVIATION_MS_MAX: u64 = 250;
+
+/// Unix time that is monotonic within a link. Otherwise a step of the clock could pass a barrier or break S11.
+struct LinkClock {
+    began: Instant,
+    began_ms: u64,
+}
+
+impl LinkClock {
+    fn at(&self, instant: Instant) -> u64 {
+        self.began_ms + instant.duration_since(self.began).as_millis() as u64
+    }
+
+    fn now_ms(&self, wall_ms: u64) -> Result<u64, LinkError> {
+        let now_ms = self.at(Instant::now());
+        (now_ms.abs_diff(wall_ms) <= DEVIATION_MS_MAX)
+            .then_some(now_ms)
+            .ok_or(LinkError::Clock)
+    }
+}
 
 /// Starts to send the feed. Returns the frames, which end when they are dropped.
 pub(crate) fn begin(
@@ -36,6 +55,10 @@ pub(crate) fn begin(
     let sender = Sender {
         node: node.clone(),
         pairing: (hello.link, hello.generation),
+        clock: LinkClock {
+            began_ms: node.now_ms(),
+            began: Instant::now(),
+        },
         barrier,
         frames,
     };
@@ -75,6 +98,7 @@ struct Sender {
     node: Arc<Node>,
     /// The link and the generation of the standby.
     pairing: (u64, u64),
+    clock: LinkClock,
     barrier: Arc<AtomicU64>,
     frames: mpsc::Sender<Bytes>,
 }
@@ -86,8 +110,7 @@ impl Sender {
             .region
             .state()
             .filter(|it| matches!(it.role, Role::Primary | Role::Sealed | Role::Opening));
-        let pairing = region.and_then(|it| Some((it.link.as_ref()?.id, it.generation)));
-        (pairing == Some(self.pairing))
+        (region.as_deref().and_then(pairing) == Some(self.pairing))
             .then_some(())
             .ok_or(LinkError::NotPrimary)
     }
@@ -126,15 +149,12 @@ impl Sender {
             }
         };
         loop {
-            let batch = timeout(KEEP_ALIVE, feed.next())
+            let mut batch = timeout(KEEP_ALIVE, feed.next())
                 .await
                 .unwrap_or_else(|_| Ok(Batch::default()))?;
-            let is_small = batch.heartbeat_ms.is_some() && batch.items.len() < SMALL_BYTES;
-            let next = Instant::now() + PACE;
+            let heartbeat_at = batch.heartbeat_ms.and(feed.heartbeat_at());
+            batch.heartbeat_ms = heartbeat_at.map(|at| self.clock.at(at));
             self.send_batch(batch).await?;
-            if is_small {
-                sleep_until(next).await;
-            }
         }
     }
 
@@ -144,7 +164,7 @@ impl Sender {
             history: history_id(&self.node),
             // The time must not be earlier than the barrier's arrival.
             barrier: self.barrier.load(Relaxed),
-            sent_ms: self.node.now_ms(),
+            sent_ms: self.clock.now_ms(self.node.now_ms())?,
             heartbeat_ms: batch.heartbeat_ms,
             error: None,
         };
@@ -159,5 +179,25 @@ impl Sender {
         self.node.region_link.count(frame.len(), bytes);
         self.send(frame).await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_of_a_link_follows_no_step_of_the_clock() {
+        let clock = LinkClock {
+            began: Instant::now(),
+            began_ms: 5000,
+        };
+        tokio::time::advance(Duration::from_millis(10)).await;
+        for wall_ms in [4900, 5010, 5100] {
+            assert_eq!(clock.now_ms(wall_ms), Ok(5010));
+        }
+        for wall_ms in [4000, 6000] {
+            assert_eq!(clock.now_ms(wall_ms), Err(LinkError::Clock));
+        }
     }
 }
