@@ -44,7 +44,7 @@ async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> Comma
             .map_err(CommandError::err)?;
     }
     while agree_for_node(&node, |node| wanted.draft(node)).await? {}
-    match policies {
+    match policies.or_else(|| Policies::of(&node).map(Policies::linearizable)) {
         Some(policies) => adopt_policies(&node, &policies).await,
         None => Ok(()),
     }

@@ -8,7 +8,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use super::ApplyError;
 use super::change::{Change, Stage, Target};
 use super::fencing::{Claimant, Progress, claim, position_in};
-use super::leaders::{FIRST, Leaders};
+use super::leaders::{FIRST, Leaders, merging};
 use super::message::{Blob, Message, Part, Reset, Round, encode};
 use super::sequencer::{Sequencer, Step};
 use crate::changes::{Batch, Cursor};
@@ -167,7 +167,7 @@ impl Applier {
         let target = Target {
             layout: store.layout(),
             databases: store.databases(),
-            merging: self.leaders.merging(),
+            merging: merging(&self.leaders.node),
             keys: &self.leaders.keys,
         };
         for item in batch.items() {

@@ -8,7 +8,7 @@ use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter};
 
 use super::ApplyError;
-use super::leaders::{FIRST, Leaders, session};
+use super::leaders::{FIRST, Leaders, merging, session};
 use super::message::{GATHER, Message, Part, Round, View, decode, encode};
 use crate::changes::{Cursor, Scope, Start, Subscription};
 use crate::executor::{CommandError, Control, Deferred, forward};
@@ -164,7 +164,7 @@ pub(crate) async fn seal_as(
     claimant: Claimant,
 ) -> Result<(), ApplyError> {
     let mut leaders = Leaders::new(node);
-    if leaders.merging().is_empty() {
+    if merging(node).is_empty() {
         return claim(&leaders, epoch, claimant).await.map(drop);
     }
     // Each replica of an eventually consistent database accepts writes, and may have some that its leader lacks.

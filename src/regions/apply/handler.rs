@@ -4,6 +4,7 @@ use coterie_protocol::DatabaseId;
 use serde::Serialize;
 
 use super::fencing::needs_copy;
+use super::leaders::merging;
 use super::message::{Message, Part, Reset, Round, SUPERSEDED, View, encode};
 use super::writing::{MALFORMED, Writing, check_memory, load};
 use crate::executor::{Call, CommandError, CommandResult};
@@ -180,7 +181,8 @@ fn apply(call: &mut Call<'_, '_>, round: Round, parts: &[Part<'_>]) -> CommandRe
     call.transaction.forgo_rollback();
     let mut all_suit = true;
     for ((part, (key, mark)), writing) in parts.iter().zip(marks).zip(&writings) {
-        let suits = writing.suits(call);
+        let suits =
+            writing.suits(call) && (part.reset != Some(Reset::DropKeys) || can_drop_keys(call));
         // It comes first, since a replica that is being resynchronized may not know of the seal.
         store_mark(call, key, &advanced(mark, round, part, suits));
         if !round.is_staged {
@@ -224,6 +226,14 @@ fn advanced(mark: Mark, round: Round, part: &Part<'_>, is_applied: bool) -> Mark
         },
         until_ms: mark.until_ms.max(round.until_ms),
     }
+}
+
+/// The runner flushes the databases that merge by their policy. It misses one that has yet to become linearizable.
+fn can_drop_keys(call: &Call<'_, '_>) -> bool {
+    let flushed = merging(call.node);
+    call.transaction
+        .partitions()
+        .all(|it| it.merged().iter().all(|id| flushed.contains(id)))
 }
 
 fn begin_copy(call: &mut Call<'_, '_>, key: &[u8], reset: Reset) {

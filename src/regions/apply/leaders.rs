@@ -39,6 +39,20 @@ fn routing_keys(layout: Partitions) -> Vec<Vec<u8>> {
     keys
 }
 
+/// Returns the databases that are eventually consistent here.
+pub(super) fn merging(node: &Node) -> Databases {
+    let Some(cluster) = node.replication().filter(|it| it.is_clustered()) else {
+        return Databases::default();
+    };
+    let (routes, all) = (
+        cluster.routes(),
+        Databases::first(node.engine.store().databases()),
+    );
+    all.iter()
+        .filter(|id| routes.policy(*id).merges())
+        .collect()
+}
+
 pub(super) struct Leaders {
     pub node: Arc<Node>,
     pub origin: Origin,
@@ -66,20 +80,6 @@ impl Leaders {
             it.routes().is_one_keyspace(DatabaseId::DEFAULT)
                 && it.ordered.leaders.term(FIRST).is_grouped()
         })
-    }
-
-    /// Returns the databases that are eventually consistent here.
-    pub fn merging(&self) -> Databases {
-        let Some(cluster) = self.node.replication().filter(|it| it.is_clustered()) else {
-            return Databases::default();
-        };
-        let (routes, all) = (
-            cluster.routes(),
-            Databases::first(self.node.engine.store().databases()),
-        );
-        all.iter()
-            .filter(|id| routes.policy(*id).merges())
-            .collect()
     }
 
     pub fn request(&self, message: &Message<'_>, partitions: &[PartitionId]) -> OwnedRequest {

@@ -48,6 +48,20 @@ impl Policies {
             with_siblings: topology.common.sibling_databases().iter().collect(),
         })
     }
+
+    /// Returns the policies with which a cluster can follow a standalone server, whose changes can't be merged.
+    pub(crate) fn linearizable(mut self) -> Policies {
+        let all = self.databases.values_mut().chain([&mut self.default]);
+        for policy in all.filter(|it| it.merges()) {
+            *policy = Policy {
+                replicas: policy.replicas,
+                durability: policy.durability,
+                ..Policy::default()
+            };
+        }
+        self.with_siblings.clear();
+        self
+    }
 }
 
 impl Metadata {

@@ -228,3 +228,21 @@ fn eventually_consistent_databases_are_followed_in_both_directions() {
         });
     }
 }
+
+#[test]
+fn an_eventually_consistent_cluster_can_follow_a_standalone_server() {
+    let (cluster, server) = (side(2), side(1));
+    cluster.set_policy("DEFAULT", "CONSISTENCY available");
+    cluster.wait_until_merging(true);
+    play(&mut client(&cluster), "SET a 1; SET b 1; SET c 1");
+    follow(&server, &cluster);
+    server.operate(0, &["region", "switchover"]);
+    play(&mut client(&server), "APPEND a 2; DEL b");
+    cluster.wait_until_merging(false);
+    caught_up(&server);
+    let before = copies(&cluster);
+    play(&mut client(&server), "APPEND a 3");
+    caught_up(&server);
+    assert_same(&server, &cluster);
+    assert_eq!(copies(&cluster), before);
+}
