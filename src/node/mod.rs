@@ -249,7 +249,7 @@ impl Node {
             ),
             agreed: agreed::Agreed::default(),
             following: following::Following::default(),
-            region_link: Default::default(),
+            region_link: region_link::RegionLink::new(clock.clone()),
             region: region::Regional::new(config.region_max_lag_ms.into()),
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),

@@ -43,25 +43,25 @@ struct Barriers {
 }
 
 pub(crate) struct RegionLink {
+    clock: Clock,
     status: Mutex<LinkStatus>,
     barriers: watch::Sender<Barriers>,
     /// Wakes the link for a new barrier.
     pub has_barrier: Notify,
 }
 
-impl Default for RegionLink {
-    fn default() -> Self {
+impl RegionLink {
+    pub fn new(clock: Clock) -> Self {
         RegionLink {
+            clock,
             status: Mutex::default(),
             barriers: watch::Sender::new(Barriers::default()),
             has_barrier: Notify::new(),
         }
     }
-}
 
-impl RegionLink {
     pub fn status(&self) -> LinkStatus {
-        let (mut status, now_ms) = (self.status.lock().clone(), Clock::System.now_ms());
+        let (mut status, now_ms) = (self.status.lock().clone(), self.clock.now_ms());
         let age_ms = now_ms.saturating_sub(status.heard_ms);
         status.is_up &= age_ms < DOWN_MS;
         let at_ms = if status.is_up && age_ms < STALE_MS {
