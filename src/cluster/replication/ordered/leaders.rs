@@ -48,7 +48,7 @@ struct Place {
     /// Whether this node leads in that term, and a majority has its start.
     is_ready: AtomicBool,
     lease: PlaceLease,
-    /// End of a change of this node that a majority is known to have.
+    /// End of the last change of this node that a majority is known to have. Its next term starts further on in the log.
     committed: AtomicU64,
     /// When the partition was claimed by its leader, or got another one.
     claimed_at: Mutex<Option<Instant>>,
@@ -147,14 +147,14 @@ impl Leaders {
     /// Returns whether a change of this node is known to be committed.
     #[inline]
     pub fn was_committed(&self, partition: PartitionId, end: LogOffset) -> bool {
-        self.place(partition).committed.load(Ordering::Relaxed) == end.to_u64()
+        self.place(partition).committed.load(Ordering::Relaxed) >= end.to_u64()
     }
 
     /// Notes that a change of this node is committed, for the reads that follow.
     pub fn committed(&self, partition: PartitionId, end: LogOffset) {
         self.place(partition)
             .committed
-            .store(end.to_u64(), Ordering::Relaxed);
+            .fetch_max(end.to_u64(), Ordering::Relaxed);
     }
 
     pub(super) fn set_lease(&self, partition: PartitionId, term: Term, until_ns: u64) {
@@ -382,5 +382,20 @@ impl Leaders {
     /// Returns a receiver that changes whenever a partition may have another leader.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_covers_the_earlier_changes_of_its_partition() {
+        let (leaders, at) = (Leaders::new(2), LogOffset::from_u64);
+        leaders.committed(PartitionId(0), at(5));
+        leaders.committed(PartitionId(0), at(3));
+        let asked = [(0, 4), (0, 5), (0, 6), (1, 4)];
+        let known = asked.map(|(id, end)| leaders.was_committed(PartitionId(id), at(end)));
+        assert_eq!(known, [true, true, false, false]);
     }
 }
