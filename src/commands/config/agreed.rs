@@ -1,8 +1,10 @@
 //! Cluster-wide settings as entries of the cluster's agreement. A value is the text that `CONFIG GET` shows.
 
+use coterie_protocol::internal::REGIONS_VERSION;
+
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
-use crate::cluster::topology::{Common, Entries, Topic, conflicts, layout, region};
+use crate::cluster::topology::{Common, Entries, Topic, conflicts, layout, leader_zone, region};
 use crate::commands::acl;
 use crate::commands::agreement::Proposer;
 use crate::config::Config;
@@ -34,6 +36,15 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
     let wanted = changed(&call.node.config.load(), pairs)?;
     let mut names = pairs.iter().map(|(name, _)| *name);
     let settings = entries(&wanted, names.clone());
+    let zone = settings.get(&(Topic::Setting, leader_zone::NAME.to_vec()));
+    // An older node would hand the leadership back. One that is offline doesn't count, since its site may be lost.
+    if zone.is_some_and(|it| !it.is_empty())
+        && (call.node.others()).is_some_and(|it| it.has_peer_before(REGIONS_VERSION))
+    {
+        return Err(CommandError::line(
+            "ERR A node runs a version without leader-zone. Upgrade all nodes first",
+        ));
+    }
     let has_password = names.any(|name| Config::cluster_wide(name) == Some(PASSWORD));
     let own = pairs.iter().filter(|(name, _)| entry_name(name).is_none());
     let own: Vec<_> = own

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use coterie_protocol::internal::REGIONS_VERSION;
+
 use super::upkeep::Upkeep;
 use crate::cluster::topology::{Timing, Topic, Topology, leader_zone};
 use crate::config::Config;
@@ -20,7 +22,7 @@ pub(super) fn timing(config: &Config, known: Option<&Topology>) -> Timing {
 }
 
 /// Stores this node's `leader-zone` unless the cluster has one. Nodes that each went by their own would pass the leadership
-/// back and forth.
+/// back and forth, and so would older ones.
 pub(super) async fn store_leader_zone(upkeep: Upkeep) {
     upkeep.replication.joined().await;
     let unstored = |node: &Node| {
@@ -33,7 +35,9 @@ pub(super) async fn store_leader_zone(upkeep: Upkeep) {
     };
     let node = upkeep.cluster.node();
     while unstored(&node).is_some() {
-        if node.agreed.is_begun() {
+        let replication = &upkeep.replication;
+        let older = replication.older_than(REGIONS_VERSION, &replication.routes().topology);
+        if node.agreed.is_begun() && older.is_none() {
             let draft = |node: &Node| Ok((unstored(node).unwrap_or_default(), ()));
             let _tried_again = agree_for_node(&node, draft).await;
         }
