@@ -20,12 +20,20 @@ pub async fn begin(
     caller.select(request.db)?;
     let (key, prefix) = (request.key.map(Vec::from), request.prefix.map(Vec::from));
     let cursor = request.cursor.as_deref().unwrap_or(NOW);
+    let connection = caller.connection().clone();
     let pages = operations::watch(caller, key, prefix, cursor.as_bytes()).await?;
-    let messages = pages.then(|page| async move {
-        stream::iter(match page {
-            Ok(page) => body::convert(page.size(), move || split(page)).await,
-            Err(error) => vec![Err(Status::from(error))],
-        })
+    let messages = pages.then(move |page| {
+        let bytes = page.as_ref().map_or(0, Page::size);
+        let charge = connection.charge(bytes);
+        async move {
+            let messages = match page {
+                Ok(page) => body::convert(bytes, move || split(page)).await,
+                Err(error) => vec![Err(Status::from(error))],
+            };
+            stream::iter(messages).inspect(move |_| {
+                let _held_until_all_are_taken = &charge;
+            })
+        }
     });
     Ok(Box::pin(messages.flatten()))
 }

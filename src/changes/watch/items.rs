@@ -7,10 +7,12 @@ use coterie_protocol::{DatabaseId, PartitionId, Partitions, Slot};
 
 use super::access::Readable;
 use super::effects::translate;
-use crate::changes::{Batch, ChangesError, Item};
+use crate::changes::{Batch, ChangesError, Cursor, Item};
 use crate::store::effect::{Effects, is_expiry};
 
-/// Memory that the events of transactions may take beyond their batch. A packed element grows a hundredfold.
+/// A page ends with the transaction that brings its events to this size.
+const PAGE_BYTES: usize = 4 << 20;
+/// Memory that the events of a transaction may take beyond their batch. A packed element grows a hundredfold.
 const GROWTH_BYTES_MAX: usize = 64 << 20;
 /// The same for a snapshot, which has no replacement. Only a very long key can exceed it.
 const SNAPSHOT_GROWTH_BYTES_MAX: usize = 512 << 20;
@@ -18,42 +20,69 @@ const SNAPSHOT_GROWTH_BYTES_MAX: usize = 512 << 20;
 /// Takes an event with its database, and its key unless it concerns slots. The key is not copied before it is accepted.
 type Visitor<'v> = &'v mut dyn FnMut(DatabaseId, Option<&[u8]>, Event);
 
-/// Returns the events of a batch; `None` if they are so many that a snapshot must replace them. `is_complete` says that
-/// no snapshot is under way after the batch.
-pub(super) fn events_of(
-    batch: &Batch,
+/// A batch whose events may take several pages.
+pub(super) struct Pending {
+    pub batch: Batch,
+    /// The cursor before the items that are left.
+    pub cursor: Cursor,
+    /// The number of items in earlier pages.
+    pub delivered: usize,
+}
+
+pub(super) enum Converted {
+    /// The last events of the batch.
+    All(Vec<Event>),
+    Part(Vec<Event>, Pending),
+    /// A transaction has so many events that a snapshot must replace them.
+    TooMany,
+}
+
+/// Returns the events of the next page. `is_complete` says that no snapshot is under way after the batch.
+pub(super) fn convert(
+    mut pending: Pending,
     layout: Partitions,
     readable: &Readable,
     is_complete: bool,
-) -> Result<Option<Vec<Event>>, ChangesError> {
-    let (mut events, mut ends_snapshot) = (Vec::new(), false);
-    let mut room = Some(GROWTH_BYTES_MAX + batch.items.len());
-    let mut snapshot_room = Some(SNAPSHOT_GROWTH_BYTES_MAX + batch.items.len());
-    for item in batch.items() {
+) -> Result<Converted, ChangesError> {
+    let batch = pending.batch.clone();
+    let ends = (1..)
+        .zip(batch.items())
+        .filter(|it| matches!(it.1, Ok(Item::SnapshotEnd { .. })));
+    let synced_after = ends.map(|it| it.0).max().filter(|_| is_complete);
+    let (mut events, mut bytes) = (Vec::new(), 0);
+    for item in batch.items().skip(pending.delivered) {
         let item = item?;
-        ends_snapshot |= matches!(item, Item::SnapshotEnd { .. });
-        let room = match item {
-            Item::Snapshot { .. } => &mut snapshot_room,
-            _ => &mut room,
-        };
+        let is_snapshot = matches!(item, Item::Snapshot { .. });
+        if bytes >= PAGE_BYTES && matches!(item, Item::Transaction(_)) {
+            return Ok(Converted::Part(events, pending));
+        }
+        let limit = batch.items.len()
+            + match is_snapshot {
+                true => SNAPSHOT_GROWTH_BYTES_MAX,
+                false => bytes.min(SNAPSHOT_GROWTH_BYTES_MAX) + GROWTH_BYTES_MAX,
+            };
         visit_item(&item, layout, &mut |_, key, event| match key {
             None => push_slots(&mut events, event),
-            Some(key) if room.is_some() && readable.contains(key) => {
+            Some(key) if bytes <= limit && readable.contains(key) => {
                 let event = event.with_bytes(Field::Key, key);
-                *room = room.and_then(|it| it.checked_sub(event.size()));
+                bytes += event.size();
                 events.push(event);
             }
             Some(_) => {}
         })?;
+        if bytes > limit && is_snapshot {
+            let reason = "the key of a collection is too long to be repeated for each element";
+            return Err(ChangesError::Unreadable(reason.to_owned()));
+        } else if bytes > limit {
+            return Ok(Converted::TooMany);
+        }
+        pending.cursor.advance(&item);
+        pending.delivered += 1;
+        if Some(pending.delivered) == synced_after {
+            events.push(Event::new(EventType::Synced));
+        }
     }
-    if snapshot_room.is_none() {
-        let reason = "the key of a collection is too long to be repeated for each element";
-        return Err(ChangesError::Unreadable(reason.to_owned()));
-    }
-    if ends_snapshot && is_complete {
-        events.push(Event::new(EventType::Synced));
-    }
-    Ok(room.map(|_| events))
+    Ok(Converted::All(events))
 }
 
 /// Visits each event of an item, with its database.

@@ -12,7 +12,7 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::watch::{NOW, Page, SNAPSHOT};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Batch, ChangesError, Keys, Scope, Start, Subscription, Token};
+use super::{ChangesError, Keys, Scope, Start, Subscription, Token};
 use crate::acl::Account;
 use crate::cluster::replication::aside::aside;
 use crate::executor::CommandError;
@@ -20,6 +20,7 @@ use crate::node::Node;
 pub(crate) use access::COMMAND;
 use access::Readable;
 pub(crate) use items::for_each_event;
+use items::{Converted, Pending};
 
 /// Interval at which an idle watch gets a new cursor, and its permissions are checked.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -59,7 +60,7 @@ impl Selection {
     }
 }
 
-/// Reads the feed only on demand, so a slow client holds at most one page.
+/// Reads the feed only on demand, so a slow client holds at most one batch and one page.
 pub(crate) struct Watcher {
     node: Arc<Node>,
     selection: Selection,
@@ -67,7 +68,7 @@ pub(crate) struct Watcher {
     label: u32,
     /// The number of partitions that may have its keys.
     partitions: usize,
-    unconverted: Option<Batch>,
+    unconverted: Option<Pending>,
     is_caught_up: bool,
 }
 
@@ -110,28 +111,29 @@ impl Watcher {
         loop {
             self.wait().await?;
             let readable = self.check_permissions()?;
-            let Some(batch) = self.unconverted.take() else {
+            let Some(pending) = self.unconverted.take() else {
                 continue;
             };
-            let is_complete = self.is_complete();
-            self.is_caught_up = is_complete && batch.heartbeat_ms.is_some();
-            let (layout, is_small) = (
-                self.node.engine.store().layout(),
-                batch.items.len() <= INLINE_BYTES,
-            );
-            let convert = move || items::events_of(&batch, layout, &readable, is_complete);
-            let events = if is_small {
-                convert()
-            } else {
-                aside(convert).await
+            let (is_complete, layout) = (self.is_complete(), self.node.engine.store().layout());
+            self.is_caught_up = is_complete && pending.batch.heartbeat_ms.is_some();
+            let is_small = pending.batch.items.len() <= INLINE_BYTES;
+            let convert = move || items::convert(pending, layout, &readable, is_complete);
+            let converted = match is_small {
+                true => convert(),
+                false => aside(convert).await,
             };
-            match events.map_err(refusal)? {
-                Some(events) => {
-                    let cursor = self.subscription.cursor().token(self.label);
-                    return Ok(Page::new(cursor.to_string(), events));
+            let (events, cursor) = match converted.map_err(refusal)? {
+                Converted::All(events) => (events, self.subscription.cursor()),
+                Converted::Part(events, rest) => {
+                    self.is_caught_up = false;
+                    (events, &self.unconverted.insert(rest).cursor)
                 }
-                None => self.subscription.reset(),
-            }
+                Converted::TooMany => {
+                    self.subscription.reset();
+                    continue;
+                }
+            };
+            return Ok(Page::new(cursor.token(self.label).to_string(), events));
         }
     }
 
@@ -145,7 +147,13 @@ impl Watcher {
     async fn wait(&mut self) -> Result<(), CommandError> {
         if self.unconverted.is_none() {
             self.check_permissions()?;
-            self.unconverted = Some(self.subscription.next().await.map_err(refusal)?);
+            let cursor = self.subscription.cursor().clone();
+            let batch = self.subscription.next().await.map_err(refusal)?;
+            self.unconverted = Some(Pending {
+                batch,
+                cursor,
+                delivered: 0,
+            });
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! `COTERIE.WATCH`: blocking, permissions and bad requests.
 
 use coterie_harness::{Connection, Reply, wait_until};
+use coterie_protocol::watch::EventType;
 
 use super::{Watcher, run_all, server, summary};
 
@@ -78,6 +79,22 @@ fn a_blocked_watch_ends_with_a_change_a_timeout_or_its_connection() {
     wait_until("the client has left", || admin.info("blocked_clients") == 0);
     block(&watcher, &mut client, admin);
     assert!(server.terminate().success());
+}
+
+#[test]
+fn a_large_page_ends_between_transactions() {
+    let server = server(&[]);
+    let (client, mut watcher) = (&mut server.connect(), Watcher::new(""));
+    client.add_numbers("RPUSH", "list", 300);
+    watcher.catch_up(&mut server.connect());
+    // The event of each element repeats the key.
+    let key = "k".repeat(15_000);
+    run_all(client, &format!("RENAME list {key}; SET a 1; SET b 1"));
+    let (first, request) = (watcher.next_page(client), watcher.request());
+    let positions = first.iter().filter(|it| it.kind() == EventType::ListSet);
+    assert_eq!(positions.count(), 300);
+    assert_eq!(summary(&watcher.catch_up(client)), "set a, set b");
+    assert_eq!(server.connect().run(&request).items()[1].items().len(), 2);
 }
 
 #[test]
