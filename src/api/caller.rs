@@ -136,11 +136,17 @@ impl Caller {
         }
         let request = OwnedRequest::new(words);
         let command = table::lookup(request.request())?;
+        Ok(self
+            .with_session(|it| permissions::admit(self.node(), it, command, request.request()))?)
+    }
+
+    /// Calls a function with a session of the caller's user.
+    pub fn with_session<T>(&self, call: impl FnOnce(&Session) -> T) -> T {
         let mut session = self.connection.take_session();
         self.prepare(&mut session);
-        let admitted = permissions::admit(self.node(), &session, command, request.request());
+        let result = call(&session);
         self.connection.return_session(session);
-        Ok(admitted?)
+        result
     }
 
     /// Gives a session the caller's user and settings.

@@ -5,8 +5,8 @@ use tokio::time::Instant;
 
 use super::timeout::milliseconds;
 use crate::changes::Keys;
-use crate::changes::watch::Selection;
 use crate::changes::watch::poll::{Timeout, poll};
+use crate::changes::watch::{Selection, admit_key};
 use crate::cluster::replication::aside::aside;
 use crate::executor::blocking::{Absence, UNBLOCKED, ended};
 use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler};
@@ -67,6 +67,7 @@ fn watch(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         keys,
         account: origin.user.clone(),
     };
+    admit_key(&node, call.session, &selection)?;
     let cursor = request.arg(1).to_vec();
     let (resp, limit) = (origin.resp, reply_limit::of_clients(&node.config.load()));
     let encode = move |page: Page| reply_limit::build(resp, limit, |reply| page.write(reply));

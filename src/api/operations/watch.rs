@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::api::connection::InProgress;
 use crate::api::{ApiError, Caller, ErrorKind};
 use crate::changes::Keys;
-use crate::changes::watch::{COMMAND, HEARTBEAT, Selection, Watcher};
+use crate::changes::watch::{COMMAND, HEARTBEAT, Selection, Watcher, admit_key};
 
 struct Pages {
     caller: Caller,
@@ -41,6 +41,7 @@ pub async fn watch(
         keys,
         account: Some(caller.account().clone()),
     };
+    caller.with_session(|it| admit_key(caller.node(), it, &selection))?;
     let watcher = Watcher::open(caller.node(), selection, cursor).await?;
     let pages = Pages {
         caller,

@@ -3,11 +3,13 @@
 use coterie_protocol::OwnedRequest;
 
 use super::Selection;
-use crate::acl::{Access, Selector};
+use crate::acl::log::Context;
+use crate::acl::{Access, Denied, Selector};
 use crate::changes::Keys;
 use crate::executor::admission::access::Checked;
-use crate::executor::admission::permissions::admit_again;
-use crate::executor::{CommandError, table};
+use crate::executor::admission::permissions::{admit_again, note};
+use crate::executor::session::Session;
+use crate::executor::{CommandError, CommandResult, table};
 use crate::node::Node;
 
 /// The command whose permission every front end needs.
@@ -17,6 +19,26 @@ const READ: Access = Access {
     reads: true,
     writes: false,
 };
+
+/// Refuses a watch of one key that the user may not read, with an entry in `ACL LOG`.
+pub(crate) fn admit_key(node: &Node, session: &Session, selection: &Selection) -> CommandResult {
+    if let Keys::One(key) = &selection.keys
+        && let Err(refusal) = Readable::of(node, selection)
+    {
+        let words = OwnedRequest::new(&[COMMAND[0].as_bytes(), key.as_slice()]);
+        let (command, request) = (table::find(words.request())?, words.request());
+        note(
+            node,
+            session,
+            command,
+            request,
+            Denied::Key(1),
+            Context::TopLevel,
+        );
+        return Err(refusal);
+    }
+    Ok(())
+}
 
 /// The selected keys that a user may read at present.
 pub(super) enum Readable {

@@ -17,8 +17,8 @@ use crate::acl::Account;
 use crate::cluster::replication::aside::aside;
 use crate::executor::CommandError;
 use crate::node::Node;
-pub(crate) use access::COMMAND;
 use access::Readable;
+pub(crate) use access::{COMMAND, admit_key};
 pub(crate) use items::for_each_event;
 use items::{Converted, Pending};
 

@@ -111,6 +111,8 @@ fn a_watch_follows_the_permissions_of_its_user() {
     run_all(admin, "ACL SETUSER ada +ping; MSET a 2 b 2 c 2");
     assert_eq!(summary(&watcher.catch_up(client)), "set a");
     fails(client.run("COTERIE.WATCH now KEY c"), "NOPERM", "key");
+    let logged = admin.run("ACL LOG 1").items()[0].items();
+    assert_eq!([logged[3].text(), logged[7].text()], ["key", "c"]);
 
     block(&watcher, client, admin);
     run_all(admin, "ACL SETUSER ada resetkeys ~b*; SET a secret");
