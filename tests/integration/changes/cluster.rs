@@ -92,7 +92,14 @@ fn ctl_resumes_at_another_node(mut cluster: Cluster) {
         cursor.to_str().unwrap(),
     ];
     let once = [&words[..], &["--once", "--json"]].concat();
-    assert_eq!(cluster.operate(1, &once), "");
+    let mut idle = command(built("coterie-ctl"));
+    idle.args(["watch", "a", "--timeout", "3000", "--cursor-file"])
+        .arg(&cursor);
+    idle.args(["--address", &cluster.address(1).to_string()]);
+    let mut idle = idle.spawn().unwrap();
+    wait_until("it has a cursor before any change", || cursor.exists());
+    idle.kill().unwrap();
+    idle.wait().unwrap();
     count(&cluster, 1);
     assert!(
         cluster

@@ -25,7 +25,7 @@ pub struct Arguments {
     /// Keep the cursor in this file, and begin there if the file exists
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
-    /// Exit once all changes so far are printed
+    /// Exit as soon as no change is left to print
     #[arg(long)]
     once: bool,
     /// Print each event as one line of JSON
@@ -39,9 +39,21 @@ impl Arguments {
     pub fn run(mut self, output: &mut dyn Write) -> Result<(), Error> {
         let (options, mut cursor) = (self.options()?, self.first_cursor()?);
         self.common.nodes.discover_members();
+        // A quiet node must answer before it is taken for dead.
+        let block_ms = self
+            .common
+            .nodes
+            .timeout
+            .as_millis()
+            .div_ceil(3)
+            .to_string();
         loop {
             let mut words: Vec<&[u8]> = vec![b"COTERIE.WATCH", cursor.as_bytes()];
             words.extend(options.iter().map(Vec::as_slice));
+            // Until it has a cursor, a retry at another node would skip changes.
+            if !self.once && !cursor.eq_ignore_ascii_case(NOW) {
+                words.extend([b"BLOCK".as_slice(), block_ms.as_bytes()]);
+            }
             let reply = self.common.nodes.read(&words).inspect_err(|error| {
                 if matches!(error, DataError::Unavailable(_)) && cursor != self.from {
                     eprintln!("coterie-ctl: to resume, use --from {cursor}");
@@ -76,11 +88,6 @@ impl Arguments {
             if let Some(value) = value {
                 words.extend([name.as_bytes().to_vec(), self.common.bytes(value)?]);
             }
-        }
-        if !self.once {
-            // A quiet node must answer before it is taken for dead.
-            let milliseconds = self.common.nodes.timeout.as_millis().div_ceil(3);
-            words.extend([b"BLOCK".to_vec(), milliseconds.to_string().into_bytes()]);
         }
         Ok(words)
     }
