@@ -78,6 +78,9 @@ fn majority_writes_become_strict_once_the_last_node_is_upgraded() {
     wait_for(&second, "INFO stats", "merging_partitions:4");
     upgrade(&mut first);
     wait_for(&first, "COTERIE.POLICY GET 0", "available");
+    wait_for(&first, "CLUSTER INFO", "answers=1");
+    let refusal = first.connect().run("CONFIG SET leader-zone west");
+    assert!(refusal.is_error("ERR A node runs"), "{refusal}");
     upgrade(&mut second);
     for server in [&first, &second] {
         wait_for(server, "COTERIE.POLICY GET 0", "strict");
