@@ -104,6 +104,8 @@ pub enum Flaw {
     ForgetsStaged,
     /// S11: a promotion aborts the intents of decided transactions.
     AbortsDecided,
+    /// A standby passes a barrier before the primary has repeated it.
+    PassesBarrierEarly,
 }
 
 type Dialer = Rc<dyn Fn(u16, u16) -> TcpStream>;

@@ -13,6 +13,7 @@ use crate::changes::Batch;
 use crate::node::Node;
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::Applier;
+use crate::seams::plant;
 
 /// Least interval of acknowledgements without a new barrier.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(10);
@@ -157,6 +158,7 @@ impl Receiver<'_> {
         } else {
             link.update(|it| it.is_complete = ack.is_complete);
         }
+        plant!(PassesBarrierEarly, link.pass_barrier(ack.barrier));
         while applier.is_complete && self.awaited.1 < applier.heartbeat_ms {
             link.pass_barrier(self.awaited.0);
             if std::mem::replace(&mut self.awaited, self.repeated) == self.repeated {

@@ -24,7 +24,11 @@ fn lost_nodes(seed: u64, flaw: Option<Flaw>) -> Verdict {
 }
 
 fn promotion(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || steady(seed).run_promotion())
+    simulate(seed, flaw, move || steady(seed).run_takeover(false))
+}
+
+fn switchover(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, move || steady(seed).run_takeover(true))
 }
 
 #[test]
@@ -40,6 +44,11 @@ fn the_loss_of_a_node_causes_no_new_copy() {
 #[test]
 fn a_promotion_leaves_no_half_transaction() {
     sweep(promotion, seeds(4));
+}
+
+#[test]
+fn a_switchover_loses_nothing() {
+    sweep(switchover, seeds(4));
 }
 
 #[test]
@@ -65,4 +74,9 @@ fn planted_forgets_staged() {
 #[test]
 fn planted_aborts_decided() {
     is_found_by(promotion, Flaw::AbortsDecided, 1, &["torn"]);
+}
+
+#[test]
+fn planted_passes_barrier_early() {
+    is_found_by(switchover, Flaw::PassesBarrierEarly, 0, &["lost"]);
 }

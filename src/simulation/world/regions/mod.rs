@@ -91,12 +91,13 @@ impl Regions {
         self.finish(&snapshot)
     }
 
-    /// The standby is promoted in the middle of transactions, without any fault.
-    pub fn run_promotion(mut self) -> Result<Vec<Call>, String> {
+    /// The standby takes over in the middle of transactions, without any fault.
+    pub fn run_takeover(mut self, is_planned: bool) -> Result<Vec<Call>, String> {
         let snapshot = self.follow()?;
         self.catch_up()?;
         self.pass(random_range(0..100))?;
-        self.change_roles(&snapshot, false).map(|()| Vec::new())
+        self.change_roles(&snapshot, is_planned)
+            .map(|()| Vec::new())
     }
 
     /// Each side loses a node. The standby must catch up without those, and without a new copy.
