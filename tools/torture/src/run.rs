@@ -248,7 +248,7 @@ impl Run<'_> {
         let mut banks = self.load.banks();
         self.summary.transactions += banks.committed();
         if let Some(outage) = harm.outage {
-            banks.allow_loss(outage, had_one_leader);
+            banks.allow_loss(outage, had_one_leader || harm.was_promoted);
         }
         let anomalies = banks.all.values().filter_map(|bank| bank.check().err());
         self.violations.extend(anomalies.map(|it| it.to_string()));

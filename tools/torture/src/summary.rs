@@ -151,6 +151,7 @@ impl fmt::Display for Summary {
             };
             writeln!(f, "events watched: {}", sum(|it| it.events))?;
             writeln!(f, "resets of watches: {}", sum(|it| it.resets))?;
+            writeln!(f, "partitions seen flushed: {}", sum(|it| it.flushes))?;
         }
         if let Some(count) = self.prefixes {
             writeln!(f, "prefixes seen at the standby: {count}")?;

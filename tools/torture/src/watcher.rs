@@ -22,10 +22,12 @@ pub struct Watcher {
 }
 
 /// Counts of events since the first snapshot.
-#[derive(Default, Clone, Copy)]
+#[derive(Default, Clone, Copy, Debug)]
 pub struct Figures {
     pub events: usize,
     pub resets: usize,
+    /// No client flushes, so each is a partition that a standby has dropped for a new copy.
+    pub flushes: usize,
 }
 
 impl Watcher {
@@ -58,10 +60,9 @@ impl Watcher {
                 io::Error::other(error)
             })?;
         self.figures.events += events.len();
-        self.figures.resets += events
-            .iter()
-            .filter(|it| it.kind() == EventType::Reset)
-            .count();
+        let count = |kind: EventType| events.iter().filter(|it| it.kind() == kind).count();
+        self.figures.resets += count(EventType::Reset);
+        self.figures.flushes += count(EventType::Flush);
         Ok(events.len())
     }
 
@@ -76,7 +77,9 @@ impl Watcher {
             let mut connection = cluster.connect(cluster.members()[0])?;
             while self.apply_page(&mut connection, "")? > 0 {}
             self.compare(&mut connection)
-        })
+        })?;
+        cluster.note(format_args!("the watcher has the data: {:?}", self.figures));
+        Ok(())
     }
 
     fn compare(&self, connection: &mut Connection) -> io::Result<()> {

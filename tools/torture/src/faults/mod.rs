@@ -26,6 +26,8 @@ pub struct Harm {
     /// Nodes whose clients have to expect errors and waits.
     pub sick: BTreeSet<usize>,
     pub outage: Option<Outage>,
+    /// Whether the outage is the promotion of a standby, which tears no transaction in either layout.
+    pub was_promoted: bool,
     /// Whether a node has joined, which can change the layout.
     pub has_joined: bool,
     /// Logs that refused a write for lack of space or descriptors.

@@ -39,10 +39,10 @@ impl Banks {
             .sum()
     }
 
-    /// Allows for an outage in this round. Partitions with different leaders lose different tails, so without
-    /// `has_one_log` only what came before is judged.
-    pub fn allow_loss(&mut self, outage: Outage, has_one_log: bool) {
-        let may_tear = self.spans_partitions && !has_one_log;
+    /// Allows for an outage in this round. Partitions with different leaders lose different tails, so unless
+    /// it `is_atomic`, only what came before is judged.
+    pub fn allow_loss(&mut self, outage: Outage, is_atomic: bool) {
+        let may_tear = self.spans_partitions && !is_atomic;
         self.torn_round = may_tear.then_some(self.current.0);
         for (_, bank) in self.all.range_mut((self.current.0, 0)..) {
             bank.allow_loss(match may_tear {

@@ -139,7 +139,7 @@ impl Regions<'_, '_> {
             dark: now(),
         });
         self.take_over("PROMOTE")?;
-        self.was_promoted = true;
+        self.harm.was_promoted = true;
         self.primary.wait_until_well()?;
         pause(500)
     }

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::connection::PORT;
-use crate::error::{Error, Result};
+use crate::error::{During, Error, Result};
 use crate::faults::Harm;
 use crate::network::Path;
+use crate::system::entries;
+use prefix::Promise;
 pub use prefix::Sequence;
 
 /// The path between the regions, in each direction.
@@ -26,7 +28,6 @@ pub struct Regions<'a, 'r> {
     standby: &'a mut Cluster<'r>,
     pub harm: Harm,
     standby_harm: Harm,
-    was_promoted: bool,
     /// Whether the round has exchanged the two clusters.
     pub has_swapped: bool,
 }
@@ -38,7 +39,6 @@ impl<'a, 'r> Regions<'a, 'r> {
             standby,
             harm: Harm::default(),
             standby_harm: Harm::default(),
-            was_promoted: false,
             has_swapped: false,
         }
     }
@@ -96,6 +96,22 @@ impl<'a, 'r> Regions<'a, 'r> {
         self.standby.wait_for_equal_replicas()
     }
 
+    /// Returns the text of the files that the standby has saved as a former primary, if this round has made it one.
+    fn unsent_writes(&self) -> Result<String> {
+        let mut text = String::new();
+        for node in self
+            .standby
+            .nodes
+            .values()
+            .filter(|_| self.harm.was_promoted)
+        {
+            for path in entries(&node.disk.data().join("unsent"), "") {
+                text.push_str(&std::fs::read_to_string(&path).during(path.display())?);
+            }
+        }
+        Ok(text)
+    }
+
     /// Ends a round whose clients have stopped. Returns how many states of the standby were found to be prefixes.
     pub fn conclude(
         &mut self,
@@ -103,7 +119,7 @@ impl<'a, 'r> Regions<'a, 'r> {
         sequence: &Sequence,
         had_one_leader: bool,
     ) -> Result<usize> {
-        match self.was_promoted {
+        match self.harm.was_promoted {
             true => self.fail_back()?,
             false => self.wait_until_equal()?,
         }
@@ -111,19 +127,26 @@ impl<'a, 'r> Regions<'a, 'r> {
         let committed = self
             .primary
             .wait_for("a read", |it| prefix::read(round, &mut it.connect(node)?))?;
-        // A promotion keeps all that the standby has shown, but the primary's power loss need not.
-        let loss = self
-            .harm
-            .outage
-            .map(|it| if self.was_promoted { it.dark } else { it.safe });
-        let loss = loss
-            .into_iter()
-            .chain(self.standby_harm.outage.map(|it| it.began))
-            .min();
-        let one_leader = had_one_leader && !self.harm.has_joined && !self.standby_harm.has_joined;
+        let Harm {
+            outage,
+            was_promoted,
+            has_joined,
+            ..
+        } = self.harm;
+        let promise = Promise {
+            spans_partitions: had_one_leader && !has_joined && !self.standby_harm.has_joined,
+            // A promotion keeps all that the standby has shown, but the primary's power loss need not.
+            until: outage.map(|it| if was_promoted { it.dark } else { it.safe }),
+            setback: self.standby_harm.outage,
+        };
         let states = sequence
-            .check(&committed, one_leader, loss)
+            .check_reads(&committed, promise)
             .map_err(Error::Violation)?;
+        if was_promoted || outage.is_none() {
+            sequence
+                .check_writes(&committed, &self.unsent_writes()?)
+                .map_err(Error::Violation)?;
+        }
         let delete = format!("DEL {}", prefix::keys(round));
         self.primary
             .wait_for("a write", |it| it.ask(node, &delete))?;

@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 
 use crate::connection::{Connection, Roaming, numbers, scalars, text};
-use crate::history::{Micros, time_of_day};
+use crate::history::{Micros, Outage, time_of_day};
 use crate::load::Step;
 use crate::network::Remote;
 use crate::system::now;
@@ -22,14 +22,16 @@ type Strings = Vec<Vec<i64>>;
 
 /// The state of the standby at one moment.
 struct Read {
+    sent: Micros,
     answered: Micros,
     /// The count and the hash of each key's numbers.
     keys: Vec<(usize, u64)>,
 }
 
 impl Read {
-    fn new(answered: Micros, strings: &[Vec<i64>]) -> Self {
+    fn new(sent: Micros, answered: Micros, strings: &[Vec<i64>]) -> Self {
         Read {
+            sent,
             answered,
             keys: strings.iter().map(|it| (it.len(), hash(it))).collect(),
         }
@@ -38,6 +40,17 @@ impl Read {
 
 fn hash(numbers: &[i64]) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(numbers)
+}
+
+/// What the faults of a round leave of the promise.
+#[derive(Default, Clone, Copy)]
+pub struct Promise {
+    /// Whether both sides had one leader. Otherwise the prefix is that of each partition.
+    pub spans_partitions: bool,
+    /// Later reads are not judged, since the primary may have lost writes.
+    pub until: Option<Micros>,
+    /// The standby's power loss, which may take it back to a shorter prefix.
+    pub setback: Option<Outage>,
 }
 
 /// The writes and reads of one round.
@@ -84,68 +97,91 @@ impl Sequence {
             acknowledged.extend(writer.attempt(|it| it.call(&[line])).map(|_| number));
         };
         let look = move || {
+            let sent = now();
             reads.extend(
                 reader
                     .attempt(|it| read(round, it))
-                    .map(|it| Read::new(now(), &it)),
+                    .map(|it| Read::new(sent, now(), &it)),
             )
         };
         [Box::new(write), Box::new(look)]
     }
 
-    /// Judges the reads, and returns how many of them showed new writes. The prefix is that of each partition, unless
-    /// both sides had `one_leader`. Nothing is promised for the time after `loss`, whose writes may be undone.
-    pub fn check(
-        &self,
-        committed: &[Vec<i64>],
-        one_leader: bool,
-        loss: Option<Micros>,
-    ) -> Result<usize, String> {
-        let (mut present, mut counts, mut states) = (HashSet::<i64>::new(), [0_usize; KEYS], 0);
-        let group = |key: usize| if one_leader { 0 } else { key / TOGETHER };
-        let (mut newest, mut missing) = ([0_i64; KEYS], self.acknowledged.clone());
-        for read in self
-            .reads
-            .iter()
-            .filter(|it| loss.is_none_or(|loss| it.answered < loss))
-        {
+    /// Judges the reads, and returns how many of them showed new writes.
+    pub fn check_reads(&self, committed: &[Vec<i64>], promise: Promise) -> Result<usize, String> {
+        let (mut counts, mut states, mut setback) = ([0_usize; KEYS], 0, promise.setback);
+        let is_judged = |read: &&Read| promise.until.is_none_or(|until| read.answered < until);
+        for read in self.reads.iter().filter(is_judged) {
+            if setback.is_some_and(|it| it.began <= read.answered) {
+                counts.fill(0);
+                setback = setback.filter(|it| read.sent <= it.dark);
+            }
             let flaw =
                 |text: String| format!("at {}, the standby {text}", time_of_day(read.answered));
-            let before = present.len();
-            for (at, &(count, found)) in read.keys.iter().enumerate() {
-                let name = key(self.round, at);
-                let prefix = committed[at].get(..count).filter(|it| hash(it) == found);
-                let prefix = prefix.ok_or_else(|| {
-                    flaw(format!("has no prefix of {name} with its {count} numbers"))
-                })?;
-                let added = prefix.get(counts[at]..);
-                for &number in added.ok_or_else(|| {
-                    flaw(format!(
-                        "went back from {} to {count} numbers in {name}",
-                        counts[at]
-                    ))
-                })? {
-                    newest[group(at)] = number.max(newest[group(at)]);
-                    present.insert(number);
-                }
-                counts[at] = count;
-            }
-            states += usize::from(present.len() > before);
-            missing.retain(|it| !present.contains(it));
-            if let Some(gap) = missing
-                .iter()
-                .find(|it| **it < newest[group(**it as usize % KEYS)])
-            {
+            let shown = self.prefixes(read, committed, &counts).map_err(flaw)?;
+            let before = std::mem::replace(&mut counts, std::array::from_fn(|at| shown[at].len()));
+            states += usize::from(counts != before);
+            if let Some(gap) = self.gap(&shown, promise.spans_partitions) {
                 return Err(flaw(format!("lacks write {gap}, but has a later one")));
             }
         }
-        present.extend(committed.concat());
-        match missing
-            .iter()
-            .find(|it| loss.is_none() && !present.contains(*it))
+        Ok(states)
+    }
+
+    /// Returns the sorted numbers that a read has shown in each key, which had `counts` of them before.
+    fn prefixes(
+        &self,
+        read: &Read,
+        committed: &[Vec<i64>],
+        counts: &[usize],
+    ) -> Result<Strings, String> {
+        let mut shown = Strings::new();
+        for (at, &(count, found)) in read.keys.iter().enumerate() {
+            let (name, before) = (key(self.round, at), counts[at]);
+            let Some(prefix) = committed[at].get(..count).filter(|it| hash(it) == found) else {
+                return Err(format!("has no prefix of {name} with its {count} numbers"));
+            };
+            if count < before {
+                return Err(format!(
+                    "went back from {before} to {count} numbers in {name}"
+                ));
+            }
+            shown.push(prefix.to_vec());
+            // A write without a reply may take effect after later ones.
+            shown[at].sort_unstable();
+        }
+        Ok(shown)
+    }
+
+    /// Returns an acknowledged write that is missing although a later one is shown.
+    fn gap(&self, shown: &[Vec<i64>], spans_partitions: bool) -> Option<i64> {
+        let width = if spans_partitions { KEYS } else { TOGETHER };
+        let newest: Vec<Option<i64>> = shown
+            .chunks(width)
+            .map(|keys| keys.iter().filter_map(|it| it.last().copied()).max())
+            .collect();
+        self.acknowledged.iter().copied().find(|&number| {
+            let at = number as usize % KEYS;
+            Some(number) < newest[at / width] && shown[at].binary_search(&number).is_err()
+        })
+    }
+
+    /// Checks that each acknowledged write is committed, or in the text of the files of `unsent` writes.
+    pub fn check_writes(&self, committed: &[Vec<i64>], unsent: &str) -> Result<(), String> {
+        let mut kept = HashSet::<i64>::from_iter(committed.concat());
+        for event in unsent
+            .lines()
+            .flat_map(serde_json::from_str::<serde_json::Value>)
         {
-            Some(lost) => Err(format!("the primary lacks the acknowledged write {lost}")),
-            None => Ok(states),
+            if (0..KEYS).any(|at| event["key"] == key(self.round, at)) {
+                kept.extend(numbers(event["value"].as_str().unwrap_or_default()));
+            }
+        }
+        match self.acknowledged.iter().find(|it| !kept.contains(*it)) {
+            Some(lost) => Err(format!(
+                "the acknowledged write {lost} is neither at the primary nor saved as unsent"
+            )),
+            None => Ok(()),
         }
     }
 }
@@ -170,7 +206,7 @@ mod tests {
     fn sequence(reads: &[&[i64]]) -> Sequence {
         let reads = (0..)
             .zip(reads)
-            .map(|(at, it)| Read::new(at, &strings(it)))
+            .map(|(at, it)| Read::new(at, at, &strings(it)))
             .collect();
         Sequence {
             round: 1,
@@ -182,8 +218,13 @@ mod tests {
     #[test]
     fn only_growing_prefixes_are_accepted() {
         let committed = strings(&[1, 2, 3, 4, 10]);
-        let check =
-            |reads: &[&[i64]], one_leader| sequence(reads).check(&committed, one_leader, None);
+        let check = |reads: &[&[i64]], spans_partitions| {
+            let promise = Promise {
+                spans_partitions,
+                ..Promise::default()
+            };
+            sequence(reads).check_reads(&committed, promise)
+        };
         assert_eq!(check(&[&[], &[2], &[2], &[1, 2, 3]], true), Ok(2));
         assert_eq!(check(&[&[4]], false), Ok(1));
         for (verdict, reason) in [
@@ -192,10 +233,6 @@ mod tests {
             (check(&[&[10]], false), "no prefix"),
             (check(&[&[1, 9]], false), "no prefix"),
             (check(&[&[2, 3], &[2]], false), "went back"),
-            (
-                sequence(&[]).check(&strings(&[2, 3, 10]), false, None),
-                "acknowledged write 4",
-            ),
         ] {
             assert!(verdict.unwrap_err().contains(reason), "{reason}");
         }
@@ -204,7 +241,36 @@ mod tests {
     #[test]
     fn a_loss_excuses_only_later_reads() {
         let (sequence, committed) = (sequence(&[&[2], &[2, 3]]), strings(&[2]));
-        assert_eq!(sequence.check(&committed, true, Some(1)), Ok(1));
-        assert!(sequence.check(&committed, true, Some(2)).is_err());
+        let until = |time| Promise {
+            until: Some(time),
+            ..Promise::default()
+        };
+        assert_eq!(sequence.check_reads(&committed, until(1)), Ok(1));
+        assert!(sequence.check_reads(&committed, until(2)).is_err());
+    }
+
+    #[test]
+    fn a_standby_without_power_goes_back_once_and_to_a_prefix() {
+        let setback = Some(Outage {
+            safe: 0,
+            began: 0,
+            dark: 0,
+        });
+        let promise = Promise {
+            setback,
+            ..Promise::default()
+        };
+        let check = |reads: &[&[i64]]| sequence(reads).check_reads(&strings(&[2, 3]), promise);
+        assert!(check(&[&[2, 3], &[2]]).is_ok());
+        assert!(check(&[&[2, 3], &[3]]).is_err());
+        assert!(check(&[&[2, 3], &[2], &[]]).is_err());
+    }
+
+    #[test]
+    fn an_acknowledged_write_is_committed_or_saved() {
+        let check = |unsent: &str| sequence(&[]).check_writes(&strings(&[2, 3, 10]), unsent);
+        assert!(check("").unwrap_err().contains("write 4"));
+        assert!(check(r#"{"key":"{sequence:0:2}4","value":" 4"}"#).is_err());
+        assert_eq!(check(r#"{"key":"{sequence:1:2}4","value":" 4"}"#), Ok(()));
     }
 }
