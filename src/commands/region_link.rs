@@ -1,11 +1,11 @@
 //! `COTERIE.REGIONLINK`, by which a standby gets the primary's changes, and the internal commands that apply them.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use super::acl;
 use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler, Keys, Locks, Secrets};
 use crate::executor::{CommandError, CommandResult, Control};
+use crate::node::region_link::HeardBarrier;
 use crate::regions::apply::{self, handler, message};
 use crate::regions::link::{news, sender, wire};
 
@@ -19,7 +19,7 @@ fn link(call: &mut Control<'_, '_>) -> CommandResult {
         acl::admit_copy(call)?;
         let (hello, barrier) = (
             postcard::from_bytes(message).map_err(|_| MALFORMED)?,
-            Arc::new(AtomicU64::new(0)),
+            Arc::new(HeardBarrier::default()),
         );
         let frames = sender::begin(call.node, hello, barrier.clone()).map_err(CommandError::err)?;
         call.session.origin.client.details.lock().is_replica = true;

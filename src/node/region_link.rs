@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::lock::Mutex;
@@ -32,6 +33,23 @@ pub(crate) struct LinkStatus {
     pub resets: u64,
     /// Why the last link ended, unless another works.
     pub error: Option<String>,
+}
+
+/// At the primary, the last barrier that a link has brought, and when it first did.
+#[derive(Default)]
+pub(crate) struct HeardBarrier(Mutex<Option<(u64, Instant)>>);
+
+impl HeardBarrier {
+    pub fn hear(&self, number: u64) {
+        let mut last = self.0.lock();
+        if last.is_none_or(|(known, _)| known != number) {
+            *last = Some((number, Instant::now()));
+        }
+    }
+
+    pub fn last(&self) -> Option<(u64, Instant)> {
+        *self.0.lock()
+    }
 }
 
 #[derive(Default)]

@@ -1,12 +1,13 @@
 //! State of a connection that is a Redis replica: what it has asked for, and what it is sent.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use crate::node::feed::Replica;
+use crate::node::region_link::HeardBarrier;
 use crate::rdb::export::Format;
 use crate::rdb::tap::AmbiguousStreams;
 
@@ -21,7 +22,7 @@ pub struct Handshake {
     /// The bytes to send in place of replies, until the connection's task takes them. It closes the connection after the last.
     pub(crate) stream: Option<mpsc::Receiver<Bytes>>,
     /// For the link of a standby region, the last barrier that it has sent.
-    pub(crate) barrier: Option<Arc<AtomicU64>>,
+    pub(crate) barrier: Option<Arc<HeardBarrier>>,
 }
 
 impl Handshake {

@@ -37,7 +37,7 @@ pub(crate) trait Transport {
 struct Receiver<'a> {
     node: &'a Node,
     applier: Applier,
-    /// The highest barrier that the primary has repeated, and when it first did.
+    /// The last barrier that the primary has repeated, and when it arrived there.
     repeated: (u64, u64),
     /// The barrier that is passed next. Later ones wait, so that they can't starve it.
     awaited: (u64, u64),
@@ -125,9 +125,7 @@ impl Receiver<'_> {
         }
         self.node.region_link.count(bytes, items.len());
         (self.heard_at, self.is_at_end) = (Instant::now(), head.heartbeat_ms.is_some());
-        if head.barrier > self.repeated.0 {
-            self.repeated = (head.barrier, head.sent_ms);
-        }
+        self.repeated = head.barrier;
         let batch = Batch {
             items,
             heartbeat_ms: head.heartbeat_ms,

@@ -2,7 +2,6 @@
 //! standby that falls behind only reads older history.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use super::{LinkError, pairing};
 use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
 use crate::node::Node;
 use crate::node::region::Role;
+use crate::node::region_link::HeardBarrier;
 use crate::regions::rewind;
 use crate::seams::{has_threads, plant};
 
@@ -49,7 +49,7 @@ impl LinkClock {
 pub(crate) fn begin(
     node: &Arc<Node>,
     hello: Hello,
-    barrier: Arc<AtomicU64>,
+    barrier: Arc<HeardBarrier>,
 ) -> Result<mpsc::Receiver<Bytes>, LinkError> {
     let (frames, output) = mpsc::channel(2);
     let sender = Sender {
@@ -87,8 +87,8 @@ pub(crate) fn begin(
 }
 
 /// Takes in an acknowledgement of the link with this barrier.
-pub(crate) fn acknowledge(node: &Node, barrier: &AtomicU64, ack: Ack) {
-    barrier.store(ack.barrier, Relaxed);
+pub(crate) fn acknowledge(node: &Node, barrier: &HeardBarrier, ack: Ack) {
+    barrier.hear(ack.barrier);
     if !node.region.is_standby() {
         super::news::note_progress(node, ack);
     }
@@ -99,7 +99,7 @@ struct Sender {
     /// The link and the generation of the standby.
     pairing: (u64, u64),
     clock: LinkClock,
-    barrier: Arc<AtomicU64>,
+    barrier: Arc<HeardBarrier>,
     frames: mpsc::Sender<Bytes>,
 }
 
@@ -160,10 +160,10 @@ impl Sender {
 
     async fn send_batch(&self, batch: Batch) -> Result<(), LinkError> {
         self.check_role()?;
+        let barrier = self.barrier.last();
         let head = Head {
             history: history_id(&self.node),
-            // The time must not be earlier than the barrier's arrival.
-            barrier: self.barrier.load(Relaxed),
+            barrier: barrier.map_or((0, 0), |(number, at)| (number, self.clock.at(at))),
             sent_ms: self.clock.now_ms(self.node.now_ms())?,
             heartbeat_ms: batch.heartbeat_ms,
             error: None,

@@ -45,7 +45,8 @@ pub(crate) struct Head {
     pub history: u64,
     pub sent_ms: u64,
     pub heartbeat_ms: Option<u64>,
-    pub barrier: u64,
+    /// The last barrier, and when it arrived.
+    pub barrier: (u64, u64),
     /// Set in the last frame.
     pub error: Option<String>,
 }

@@ -1,13 +1,13 @@
 //! The network between two regions, and the client port at which a standby asks for its link.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::cluster::transport::simulated::Wires;
 use crate::node::Node;
+use crate::node::region_link::HeardBarrier;
 use crate::regions::link::sender;
 use crate::seams::{OwnedReadHalf, TcpStream, random_range, select, simulated};
 use crate::simulation::faults::{Fault, disturb};
@@ -56,7 +56,7 @@ impl Wan {
 
 async fn serve(node: Arc<Node>, stream: TcpStream) -> Option<()> {
     let (mut reader, mut writer) = stream.into_split();
-    let (mut input, barrier) = (Vec::new(), Arc::new(AtomicU64::new(0)));
+    let (mut input, barrier) = (Vec::new(), Arc::new(HeardBarrier::default()));
     let hello = receive(&mut reader, &mut input).await?;
     let mut frames = sender::begin(
         &node,
