@@ -13,7 +13,10 @@ use crate::tier::compression;
 
 pub(crate) const COMMAND: &str = "coterie.regionlink";
 
-const PREFIX_BYTES: usize = 5;
+const LENGTH_BYTES: usize = size_of::<u32>();
+const PREFIX_BYTES: usize = LENGTH_BYTES + 1;
+/// After a larger frame, the input gets a new buffer. Otherwise it would keep that size as long as the link lasts.
+const KEPT_BYTES_MAX: usize = 4 << 20;
 /// No compressed frame expands to more.
 const EXPANDED_BYTES_MAX: usize = 64 << 20;
 /// A frame has room for the largest record.
@@ -65,15 +68,17 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
 
 impl Frame {
     pub fn encode(head: &Head, items: &[u8]) -> Bytes {
-        let mut body = encode(head);
-        body.extend_from_slice(items);
-        let compressed = (body.len() <= EXPANDED_BYTES_MAX)
-            .then(|| compression::compress(&body))
-            .flatten();
-        let (flag, body) = ([u8::from(compressed.is_some())], compressed.unwrap_or(body));
-        [&(body.len() as u32).to_le_bytes()[..], &flag, &body]
-            .concat()
-            .into()
+        let mut frame = [&[0; PREFIX_BYTES][..], &encode(head), items].concat();
+        if frame.len() <= EXPANDED_BYTES_MAX
+            && let Some(compressed) = compression::compress(&frame[PREFIX_BYTES..])
+        {
+            frame.truncate(LENGTH_BYTES);
+            frame.push(1);
+            frame.extend_from_slice(&compressed);
+        }
+        let length = (frame.len() - PREFIX_BYTES) as u32;
+        frame[..LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
+        frame.into()
     }
 
     /// Takes the first frame out of some input; `None` if it has not arrived whole.
@@ -89,6 +94,9 @@ impl Frame {
             return Ok(None);
         }
         let mut body = input.split_to(bytes).freeze();
+        if bytes > KEPT_BYTES_MAX {
+            *input = BytesMut::from(&input[..]);
+        }
         body.advance(PREFIX_BYTES);
         if flag == 1 {
             body = compression::decompress(&body, EXPANDED_BYTES_MAX)
@@ -107,6 +115,16 @@ impl Frame {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_input_does_not_keep_the_memory_of_a_large_frame() {
+        let mut input = BytesMut::from(&(KEPT_BYTES_MAX as u32).to_le_bytes()[..]);
+        input.resize(PREFIX_BYTES + KEPT_BYTES_MAX, 0);
+        input.extend_from_slice(b"next");
+        assert!(Frame::decode(&mut input).unwrap().is_some());
+        assert_eq!(&input[..], b"next");
+        assert!(!input.try_reclaim(KEPT_BYTES_MAX / 2));
+    }
 
     #[test]
     fn a_frame_is_compressed_and_only_decoded_whole() {
