@@ -288,17 +288,19 @@ impl Partition {
     /// Gives up the record of a shelf. Returns whether that has lost elements. A single server keeps the other shelves,
     /// whereas a cluster repairs whole keys.
     pub(super) fn mark_shelf_damaged(&mut self, key: &[u8], address: Address) -> bool {
-        self.promote_shelf(key, address);
-        let Some((database, _)) = self.shelf_stored_at(key, address) else {
-            return false;
-        };
+        // Copies of the key in other databases share the record.
+        while self.promote_shelf(key, address) {}
         if self.copy().is_none() {
             return self.relocate_shelf(key, address, ColdShelf::LOST);
         }
-        if let Some(kind) = self.find_shelved(database, key).map(Entry::kind) {
+        let mut is_lost = false;
+        while let Some((database, _)) = self.shelf_stored_at(key, address)
+            && let Some(kind) = self.find_shelved(database, key).map(Entry::kind)
+        {
             self.replace_by_stub(database, key, damaged(kind));
+            is_lost = true;
         }
-        true
+        is_lost
     }
 
     /// Appends a shelf that [`ColdShelf::encode_stub`] has written to its key, which is created if it is missing.

@@ -5,7 +5,9 @@ use coterie_protocol::{Actor, PartitionId, Partitions, Stamp, Version};
 use super::testing::{Disk, load_all, recovered};
 use super::*;
 use crate::store::effect::{Effect, StringEncoding};
-use crate::store::{AccessClock, Attribute, Entry, Kind, Merged, Score, element_effect};
+use crate::store::{
+    AccessClock, Attribute, CopiedKey, Entry, Kind, Merged, Score, StreamId, element_effect,
+};
 
 const DATABASE: DatabaseId = DatabaseId(0);
 const ID: PartitionId = PartitionId(0);
@@ -287,4 +289,31 @@ fn the_encoding_of_collections_is_stable() {
         }
     }
     assert_eq!(hash.digest(), 59_179_235_894_047_904);
+}
+
+#[test]
+fn a_damaged_shelf_that_is_in_memory_is_saved_in_every_database() {
+    let store = Store::new(Partitions::default(), 2, 7);
+    let disk = Arc::<Disk>::default();
+    store.set_cold_source(disk.clone());
+    let mut guard = store.lock(ID);
+    for ms in 1..=3 {
+        let id = StreamId::new(ms, 0).to_bytes();
+        apply(
+            &mut guard,
+            element_effect(Kind::Stream, KEY, (&id[..], &[0u8; 8][..], None)),
+        );
+    }
+    let copy = entry(&guard).shelf_copies(0).next().unwrap();
+    let address = disk.append(KEY, &copy.encode());
+    assert!(guard.install_shelf(DATABASE, KEY, &copy, address));
+    guard.swap(DATABASE, DatabaseId(1));
+    apply(&mut guard, CopiedKey::new(DatabaseId(1), KEY).effect(KEY));
+    for database in [DATABASE, DatabaseId(1)] {
+        for shelf in guard.find_shelved(database, KEY).unwrap().cold_shelves() {
+            shelf.load(Wait::Block).unwrap();
+        }
+    }
+    assert!(!guard.mark_damaged(KEY, address));
+    assert!(!guard.refers_to(KEY, address));
 }
