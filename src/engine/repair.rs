@@ -115,7 +115,9 @@ impl Repair {
         let (access, mut version) = (AccessClock::new(0, None), change.version);
         for effect in Effects::new(change.database, change.effects) {
             let (database, effect) = effect.ok()?;
-            if effect.moves_values() {
+            if effect.needs_missing_key(database, |within, key| {
+                within == self.database && key == self.key
+            }) {
                 return None;
             }
             if database == self.database && effect.key().is_none_or(|key| key == self.key) {
@@ -124,5 +126,29 @@ impl Repair {
             version = version.successor();
         }
         Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::CopiedKey;
+
+    #[test]
+    fn only_a_copy_to_its_own_key_fails_a_repair() {
+        let (id, database) = (PartitionId(0), DatabaseId::DEFAULT);
+        let mut repair = Repair {
+            id,
+            database,
+            key: b"own".to_vec(),
+            scratch: Box::new(Partition::new(id, 0)),
+        };
+        for (from, to) in [("a", "b"), ("own", "b"), ("a", "own")] {
+            let mut effects = Vec::new();
+            let source = CopiedKey::new(database, from.as_bytes());
+            source.effect(to.as_bytes()).encode(&mut effects);
+            let change = LoggedChange::untimed(Position::from_bits((0, 0)), &effects);
+            assert_eq!(repair.apply(&change).is_none(), to == "own");
+        }
     }
 }
