@@ -168,7 +168,8 @@ fn run(args: &Args) -> Result<()> {
         }
         _ => true,
     });
-    let facts = facts(args, &settings)?;
+    let has_redis = !cases.iter().all(|it| it.name.starts_with(regions::PREFIX));
+    let facts = facts(args, &settings, has_redis)?;
     for (name, value) in &facts {
         println!("{name}: {value}");
     }
@@ -244,10 +245,12 @@ fn settings(args: &Args) -> Result<Settings> {
 }
 
 /// Returns the machine, the versions and the settings that the figures depend on.
-fn facts(args: &Args, settings: &Settings) -> Result<Vec<(String, String)>> {
+fn facts(args: &Args, settings: &Settings, has_redis: bool) -> Result<Vec<(String, String)>> {
     let launcher = &settings.launcher;
     let mut facts = proc::machine_facts();
-    facts.push(("redis-server".into(), launcher.version(Product::Redis)?));
+    if has_redis {
+        facts.push(("redis-server".into(), launcher.version(Product::Redis)?));
+    }
     if settings.subject == Product::Coterie {
         facts.push(("coterie".into(), launcher.version(Product::Coterie)?));
     }
