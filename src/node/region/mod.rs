@@ -24,9 +24,11 @@ pub(crate) struct Contact {
     pub heard_ms: u64,
     /// The standby has all that the primary committed before this time by its own clock; 0 if unknown.
     pub applied_until_ms: u64,
+    /// When the standby last reported a complete copy, in Unix milliseconds.
+    pub complete_ms: u64,
     /// Why the latest exchange failed; empty if it did not.
     pub error: String,
-    /// The same, as the other side reports it of its own connection.
+    /// The same, as the other side reports it of its own connections.
     pub peer_error: String,
     /// The node that answered last, which is tried first.
     pub address: Option<Address>,

@@ -6,6 +6,8 @@ use crate::node::region_link::LinkStatus;
 
 /// Time without an answer from the standby after which a primary takes the link for down.
 const SILENT_MS: u64 = 5000;
+/// Time for which all reports must deny a complete copy. A node of the standby that has just started knows of none.
+const INCOMPLETE_MS: u64 = 1000;
 
 /// Returns the status of a standby's link, unless that is still about an earlier one.
 pub(crate) fn standby_status(node: &Node, region: &Region) -> Option<LinkStatus> {
@@ -28,7 +30,7 @@ pub(crate) struct Summary {
     /// `None` except on a standby.
     pub copied_partitions: Option<u16>,
     pub error: Option<String>,
-    /// Why the other side can't reach this one.
+    /// Why the other side can't reach this one or apply its changes.
     pub peer_error: Option<String>,
 }
 
@@ -40,13 +42,14 @@ impl Summary {
         );
         let stream = standby_status(node, &region);
         let age_ms = |time_ms| node.now_ms().saturating_sub(time_ms);
+        let is_complete =
+            contact.complete_ms > 0 && contact.heard_ms < contact.complete_ms + INCOMPLETE_MS;
         let (is_heard, lag_ms) = match &stream {
             Some(stream) => (stream.is_up, stream.lag_ms.filter(|_| stream.is_complete)),
             None if region.role == Role::Standby => (false, None),
             None => (
-                age_ms(contact.heard_ms) < SILENT_MS,
-                (region.has_standby && contact.applied_until_ms > 0)
-                    .then(|| age_ms(contact.applied_until_ms)),
+                age_ms(contact.heard_ms) < SILENT_MS && contact.peer_error.is_empty(),
+                (region.has_standby && is_complete).then(|| age_ms(contact.applied_until_ms)),
             ),
         };
         let link = region.link.as_ref();

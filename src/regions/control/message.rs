@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::endpoints::Endpoints;
 use crate::node::ports::PortKind;
-use crate::node::region::{Link, Region, standby_status};
+use crate::node::region::{Link, Region, Summary, standby_status};
 
 /// The version of the encoding, which is an argument of the command.
 pub(super) const VERSION: &[u8] = b"1";
@@ -64,7 +64,7 @@ pub(super) struct Sender {
     /// The ID of its history.
     pub id: u64,
     pub report: Report,
-    /// Why it can't reach the receiver; empty if it can.
+    /// Why it can't reach the receiver or apply its changes; empty if it can.
     pub error: String,
 }
 
@@ -79,7 +79,7 @@ impl Sender {
                 addresses: addresses(node),
                 ..region.report()
             },
-            error: node.region.contact().error,
+            error: Summary::of(node).error.unwrap_or_default(),
         }
     }
 

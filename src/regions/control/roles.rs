@@ -62,6 +62,7 @@ pub(super) async fn hear(node: &Arc<Node>, other: &Sender) -> Result<(), Control
             .filter(|_| next.is_followed_by(&other.report))
         {
             contact.applied_until_ms = contact.applied_until_ms.max(until_ms);
+            contact.complete_ms = contact.heard_ms;
         }
     });
     if next != *before && change(node, step).await?.role != before.role {

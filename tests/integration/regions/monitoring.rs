@@ -3,7 +3,7 @@
 use coterie_harness::site::Site;
 use coterie_harness::{Cluster, free_port, wait_until};
 
-use super::{client, follow, setup};
+use super::{client, follow, setup, side};
 
 fn monitored() -> (Cluster, Site) {
     let site = Site::at(free_port());
@@ -62,4 +62,24 @@ fn both_sides_report_the_lag_and_a_broken_link() {
     wait_until("the lag grows", || {
         client(&standby).info("region_lag_ms") > 1000
     });
+}
+
+#[test]
+fn the_primary_reports_a_standby_that_is_stuck_in_a_new_copy() {
+    let (primary, mut standby) = (side(1), Cluster::start(setup(1).flag("maxmemory", "2mb")));
+    follow(&standby, &primary);
+    wait_for_finding(&primary, 0, "ms behind");
+    standby.kill(0);
+    let mut writer = client(&primary);
+    writer.expect_ok("CONFIG SET change-log-size 0");
+    for number in 0..80 {
+        writer.run(&format!("SETRANGE key:{number} 100000 x"));
+    }
+    writer.expect_ok("CONFIG SET change-log-size 1gb");
+    standby.restart(0);
+    wait_for_finding(&primary, 3, "exceeds the standby's 'maxmemory'");
+    wait_for_finding(&primary, 3, "not known to have a complete copy");
+
+    client(&standby).expect_ok("CONFIG SET maxmemory 100mb");
+    wait_for_finding(&primary, 0, "ms behind");
 }

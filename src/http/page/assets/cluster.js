@@ -139,7 +139,7 @@ const rowsOf = (tier) => ({
 /** @param {Region} region */
 const regionRows = ({ role, isUp, lagMs }) => ({
   Region: `${role}, link ${isUp ? "up" : "down"}`,
-  "Standby lag": lagMs === null ? "no complete copy" : duration(1e6 * lagMs),
+  "Standby lag": lagMs === null ? "no complete copy known" : duration(1e6 * lagMs),
 });
 
 /** @param {Figures | undefined} figures */
