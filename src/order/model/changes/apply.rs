@@ -1,4 +1,4 @@
-//! Models a standby partition that gets the items of several links late, repeatedly and in any order (S1 to S4).
+//! Models a standby partition that gets the items of several links late, repeatedly and in any order (S1 to S4, S9).
 
 use super::data::{Data, Effect, FIRST, KEYS, visible};
 use super::{Model, UNBOUNDED, check, require};
@@ -12,8 +12,8 @@ enum Bug {
     LogsPositionSeparately,
     /// S2.
     ChecksOnlyPosition,
-    /// S2.
-    ChecksOnlyCount,
+    /// S9.
+    IgnoresToken,
     /// S3.
     ExpiresByOwnClock,
     /// S4.
@@ -24,7 +24,7 @@ enum Bug {
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// A link resumes at the standby's position, or with a snapshot at this one.
+    /// A link claims the partition. It resumes at the standby's position, or with a snapshot at this one.
     Connect(Option<usize>),
     /// The item of a link with this index arrives.
     Arrive(usize, usize),
@@ -46,8 +46,7 @@ enum Item {
 struct Progress {
     position: usize,
     is_complete: bool,
-    /// The link of the last item, and the number of items so far.
-    link: usize,
+    /// The number of items so far.
     count: usize,
 }
 
@@ -56,6 +55,8 @@ struct World {
     bug: Option<Bug>,
     /// The progress that each link found, and the position of its snapshot.
     links: Vec<(Progress, Option<usize>)>,
+    /// The link that has claimed the partition last; `LINKS` for a promotion.
+    token: usize,
     data: Data,
     progress: Progress,
     logged: Progress,
@@ -82,14 +83,13 @@ impl World {
         let after = Progress {
             position,
             is_complete: index + 1 >= copy.len(),
-            link,
             count: found.count + index + 1,
         };
         Some((copy.get(index).copied().or_else(change)?, after))
     }
 
     fn arrive(&mut self, link: usize, index: usize) -> Option<()> {
-        require(self.promoted_at.is_none() || self.bug == Some(Bug::AppliesAfterPromotion))?;
+        require(self.token == link || self.bug == Some(Bug::IgnoresToken) && self.token < LINKS)?;
         let ((item, after), own) = (self.item(link, index)?, self.progress);
         let before = match index {
             0 => self.links[link].0,
@@ -99,8 +99,7 @@ impl World {
             Some(Bug::ChecksOnlyPosition) => {
                 (own.position, own.is_complete) == (before.position, before.is_complete)
             }
-            Some(Bug::ChecksOnlyCount) => own.count == before.count,
-            _ => (own.link, own.count) == (before.link, before.count),
+            _ => own.count == before.count,
         })?;
         match item {
             Item::Reset => self.data = Data::default(),
@@ -153,6 +152,7 @@ impl Model for World {
                     self.links.len() < LINKS
                         && snapshot.map_or(progress.is_complete, |at| at >= progress.position),
                 )?;
+                self.token = self.token.max(self.links.len());
                 self.links.push((progress, snapshot));
             }
             Event::Arrive(link, index) => self.arrive(link, index)?,
@@ -160,6 +160,9 @@ impl Model for World {
             Event::Tick => self.data = visible(self.data, self.bug == Some(Bug::ExpiresByOwnClock)),
             Event::Promote => {
                 require(progress.is_complete || self.bug == Some(Bug::PromotesIncompleteCopy))?;
+                if self.bug != Some(Bug::AppliesAfterPromotion) {
+                    self.token = LINKS;
+                }
                 self.promoted_at.get_or_insert(progress.position);
             }
         }
@@ -182,7 +185,7 @@ fn a_complete_standby_has_a_prefix_of_the_history() {
         &[
             LogsPositionSeparately,
             ChecksOnlyPosition,
-            ChecksOnlyCount,
+            IgnoresToken,
             ExpiresByOwnClock,
             PromotesIncompleteCopy,
             AppliesAfterPromotion,

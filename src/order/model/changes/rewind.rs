@@ -1,6 +1,6 @@
 //! Models an old primary that follows its promoted standby, after both have written and expired keys (S5 to S8).
 
-use super::data::{Data, Effect, FIRST, KEYS, WRITES, visible};
+use super::data::{Data, Effect, FIRST, KEYS, WRITES};
 use super::{Model, UNBOUNDED, check, require};
 
 const OLD: usize = 0;
@@ -12,14 +12,18 @@ enum Bug {
     WritesAfterSaving,
     /// S5.
     CopiesBeforeSaving,
-    /// S5.
+    /// S5: a slow runner stores its file although another has been recorded.
     SavesAgain,
+    /// S5.
+    RecordsBeforeStoring,
     /// S5.
     SavesOnlyHistory,
     /// S6: only the keys in this side's history are copied.
     CopiesKeysOf(usize),
     /// S6.
     ResumesIncompleteCopy,
+    /// S6: the changes between the listing and the first chunk are left out.
+    StreamsFromLater,
     /// S7.
     ExpiresSilently,
     /// S7.
@@ -36,8 +40,16 @@ enum Event {
     /// A side's time passes the deadline.
     Tick(usize),
     Trim(usize),
-    Save,
-    Connect,
+    /// Some runner seals the old primary and reads its unsent writes. A deposed one may do so at any time.
+    Read,
+    /// It finds no saved file in the region's state.
+    Check,
+    Store,
+    Record,
+    /// The old primary lists its keys.
+    Request,
+    /// The new primary adds its own, and sends its changes from there on.
+    Answer,
     Copy(usize),
     Interrupt,
 }
@@ -69,6 +81,11 @@ struct World {
     /// The number of writes that only the old primary has, and of those in the file.
     unsent: u8,
     saved: Option<u8>,
+    /// The same for a runner's unfinished file, and whether it may be stored.
+    draft: Option<(u8, bool)>,
+    is_sealed: bool,
+    is_recorded: bool,
+    request: Option<[bool; 2]>,
     is_overwritten: bool,
     /// The keys that the link has yet to copy.
     pending: Option<[bool; 2]>,
@@ -76,12 +93,15 @@ struct World {
 
 impl World {
     fn write(&mut self, side: usize, effect: Effect) -> Option<()> {
-        let is_fenced = self.saved.is_some() && self.bug != Some(Bug::WritesAfterSaving);
+        let is_fenced = self.is_sealed && self.bug != Some(Bug::WritesAfterSaving);
         require(self.writes < 3 && (side == NEW || !is_fenced))?;
         self.writes += 1;
         self.sides[side].write(effect);
         match self.pending {
             _ if side == OLD => self.unsent += 1,
+            _ if self.bug == Some(Bug::StreamsFromLater)
+                && !self.is_overwritten
+                && self.pending != Some([false; 2]) => {}
             Some(pending) if effect == Effect::Swap && pending.contains(&true) => {
                 self.pending = Some([true; 2])
             }
@@ -96,22 +116,35 @@ impl World {
         self.is_overwritten = true;
     }
 
-    fn connect(&mut self) -> Option<()> {
-        let ([old, new], bug) = (self.sides, self.bug);
-        require(
-            self.pending.is_none()
-                && (self.saved.is_some() || bug == Some(Bug::CopiesBeforeSaving)),
-        )?;
-        let differs = |side: Side, key: usize| {
-            side.changed[key]
-                || side.has_flush_or_swap && bug != Some(Bug::IgnoresFlushAndSwap)
-                || side.is_trimmed && bug != Some(Bug::IgnoresLostHistory)
-        };
-        self.pending = Some(KEYS.map(|key| match bug {
-            Some(Bug::CopiesKeysOf(side)) => differs(self.sides[side], key),
+    fn read(&mut self) {
+        // Without the history, the writes are only in the data.
+        let is_lost = self.sides[OLD].is_trimmed
+            && (self.is_overwritten || self.bug == Some(Bug::SavesOnlyHistory));
+        self.draft = Some((if is_lost { 0 } else { self.unsent }, false));
+        self.is_sealed = true;
+    }
+
+    /// Returns the keys that have to be copied because of one side.
+    fn list(&self, side: usize) -> [bool; 2] {
+        let (own, bug) = (self.sides[side], self.bug);
+        let is_whole = own.has_flush_or_swap && bug != Some(Bug::IgnoresFlushAndSwap)
+            || own.is_trimmed && bug != Some(Bug::IgnoresLostHistory);
+        own.changed.map(|is_changed| match bug {
+            Some(Bug::CopiesKeysOf(only)) if only != side => false,
             Some(Bug::ResumesIncompleteCopy) if self.is_overwritten => false,
-            _ => differs(old, key) || differs(new, key),
-        }));
+            _ => is_changed || is_whole,
+        })
+    }
+
+    fn expire(&mut self, side: usize) -> Option<()> {
+        require(side == NEW || !self.is_sealed || self.bug == Some(Bug::ClockRunsOn))?;
+        let data = self.sides[side].data;
+        let key = data.iter().position(|it| it.is_some_and(|it| it.expires))?;
+        match side {
+            NEW => self.write(NEW, Effect::Delete(key))?,
+            _ if self.bug == Some(Bug::ExpiresSilently) => self.sides[OLD].data[key] = None,
+            _ => self.sides[OLD].write(Effect::Delete(key)),
+        }
         Some(())
     }
 }
@@ -134,7 +167,17 @@ impl Model for World {
 
     fn events() -> Vec<Event> {
         use Event::*;
-        let mut events = vec![Save, Connect, Copy(0), Copy(1), Interrupt];
+        let mut events = vec![
+            Read,
+            Check,
+            Store,
+            Record,
+            Request,
+            Answer,
+            Copy(0),
+            Copy(1),
+            Interrupt,
+        ];
         for side in [OLD, NEW] {
             events.extend(WRITES.map(|effect| Write(side, effect)));
             events.extend([Tick(side), Trim(side)]);
@@ -145,28 +188,33 @@ impl Model for World {
     fn step(&mut self, event: Event) -> Option<()> {
         match event {
             Event::Write(side, effect) => self.write(side, effect)?,
-            Event::Tick(side) => {
-                require(side == NEW || self.saved.is_none() || self.bug == Some(Bug::ClockRunsOn))?;
-                let data = self.sides[side].data;
-                let key = data.iter().position(|it| it.is_some_and(|it| it.expires))?;
-                match side {
-                    NEW => self.write(NEW, Effect::Delete(key))?,
-                    _ if self.bug == Some(Bug::ExpiresSilently) => self.sides[OLD].data[key] = None,
-                    _ => self.sides[OLD].write(Effect::Delete(key)),
-                }
-            }
+            Event::Tick(side) => self.expire(side)?,
             Event::Trim(side) => {
                 let side = &mut self.sides[side];
                 (side.changed, side.has_flush_or_swap, side.is_trimmed) = ([false; 2], false, true);
             }
-            Event::Save => {
-                require(self.saved.is_none() || self.bug == Some(Bug::SavesAgain))?;
-                // Without the history, the writes are only in the data.
-                let is_lost = self.sides[OLD].is_trimmed
-                    && (self.is_overwritten || self.bug == Some(Bug::SavesOnlyHistory));
-                self.saved = Some(if is_lost { 0 } else { self.unsent });
+            Event::Read => self.read(),
+            Event::Check => {
+                require(!self.is_recorded || self.bug == Some(Bug::SavesAgain))?;
+                self.draft.as_mut()?.1 = true;
             }
-            Event::Connect => self.connect()?,
+            Event::Store => self.saved = Some(self.draft.take_if(|it| it.1)?.0),
+            Event::Record => {
+                require(
+                    self.saved.is_some()
+                        || self.is_sealed && self.bug == Some(Bug::RecordsBeforeStoring),
+                )?;
+                self.is_recorded = true;
+            }
+            Event::Request => {
+                let is_early = self.is_sealed && self.bug == Some(Bug::CopiesBeforeSaving);
+                require(self.pending.is_none() && (self.is_recorded || is_early))?;
+                self.request = Some(self.list(OLD));
+            }
+            Event::Answer => {
+                let (old, new) = (self.request.take()?, self.list(NEW));
+                self.pending = Some(KEYS.map(|key| old[key] || new[key]));
+            }
             Event::Copy(key) => {
                 require(std::mem::take(&mut self.pending.as_mut()?[key]))?;
                 self.overwrite(Effect::Delete(key));
@@ -178,8 +226,7 @@ impl Model for World {
     }
 
     fn is_right(&self) -> bool {
-        // Keys that only wait for their deadline don't count.
-        let [old, new] = self.sides.map(|side| visible(side.data, true));
+        let [old, new] = self.sides.map(|side| side.data);
         let is_saved = self.saved.unwrap_or(0) == self.unsent;
         (is_saved || !self.is_overwritten) && (old == new || self.pending != Some([false; 2]))
     }
@@ -194,6 +241,8 @@ fn a_rewind_saves_the_unsent_writes_and_ends_with_equal_data() {
             WritesAfterSaving,
             CopiesBeforeSaving,
             SavesAgain,
+            RecordsBeforeStoring,
+            StreamsFromLater,
             SavesOnlyHistory,
             CopiesKeysOf(OLD),
             CopiesKeysOf(NEW),

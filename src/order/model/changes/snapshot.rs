@@ -34,7 +34,10 @@ enum Event {
     DeliverChunk,
     /// Commits and delivers the next change.
     DeliverChange,
+    /// Another source continues the snapshot at the cursor.
     Reconnect,
+    /// It starts again, as after part of a large key.
+    Restart,
 }
 
 #[derive(Clone, Copy, Hash)]
@@ -132,18 +135,17 @@ impl Model for World {
 
     fn events() -> Vec<Event> {
         use Event::*;
-        [
-            WRITES.map(Write),
-            [
-                Tick,
-                Failover,
-                ReadChunk,
-                DeliverChunk,
-                DeliverChange,
-                Reconnect,
-            ],
-        ]
-        .concat()
+        let mut events = vec![
+            Tick,
+            Failover,
+            ReadChunk,
+            DeliverChunk,
+            DeliverChange,
+            Reconnect,
+            Restart,
+        ];
+        events.extend(WRITES.map(Write));
+        events
     }
 
     fn step(&mut self, event: Event) -> Option<()> {
@@ -183,7 +185,8 @@ impl Model for World {
             Event::Reconnect if self.bug == Some(Bug::CursorForgetsSnapshot) => {
                 (self.copied, self.chunk) = (KEYS.len(), None)
             }
-            Event::Reconnect => self.reset(),
+            Event::Reconnect => self.chunk = None,
+            Event::Restart => self.reset(),
         }
         Some(())
     }
