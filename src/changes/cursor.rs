@@ -101,6 +101,12 @@ impl Cursor {
         self.iter().any(|(_, it)| it.mark != Mark::default())
     }
 
+    /// Returns whether a new subscription would go on from it without repeating anything.
+    pub(super) fn is_exact(&self) -> bool {
+        let mut snapshots = self.iter().filter_map(|(_, it)| it.snapshot);
+        !self.has_marks() && !snapshots.any(|it| it.needs_reader)
+    }
+
     /// Returns the cursor with a snapshot of named keys under way in each partition.
     pub fn copying_named(mut self) -> Cursor {
         for progress in self.entries.iter_mut().flatten() {

@@ -41,6 +41,7 @@ pub(crate) use token::Token;
 struct Feed {
     sources: source::Sources,
     shared: shared::SharedReader,
+    unfinished: watch::kept::Unfinished,
 }
 
 impl Feed {

@@ -3,6 +3,7 @@
 mod access;
 mod effects;
 mod items;
+pub(super) mod kept;
 pub(crate) mod poll;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::watch::{NOW, Page, SNAPSHOT};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{ChangesError, Keys, Scope, Start, Subscription, Token};
+use super::{ChangesError, Cursor, Keys, Scope, Start, Subscription, Token};
 use crate::acl::Account;
 use crate::cluster::replication::aside::aside;
 use crate::executor::CommandError;
@@ -28,6 +29,8 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_secs(5);
 const INLINE_BYTES: usize = 16 << 10;
 /// The bits of a cursor's label that don't depend on permissions.
 const SELECTION_BITS: u32 = 0xff;
+/// A cursor may end with this and a tag, which tells its page from others with the same token.
+const TAG_SEPARATOR: char = '.';
 
 /// The keys that a client asks for, and its user.
 #[derive(Clone)]
@@ -49,6 +52,11 @@ impl Selection {
         let asked = xxh3_64_with_seed(name, 2 * u64::from(self.database.0) + u64::from(is_one));
         let allowed = xxh3_64_with_seed(&readable.rules(), asked);
         (asked as u32 & SELECTION_BITS) | (allowed as u32 & !SELECTION_BITS)
+    }
+
+    fn is(&self, other: &Selection) -> bool {
+        let account = |it: &Selection| it.account.as_ref().map(Arc::as_ptr);
+        (self.database, &self.keys, account(self)) == (other.database, &other.keys, account(other))
     }
 
     fn scope(&self) -> Scope {
@@ -84,6 +92,7 @@ impl Watcher {
             word if word.eq_ignore_ascii_case(NOW) => Start::Now,
             word if word.eq_ignore_ascii_case(SNAPSHOT) => Start::Snapshot,
             text => {
+                let text = text.split_once(TAG_SEPARATOR).map_or(text, |it| it.0);
                 let token: Token = text.parse().map_err(refusal)?;
                 if token.label() & SELECTION_BITS != label & SELECTION_BITS {
                     return Err(CommandError::line(
@@ -122,19 +131,26 @@ impl Watcher {
                 true => convert(),
                 false => aside(convert).await,
             };
-            let (events, cursor) = match converted.map_err(refusal)? {
-                Converted::All(events) => (events, self.subscription.cursor()),
+            let events = match converted.map_err(refusal)? {
+                Converted::All(events) => events,
                 Converted::Part(events, rest) => {
                     self.is_caught_up = false;
-                    (events, &self.unconverted.insert(rest).cursor)
+                    self.unconverted = Some(rest);
+ events
                 }
                 Converted::TooMany => {
                     self.subscription.reset();
                     continue;
                 }
             };
-            return Ok(Page::new(cursor.token(self.label).to_string(), events));
+            return Ok(Page::new(self.cursor().token(self.label).to_string(), events));
         }
+    }
+
+    /// Returns the cursor after the last page.
+    fn cursor(&self) -> &Cursor {
+        let rest = self.unconverted.as_ref();
+        rest.map_or(self.subscription.cursor(), |it| &it.cursor)
     }
 
     /// Returns whether no snapshot is under way or still to come.

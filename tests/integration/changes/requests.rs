@@ -98,6 +98,25 @@ fn a_large_page_ends_between_transactions() {
 }
 
 #[test]
+fn the_snapshot_of_a_large_key_survives_other_connections_and_a_repeated_request() {
+    let server = server(&[]);
+    let (client, value) = (&mut server.connect(), "v".repeat(50_000));
+    for field in 0..50 {
+        run_all(client, &format!("HSET k {field} {value}"));
+    }
+    let mut pooled = Watcher::new("KEY k");
+    while !pooled.next_page(&mut server.connect()).is_empty() {
+        assert_eq!(pooled.mirror.resets, 1);
+    }
+    pooled.compare(client, "k").unwrap();
+
+    let mut repeating = Watcher::new("KEY k");
+    repeating.next_page(client);
+    run_all(client, &repeating.request());
+    repeating.assert_mirrors(client, "k");
+}
+
+#[test]
 fn a_watch_follows_the_permissions_of_its_user() {
     let server = server(&[]);
     let (admin, client) = (&mut server.connect(), &mut server.connect());

@@ -1,0 +1,102 @@
+//! Keeps watchers between the requests of `COTERIE.WATCH`, since opening one searches the log.
+//!
+//! A cursor can't name a place within a large key, so a new watcher would start over there, again and again for a client
+//! with a pool of connections. The node therefore hands such a watcher to any connection of its user.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use coterie_protocol::watch::Page;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Selection, TAG_SEPARATOR, Watcher};
+use crate::changes::Feed;
+use crate::lock::Mutex;
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::seams::random_range;
+
+/// Time for which a watcher waits for the next request.
+const KEPT_FOR: Duration = Duration::from_secs(60);
+/// Number of watchers that can outlast their connections. Each may hold a large value.
+const UNFINISHED_MAX: usize = 16;
+
+/// A watcher with the cursor of its last page, until a request takes it.
+type Slot = Mutex<Option<(Watcher, String)>>;
+
+/// Keeps a slot alive until it is dropped or its time is over. A task owns the slot, since a watcher owns its node.
+struct Kept {
+    slot: Weak<Slot>,
+    _owner: AbortOnDropHandle<()>,
+}
+
+/// A node's watchers that have come further than their cursors can say, oldest first.
+#[derive(Default)]
+pub(in crate::changes) struct Unfinished(Mutex<VecDeque<(String, Kept)>>);
+
+impl Kept {
+    fn new(slot: Arc<Slot>) -> Kept {
+        Kept {
+            slot: Arc::downgrade(&slot),
+            _owner: AbortOnDropHandle::new(tokio::spawn(async move {
+                tokio::time::sleep(KEPT_FOR).await;
+                drop(slot);
+            })),
+        }
+    }
+
+    fn take(self, selection: &Selection, cursor: &[u8]) -> Option<(Watcher, String)> {
+        let slot = self.slot.upgrade()?;
+        let mut kept = slot.lock();
+        kept.take_if(|(watcher, own)| own.as_bytes() == cursor && watcher.selection.is(selection))
+    }
+}
+
+impl Unfinished {
+    fn add(&self, cursor: String, kept: Kept) {
+        let mut all = self.0.lock();
+        all.push_back((cursor, kept));
+        let _oldest = (all.len() > UNFINISHED_MAX).then(|| all.pop_front());
+        drop(all);
+    }
+
+    fn remove(&self, cursor: &[u8]) -> Option<Kept> {
+        let mut all = self.0.lock();
+        let index = all.iter().position(|it| it.0.as_bytes() == cursor)?;
+        all.remove(index).map(|it| it.1)
+    }
+}
+
+/// Returns the watcher that a request continues, and an empty page.
+pub(super) fn take(
+    node: &Node,
+    client: &Client,
+    selection: &Selection,
+    cursor: &[u8],
+) -> Option<(Watcher, Page)> {
+    let own = client.watcher.lock().take();
+    let own = own.and_then(|it| it.downcast::<Kept>().ok()).map(|it| *it);
+    let kept = Feed::of(node).unfinished.remove(cursor).or(own)?;
+    let (watcher, cursor) = kept.take(selection, cursor)?;
+    Some((watcher, Page::new(cursor, Vec::new())))
+}
+
+/// Keeps a watcher for the request that follows a page.
+pub(super) fn keep(node: &Node, client: &Client, watcher: Watcher, mut page: Page) -> Page {
+    let is_exact = watcher.cursor().is_exact();
+    // Several pages may end at this cursor, and a request that is repeated must not get the next of them.
+    if !is_exact && !page.cursor.contains(TAG_SEPARATOR) {
+        let tag = random_range(0..u64::MAX);
+        page.cursor = format!("{}{TAG_SEPARATOR}{tag:x}", page.cursor);
+    }
+    let is_unfinished = !is_exact && !watcher.is_caught_up;
+    let slot = Arc::new(Slot::new(Some((watcher, page.cursor.clone()))));
+    if is_unfinished {
+        let kept = Kept::new(slot.clone());
+        Feed::of(node).unfinished.add(page.cursor.clone(), kept);
+    }
+    let kept = Box::new(Kept::new(slot));
+    let _earlier = client.watcher.lock().replace(kept);
+    page
+}
