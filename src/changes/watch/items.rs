@@ -10,7 +10,7 @@ use super::effects::translate;
 use crate::changes::{Batch, ChangesError, Cursor, Item};
 use crate::store::effect::{Effects, is_expiry};
 
-/// A page ends with the transaction that brings its events to this size.
+/// A page ends with the transaction or part of a snapshot that brings its events to this size.
 const PAGE_BYTES: usize = 4 << 20;
 /// Memory that the events of a transaction may take beyond their batch. A packed element grows a hundredfold.
 const GROWTH_BYTES_MAX: usize = 64 << 20;
@@ -53,7 +53,7 @@ pub(super) fn convert(
     for item in batch.items().skip(pending.delivered) {
         let item = item?;
         let is_snapshot = matches!(item, Item::Snapshot { .. });
-        if bytes >= PAGE_BYTES && matches!(item, Item::Transaction(_)) {
+        if bytes >= PAGE_BYTES && (is_snapshot || matches!(item, Item::Transaction(_))) {
             return Ok(Converted::Part(events, pending));
         }
         let limit = batch.items.len()
