@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 
+use super::{Copied, Cursor};
 use crate::store::Store;
 
 /// A choice of keys by name.
@@ -46,6 +47,16 @@ impl Scope {
             Keys::Prefix(prefix) if has_hash_tag(prefix) => vec![store.partition_of(prefix)],
             _ => store.ids().collect(),
         }
+    }
+
+    /// Returns whether the snapshots of a cursor are within its databases. A user can make up a cursor.
+    pub(super) fn admits(&self, cursor: &Cursor, store: &Store) -> bool {
+        let mut snapshots = cursor.iter().filter_map(|(_, it)| it.snapshot);
+        snapshots.all(|it| {
+            let database = it.next.0;
+            let exists = u32::from(database.0) < store.databases();
+            it == Copied::NAMED || exists && self.database.is_none_or(|own| database <= own)
+        })
     }
 
     pub(super) fn has_database(&self, database: DatabaseId) -> bool {

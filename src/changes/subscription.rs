@@ -41,6 +41,9 @@ impl Subscription {
         let cursor = start
             .cursor(node, &scope.partitions(node.engine.store()))
             .await?;
+        if !scope.admits(&cursor, node.engine.store()) {
+            return Err(ChangesError::DamagedCursor);
+        }
         let caught_up = Arc::default();
         if let Some(replication) = node.replication() {
             replication.add_consumer(&caught_up);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::{DatabaseId, OwnedRequest};
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
 use tempfile::TempDir;
 
 use super::mirror::Mirror;
@@ -233,4 +233,17 @@ async fn many_consumers_share_a_reader_and_each_gets_its_own_keys() {
         Vec::from_iter(consumers.iter().map(|it| it.mirror.resets)),
         [4, 2, 8, 4]
     );
+}
+
+#[tokio::test]
+async fn a_cursor_leads_into_no_other_database() {
+    let server = Server::new();
+    for (own, other) in [(Some(DatabaseId(0)), 1), (None, 16)] {
+        let scope = Scope { database: own, ..Scope::default() };
+        let mut cursor = server.open(&scope, Start::Now).await.cursor().clone();
+        let copied = Copied { next: (DatabaseId(other), 0), needs_reader: false };
+        cursor.change(PartitionId(0), |it| it.snapshot = Some(copied));
+        let opened = Subscription::open(&server.node, scope, Start::Token(cursor.token(0)), HEARTBEAT);
+        assert_eq!(opened.await.err(), Some(ChangesError::DamagedCursor));
+    }
 }

@@ -164,9 +164,15 @@ impl Watcher {
         if self.unconverted.is_none() {
             self.check_permissions()?;
             let cursor = self.subscription.cursor().clone();
-            let batch = self.subscription.next().await.map_err(refusal)?;
+            let batch = match self.subscription.next().await {
+                // The reason names the key, which may not be one of this user's.
+                Err(ChangesError::Unreadable(_)) if !matches!(self.check_permissions()?, Readable::All) => {
+                    Err(ChangesError::Unreadable("a value on disk is unreadable".to_owned()))
+                }
+                batch => batch,
+            };
             self.unconverted = Some(Pending {
-                batch,
+                batch: batch.map_err(refusal)?,
                 cursor,
                 delivered: 0,
             });
