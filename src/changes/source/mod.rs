@@ -18,9 +18,10 @@ use super::{Feed, Progress, client, runtime_of};
 use crate::clock::now_ns;
 use crate::cluster::replication::aside::aside;
 use crate::cluster::transport::{CallId, Inbound};
+use crate::engine::Engine;
 use crate::lock::Mutex;
 use crate::node::Node;
-use crate::order::Position;
+use crate::order::{Position, Term};
 use leadership::Leadership;
 
 /// The sources of a node. One ends when it is removed.
@@ -115,8 +116,8 @@ async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
     check(&node, &partitions)?;
     let (leadership, began_ns) = (Leadership::of(&node, &partitions)?, now_ns());
     let engine = node.engine.clone();
-    let end_of = move |id| (id, reader::present(&engine, &mut engine.store().lock(id)));
-    let found: Vec<_> = aside(move || partitions.into_iter().map(end_of).collect()).await;
+    let group = leadership.grouped_term();
+    let found = aside(move || present_ends(&engine, partitions, group)).await;
     let mut positions = vec![Position::ZERO; node.engine.store().layout().count().into()];
     for (partition, progress) in &found {
         positions[partition.index()] = progress.position;
@@ -130,6 +131,29 @@ async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
         found,
         ..Delivery::default()
     })
+}
+
+/// Returns the ends of partitions. They are locked in turn, so those with a common order go back to one point of it, which
+/// splits no transaction. Blocks.
+fn present_ends(engine: &Engine, partitions: Vec<PartitionId>, group: Option<Term>) -> Vec<(PartitionId, Progress)> {
+    let began = engine.log().appended();
+    let end_of = |id| {
+        let mut guard = engine.store().lock(id);
+        let mut progress = reader::present(engine, &mut guard);
+        if guard.copy().is_none() {
+            progress.position = Position::new(progress.position.term, began);
+        }
+        (id, progress)
+    };
+    let mut found: Vec<_> = partitions.into_iter().map(end_of).collect();
+    if let Some(bound) = group.map(|term| Position::new(term, began)) {
+        let later = Vec::from_iter(found.iter_mut().filter(|it| it.1.position > bound));
+        let ids = Vec::from_iter(later.iter().map(|it| it.0));
+        for ((_, progress), earlier) in later.into_iter().zip(engine.positions_before(&ids, bound)) {
+            progress.position = earlier.unwrap_or(progress.position);
+        }
+    }
+    found
 }
 
 async fn locate(node: &Node, partitions: Vec<PartitionId>, bound: Position) -> Answer {

@@ -1,6 +1,6 @@
 //! `COTERIE.WATCH`: blocking, permissions and bad requests.
 
-use coterie_harness::{Connection, Reply, wait_until};
+use coterie_harness::{Connection, Options, Program, Reply, Server, wait_until};
 use coterie_protocol::watch::EventType;
 
 use super::{Watcher, run_all, server, summary};
@@ -79,6 +79,20 @@ fn a_blocked_watch_ends_with_a_change_a_timeout_or_its_connection() {
     wait_until("the client has left", || admin.info("blocked_clients") == 0);
     block(&watcher, &mut client, admin);
     assert!(server.terminate().success());
+}
+
+#[test]
+fn a_watch_from_now_begins_between_transactions() {
+    let server = Server::start(Options::new(Program::Subject).flag("change-log-size", "64mb"));
+    let (client, mut writer) = (&mut server.connect(), server.connect());
+    let writes = std::thread::spawn(move || {
+        (0..500).for_each(|_| run_all(&mut writer, "MSET a 1 b 1"));
+    });
+    while !writes.is_finished() {
+        let page = client.run("COTERIE.WATCH now").items();
+        assert_eq!(page[1].items().len() % 2, 0);
+    }
+    writes.join().unwrap();
 }
 
 #[test]
