@@ -199,6 +199,8 @@ impl Fetcher {
             Ok(fetched) => fetched,
             // The setting may not have reached that node yet.
             Err(ChangesError::Unavailable | ChangesError::Disabled) => {
+                // Its source may only have waited too long for the consumer, so the search begins anew.
+                self.backfill.take_if(|_| open.has_answered);
                 return self.retry().map(|()| Update::default());
             }
             Err(error) => return self.retry().and(Err(error)),

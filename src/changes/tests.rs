@@ -239,11 +239,22 @@ async fn many_consumers_share_a_reader_and_each_gets_its_own_keys() {
 async fn a_cursor_leads_into_no_other_database() {
     let server = Server::new();
     for (own, other) in [(Some(DatabaseId(0)), 1), (None, 16)] {
-        let scope = Scope { database: own, ..Scope::default() };
+        let scope = Scope {
+            database: own,
+            ..Scope::default()
+        };
         let mut cursor = server.open(&scope, Start::Now).await.cursor().clone();
-        let copied = Copied { next: (DatabaseId(other), 0), needs_reader: false };
+        let copied = Copied {
+            next: (DatabaseId(other), 0),
+            needs_reader: false,
+        };
         cursor.change(PartitionId(0), |it| it.snapshot = Some(copied));
-        let opened = Subscription::open(&server.node, scope, Start::Token(cursor.token(0)), HEARTBEAT);
+        let opened = Subscription::open(
+            &server.node,
+            scope,
+            Start::Token(cursor.token(0)),
+            HEARTBEAT,
+        );
         assert_eq!(opened.await.err(), Some(ChangesError::DamagedCursor));
     }
 }

@@ -135,7 +135,11 @@ async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
 
 /// Returns the ends of partitions. They are locked in turn, so those with a common order go back to one point of it, which
 /// splits no transaction. Blocks.
-fn present_ends(engine: &Engine, partitions: Vec<PartitionId>, group: Option<Term>) -> Vec<(PartitionId, Progress)> {
+fn present_ends(
+    engine: &Engine,
+    partitions: Vec<PartitionId>,
+    group: Option<Term>,
+) -> Vec<(PartitionId, Progress)> {
     let began = engine.log().appended();
     let end_of = |id| {
         let mut guard = engine.store().lock(id);
@@ -149,7 +153,8 @@ fn present_ends(engine: &Engine, partitions: Vec<PartitionId>, group: Option<Ter
     if let Some(bound) = group.map(|term| Position::new(term, began)) {
         let later = Vec::from_iter(found.iter_mut().filter(|it| it.1.position > bound));
         let ids = Vec::from_iter(later.iter().map(|it| it.0));
-        for ((_, progress), earlier) in later.into_iter().zip(engine.positions_before(&ids, bound)) {
+        for ((_, progress), earlier) in later.into_iter().zip(engine.positions_before(&ids, bound))
+        {
             progress.position = earlier.unwrap_or(progress.position);
         }
     }

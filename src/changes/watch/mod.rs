@@ -136,14 +136,17 @@ impl Watcher {
                 Converted::Part(events, rest) => {
                     self.is_caught_up = false;
                     self.unconverted = Some(rest);
- events
+                    events
                 }
                 Converted::TooMany => {
                     self.subscription.reset();
                     continue;
                 }
             };
-            return Ok(Page::new(self.cursor().token(self.label).to_string(), events));
+            return Ok(Page::new(
+                self.cursor().token(self.label).to_string(),
+                events,
+            ));
         }
     }
 
@@ -166,8 +169,12 @@ impl Watcher {
             let cursor = self.subscription.cursor().clone();
             let batch = match self.subscription.next().await {
                 // The reason names the key, which may not be one of this user's.
-                Err(ChangesError::Unreadable(_)) if !matches!(self.check_permissions()?, Readable::All) => {
-                    Err(ChangesError::Unreadable("a value on disk is unreadable".to_owned()))
+                Err(ChangesError::Unreadable(_))
+                    if !matches!(self.check_permissions()?, Readable::All) =>
+                {
+                    Err(ChangesError::Unreadable(
+                        "a value on disk is unreadable".to_owned(),
+                    ))
                 }
                 batch => batch,
             };
