@@ -72,6 +72,10 @@ impl<'a, 'u> UnitHost<'a, 'u> {
             return Err(text.into());
         }
         let admitted = self.unit.admit(command, request, Source::Script);
+        if let Err(CommandError::Stopped(line)) = &admitted {
+            IS_MOVING.set(true);
+            self.given_up = Some(CommandError::Stopped(line.clone()));
+        }
         admitted.map_err(|error| error.to_string())?;
         // The script waits for deferred replies in place, so they must not depend on any other event.
         let is_late = matches!(spec.handler, Handler::Deferred(_))

@@ -71,7 +71,7 @@ pub(crate) fn admit(
     let flags = multi::flags(session, spec);
     replica::check(node, &session.origin, flags, source)?;
     if flags.contains(Flags::WRITE) && node.region.refuses_writes(batch.moment.now_ms) {
-        region::check_write(node, &session.origin, flags, source)?;
+        region::check_write(node, &session.origin, flags, source).map_err(seal::stopping)?;
     }
     if let Source::Script = source {
         return Ok(None);

@@ -11,6 +11,11 @@ const LOADING: CommandError = CommandError::line(
     "LOADING The copy from the primary region has not finished: see COTERIE.REGION STATUS",
 );
 
+/// Makes a refusal undo the whole script or transaction. A seal can come between two of its writes, or partitions.
+pub(super) fn stopping(refusal: CommandError) -> CommandError {
+    CommandError::Stopped(refusal.to_line().into_owned())
+}
+
 /// Checks a data command with these flags in a transaction that has a sealed partition.
 #[cold]
 pub(crate) fn check(transaction: &Transaction<'_>, flags: Flags) -> CommandResult {
@@ -18,7 +23,7 @@ pub(crate) fn check(transaction: &Transaction<'_>, flags: Flags) -> CommandResul
     if flags.contains(Flags::TWO_PHASE) {
         Ok(())
     } else if flags.is_write() {
-        Err(SEALED)
+        Err(stopping(SEALED))
     } else if transaction.is_loading() && !flags.contains(Flags::INTERNAL) {
         Err(LOADING)
     } else {

@@ -333,7 +333,7 @@ fn export(call: &mut Call<'_, '_>, key: &[u8], extent: &Extent) -> Result<Change
     Ok(copies)
 }
 
-/// Calls the handler of a data command. Its error is its reply, unless the whole message has to be delayed.
+/// Calls the handler of a data command. Its error is its reply, unless the whole message has to be delayed or refused.
 pub(super) fn invoke(
     call: &mut Call<'_, '_>,
     invocation: &Invocation,
@@ -376,7 +376,9 @@ pub(super) fn invoke(
     match handled {
         Ok(false) => {}
         Ok(true) => reply_limit::replace(&mut output.reply, 0),
-        Err(error @ (CommandError::TakesLong | CommandError::NoRoom(..))) => return Err(error),
+        Err(
+            error @ (CommandError::TakesLong | CommandError::NoRoom(..) | CommandError::Stopped(_)),
+        ) => return Err(error),
         Err(error) if error.is_miss() => return Err(error),
         Err(CommandError::Blocked(wait)) => {
             wait.deny(&mut ReplyWriter::new(&mut output.reply, resp));
