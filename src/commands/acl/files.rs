@@ -86,6 +86,7 @@ async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), Comma
         .map_err(CommandError::err)?
         .map_err(CommandError::err)?;
     let draft = |node: &Node| {
+        check_primary(node)?;
         let present = node.acl.users().into_keys();
         let gone = present.filter(|name| name != DEFAULT_USER && !users.contains_key(name));
         let new = users

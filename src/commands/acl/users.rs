@@ -81,6 +81,7 @@ fn changed(
 async fn set_everywhere(proposer: Proposer, name: Vec<u8>, rules: Vec<Vec<u8>>) -> Vec<u8> {
     let digest = agreed::digest(&rules);
     let draft = |node: &Node| {
+        check_primary(node)?;
         // Programs send the command to each node, and not every rule can be applied twice.
         let common = node.agreed.in_force();
         let differs_here = name == DEFAULT_USER && agreed::keeps_own_password(node, &common);
@@ -133,6 +134,7 @@ pub fn deluser(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandEr
 
 async fn delete_everywhere(proposer: Proposer, names: BTreeSet<Vec<u8>>) -> Vec<u8> {
     let draft = |node: &Node| {
+        check_primary(node)?;
         let existing = names.iter().filter(|name| node.acl.get(name).is_some());
         // A name that is unknown here may be in the file of another node.
         let entries = names.iter().map(|name| agreed::deletion(name));

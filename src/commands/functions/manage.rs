@@ -11,6 +11,7 @@ use super::library::{LOADED_WITHIN, compile, libraries_of};
 use super::{agreed, spread};
 use crate::commands::agreement::Proposer;
 use crate::commands::help::wrong_subcommand;
+use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::lua::functions::{Change, Conflict, Libraries, Library};
 use crate::node::Node;
@@ -85,6 +86,9 @@ pub fn change(
     change: impl Fn(&Node, &mut Libraries) -> Result<(), CommandError> + Send + 'static,
 ) -> Result<Deferred, CommandError> {
     let node = call.node;
+    let change = move |node: &Node, all: &mut Libraries| {
+        check_primary(node).and_then(|()| change(node, all))
+    };
     if !node.agreed.is_begun() {
         let changes = (node.functions).change(node.now_ms(), |all| change(node, all))?;
         return Ok(kept_everywhere(call, changes, reply));

@@ -32,7 +32,8 @@ pub(super) fn check_write(
     }
 }
 
-/// Checks that clients may change things that a standby copies from its primary.
+/// Checks that clients may change things that a standby copies from its primary. The draft of an amendment has to check
+/// that again, since a seal may have been agreed first.
 pub(crate) fn check_primary(node: &Node) -> CommandResult {
     match node.region.is_read_only() {
         true => Err(SEALED),

@@ -110,11 +110,11 @@ impl Metadata {
 pub(super) async fn adopt(
     node: &Arc<Node>,
     epoch: u64,
-    metadata: Option<Metadata>,
+    metadata: Option<&Metadata>,
     known: &mut Fingerprint,
 ) -> Result<(), ControlError> {
     if let Some(metadata) = metadata {
-        run(node, &[ADOPT.as_bytes(), &encode(&(epoch, &metadata))]).await?;
+        run(node, &[ADOPT.as_bytes(), &encode(&(epoch, metadata))]).await?;
         *known = metadata.fingerprint;
     }
     Ok(())

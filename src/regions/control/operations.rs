@@ -60,7 +60,7 @@ pub(crate) async fn follow(
     adopt(
         node,
         standby.epoch,
-        answer.metadata,
+        answer.metadata.as_ref(),
         &mut Fingerprint::default(),
     )
     .await
@@ -89,19 +89,28 @@ async fn take_over(
     // Most failures show here, while the primary still accepts writes.
     let asked = Peer::ask_again(peer, node, standby, Question::Metadata(known));
     let (answer, ()) = tokio::try_join!(asked, catch_up(node))?;
-    adopt(node, epoch, answer.metadata, &mut known).await?;
+    let mut metadata = answer.metadata;
+    adopt(node, epoch, metadata.as_ref(), &mut known).await?;
     let taken = async {
         let answer = Peer::ask_again(peer, node, standby, Question::Seal(known)).await?;
-        adopt(node, epoch, answer.metadata, &mut known).await?;
+        adopt(node, epoch, answer.metadata.as_ref(), &mut known).await?;
+        metadata = answer.metadata.or(metadata.take());
         catch_up(node).await?;
         change(node, Step::TakeOver { epoch, aborts }).await
     };
-    let taken = taken.await;
-    if taken.is_err() {
-        let aborted = change(node, Step::Abort { epoch, aborts }).await?;
-        tell(peer, node, &aborted, Question::State).await;
+    let promoting = match taken.await {
+        Ok(promoting) => promoting,
+        Err(error) => {
+            let aborted = change(node, Step::Abort { epoch, aborts }).await?;
+            tell(peer, node, &aborted, Question::State).await;
+            return Err(error);
+        }
+    };
+    // Until the epoch rose, the late answer to a poll could put older metadata in force.
+    if let Err(error) = adopt(node, promoting.epoch, metadata.as_ref(), &mut known).await {
+        tracing::warn!(%error, "could not compare the users and functions with the old primary's once more");
     }
-    taken.map(drop)
+    Ok(())
 }
 
 /// Records that this standby will not finish any switchover that it has begun, so that the primary may write again.

@@ -100,7 +100,13 @@ impl Poller {
         if is_in_charge && answer.sender.report.role == Role::Sealed {
             self.abort_if_abandoned(node, &region).await?;
         }
-        adopt(node, region.epoch, answer.metadata, &mut self.known).await
+        adopt(
+            node,
+            region.epoch,
+            answer.metadata.as_ref(),
+            &mut self.known,
+        )
+        .await
     }
 
     async fn abort_if_abandoned(
