@@ -240,3 +240,18 @@ fn links_are_pairs_and_making_one_can_be_repeated() {
     assert_eq!(follow(&new, &primary, 2), Err(Refusal::Linked));
     assert!(!format!("{primary:?}").contains("hidden"));
 }
+
+#[test]
+fn a_primary_that_was_restored_to_before_a_switchover_is_not_taken_for_equal() {
+    let [restored, mut new] = World::new().sides;
+    let (epoch, aborts) = (new.epoch, new.aborts);
+    new = new.after(&Step::TakeOver { epoch, aborts }).unwrap();
+    while let Some(step) = own_step(&new) {
+        new = new.after(&step).unwrap();
+    }
+    let fenced = restored.after(&Step::Hear(new.report())).unwrap();
+    let [_, standby] = follow(&new, &fenced, 1).unwrap();
+    assert!(standby.start.is_none() && standby.rewind.is_some());
+    new.has_standby = true;
+    assert_eq!(follow(&new, &fenced, 1), Err(Refusal::NoFork));
+}

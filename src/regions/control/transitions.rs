@@ -124,6 +124,10 @@ pub(crate) enum Refusal {
     Behind,
     #[error("The users and function libraries of the primary exceed {0} MiB")]
     TooLarge(usize),
+    #[error(
+        "The data of this side is too old to be compared with the primary's. Run 'region unlink' at the primary, and follow it with empty data directories"
+    )]
+    NoFork,
 }
 
 impl Region {
@@ -242,6 +246,7 @@ impl Region {
         match primary.fork_from(&self.report()) {
             _ if is_repeated => {}
             Some(fork) => self.become_standby(primary, Some(fork)),
+            None if self.is_linked_to(primary) => return Err(Refusal::NoFork),
             None if self.link.is_some() => return Err(Refusal::Linked),
             None if (self.role, self.epoch) != (Role::Primary, epoch) => {
                 return Err(Refusal::Superseded);
@@ -254,7 +259,8 @@ impl Region {
 
     fn become_standby(&mut self, primary: &Report, fork: Option<&Fork>) {
         let (equal, diverged) = match fork {
-            Some(fork) if fork.is_planned => (Some(fork), None),
+            // A side that is not sealed was restored from an older copy of its data.
+            Some(fork) if fork.is_planned && self.role == Role::Sealed => (Some(fork), None),
             fork => (None, fork.cloned()),
         };
         *self = Region {
