@@ -1,6 +1,7 @@
 //! Readiness of a node, for the health checks of all ports.
 
 use super::Slots;
+use crate::executor::admission::region::check_complete;
 use crate::node::cluster_view::ClusterView;
 use crate::node::{Node, Phase};
 
@@ -19,7 +20,7 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if node.following.is_loading() {
         found.push("The full sync from the source has not finished.".to_owned());
     }
-    if node.region.is_standby() && !node.region_link.status().is_complete {
+    if check_complete(node).is_err() {
         found.push("The copy from the primary region has not finished.".to_owned());
     }
     if let Some(failure) = &view.log_failure {

@@ -13,6 +13,7 @@ use crate::cluster::replication::ordered::Leader;
 use crate::cluster::replication::{Replication, Vouched};
 use crate::commands::acl;
 use crate::engine::backup::UNFINISHED_RESTORE;
+use crate::executor::admission::region::check_complete;
 use crate::executor::session::backup::Reading;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::Node;
@@ -124,6 +125,7 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
 
 pub fn log(call: &mut Control<'_, '_>) -> Outcome {
     acl::admit_copy(call)?;
+    check_complete(call.node)?;
     let offset = |index| number(call, index).map(LogOffset::from_u64);
     let (from, until) = (offset(2)?, offset(3)?);
     let wanted = call.request.arg(4);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use coterie_protocol::text::parse_i64;
 
 use super::acl;
+use crate::executor::admission::region::check_complete;
 use crate::executor::session::ReplyMode;
 use crate::executor::session::replica::Handshake;
 use crate::executor::{CommandError, CommandResult, Control};
@@ -137,6 +138,7 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
         Some(wanted) if wanted.is_copy_only => acl::admit_copy(call)?,
         _ => acl::admit_replica(call)?,
     }
+    check_complete(call.node)?;
     let client = call.session.origin.client.clone();
     let handshake = call.session.handshake.get_or_insert_default();
     if handshake.replica.is_some() {

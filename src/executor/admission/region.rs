@@ -1,7 +1,7 @@
 //! Refuses writes unless the node's region is the primary, and its standby is within `region-max-lag-ms`.
 
 use super::Source;
-use super::seal::SEALED;
+use super::seal::{LOADING, SEALED};
 use crate::executor::session::Origin;
 use crate::executor::spec::Flags;
 use crate::executor::{CommandError, CommandResult, reply, table};
@@ -37,6 +37,14 @@ pub(super) fn check_write(
 pub(crate) fn check_primary(node: &Node) -> CommandResult {
     match node.region.is_read_only() {
         true => Err(SEALED),
+        false => Ok(()),
+    }
+}
+
+/// Checks that a copy of all data, such as a backup, would not lack keys that a standby has yet to get.
+pub(crate) fn check_complete(node: &Node) -> CommandResult {
+    match node.region.is_standby() && !node.region_link.status().is_complete {
+        true => Err(LOADING),
         false => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use crate::executor::{CommandError, CommandResult};
 
 pub(crate) const SEALED: CommandError =
     CommandError::line("READONLY This region accepts no writes: see COTERIE.REGION STATUS");
-const LOADING: CommandError = CommandError::line(
+pub(super) const LOADING: CommandError = CommandError::line(
     "LOADING The copy from the primary region has not finished: see COTERIE.REGION STATUS",
 );
 

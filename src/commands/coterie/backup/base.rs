@@ -10,6 +10,7 @@ use super::{Field, Outcome, aside, partition, reading, reply};
 use crate::commands::acl;
 use crate::engine::CheckpointClaim;
 use crate::engine::backup::{BasePart, SNAPSHOT_FAILED};
+use crate::executor::admission::region::check_complete;
 use crate::executor::session::backup::{BaseParts, Reading};
 use crate::executor::{CommandError, Control};
 use crate::node::Node;
@@ -23,6 +24,7 @@ const TOO_LARGE: &str = "the partition is too large for memory. Use a newer cote
 
 pub fn snapshot(call: &mut Control<'_, '_>) -> Outcome {
     acl::admit_copy(call)?;
+    check_complete(call.node)?;
     let id = partition(call)?;
     let (node, reading) = (call.node.clone(), reading(call));
     let mut parts = match reading.take_base(id) {
@@ -66,6 +68,7 @@ fn begin(node: Arc<Node>, id: PartitionId, turn: CheckpointClaim) -> BaseParts {
 
 pub fn base(call: &mut Control<'_, '_>) -> Outcome {
     acl::admit_copy(call)?;
+    check_complete(call.node)?;
     let id = partition(call)?;
     let (node, reading) = (call.node.clone(), reading(call));
     let config = node.config.load();
