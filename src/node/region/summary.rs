@@ -6,6 +6,8 @@ use crate::node::region_link::LinkStatus;
 
 /// Time without an answer from the standby after which a primary takes the link for down.
 const SILENT_MS: u64 = 5000;
+
+const STALLED: &str = "no changes arrive: check that all partitions of both sides have leaders";
 /// Time for which all reports must deny a complete copy. A node of the standby that has just started knows of none.
 const INCOMPLETE_MS: u64 = 1000;
 
@@ -52,6 +54,7 @@ impl Summary {
                 (region.has_standby && is_complete).then(|| age_ms(contact.applied_until_ms)),
             ),
         };
+        let is_stalled = stream.is_some() && !is_heard && lag_ms >= Some(SILENT_MS);
         let link = region.link.as_ref();
         let present = |error: &str| (link.is_some() && !error.is_empty()).then(|| error.to_owned());
         let peer = link.and_then(|it| contact.address.as_ref().or(it.peer.first()));
@@ -66,7 +69,8 @@ impl Summary {
             lag_ms,
             copied_partitions: stream.as_ref().map(|it| it.copied_partitions),
             error: present(&contact.error)
-                .or(stream.filter(|it| !it.is_up).and_then(|it| it.error)),
+                .or(stream.filter(|it| !it.is_up).and_then(|it| it.error))
+                .or(is_stalled.then(|| STALLED.to_owned())),
             peer_error: present(&contact.peer_error),
         }
     }

@@ -10,6 +10,7 @@ use super::{ControlError, Refusal, Step, change};
 use crate::changes::history_id;
 use crate::executor::CommandError;
 use crate::node::Node;
+use crate::node::cluster_view::ClusterView;
 use crate::node::region::Link;
 use crate::regions::apply;
 
@@ -84,6 +85,7 @@ async fn answer(
         }
     }
     answer.sender = Sender::of(node, &current(node));
+    answer.has_quorum = node.others().is_none() || ClusterView::of(node).has_quorum;
     Ok(answer)
 }
 

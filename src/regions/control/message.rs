@@ -36,6 +36,8 @@ pub(super) enum Question {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Answer {
     pub sender: Sender,
+    /// Whether the node reaches a majority of its cluster. Otherwise, what it says may be stale.
+    pub has_quorum: bool,
     pub link: Option<Link>,
     pub metadata: Option<Metadata>,
 }

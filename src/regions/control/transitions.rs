@@ -128,6 +128,8 @@ pub(crate) enum Refusal {
         "The data of this side is too old to be compared with the primary's. Run 'region unlink' at the primary, and follow it with empty data directories"
     )]
     NoFork,
+    #[error("The node of the other side can't reach a majority of its cluster")]
+    NoQuorum,
 }
 
 impl Region {

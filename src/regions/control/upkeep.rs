@@ -10,7 +10,7 @@ use super::metadata::{Fingerprint, adopt};
 use super::peer::Peer;
 use super::roles::{hear, settle};
 use super::storage::current;
-use super::{ControlError, Step, change};
+use super::{ControlError, Refusal, Step, change};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::region::{Region, Role};
@@ -23,6 +23,8 @@ const LINKED_WITHIN: Duration = Duration::from_secs(5);
 const SETTLED_WITHIN: Duration = Duration::from_secs(1);
 /// Time after which a standby aborts a switchover that nobody finishes. It exceeds the limits of a running one.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
+/// Time without a majority after which a node of the other side is left for the next. An election is shorter.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 
 async fn wait_for(node: &Node, holds: impl Fn(&Region) -> bool) {
     // The sender lives as long as the node.
@@ -78,6 +80,8 @@ pub(crate) async fn poll(node: Arc<Node>) {
 #[derive(Default)]
 struct Poller {
     peer: Option<Peer>,
+    /// Since when all answers have come from nodes without a majority.
+    cut_off: Option<Instant>,
     /// The metadata that this node has adopted last.
     known: Fingerprint,
     /// The step that aborts the switchover for which the primary is sealed, and when this node learned of that.
@@ -97,6 +101,11 @@ impl Poller {
         };
         let answer = Peer::ask_again(&mut self.peer, node, &region, question).await?;
         hear(node, &answer.sender).await?;
+        self.cut_off = (!answer.has_quorum).then(|| self.cut_off.unwrap_or_else(Instant::now));
+        if self.cut_off.is_some_and(|it| it.elapsed() >= CUT_OFF_AFTER) {
+            self.peer = None;
+            return Err(Refusal::NoQuorum.into());
+        }
         if is_in_charge && answer.sender.report.role == Role::Sealed {
             self.abort_if_abandoned(node, &region).await?;
         }

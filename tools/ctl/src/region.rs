@@ -242,6 +242,12 @@ fn make_primary(target: &Target, word: &str, output: &mut dyn Write) -> Result<S
             status.generation
         )?,
     }
+    if word == "PROMOTE" && !was_primary && status.missing_ms.is_none() {
+        writeln!(
+            output,
+            "Any write of the old primary since the last switchover may be missing."
+        )?;
+    }
     Ok(status)
 }
 
