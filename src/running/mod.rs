@@ -146,7 +146,10 @@ impl Prepared {
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
         if let Some(region) = region {
-            control::storage::open(&node, region)?;
+            control::storage::put(&node, region);
+            if !unsaved.is_handed_over {
+                control::users::load(&node)?;
+            }
         }
         commands::open_functions(&node)?;
         // Otherwise the next start would have to spill the same values again.

@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::lua::digest_of;
 use crate::node::Node;
 use crate::node::configured::Configured;
+use crate::regions::control::users::note_configured;
 use crate::service;
 
 /// What a new start would lose. The program that reads it may be of another version, so fields keep their names and types.
@@ -30,6 +31,8 @@ pub(crate) struct Unsaved {
     /// Descriptions of the settings and users for which the files override a command.
     #[serde(skip)]
     pub overridden: Vec<String>,
+    /// Whether a restart has left this, so that it has the latest users.
+    pub is_handed_over: bool,
 }
 
 impl Unsaved {
@@ -37,6 +40,7 @@ impl Unsaved {
     pub fn of(node: &Node, next: Option<&Configured>) -> Unsaved {
         let mut unsaved = Unsaved {
             scripts: node.scripts.sources(),
+            is_handed_over: true,
             ..Unsaved::default()
         };
         let base = node.configured.lock().clone();
@@ -141,6 +145,7 @@ impl Unsaved {
 
 /// Moves the base of the merge after `ACL LOAD` or `ACL SAVE`. Blocks on the disk.
 pub(crate) fn note_aclfile(node: &Node) {
+    note_configured(node);
     let base = node.configured.lock().clone();
     if let Some(base) = base
         && let Ok(users) = configured_users(&base.config)
@@ -153,6 +158,9 @@ pub(crate) fn note_aclfile(node: &Node) {
 /// Moves the base of the merge after `CONFIG REWRITE`. All sources are read again, since flags and the environment
 /// override what was written. Blocks on the disk.
 pub(super) fn note_rewrite(node: &Node) {
+    if node.config.load().aclfile.is_none() {
+        note_configured(node);
+    }
     let can_restart = node.configured.lock().is_some();
     if can_restart
         && let Ok(config) = service::reload_settings(&node.config.load())

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use coterie_protocol::DatabaseId;
 use tokio::task::spawn_blocking;
 
+use crate::acl::Dialect;
 use crate::acl::file::Users;
-use crate::acl::{DEFAULT_USER, Dialect, User};
 use crate::cluster::topology::Entries;
 use crate::commands::functions::{ACCEPTED_WITHIN, compile_library};
 use crate::commands::{acl, functions};
@@ -17,7 +17,7 @@ use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::cluster_view::Proposal;
 use crate::regions::control::metadata::{Metadata, Policies};
-use crate::regions::control::{Refusal, catch_up, storage};
+use crate::regions::control::{Refusal, catch_up, users};
 
 /// Size up to which entries share an amendment.
 const AMENDMENT_BYTES: usize = 1 << 20;
@@ -64,14 +64,7 @@ impl Wanted {
         for (name, rules) in &metadata.users {
             users.insert(name.clone(), acl::agreed::user_of(node, name, rules));
         }
-        // A primary that relies on its network for protection must not open a standby that does not.
-        let own = node.acl.default_account().user();
-        let default = users
-            .entry(DEFAULT_USER.to_vec())
-            .or_insert_with(|| User::clone(&own));
-        if default.no_password {
-            default.copy_passwords(&own);
-        }
+        users::keep_own_password(node, &mut users);
         let (present, mut libraries) = (node.functions.libraries(), Libraries::default());
         for (name, code) in &metadata.libraries {
             let library = match present.get(name).filter(|it| it.code[..] == code[..]) {
@@ -109,10 +102,7 @@ impl Wanted {
         node.functions
             .change(node.now_ms(), |all| self.replace(node, all))?;
         acl::replace_users(node, self.users, Dialect::Redis8);
-        let saved = node
-            .functions
-            .keep()
-            .and_then(|()| storage::save_users(node));
+        let saved = node.functions.keep().and_then(|()| users::save(node));
         saved.map_err(|error| {
             CommandError::err(format_args!(
                 "Can't save the primary's users and functions: {error}"

@@ -14,6 +14,7 @@ mod roles;
 pub(crate) mod storage;
 mod transitions;
 pub(crate) mod upkeep;
+pub(crate) mod users;
 pub(crate) mod wait;
 
 use std::sync::Arc;

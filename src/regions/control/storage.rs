@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{ControlError, Step};
+use super::{ControlError, Step, users};
 use crate::cluster::topology::{Common, Entries, Topic, region::NAME};
 use crate::config::{Config, replace_file};
 use crate::executor::admission::region::unblock_writers;
@@ -13,8 +13,6 @@ use crate::executor::{CommandError, consensus};
 use crate::node::Node;
 use crate::node::region::{Region, Role};
 
-/// The file with the users of a standalone standby, which must have them after a restart without its primary.
-const USERS: &str = "region-users";
 /// The `change-log-size` of a linked side that has set none.
 const CHANGE_LOG_BYTES: u64 = 1 << 30;
 
@@ -48,22 +46,6 @@ pub(crate) fn read(config: &mut Config) -> io::Result<Option<Region>> {
         config.change_log_size = change_log_size(config);
     }
     Ok(Some(region))
-}
-
-/// Puts the result of [`read`] in force. A cluster's agreement overrides it later.
-pub(crate) fn open(node: &Node, region: Region) -> io::Result<()> {
-    let path = node.config.load().dir.join(USERS);
-    if region.role == Role::Standby && path.exists() {
-        let users = crate::acl::file::parse(node.acl.known(), USERS, &fs::read(path)?, false);
-        node.acl.replace(users.map_err(io::Error::other)?);
-    }
-    put(node, region);
-    Ok(())
-}
-
-/// Saves the users of a standalone standby. Blocks on the disk.
-pub(crate) fn save_users(node: &Node) -> io::Result<()> {
-    replace_file(&node.config.load().dir.join(USERS), &node.acl.text())
 }
 
 /// Returns the state in force on this node.
@@ -106,9 +88,7 @@ async fn change_file(node: Arc<Node>, step: Step) -> Result<Region, ControlError
     if next != *before {
         let (node, next) = (node.clone(), next.clone());
         let keep = move || {
-            if next.role == Role::Standby {
-                save_users(&node)?;
-            }
+            users::prepare_for(&node, next.role)?;
             replace_file(
                 &node.config.load().dir.join(NAME),
                 &serde_json::to_vec(&next)?,
@@ -135,7 +115,7 @@ pub(crate) fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
         )),
     }
     let directory = &node.config.load().dir;
-    if let Err(error) = remove(&directory.join(NAME)).and(remove(&directory.join(USERS))) {
+    if let Err(error) = remove(&directory.join(NAME)).and(remove(&directory.join(users::FILE))) {
         tracing::warn!(%error, "could not remove the file '{NAME}', which the cluster overrides");
     }
 }
@@ -151,7 +131,8 @@ fn entries(region: &Region) -> Entries {
     Entries::from([((Topic::Setting, NAME.into()), value)])
 }
 
-fn put(node: &Node, region: Region) {
+/// Puts a state in force. A cluster's agreement later overrides one that comes from [`read`].
+pub(crate) fn put(node: &Node, region: Region) {
     let (role, generation) = (region.role, region.generation);
     match role {
         _ if role == node.region.role() => {}
@@ -170,7 +151,7 @@ fn put(node: &Node, region: Region) {
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,
