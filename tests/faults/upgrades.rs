@@ -81,6 +81,14 @@ fn majority_writes_become_strict_once_the_last_node_is_upgraded() {
     wait_for(&first, "CLUSTER INFO", "answers=1");
     let refusal = first.connect().run("CONFIG SET leader-zone west");
     assert!(refusal.is_error("ERR A node runs"), "{refusal}");
+    let refusal = first.connect().run(&format!(
+        "COTERIE.REGION FOLLOW 127.0.0.1 {}",
+        second.port()
+    ));
+    assert!(
+        refusal.text().contains("Start, upgrade or remove"),
+        "{refusal}"
+    );
     upgrade(&mut second);
     for server in [&first, &second] {
         wait_for(server, "COTERIE.POLICY GET 0", "strict");

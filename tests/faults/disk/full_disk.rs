@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use coterie_harness::{Options, Program, Server, encode_command, wait_until};
+use coterie_harness::{Cluster, Options, Program, Server, encode_command, wait_until};
 
 const MOUNT: &str = r#"mount -t tmpfs -o size="$SIZE" none "$DATA" && head -c 24m /dev/zero > "$DATA/ballast" && exec "$@""#;
 
@@ -254,6 +254,43 @@ fn fill_with_cold_values(size: &str, folder: &str) {
     for key in (0..count * 2).step_by(4) {
         assert!(admin.run(&format!("GET {key}")).bytes() == Some(value(key)));
     }
+}
+
+#[test]
+fn a_primary_goes_on_while_its_standby_misses_more_than_the_disk_holds() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = Options::new(Program::Subject)
+        .flag("partitions", "4")
+        .flag("log-segment-size", "1mb")
+        .flag("checkpoint-log-size", "2mb");
+    let primary = on_small_disk(options.clone(), temporary.path());
+    let mut standby = Server::start(options);
+    let line = format!(
+        "region follow 127.0.0.1:{} --address 127.0.0.1:{}",
+        primary.port(),
+        standby.port()
+    );
+    let output = Cluster::ctl_command()
+        .args(line.split(' '))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let (mut client, value) = (primary.connect(), "x".repeat(100_000));
+    client.expect_ok("SET gone 1");
+    assert_eq!(client.run("COTERIE.WAITREGION 0").text(), "1");
+
+    standby.kill();
+    client.run("DEL gone");
+    for round in 0..600 {
+        let reply = client.call(&["SET", "big", &value]);
+        assert!(reply.is_ok(), "write {round}: {reply}");
+    }
+    standby.restart();
+    assert_eq!(client.run("COTERIE.WAITREGION 0").text(), "1");
+    let mut reader = standby.connect();
+    assert!(reader.info("region_resets") > 0);
+    assert_eq!(reader.run("EXISTS gone").text(), "0");
+    assert_eq!(reader.run("GET big").text(), value);
 }
 
 #[test]

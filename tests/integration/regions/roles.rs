@@ -2,9 +2,9 @@
 
 use std::thread;
 
-use coterie_harness::{Cluster, Connection, Reply, encode_command, free_port, wait_until};
+use coterie_harness::{Cluster, Connection, Reply, api, encode_command, free_port, wait_until};
 
-use super::{assert_same, caught_up, client, follow, setup, side, status};
+use super::{address, assert_same, caught_up, client, follow, setup, side, status};
 use crate::cluster::two_phase::pause;
 
 const LIBRARY: &str = "#!lua name=shop\nredis.register_function{function_name='price', \
@@ -19,6 +19,17 @@ fn assert_refused(client: &mut Connection, line: &str, reason: &str) {
     );
 }
 
+/// The same for a command of `coterie-ctl`.
+#[track_caller]
+fn assert_fails(side: &Cluster, words: &[&str], reason: &str) {
+    let output = side.ctl(0, words);
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(1) && message.contains(reason),
+        "{words:?}: {output:?}"
+    );
+}
+
 fn following(primary: &Cluster) -> String {
     format!(
         "COTERIE.REGION FOLLOW 127.0.0.1 {}",
@@ -28,13 +39,17 @@ fn following(primary: &Cluster) -> String {
 
 #[test]
 fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
-    let (mut primary, mut standby) = (side(1), side(1));
+    let (mut primary, (mut standby, apis)) = (side(1), api::cluster(setup(1)));
     let (mut there, mut here) = (client(&primary), client(&standby));
     here.expect_ok("SET own 1");
+    assert_fails(
+        &standby,
+        &["region", "follow", &address(&primary)],
+        "has keys or functions",
+    );
     let nobody = format!("127.0.0.1 {}", free_port());
     for (line, reason) in [
-        (&*following(&primary), "has keys or functions"),
-        (&following(&standby), "this cluster itself"),
+        (&*following(&standby), "this cluster itself"),
         (&format!("COTERIE.REGION FOLLOW {nobody}"), "can't connect"),
         (
             &(following(&primary) + " AUTH coterie-region guess"),
@@ -59,7 +74,14 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
     there.expect_ok("SET a 1");
     follow(&standby, &primary);
     here.expect_ok(&following(&primary));
-    assert_refused(&mut there, &following(&standby), "no chain or circle");
+    assert_fails(
+        &primary,
+        &["region", "follow", &address(&standby)],
+        "no chain or circle",
+    );
+    apis[0]
+        .put("/api/v1/kv/a", r#"{"value":"2"}"#)
+        .expect_error(503, "accepts no writes");
     assert_refused(
         &mut here,
         &format!("REPLICAOF {nobody}"),
@@ -71,6 +93,7 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
         "BLPOP list 0",
         "EVAL \"return redis.call('DEL', 'a')\" 1 a",
         "FUNCTION FLUSH",
+        "ITEM.FUNCTION SET own \"return 1\"",
         "ACL SETUSER other",
         "COTERIE.POLICY SET 0 replicas 1",
         "COTERIE.BACKUP LOAD file",
@@ -109,6 +132,28 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
     assert_eq!(status(&standby, "generation"), "2");
     assert_ne!(status(&standby, "missing-ms"), "(nil)");
     assert_eq!(here.run("INCR a").text(), "2");
+    standby.kill(0);
+    standby.restart(0);
+    assert_eq!(client(&standby).run("ACL LIST"), users);
+}
+
+#[test]
+fn a_script_is_undone_if_its_side_is_fenced_between_its_writes() {
+    let (primary, standby) = (
+        Cluster::start(setup(1).flag("lua-time-limit", "600000")),
+        side(1),
+    );
+    follow(&standby, &primary);
+    let script = "redis.call('SET', 'a', 1) redis.log(redis.LOG_WARNING, 'halfway') \
+                  while true do redis.call('DEL', 'b') end";
+    let mut writer = client(&primary);
+    writer
+        .send(&encode_command(&["EVAL", script, "0"]))
+        .unwrap();
+    primary.wait_for_log(0, &["halfway"]);
+    standby.operate(0, &["region", "promote"]);
+    assert!(writer.read().is_error("READONLY"));
+    assert_eq!(writer.run("GET a"), Reply::Null);
 }
 
 #[test]
@@ -124,12 +169,15 @@ fn a_standby_without_a_complete_copy_is_not_promoted() {
     );
     there.expect_ok("CONFIG SET tls-replication no");
     here.expect_ok(&following(&primary));
-    for word in ["PROMOTE", "SWITCHOVER", "UNLINK"] {
-        assert_refused(&mut here, &format!("COTERIE.REGION {word}"), "incomplete");
+    for word in ["promote", "switchover", "unlink"] {
+        assert_fails(&standby, &["region", word], "incomplete");
+    }
+    for line in ["COTERIE.BACKUP SNAPSHOT 0", "SYNC"] {
+        assert_refused(&mut here, line, "LOADING");
     }
     assert_eq!(standby.ctl(0, &["region", "status"]).status.code(), Some(3));
     there.expect_ok("SET a 1");
-    here.expect_ok("COTERIE.REGION UNLINK FORCE");
+    standby.operate(0, &["region", "unlink", "--force"]);
     assert_eq!(here.run("INCR a").text(), "1");
     assert_eq!(status(&primary, "role"), "none");
 }
@@ -145,6 +193,23 @@ fn count_until_sealed(mut client: Connection, database: usize) -> String {
             other => panic!("{other}"),
         }
     }
+}
+
+/// Runs transactions over all partitions until one is refused. Returns the number of the others.
+fn transact_until_sealed(mut client: Connection) -> usize {
+    let lines = [
+        "MULTI",
+        "INCR n{a}",
+        "INCR n{b}",
+        "INCR n{c}",
+        "INCR n{d}",
+        "EXEC",
+    ];
+    let commands = lines.map(|line| Vec::from_iter(line.split(' ')));
+    let outcomes = std::iter::repeat_with(|| client.pipeline(&commands).pop().unwrap());
+    outcomes
+        .take_while(|it| !it.is_error("READONLY") && !it.is_error("EXECABORT"))
+        .count()
 }
 
 #[test]
@@ -180,6 +245,10 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
     assert_eq!(at_east.run("EXISTS a b").text(), written, "{outcome}");
     assert_refused(&mut at_east, "SET c 1", "READONLY");
     assert_refused(&mut at_east, "COTERIE.REGION UNLINK", "may be the primary");
+    assert_eq!(east.ctl(0, &["region", "status"]).status.code(), Some(2));
+    wait_until("the primary distrusts the remaining node", || {
+        status(&east, "error").contains("majority")
+    });
     west.restart(1);
     west.wait_until_settled(2);
     west.operate(0, &["region", "switchover", "--abort"]);
@@ -203,8 +272,16 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
         let client = east.client(number);
         thread::spawn(move || count_until_sealed(client, number))
     });
-    let mut at_west = west.client(1);
-    at_west.expect_ok("COTERIE.REGION SWITCHOVER");
+    let transactor = client(&east);
+    let transactor = thread::spawn(move || transact_until_sealed(transactor));
+    west.operate(1, &["region", "switchover"]);
+    let (mut at_west, count) = (west.client(1), transactor.join().unwrap());
+    for key in ["a", "b", "c", "d"] {
+        assert_eq!(
+            at_west.run(&format!("INCRBY n{{{key}}} 0")).text(),
+            count.to_string()
+        );
+    }
     at_west.expect_ok("COTERIE.REGION SWITCHOVER");
     at_west.expect_ok("COTERIE.CONSISTENCY READ all WRITE all");
     for (database, writer) in writers.into_iter().enumerate() {
