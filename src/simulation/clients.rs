@@ -43,6 +43,8 @@ pub struct History {
     pub now: Ms,
     /// Whether the run damages values on disk.
     pub has_damage: bool,
+    /// Whether the cluster has had a role in which it refuses writes.
+    pub was_sealed: bool,
     /// For each call: its node, when it began, and when it ended.
     pub times: Vec<(usize, Range<Ms>)>,
     /// The calls of each pipeline, in their order.
@@ -233,6 +235,7 @@ impl Visitor {
                     Outcome::Refused(data.to_string())
                 }
                 Some("DAMAGED") if history.has_damage => Outcome::Refused(data.to_string()),
+                Some("READONLY") if history.was_sealed => Outcome::Refused(data.to_string()),
                 _ => panic!("call {number} is answered {data}"),
             },
             Frame::Null if call.writes => Outcome::Refused(CHANGED.to_owned()),

@@ -53,7 +53,8 @@ fn a_switchover_loses_nothing() {
 
 #[test]
 fn a_seed_gives_the_same_history_twice() {
-    assert_eq!(random_faults(0, None), random_faults(0, None));
+    let [first, second] = [(); 2].map(|()| random_faults(0, None).unwrap());
+    assert_eq!(first, second);
 }
 
 #[test]

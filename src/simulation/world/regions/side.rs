@@ -48,6 +48,7 @@ impl Side {
     /// Returns the new epoch.
     pub fn take_role(&mut self, role: Role) -> u64 {
         tracing::info!(ms = self.world.now, "ROLE {role:?}");
+        self.world.history.lock().was_sealed |= role != Role::Primary;
         (self.region.role, self.region.epoch) = (role, self.region.epoch + 1);
         self.region.epoch
     }
