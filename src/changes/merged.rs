@@ -6,6 +6,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Stamp, Version};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Scope;
 use crate::engine::history::history_start;
 use crate::engine::{COORDINATED, Engine, MANY, Modes, RECEIVED, effects_of};
 use crate::store::cold::PinnedQueue;
@@ -105,6 +106,10 @@ pub(crate) struct MergedSlice {
 /// A changed key, or without one a flushed database.
 type Name = (PartitionId, DatabaseId, Option<Box<[u8]>>);
 
+fn is_wanted(scope: &Scope, (_, database, key): &Name) -> bool {
+    scope.has_database(*database) && key.as_ref().is_none_or(|key| scope.keys.contains(key))
+}
+
 /// A reader of some partitions, of which this node must be a replica.
 #[derive(Default)]
 pub(crate) struct MergedReader {
@@ -140,7 +145,7 @@ impl MergedReader {
     }
 
     /// Returns the states of the next keys that have changed in the log up to a limit. Blocks.
-    pub fn read(&mut self, engine: &Engine, limit: LogOffset) -> MergedSlice {
+    pub fn read(&mut self, engine: &Engine, scope: &Scope, limit: LogOffset) -> MergedSlice {
         let has_more = !self.changed.is_empty() || self.scan(engine, limit);
         let offset = self
             .log
@@ -151,11 +156,15 @@ impl MergedReader {
             && let Some((name, has_expired)) = self.changed.pop_first()
         {
             let partition = name.0;
-            let Some(effects) = self.state_of(engine, name, has_expired) else {
+            let state = match is_wanted(scope, &name) {
+                true => self.state_of(engine, name, has_expired),
+                false => Some(Vec::new()),
+            };
+            let Some(effects) = state else {
                 self.lose(partition);
                 continue;
             };
-            bytes += effects.len();
+            bytes += size_of::<State>() + effects.len();
             if let Some(mark) = self.marks.get_mut(&partition) {
                 if self
                     .changed

@@ -1,5 +1,8 @@
 //! The feed of one replica, whose changes arrive out of order.
 
+use std::path::Path;
+use std::sync::Arc;
+
 use coterie_protocol::Actor;
 
 use super::*;
@@ -11,6 +14,7 @@ use crate::store::effect::{Effects, StringEncoding};
 
 const PARTITION: PartitionId = PartitionId(0);
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;
+const TERM: Term = Term::ZERO.next(Actor(1));
 
 fn receive(engine: &Engine, ms: u64, effect: Effect<'_>) {
     let mut effects = Vec::new();
@@ -37,7 +41,12 @@ fn put<'a>(key: &'a [u8], value: &'a [u8], expire_at: Option<u64>) -> Effect<'a>
 }
 
 fn read(engine: &Engine, mark: &mut Mark) -> String {
-    let slice = MergedReader::open(engine, &[(PARTITION, *mark)]).read(engine, LogOffset::MAX);
+    read_in(engine, &Scope::default(), mark)
+}
+
+fn read_in(engine: &Engine, scope: &Scope, mark: &mut Mark) -> String {
+    let slice =
+        MergedReader::open(engine, &[(PARTITION, *mark)]).read(engine, scope, LogOffset::MAX);
     let mut words = vec!["lost".to_owned(); slice.lost.len()];
     for state in slice.states {
         *mark = state.mark;
@@ -56,21 +65,33 @@ fn read(engine: &Engine, mark: &mut Mark) -> String {
     words.join(", ")
 }
 
-#[test]
-fn consumers_get_merged_values_and_resume_elsewhere_from_the_horizon() {
-    let directory = tempfile::tempdir().unwrap();
-    let (engine, term) = (open(directory.path()), Term::ZERO.next(Actor(1)));
+/// Returns a leader whose first database is eventually consistent, and a mark before all changes.
+fn merging(directory: &Path) -> (Arc<Engine>, Mark) {
+    let engine = open(directory);
     wait_for_room(&engine, 4096);
     engine.set_change_log_size(1 << 20);
     engine.set_ordered(false);
-    let (standing, _) = engine.promise(PARTITION, term).unwrap();
+    let (standing, _) = engine.promise(PARTITION, TERM).unwrap();
     engine
-        .lead(PARTITION, term, standing.position, &[])
+        .lead(PARTITION, TERM, standing.position, &[])
         .unwrap();
     let end = engine
-        .change_over(PARTITION, term, Databases::first(1))
+        .change_over(PARTITION, TERM, Databases::first(1))
         .unwrap();
-    let mut mark = Mark::default().after_switch(&engine, end);
+    let mark = Mark::default().after_switch(&engine, end);
+    (engine, mark)
+}
+
+fn make_linearizable(engine: &Engine) {
+    engine
+        .change_over(PARTITION, TERM, Databases::default())
+        .unwrap();
+}
+
+#[test]
+fn consumers_get_merged_values_and_resume_elsewhere_from_the_horizon() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, mut mark) = merging(directory.path());
     receive(&engine, 30, put(b"b", b"new", None));
     receive(&engine, 10, put(b"b", b"old", None));
     receive(&engine, 10, put(b"c", b"old", None));
@@ -89,9 +110,7 @@ fn consumers_get_merged_values_and_resume_elsewhere_from_the_horizon() {
     ExpiryCycle::default().step(&engine, 100, 70);
     assert_eq!(read(&engine, &mut mark), "c expired");
 
-    engine
-        .change_over(PARTITION, term, Databases::default())
-        .unwrap();
+    make_linearizable(&engine);
     assert_eq!(
         (read(&engine, &mut mark), mark),
         (String::new(), Mark::default())
@@ -128,4 +147,20 @@ fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
         };
         assert_eq!([read_from(10), read_from(20)], [outcome, ""]);
     }
+}
+
+#[test]
+fn values_outside_the_scope_are_not_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, mut mark) = merging(directory.path());
+    let scope = Scope {
+        keys: crate::changes::Keys::One(b"b".into()),
+        ..Scope::default()
+    };
+    receive(&engine, 10, put(b"b", b"1", None));
+    receive(&engine, 10, put(b"c", b"1", None));
+    assert_eq!(read_in(&engine, &scope, &mut mark), "b=1");
+    receive(&engine, 20, put(b"c", b"2", None));
+    make_linearizable(&engine);
+    assert_eq!(read_in(&engine, &scope, &mut mark), "");
 }

@@ -149,7 +149,7 @@ impl Reader {
             let marks = self.filter.cursor.iter().map(|(id, it)| (id, it.mark));
             MergedReader::open(&self.engine, &Vec::from_iter(marks))
         });
-        let slice = merged.read(&self.engine, self.offset);
+        let slice = merged.read(&self.engine, &self.filter.scope, self.offset);
         for it in slice.states {
             self.filter
                 .merged(self.engine.store(), it.partition, it.mark, &it.effects);
