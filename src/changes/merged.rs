@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Scope;
+use crate::engine::changes::ends_history;
 use crate::engine::history::history_start;
 use crate::engine::{COORDINATED, Engine, MANY, Modes, RECEIVED, effects_of};
 use crate::store::cold::PinnedQueue;
@@ -200,15 +201,16 @@ impl MergedReader {
         };
         match log.as_mut().map(|log| log.read_up_to(limit, visit)) {
             Some(Ok(_)) => self.log = log,
-            _ => Vec::from_iter(self.marks.keys().copied())
-                .into_iter()
-                .for_each(|id| self.lose(id)),
+            _ => self.lose_before(LogOffset::MAX),
         }
         bytes >= SLICE_BYTES
     }
 
     fn collect(&mut self, engine: &Engine, record: &Record<'_>) {
         let (store, end) = (engine.store(), record.end());
+        if ends_history(record) {
+            return self.lose_before(end);
+        }
         let horizon_of = |id| Some(self.marks.get(&id).filter(|it| it.offset() < end)?.horizon);
         // A replica that has moved here lacks the deletions whose tombstones were collected before.
         if Modes::are_copied_by(record)
@@ -318,6 +320,13 @@ impl MergedReader {
                 mark,
                 effects: Vec::new(),
             });
+        }
+    }
+
+    fn lose_before(&mut self, end: LogOffset) {
+        let behind = self.marks.iter().filter(|(_, mark)| mark.offset() < end);
+        for partition in Vec::from_iter(behind.map(|(id, _)| *id)) {
+            self.lose(partition);
         }
     }
 

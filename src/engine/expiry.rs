@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_protocol::PartitionId;
+use coterie_protocol::{PartitionId, Version};
 
 use super::Engine;
 use crate::store::{Half, PartitionGuard};
@@ -66,7 +66,11 @@ impl ExpiryCycle {
                     partition.show(Half::Merging);
                     spent += partition.collect_due(SLICE, now_ms).max(1);
                     engine.tell_departed_in(&mut partition);
-                    engine.flush_expiries(&mut partition);
+                    if partition.has_unlogged() {
+                        // Consumers that resume here from an earlier horizon must find the record after it.
+                        partition.clock().observe(Version::new(now_ms, 0));
+                        engine.flush_expiries(&mut partition);
+                    }
                     is_over &= partition.due_at() >= now_ms;
                     garbage.append(&mut partition.take_garbage());
                 }

@@ -188,6 +188,7 @@ impl Engine {
         let digests = digests.map(|database| (database, guard.digest_of(database, at)));
         let digests = digests.collect();
         guard.show(Half::Ordered);
+        self.expire_before_switch(&mut guard, at);
         let modes = Modes {
             is_good: true,
             at,
@@ -238,6 +239,7 @@ impl Engine {
         }
         guard.change_copy(|copy| copy.take(from, end));
         guard.adopt(version);
+        self.expire_before_switch(&mut guard, modes.at);
         Ok(Some(self.take_modes(guard, modes)))
     }
 

@@ -425,6 +425,10 @@ impl Engine {
     pub fn tidy(&self, partition: PartitionId, work: impl FnOnce(&mut Partition)) {
         let mut guard = self.store.lock_merging(partition);
         work(&mut guard);
+        // A horizon removes the keys that expired before it, and consumers take those for delivered.
+        if guard.has_unlogged() && self.has_room_for_expiries() {
+            self.flush_expiries(&mut guard);
+        }
         self.unlock([guard]);
     }
 

@@ -164,3 +164,45 @@ fn values_outside_the_scope_are_not_read() {
     make_linearizable(&engine);
     assert_eq!(read_in(&engine, &scope, &mut mark), "");
 }
+
+/// Returns what a consumer gets after some events, if it has a key that expires at 60 ms.
+fn after_expiry(events: impl Fn(&Engine, &mut Mark)) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, mut mark) = merging(directory.path());
+    receive(&engine, 10, put(b"c", b"brief", Some(60)));
+    assert_eq!(read(&engine, &mut mark), "c=brief");
+    events(&engine, &mut mark);
+    read(&engine, &mut mark)
+}
+
+#[test]
+fn a_switch_drops_no_expired_key_silently() {
+    let outcome = after_expiry(|engine, _| {
+        engine.store().lock(PARTITION).adopt(Version::new(70, 0));
+        make_linearizable(engine);
+    });
+    assert_eq!(outcome, "lost");
+}
+
+#[test]
+fn an_expiry_without_retention_causes_a_reset() {
+    let outcome = after_expiry(|engine, _| {
+        engine.set_change_log_size(0);
+        ExpiryCycle::default().step(engine, 100, 70);
+        engine.set_change_log_size(1 << 20);
+    });
+    assert_eq!(outcome, "lost");
+}
+
+#[test]
+fn an_expiry_is_delivered_with_a_later_horizon_and_after_an_earlier_one() {
+    let with_later = after_expiry(|engine, _| {
+        engine.tidy(PARTITION, |it| it.set_stable_horizon(Version::new(70, 0)));
+    });
+    let after_earlier = after_expiry(|engine, mark| {
+        ExpiryCycle::default().step(engine, 100, 70);
+        engine.index_positions(vec![PARTITION]);
+        (mark.horizon, mark.run) = (Version::new(50, 0), 1);
+    });
+    assert_eq!([with_later, after_earlier], ["c expired"; 2]);
+}

@@ -6,7 +6,7 @@ use coterie_protocol::{Actor, DatabaseId, Version};
 
 use crate::engine::{EFFECTS, Engine, RECEIVED};
 use crate::store::effect::{encode_database, encode_expiry};
-use crate::store::{Expired, PartitionGuard};
+use crate::store::{Expired, Half, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};
 
 /// Size from which a record takes no more expiries, in bytes.
@@ -24,6 +24,20 @@ impl Engine {
             let version = guard.adopt(Version::ZERO);
             let expired = guard.take_unlogged(version);
             self.log_expiries(guard, version, &expired);
+        }
+    }
+
+    /// Logs the merged keys that have expired by a switch of consistency modes, which drops them without a record.
+    pub(in crate::engine) fn expire_before_switch(
+        &self,
+        guard: &mut PartitionGuard<'_>,
+        at: Version,
+    ) {
+        if self.keeps_changes() && !guard.merged().is_empty() {
+            guard.show(Half::Merging);
+            guard.collect_due(usize::MAX, at.millis());
+            self.flush_expiries(guard);
+            guard.show(Half::Ordered);
         }
     }
 

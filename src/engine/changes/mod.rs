@@ -16,6 +16,7 @@ use crate::order::Position;
 use crate::wal::LogOffset;
 pub(crate) use reader::ChangeReader;
 pub(super) use retention::Retention;
+pub(crate) use retention::ends_history;
 
 /// The wanted changes of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

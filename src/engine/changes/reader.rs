@@ -7,10 +7,12 @@ use coterie_protocol::{PartitionId, Partitions};
 use super::reorder::Reorder;
 use super::standalone::split;
 use super::track::Track;
-use super::{ChangeRange, ChangeRecord, ChangeSection, ChangeSlice, Missing, Retention};
+use super::{
+    ChangeRange, ChangeRecord, ChangeSection, ChangeSlice, Missing, Retention, ends_history,
+};
 use crate::engine::history::SLICE_BYTES;
 use crate::engine::sections::{self, Section};
-use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, LAYOUT, MANY, RECEIVED};
+use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, MANY, RECEIVED};
 use crate::order::Position;
 use crate::store::effect::{Effects, MalformedEffect};
 use crate::wal::{LogOffset, Record, TailError, TailReader};
@@ -114,7 +116,7 @@ impl Decoder {
     fn decode(&mut self, record: &Record<'_>) -> Result<(), MalformedEffect> {
         let end = record.end();
         self.bytes += (end.position() - record.offset.position()) as usize;
-        if record.kind == LAYOUT && self.retention.is_ended_by(record) {
+        if ends_history(record) && end > self.retention.since {
             self.give_up(Missing::Lost);
         }
         self.pass_boundary(end);

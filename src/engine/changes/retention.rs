@@ -45,9 +45,9 @@ impl Retention {
         Retention::decode(record.payload.get(LAYOUT_BYTES..).unwrap_or_default())
     }
 
-    /// Returns whether such a record turns this history off.
-    pub(super) fn is_ended_by(&self, record: &Record<'_>) -> bool {
-        record.end() > self.since && Retention::of(record).bytes == 0
+    /// Returns whether there was a history, and it has been turned off.
+    fn has_ended(&self) -> bool {
+        self.bytes == 0 && !self.terms.0.is_empty()
     }
 
     /// Returns the default for data that was written without it.
@@ -63,6 +63,11 @@ impl Retention {
             terms: Terms(starts.map(|it| Position::from_bits(it.into())).collect()),
         }
     }
+}
+
+/// Returns whether a record turns retention off, so that later expiries are not logged.
+pub(crate) fn ends_history(record: &Record<'_>) -> bool {
+    record.kind == LAYOUT && Retention::of(record).has_ended()
 }
 
 impl Engine {
