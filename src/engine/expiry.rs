@@ -23,6 +23,8 @@ pub struct ExpiryCycle {
     partition: u16,
     /// Since when long commands have kept it from partitions, in Unix milliseconds.
     passed_over: BTreeMap<PartitionId, u64>,
+    /// The last two samples of each followed partition's time, while expiries are logged.
+    leader_times: BTreeMap<PartitionId, (u64, u64)>,
 }
 
 impl ExpiryCycle {
@@ -49,9 +51,7 @@ impl ExpiryCycle {
                         .is_some_and(|it| it.standing().filling.is_some());
                 if partition.due_at() < now_ms && !partition.is_sealed() && !is_filling {
                     let now_ms = match partition.is_ordered() {
-                        true if is_logged && !partition.is_led() => {
-                            partition.time().saturating_sub(LEFT_TO_LEADER_MS)
-                        }
+                        true if is_logged && !partition.is_led() => self.earlier_time(&partition),
                         true => engine.pass_time(&mut partition, now_ms),
                         false => now_ms,
                     };
@@ -88,6 +88,16 @@ impl ExpiryCycle {
         }
         engine.tell_departed();
         spent >= budget
+    }
+
+    /// Returns a time of a followed partition whose expiries the leader has had long enough to log. Subtracting would not
+    /// do, since the time jumps after an outage.
+    fn earlier_time(&mut self, partition: &PartitionGuard<'_>) -> u64 {
+        let (earlier, last) = self.leader_times.entry(partition.id()).or_default();
+        if partition.time() >= *last + LEFT_TO_LEADER_MS {
+            *earlier = std::mem::replace(last, partition.time());
+        }
+        *earlier
     }
 
     /// Locks a partition, unless a long command has it. Long commands that follow each other are waited for at last.

@@ -235,3 +235,17 @@ fn logged_expiries_leave_followers_with_the_versions_of_their_leader() {
     assert_eq!(state(&follower), state(&leader));
     assert_eq!(state(&follower)[1].unwrap().1, Some(1));
 }
+
+#[test]
+fn a_follower_waits_for_its_leaders_expiries_after_an_outage_but_not_for_ever() {
+    let directory = tempdir().unwrap();
+    let (engine, mut cycle) = (follower(directory.path()), ExpiryCycle::default());
+    follow(&engine, at(FIRST, 2), "b", NOW_MS);
+    let is_kept = [3600, 3659, 3660].map(|seconds: u32| {
+        let now_ms = NOW_MS + 1000 * u64::from(seconds);
+        follow(&engine, at(FIRST, seconds), "c", now_ms);
+        cycle.step(&engine, 100, now_ms);
+        engine.store.lock(BOTH[0]).find(DATABASE, b"b", 0).is_some()
+    });
+    assert_eq!(is_kept, [true, true, false]);
+}
