@@ -294,7 +294,7 @@ pub async fn checkpoint(node: Arc<Node>) {
             () = node.engine.log().wait_until_short() => {}
             () = node.engine.tiering().checkpoint_wanted() => {}
         }
-        if node.engine.keeps_changes() && node.engine.has_old_segments() {
+        if node.engine.has_old_segments() {
             let engine = node.engine.clone();
             // Fails only when the runtime ends.
             let _ = tokio::task::spawn_blocking(move || engine.trim_history()).await;

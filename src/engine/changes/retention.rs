@@ -163,14 +163,15 @@ impl Engine {
         self.log.request_sync();
     }
 
-    /// Returns whether there are segments that recovery does not need.
+    /// Returns whether a present or former history has segments that recovery does not need.
     pub(crate) fn has_old_segments(&self) -> bool {
-        self.log.oldest().segment() < self.checkpoints.status().log_start.segment()
+        let is_history = self.keeps_changes() || self.retention.lock().has_ended();
+        is_history && self.log.oldest().segment() < self.checkpoints.status().log_start.segment()
     }
 
     /// Removes the history beyond `change-log-size`, and as much more as writes need of the disk. Blocks.
     pub(crate) fn trim_history(&self) {
-        if self.keeps_changes()
+        if self.has_old_segments()
             && let Err(error) = self.trim_log(self.checkpoints.status().log_start)
         {
             tracing::warn!(%error, "can't remove old log segments");

@@ -296,3 +296,14 @@ fn history_gives_way_on_a_full_disk() {
     assert!(!engine.has_old_segments());
     assert_eq!(read(&engine, &mut cursor), "0 Lost, 1 Lost");
 }
+
+#[test]
+fn turning_retention_off_frees_the_disk_without_a_checkpoint() {
+    let directory = tempdir().unwrap();
+    let engine = retaining(directory.path());
+    (0..2).for_each(|_| fill_segment(&engine));
+    let oldest = engine.log.oldest();
+    engine.set_change_log_size(0);
+    engine.trim_history();
+    assert!(engine.log.oldest() > oldest);
+}

@@ -31,6 +31,20 @@ fn make_room_in(server: &Server, mount: &Path) {
 }
 
 #[test]
+fn history_is_dropped_before_a_write_is_refused() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let options = Options::new(Program::Subject)
+        .flag("log-segment-size", "1mb")
+        .flag("change-log-size", "1gb");
+    let server = on_small_disk(options, temporary.path());
+    let (mut client, value) = (server.connect(), "x".repeat(100_000));
+    for _ in 0..600 {
+        let reply = client.call(&["SET", "big", &value]);
+        assert!(reply.is_ok(), "{reply}");
+    }
+}
+
+#[test]
 fn writes_are_refused_and_resume() {
     refuse_and_resume("os");
     refuse_and_resume("everysec");
