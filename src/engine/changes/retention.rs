@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::standalone::Terms;
 use crate::engine::checkpoint::{LAYOUT_BYTES, layout_payload};
+use crate::engine::history::history_start;
 use crate::engine::ordered::numbers;
 use crate::engine::{Engine, LAYOUT, MANY};
 use crate::order::Position;
@@ -167,6 +168,16 @@ impl Engine {
     pub(crate) fn has_old_segments(&self) -> bool {
         let is_history = self.keeps_changes() || self.retention.lock().has_ended();
         is_history && self.log.oldest().segment() < self.checkpoints.status().log_start.segment()
+    }
+
+    /// Returns the oldest offset that is worth sending to a peer that has got as far as another. If it needs a
+    /// resynchronization anyway, the history would only delay that.
+    pub(crate) fn oldest_for_peer(&self, reached: LogOffset) -> LogOffset {
+        let oldest = self.log.oldest();
+        match self.keeps_changes() && reached < oldest {
+            true => oldest.max(history_start(self.checkpoints.status().log_start)),
+            false => oldest,
+        }
     }
 
     /// Removes the history beyond `change-log-size`, and as much more as writes need of the disk. Blocks.

@@ -307,3 +307,13 @@ fn turning_retention_off_frees_the_disk_without_a_checkpoint() {
     engine.trim_history();
     assert!(engine.log.oldest() > oldest);
 }
+
+#[test]
+fn a_peer_is_sent_the_history_only_if_it_can_continue_there() {
+    let directory = tempdir().unwrap();
+    let engine = retaining(directory.path());
+    (0..4).for_each(|_| fill_segment(&engine));
+    let oldest = engine.log.oldest();
+    assert_eq!(engine.oldest_for_peer(oldest), oldest);
+    assert!(engine.oldest_for_peer(LogOffset::ZERO) > oldest);
+}

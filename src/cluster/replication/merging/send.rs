@@ -110,7 +110,7 @@ impl<'a> Stream<'a> {
                 // lost the end of.
                 self.peer.open_gap();
                 tracing::warn!(peer = %self.peer.id, %error, "the peer can't resume the log stream from its offset: resynchronizing by comparing all data");
-                log.tail(log.oldest())?
+                log.tail(self.replication.engine.oldest_for_peer(position))?
             }
         };
         loop {

@@ -90,7 +90,7 @@ async fn open(
     let needed = || replication.ordered.leaders.needed_from();
     let from = followed.max(needed().unwrap_or_else(|| log.appended()));
     let from = from.min(log.appended());
-    let oldest = log.oldest().max(sound_from);
+    let oldest = replication.engine.oldest_for_peer(followed).max(sound_from);
     let gap = from < oldest || followed > log.appended();
     replication.compare_copies(peer, &news, if gap { LogOffset::MAX } else { followed });
     peer.lacks.begin_again();
