@@ -79,8 +79,10 @@ fn majority_writes_become_strict_once_the_last_node_is_upgraded() {
     upgrade(&mut first);
     wait_for(&first, "COTERIE.POLICY GET 0", "available");
     wait_for(&first, "CLUSTER INFO", "answers=1");
-    let refusal = first.connect().run("CONFIG SET leader-zone west");
-    assert!(refusal.is_error("ERR A node runs"), "{refusal}");
+    for setting in ["leader-zone west", "change-log-size 1gb"] {
+        let refusal = first.connect().run(&format!("CONFIG SET {setting}"));
+        assert!(refusal.is_error("ERR A node runs"), "{refusal}");
+    }
     let refusal = first.connect().run(&format!(
         "COTERIE.REGION FOLLOW 127.0.0.1 {}",
         second.port()

@@ -31,20 +31,32 @@ fn entries<'n>(config: &Config, names: impl Iterator<Item = &'n [u8]>) -> Entrie
         .collect()
 }
 
+/// Refuses settings that an older node would defeat: it hands the leadership back, and logs no expiries. One that is
+/// offline doesn't count, since its site may be lost.
+fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
+    let unset: [(&[u8], &[u8]); 2] = [(leader_zone::NAME, b""), (b"change-log-size", b"0")];
+    for (name, off) in unset {
+        let value = settings.get(&(Topic::Setting, name.to_vec()));
+        if value.is_some_and(|it| it[..] != *off)
+            && node
+                .others()
+                .is_some_and(|it| it.has_peer_before(REGIONS_VERSION))
+        {
+            return Err(CommandError::err(format!(
+                "A node runs a version without {}. Upgrade all nodes first",
+                name.escape_ascii()
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Executes a `CONFIG SET` that names cluster-wide settings. Its other settings change once those are agreed.
 pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred, CommandError> {
     let wanted = changed(&call.node.config.load(), pairs)?;
     let mut names = pairs.iter().map(|(name, _)| *name);
     let settings = entries(&wanted, names.clone());
-    let zone = settings.get(&(Topic::Setting, leader_zone::NAME.to_vec()));
-    // An older node would hand the leadership back. One that is offline doesn't count, since its site may be lost.
-    if zone.is_some_and(|it| !it.is_empty())
-        && (call.node.others()).is_some_and(|it| it.has_peer_before(REGIONS_VERSION))
-    {
-        return Err(CommandError::line(
-            "ERR A node runs a version without leader-zone. Upgrade all nodes first",
-        ));
-    }
+    check_versions(call.node, &settings)?;
     let has_password = names.any(|name| Config::cluster_wide(name) == Some(PASSWORD));
     let own = pairs.iter().filter(|(name, _)| entry_name(name).is_none());
     let own: Vec<_> = own
