@@ -235,7 +235,9 @@ impl Visitor {
                     Outcome::Refused(data.to_string())
                 }
                 Some("DAMAGED") if history.has_damage => Outcome::Refused(data.to_string()),
-                Some("READONLY") if history.was_sealed => Outcome::Refused(data.to_string()),
+                Some("READONLY" | "EXECABORT") if history.was_sealed => {
+                    Outcome::Refused(data.to_string())
+                }
                 _ => panic!("call {number} is answered {data}"),
             },
             Frame::Null if call.writes => Outcome::Refused(CHANGED.to_owned()),

@@ -459,6 +459,15 @@ impl World {
         holders.filter_map(|number| self.machines[number].process.as_ref())
     }
 
+    /// Returns the machine that leads a partition, or that of its first replica during an election.
+    fn leading_machine(&self, id: PartitionId) -> usize {
+        let leader = self
+            .holders(id)
+            .find(|it| it.node.engine.copy_of(id).leads());
+        let process = leader.or(self.holders(id).next()).expect("a replica runs");
+        machine_of(process.replication.peers.own().id)
+    }
+
     /// Returns whether all partitions have a leader, and all their copies.
     fn is_in_step(&self) -> bool {
         let is_in_step = |id| {

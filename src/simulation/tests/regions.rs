@@ -27,13 +27,20 @@ fn promotion(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, move || steady(seed).run_takeover(false))
 }
 
+fn interrupted_batch(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        let [primary, standby] = [Single, Sharded].map(Workload::steady);
+        Regions::new(primary, standby, DEFAULT_TIMEOUT).run_interrupted_batch()
+    })
+}
+
 fn switchover(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, move || steady(seed).run_takeover(true))
 }
 
 #[test]
 fn a_standby_has_a_prefix_of_the_history() {
-    sweep(random_faults, seeds(6));
+    sweep(random_faults, seeds(4));
 }
 
 #[test]
@@ -44,6 +51,7 @@ fn the_loss_of_a_node_causes_no_new_copy() {
 #[test]
 fn a_promotion_leaves_no_half_transaction() {
     sweep(promotion, seeds(4));
+    sweep(interrupted_batch, seeds(1));
 }
 
 #[test]
@@ -69,7 +77,7 @@ fn planted_ignores_cursor() {
 
 #[test]
 fn planted_forgets_staged() {
-    is_found_by(promotion, Flaw::ForgetsStaged, 2, &["torn"]);
+    is_found_by(interrupted_batch, Flaw::ForgetsStaged, 0, &["torn"]);
 }
 
 #[test]

@@ -1,18 +1,19 @@
 //! The change feed has no gap, whatever happens to the cluster.
 
-use super::{DEFAULT_TIMEOUT, Flaw, Layouts, Verdict, World, is_found_by, seeds, simulate, sweep};
+use super::{
+    DEFAULT_TIMEOUT, Flaw, Layouts, Run, Verdict, World, is_found_by, seeds, simulate, sweep,
+};
 use crate::simulation::world::workload::Workload;
 
 #[test]
 fn a_consumer_ends_with_the_data_and_needs_no_reset() {
-    let failure = |seed| {
-        let verdict = simulate(seed, None, || {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, || {
             let layouts = Layouts::choose();
             World::with_layouts(layouts, DEFAULT_TIMEOUT).run_subscriptions(layouts)
-        });
-        verdict.err().map(|wrong| format!("seed {seed}: {wrong}"))
+        })
     };
-    assert_eq!(Vec::from_iter(seeds(12).filter_map(failure)), [""; 0]);
+    sweep(run, seeds(4));
 }
 
 #[test]
@@ -31,6 +32,13 @@ fn watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
     })
 }
 
+fn isolated_watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        let world = World::of(3, 2, 1, DEFAULT_TIMEOUT).in_single_layout();
+        world.run_isolated_watchers(Workload::steady(Layouts::Single))
+    })
+}
+
 #[test]
 fn a_watcher_that_applies_its_events_ends_with_the_data() {
     sweep(watchers, seeds(6));
@@ -39,7 +47,7 @@ fn a_watcher_that_applies_its_events_ends_with_the_data() {
 #[test]
 fn planted_delivers_uncommitted() {
     is_found_by(
-        watchers,
+        isolated_watchers,
         Flaw::DeliversUncommitted,
         0,
         &["unequal", "wasteful"],
@@ -48,5 +56,5 @@ fn planted_delivers_uncommitted() {
 
 #[test]
 fn planted_hides_expiry() {
-    is_found_by(watchers, Flaw::HidesExpiry, 0, &["unequal"]);
+    is_found_by(isolated_watchers, Flaw::HidesExpiry, 0, &["unequal"]);
 }

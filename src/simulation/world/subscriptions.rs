@@ -54,10 +54,7 @@ impl World {
         for consumer in [&live, &late] {
             self.catch_up(consumer)?;
             for id in self.ids() {
-                let leader = self
-                    .holders(id)
-                    .find(|it| it.node.engine.copy_of(id).leads());
-                let node = &leader.or(self.holders(id).next()).expect("all run").node;
+                let node = &self.running(self.leading_machine(id)).node;
                 let differences = consumer.lock().differences(node, id, &Scope::default());
                 if !differences.is_empty() {
                     return Err(format!("unequal: a consumer, in {differences:?}"));

@@ -152,13 +152,40 @@ impl Client {
 }
 
 impl World {
-    /// Each watcher must end with the data that commands read.
-    pub fn run_watchers(mut self, workload: Workload) -> Result<Vec<Call>, String> {
+    /// Watchers follow during random faults.
+    pub fn run_watchers(self, workload: Workload) -> Result<Vec<Call>, String> {
+        self.watch_during(workload, |world, _| world.disturb(workload))
+    }
+
+    /// The node with most watchers is cut off, and logs writes that will be lost.
+    pub fn run_isolated_watchers(self, workload: Workload) -> Result<Vec<Call>, String> {
+        self.watch_during(workload, |world, elapsed| {
+            if elapsed != 1000 {
+                return;
+            }
+            for other in 1..world.machines.len() {
+                for (from, to) in [(0, other), (other, 0)] {
+                    world.network.path(from, to).cut_until = world.now + 500;
+                }
+            }
+            for tag in TAGS {
+                let commands = format!("SELECT 1;APPEND log{{{tag}}} lost,");
+                world.send_client(0, |it| async move { drop(run(&it.node, &commands).await) });
+            }
+        })
+    }
+
+    /// Lets clients write and watch. `disturb` is called each millisecond with the elapsed time.
+    fn watch_during(
+        mut self,
+        workload: Workload,
+        disturb: impl Fn(&mut World, Ms),
+    ) -> Result<Vec<Call>, String> {
         self.prepare(workload);
         self.heal()?;
         // Many watchers of one node share a reader.
         let mut clients = Vec::from_iter((0..one_of(&[2, 7])).map(|it| Client::new(it, self.now)));
-        for _ in 0..1500 {
+        for elapsed in 0..1500 {
             for client in clients.iter_mut().filter(|_| one_in(400)) {
                 client.connection.take().inspect(JoinHandle::abort);
                 client.away_until = self.now + one_of(&[0, 0, 50, 600]);
@@ -166,10 +193,19 @@ impl World {
             if one_in(6) {
                 self.send_write(workload);
             }
-            self.disturb(workload);
+            disturb(&mut self, elapsed);
             self.connect(&mut clients)?;
             self.work(64)?;
         }
+        self.judge_watchers(clients, workload)
+    }
+
+    /// Each watcher must end with the data that commands read.
+    fn judge_watchers(
+        mut self,
+        mut clients: Vec<Client>,
+        workload: Workload,
+    ) -> Result<Vec<Call>, String> {
         self.faults.over_at = self.faults.over_at.max(self.now);
         self.heal()?;
         self.pass(EXPIRED_AFTER)?;

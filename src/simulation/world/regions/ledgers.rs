@@ -26,6 +26,11 @@ pub async fn append(node: Arc<Node>, now: Ms, acknowledged: Arc<Mutex<Vec<String
     }
 }
 
+/// Returns whether encoded effects have an entry for all ledgers.
+pub fn are_all_in(effects: &[u8]) -> bool {
+    String::from_utf8_lossy(effects).contains(&String::from_iter(TAGS))
+}
+
 impl Ledgers {
     pub async fn read(node: Arc<Node>) -> Result<Ledgers, String> {
         let reads = TAGS.map(|tag| format!("GETRANGE ledger{{{tag}}} 0 -1"));

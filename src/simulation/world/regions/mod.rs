@@ -100,6 +100,27 @@ impl Regions {
             .map(|()| Vec::new())
     }
 
+    /// A sharded standby is promoted after its runner has failed between the parts of a transaction (S10).
+    pub fn run_interrupted_batch(mut self) -> Result<Vec<Call>, String> {
+        let snapshot = self.follow()?;
+        self.catch_up()?;
+        self.writes_until = self.deadline();
+        for is_wanted in [false, true] {
+            while ledgers::are_all_in(&self.sides[STANDBY].staged()) != is_wanted {
+                if self.now() > self.writes_until {
+                    return Err("stuck: no transaction is staged".to_owned());
+                }
+                self.step()?;
+            }
+        }
+        let world = &mut self.sides[STANDBY].world;
+        let [runner, other] = [0, 1].map(|id| world.leading_machine(PartitionId(id)));
+        world.network.path(runner, other).cut_until = world.now + 100;
+        self.pass(60)?;
+        self.sides[STANDBY].fail(Fault::PowerLoss, runner);
+        self.change_roles(&snapshot, false).map(|()| Vec::new())
+    }
+
     /// Each side loses a node. The standby must catch up without those, and without a new copy.
     pub fn run_lost_nodes(mut self) -> Result<Vec<Call>, String> {
         let snapshot = self.follow()?;
@@ -107,18 +128,14 @@ impl Regions {
         self.sides[STANDBY].resets = 0;
         for side in one_of(&[[PRIMARY, STANDBY], [STANDBY, PRIMARY]]) {
             self.pass(random_range(0..200))?;
-            let world = &mut self.sides[side].world;
+            let side = &mut self.sides[side];
             // The first node is the most likely to have the link.
-            let victim = one_of(&[0, random_range(0..world.machines.len())]);
-            let fault = one_of(&[Fault::Kill, Fault::Stop, Fault::PowerLoss]);
-            world.faults.begin(
-                fault,
+            let victim = one_of(&[0, random_range(0..side.world.machines.len())]);
+            side.fail(
+                one_of(&[Fault::Kill, Fault::Stop, Fault::PowerLoss]),
                 victim,
-                world.now..world.now + 300,
-                &mut world.machines,
-                &mut world.network,
             );
-            world.machines[victim].down_until = Ms::MAX;
+            side.world.machines[victim].down_until = Ms::MAX;
         }
         self.pass(200)?;
         self.catch_up()?;
@@ -229,10 +246,7 @@ impl Regions {
         let [primary, standby] = self.sides.each_ref().map(|it| &it.world);
         for id in primary.ids() {
             let data = |it: &Process| contents(it.node.engine.store(), id, &Scope::default());
-            let leader = primary
-                .holders(id)
-                .find(|it| it.node.engine.copy_of(id).leads());
-            let expected = data(leader.or(primary.holders(id).next()).expect("all run"));
+            let expected = data(primary.running(primary.leading_machine(id)));
             for replica in standby.holders(id) {
                 prefix::check_equal(&data(replica), &expected)
                     .map_err(|keys| format!("unequal: {keys}"))?;

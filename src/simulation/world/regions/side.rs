@@ -1,13 +1,17 @@
 //! A cluster with a role, on which it agrees at once. Its nodes learn of it late.
 
+use coterie_protocol::PartitionId;
+
 use crate::config::Address;
 use crate::node::region::{Link, Region, Role};
 use crate::regions::link;
 use crate::seams::random_range;
+use crate::simulation::faults::Fault;
 use crate::simulation::process::Process;
 use crate::simulation::world::World;
 use crate::simulation::world::workload::Workload;
 use crate::simulation::{Ms, one_in};
+use crate::store::region::Name;
 
 pub struct Side {
     pub world: World,
@@ -68,6 +72,26 @@ impl Side {
             .region
             .state()
             .is_some_and(|it| it.epoch == self.region.epoch)
+    }
+
+    /// Begins a fault that is long enough for a failover.
+    pub fn fail(&mut self, fault: Fault, victim: usize) {
+        let world = &mut self.world;
+        let time = world.now..world.now + 300;
+        world
+            .faults
+            .begin(fault, victim, time, &mut world.machines, &mut world.network);
+    }
+
+    /// Returns the parts that the runner has staged, which may not be committed yet.
+    pub fn staged(&self) -> Vec<u8> {
+        let runner = self.world.leading_machine(PartitionId(0));
+        let store = self.world.running(runner).node.engine.store();
+        store
+            .lock(PartitionId(0))
+            .region()
+            .get(Name::Staged)
+            .to_vec()
     }
 
     pub fn is_healthy(&self) -> bool {
