@@ -237,7 +237,7 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
     drop(pausing);
     // It commits only if its decision comes before the seal of that partition.
     let outcome = writer.read();
-    let written = if outcome.text().contains("READONLY") {
+    let written = if outcome.is_error("READONLY") {
         "0"
     } else {
         "2"
