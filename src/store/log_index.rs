@@ -12,9 +12,12 @@ use crate::wal::LogOffset;
 const RECENT: usize = 32;
 /// Of older anchors, one is kept for each term and for this many bytes of the log.
 pub(crate) const ANCHOR_SPACING_BYTES: u32 = 16 << 20;
+/// Number of former indexes that are kept.
+const FORMER_MAX: usize = 16;
 /// Flags of an encoded anchor.
 const FORMER: u8 = 2;
 const MERGED: u8 = 4;
+const FIRST_OF_FORMER: u8 = 8;
 
 /// A point from which a partition's history can be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,8 +37,8 @@ pub(crate) struct LogIndex {
     anchors: Vec<Anchor>,
     /// Whether a resynchronization has begun that does not continue the history.
     is_interrupted: bool,
-    /// The index up to the last move away or full resynchronization. Its history may end in abandoned changes.
-    former: Option<Box<LogIndex>>,
+    /// The indexes up to each move away or full resynchronization, oldest first. Each may end in abandoned changes.
+    former: Vec<LogIndex>,
     /// The index of the eventually consistent databases, in which their latest version stands for a position.
     merged: Option<Box<LogIndex>>,
 }
@@ -79,7 +82,8 @@ impl LogIndex {
             .last()
             .is_some_and(|it| it.position.term > Term::ZERO)
         {
-            self.former.get_or_insert_default().anchors = std::mem::take(&mut self.anchors);
+            if self.former.len() >= FORMER_MAX { self.former.remove(0); }
+self.former.push(LogIndex { anchors: std::mem::take(&mut self.anchors), ..LogIndex::default() });
         }
     }
 
@@ -89,8 +93,9 @@ impl LogIndex {
         self.anchors.drain(..removed);
         self.former
             .iter_mut()
-            .chain(&mut self.merged)
+            .chain(self.merged.as_deref_mut())
             .for_each(|it| it.remove_before(oldest));
+self.former.retain(|it| !it.anchors.is_empty());
     }
 
     /// Returns the present or former index whose history reaches a term, preferably from a position on. Up to a committed
@@ -99,8 +104,8 @@ impl LogIndex {
         let Some(term) = term else {
             return Some(self);
         };
-        let both = std::iter::once(self).chain(self.former.as_deref());
-        both.filter(|index| index.anchors.iter().any(|it| it.position.term == term))
+        let all = std::iter::once(self).chain(self.former.iter().rev());
+ all.filter(|index| index.anchors.iter().any(|it| it.position.term == term))
             .min_by_key(|index| index.anchors[0].position.max(from))
     }
 
@@ -111,14 +116,14 @@ impl LogIndex {
     }
 
     /// Appends whether it is interrupted `u8`, then the anchors: term, end, version and offset as little-endian `u64`s, and
-    /// flags `u8` (1 for a rewind, 2 in the former index, 4 in that of merged changes).
+    /// flags `u8` (1 for a rewind, 8 for the first of a former index, 2 for its others, 4 in that of merged changes).
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(self.is_interrupted.into());
         let former = self
             .former
             .iter()
-            .flat_map(|it| &it.anchors)
-            .map(|it| (it, FORMER));
+            .flat_map(|it| it.anchors.iter().enumerate())
+            .map(|(at, it)| (it, if at == 0 { FIRST_OF_FORMER } else { FORMER }));
         let merged = self
             .merged
             .iter()
@@ -149,8 +154,9 @@ impl LogIndex {
                 return None;
             };
             let [term, end, version, offset] = [term, end, version, offset].map(u64::from_le_bytes);
+if flags & !1 == FIRST_OF_FORMER { index.former.push(LogIndex::default()); }
             let anchors = match flags & !1 {
-                FORMER => &mut index.former.get_or_insert_default().anchors,
+                FIRST_OF_FORMER | FORMER => &mut index.former.last_mut()?.anchors,
                 MERGED => &mut index.merged.get_or_insert_default().anchors,
                 _ => &mut index.anchors,
             };
@@ -240,6 +246,29 @@ mod tests {
         assert_eq!(index.find(at(981)), Some((anchor(981, 981, false), vec![])));
         index.remove_before(LogOffset::new(1, 40 << 20));
         assert_eq!(index.find(at(47)), None);
+    }
+
+    #[test]
+    fn the_history_before_several_resynchronizations_stays_apart_and_can_be_found() {
+        let of = |term: u32, end| Anchor {
+            position: Position::from_bits((term.into(), end)),
+            ..anchor(0, term, false)
+        };
+        let (mut index, mut encoded) = (LogIndex::default(), Vec::new());
+        for term in 1..4 {
+            index.add(of(term, 8));
+            index.add(of(term, 16));
+            index.state_changed(State::Filling(Term::ZERO));
+            index.state_changed(State::InStep);
+        }
+        index.encode(&mut encoded);
+        let mut index = LogIndex::decode(&encoded).unwrap();
+        for term in 1..4 {
+            let found = index.leading_to(Some(of(term, 8).position.term), Position::ZERO);
+            assert_eq!(found.unwrap().anchors, [of(term, 8), of(term, 16)]);
+        }
+        index.remove_before(of(3, 8).offset);
+        assert_eq!(index.former.len(), 1);
     }
 
     #[test]
