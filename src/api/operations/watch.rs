@@ -8,6 +8,7 @@ use crate::api::connection::InProgress;
 use crate::api::{ApiError, Caller, ErrorKind};
 use crate::changes::Keys;
 use crate::changes::watch::{COMMAND, HEARTBEAT, Selection, Watcher, admit_key};
+use crate::executor::CommandError;
 
 struct Pages {
     caller: Caller,
@@ -65,6 +66,10 @@ impl Pages {
             // Either permission may have been revoked. Deleting a user may also close its connection.
             self.caller.check_permission(&COMMAND)?;
             self.caller.select(self.caller.database().0.into())?;
+            // Unlike a RESP connection, one of this port serves no further request of a disabled user.
+            if !self.caller.account().user().is_on {
+                return Err(CommandError::line("NOPERM this user was disabled").into());
+            }
             let Some(page) = page.transpose()? else {
                 let message =
                     "The node is closing this connection. Resume the watch with its last cursor.";

@@ -63,6 +63,7 @@ fn server_sent_events_resume_and_end_with_a_reason() {
     for revocation in [
         "SETUSER ada -select",
         "SETUSER ada resetkeys",
+        "SETUSER ada off",
         "DELUSER ada",
     ] {
         run_all(client, "ACL SETUSER ada on >word +coterie.watch +select ~b");
