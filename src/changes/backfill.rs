@@ -47,6 +47,14 @@ impl Backfill {
         Some(self.hosts[self.untried])
     }
 
+    /// Has the node that was asked last follow the remaining ones.
+    pub fn ask_again(&mut self) {
+        if let Some(hosts) = self.hosts.get_mut(..=self.untried) {
+            hosts.rotate_right(1);
+            self.untried += 1;
+        }
+    }
+
     /// Notes how a node's source has ended.
     pub fn ended(&mut self, gap: &Gap, cursor: &Cursor) {
         let lacks = |id: &PartitionId| gap.elsewhere.contains_key(id) || gap.lost.contains(id);
@@ -66,5 +74,23 @@ impl Backfill {
         if !earlier.is_empty() {
             *self = Backfill::new(earlier, cursor, std::mem::take(&mut self.hosts));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_node_is_asked_again_after_the_others() {
+        let other = Some(coterie_protocol::NodeId([1; 20]));
+        let targets = Targets::from([(PartitionId(0), Position::from_bits((1, 8)))]);
+        let mut backfill = Backfill::new(targets, &Cursor::new(0, 1), vec![None, other]);
+        assert_eq!(backfill.next_host(), Some(other));
+        backfill.ask_again();
+        assert_eq!(
+            [(); 3].map(|()| backfill.next_host()),
+            [Some(None), Some(other), None]
+        );
     }
 }

@@ -199,8 +199,14 @@ impl Fetcher {
             Ok(fetched) => fetched,
             // The setting may not have reached that node yet.
             Err(ChangesError::Unavailable | ChangesError::Disabled) => {
-                // Its source may only have waited too long for the consumer, so the search begins anew.
-                self.backfill.take_if(|_| open.has_answered);
+                // A short silence, or a source that has waited too long for the consumer, must not cause a reset.
+                if let Some(backfill) = &mut self.backfill
+                    && self
+                        .failing_since
+                        .is_none_or(|it| it.elapsed() < PATIENCE / 2)
+                {
+                    backfill.ask_again();
+                }
                 return self.retry().map(|()| Update::default());
             }
             Err(error) => return self.retry().and(Err(error)),
@@ -262,6 +268,6 @@ impl Fetcher {
             hosts(&self.node)
         };
         self.backfill = Some(Backfill::new(gap.elsewhere, &self.cursor, hosts));
-        self.last_backfill = attempt;
+        (self.last_backfill, self.failing_since) = (attempt, None);
     }
 }

@@ -82,8 +82,13 @@ impl LogIndex {
             .last()
             .is_some_and(|it| it.position.term > Term::ZERO)
         {
-            if self.former.len() >= FORMER_MAX { self.former.remove(0); }
-self.former.push(LogIndex { anchors: std::mem::take(&mut self.anchors), ..LogIndex::default() });
+            if self.former.len() >= FORMER_MAX {
+                self.former.remove(0);
+            }
+            self.former.push(LogIndex {
+                anchors: std::mem::take(&mut self.anchors),
+                ..LogIndex::default()
+            });
         }
     }
 
@@ -95,7 +100,7 @@ self.former.push(LogIndex { anchors: std::mem::take(&mut self.anchors), ..LogInd
             .iter_mut()
             .chain(self.merged.as_deref_mut())
             .for_each(|it| it.remove_before(oldest));
-self.former.retain(|it| !it.anchors.is_empty());
+        self.former.retain(|it| !it.anchors.is_empty());
     }
 
     /// Returns the present or former index whose history reaches a term, preferably from a position on. Up to a committed
@@ -105,7 +110,7 @@ self.former.retain(|it| !it.anchors.is_empty());
             return Some(self);
         };
         let all = std::iter::once(self).chain(self.former.iter().rev());
- all.filter(|index| index.anchors.iter().any(|it| it.position.term == term))
+        all.filter(|index| index.anchors.iter().any(|it| it.position.term == term))
             .min_by_key(|index| index.anchors[0].position.max(from))
     }
 
@@ -154,7 +159,9 @@ self.former.retain(|it| !it.anchors.is_empty());
                 return None;
             };
             let [term, end, version, offset] = [term, end, version, offset].map(u64::from_le_bytes);
-if flags & !1 == FIRST_OF_FORMER { index.former.push(LogIndex::default()); }
+            if flags & !1 == FIRST_OF_FORMER {
+                index.former.push(LogIndex::default());
+            }
             let anchors = match flags & !1 {
                 FIRST_OF_FORMER | FORMER => &mut index.former.last_mut()?.anchors,
                 MERGED => &mut index.merged.get_or_insert_default().anchors,
