@@ -356,7 +356,12 @@ fn planted_reads_without_lease() {
 
 #[test]
 fn planted_promises_during_lease() {
-    is_found(Flaw::PromisesDuringLease, 52, &["stale"]);
+    is_found_by(
+        stretch::shortened_lease,
+        Flaw::PromisesDuringLease,
+        0,
+        &["stale"],
+    );
 }
 
 #[test]

@@ -85,18 +85,19 @@ fn leaders_move_to_their_zone() {
     );
 }
 
+pub(super) fn shortened_lease(seed: u64, flaw: Option<Flaw>) -> super::Verdict {
+    simulate(seed, flaw, move || {
+        three_nodes(DEFAULT_TIMEOUT)
+            .stretched(0, 400)
+            .run_shortened_lease(seed % 2 == 1)
+    })
+}
+
 #[test]
 fn a_lease_outlasts_a_lower_setting_and_a_restart() {
-    let run: Run = |seed, flaw| {
-        simulate(seed, flaw, move || {
-            three_nodes(DEFAULT_TIMEOUT)
-                .stretched(0, 400)
-                .run_shortened_lease(seed % 2 == 1)
-        })
-    };
-    sweep(run, percent_of_seeds(2));
-    is_found_by(run, Flaw::IgnoresLeaseExtension, 0, &["stale"]);
-    is_found_by(run, Flaw::ForgetsLeaseExtension, 1, &["stale"]);
+    sweep(shortened_lease, percent_of_seeds(2));
+    is_found_by(shortened_lease, Flaw::IgnoresLeaseExtension, 0, &["stale"]);
+    is_found_by(shortened_lease, Flaw::ForgetsLeaseExtension, 1, &["stale"]);
 }
 
 #[test]
