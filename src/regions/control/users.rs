@@ -62,7 +62,7 @@ fn are_as_configured(node: &Node) -> bool {
         own.users.len() == users.len()
             && users
                 .iter()
-                .all(|(name, user)| own.users.get(name).map(User::rules) == Some(user.rules()))
+                .all(|(name, user)| own.users.get(name).map(|it| it.rules()) == Some(user.rules()))
     })
 }
 
