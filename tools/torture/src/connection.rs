@@ -108,8 +108,8 @@ pub struct Roaming {
 }
 
 impl Roaming {
-    /// Short, so that it does not sit out a fault at a frozen node.
-    const PATIENCE: Duration = Duration::from_secs(1);
+    /// Long enough for a busy machine, but it does not sit out a long fault at a frozen node.
+    const PATIENCE: Duration = Duration::from_secs(4);
     const MOVES_EVERY: usize = 50;
 
     pub fn new(hosts: Vec<Remote>) -> Self {

@@ -331,3 +331,29 @@ impl Check {
         ))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::watch::Value;
+
+    use super::*;
+
+    #[test]
+    fn any_other_key_value_or_expiry_is_noticed() {
+        let mut mirror = Mirror::default();
+        let event = Event::new(EventType::Set)
+            .with(Field::Key, Value::Bytes(b"k".to_vec()))
+            .with(Field::Value, Value::Bytes(b"v".to_vec()));
+        mirror.apply_event(&event);
+        let checks = mirror.checks("*");
+        for (at, right, wrong) in [
+            (0_usize, "*1\r\n$1\r\nk\r\n", "*0\r\n"),
+            (0, "*1\r\n$1\r\nk\r\n", "*2\r\n$1\r\nk\r\n$1\r\nl\r\n"),
+            (1, "$1\r\nv\r\n", "$1\r\nw\r\n"),
+            (2, ":-1\r\n", ":7\r\n"),
+        ] {
+            assert_eq!(checks[at].verify(right.as_bytes()), Ok(()));
+            assert!(checks[at].verify(wrong.as_bytes()).is_err(), "{wrong}");
+        }
+    }
+}

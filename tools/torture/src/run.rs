@@ -4,6 +4,7 @@ use std::fs;
 use std::io::IsTerminal;
 use std::iter::once;
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use rand::rngs::StdRng;
@@ -201,7 +202,7 @@ impl Run<'_> {
     ) -> (Harm, Result) {
         let (load, number) = (&self.load, self.summary.total.rounds + 1);
         let (fault_seed, load_seed) = (self.random.random(), self.random.random());
-        let mut sequence = Sequence::new(number);
+        let (mut sequence, has_seen) = (Sequence::new(number), AtomicBool::new(false));
         let watchers = self
             .watchers
             .iter_mut()
@@ -213,11 +214,12 @@ impl Run<'_> {
             let suffered = load.during(load_seed, clients, || round.suffer(fault, layout));
             return (round.harm, suffered);
         };
-        clients.extend(sequence.clients(self.cluster.hosts(), standby.hosts()));
+        clients.extend(sequence.clients(self.cluster.hosts(), standby.hosts(), &has_seen));
         let one_leader = keeps_one_leader && standby.has_one_leader();
         let mut regions = Regions::new(&mut self.cluster, standby);
         let suffered = load
             .during(load_seed, clients, || {
+                regions.wait_for_reader(&has_seen)?;
                 regions.suffer(load, fault, layout, fault_seed)
             })
             .and_then(|()| regions.conclude(number, &sequence, one_leader))

@@ -116,7 +116,7 @@ impl fmt::Display for Summary {
             "errors*",
             "longest wait*",
         ];
-        writeln!(f, "{:17}  {}", "fault", COLUMNS.join("  "))?;
+        writeln!(f, "{:22}  {}", "fault", COLUMNS.join("  "))?;
         let rows = self
             .by_fault
             .iter()
@@ -134,7 +134,7 @@ impl fmt::Display for Summary {
             let wait = it
                 .longest_wait
                 .map_or("-".to_owned(), |wait| format!("{} ms", wait / 1000));
-            write!(f, "{name:17}")?;
+            write!(f, "{name:22}")?;
             for (cell, column) in counts.iter().map(u64::to_string).chain([wait]).zip(COLUMNS) {
                 write!(f, "  {cell:>0$}", column.len())?;
             }

@@ -4,6 +4,7 @@ mod faults;
 mod prefix;
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::cluster::Cluster;
@@ -69,6 +70,16 @@ impl<'a, 'r> Regions<'a, 'r> {
         let address = self.primary.hosts()[self.primary.members()[0]].address();
         self.operate(&format!("FOLLOW {address} {PORT}"))?;
         self.wait_until_equal()
+    }
+
+    /// Waits until the clients of a [`Sequence`] work, so that no round passes for lack of reads.
+    pub fn wait_for_reader(&mut self, has_seen: &AtomicBool) -> Result {
+        self.standby.wait_for("a write to reach the standby", |_| {
+            match has_seen.load(Relaxed) {
+                true => Ok(()),
+                false => Err(io::Error::other("no read has shown one")),
+            }
+        })
     }
 
     /// Waits until the standby of a primary without clients has caught up, and has equal data on all its replicas.

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::connection::{Connection, Roaming, numbers, scalars, text};
 use crate::history::{Micros, Outage, time_of_day};
@@ -87,7 +88,13 @@ impl Sequence {
     }
 
     /// Returns the two clients. The writer tries both sides, so that it loses a write if both accept them.
-    pub fn clients(&mut self, primary: Vec<Remote>, standby: Vec<Remote>) -> [Step<'_>; 2] {
+    /// The reader tells when it `has_seen` the first.
+    pub fn clients<'s>(
+        &'s mut self,
+        primary: Vec<Remote>,
+        standby: Vec<Remote>,
+        has_seen: &'s AtomicBool,
+    ) -> [Step<'s>; 2] {
         let (round, acknowledged, reads) = (self.round, &mut self.acknowledged, &mut self.reads);
         let mut reader = Roaming::new(standby.clone());
         let (mut writer, mut number) = (Roaming::new([primary, standby].concat()), 0_i64);
@@ -98,11 +105,10 @@ impl Sequence {
         };
         let look = move || {
             let sent = now();
-            reads.extend(
-                reader
-                    .attempt(|it| read(round, it))
-                    .map(|it| Read::new(sent, now(), &it)),
-            )
+            if let Ok(strings) = reader.attempt(|it| read(round, it)) {
+                reads.push(Read::new(sent, now(), &strings));
+                has_seen.fetch_or(strings.iter().any(|it| !it.is_empty()), Relaxed);
+            }
         };
         [Box::new(write), Box::new(look)]
     }
