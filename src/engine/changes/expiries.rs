@@ -61,7 +61,7 @@ impl Engine {
         };
         let mut rest = expired.iter().peekable();
         while rest.peek().is_some() {
-            let (mut effects, mut database) = (Vec::new(), header.database);
+            let (mut effects, mut database) = (Vec::with_capacity(RECORD_BYTES), header.database);
             encode_expiry(stamped, &mut effects);
             while let Some(next) = rest.next_if(|_| effects.len() < RECORD_BYTES) {
                 if std::mem::replace(&mut database, next.database) != next.database {

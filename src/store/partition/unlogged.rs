@@ -119,9 +119,8 @@ impl Partition {
 
     /// Takes the expiries that precede a change with this version. Those of keys that it wrote itself have to follow it.
     pub(crate) fn take_unlogged(&mut self, before: Version) -> Vec<Expired> {
-        let all = std::mem::take(&mut self.unlogged.all).into_iter();
-        let (earlier, later) = all.partition(|it| it.version < before);
-        self.unlogged.all = later;
+        let mut earlier = std::mem::take(&mut self.unlogged.all);
+        self.unlogged.all = earlier.extract_if(.., |it| it.version >= before).collect();
         self.recheck_unlogged(&|_| true);
         earlier
     }
