@@ -149,13 +149,6 @@ fn claimed(
 }
 
 fn apply(call: &mut Call<'_, '_>, round: Round, parts: &[Part<'_>]) -> CommandResult {
-    if !round.is_forced
-        && parts
-            .iter()
-            .any(|it| it.reset.is_none() && !it.effects.0.is_empty())
-    {
-        check_memory(call)?;
-    }
     let (mut marks, mut writings) = (Vec::new(), Vec::new());
     for (index, part) in parts.iter().enumerate() {
         let key = call.request.get(2 + index).ok_or(MALFORMED)?;
@@ -175,6 +168,9 @@ fn apply(call: &mut Call<'_, '_>, round: Round, parts: &[Part<'_>]) -> CommandRe
         }
         marks.push((key, mark));
         writings.push(Writing::check(call, part.partition, &part.effects.0)?);
+    }
+    if !round.is_forced && parts.iter().all(|it| it.reset.is_none()) {
+        check_memory(call, &writings)?;
     }
     load(call, &writings)?;
     // Nothing may fail from here on, since a mark can't be rolled back.
@@ -269,10 +265,8 @@ fn merge(call: &mut Call<'_, '_>, key: &[u8], effects: &[u8]) -> CommandResult {
             }
         }
     }
-    if last_key.is_some() {
-        check_memory(call)?;
-    }
     let writing = Writing::check(call, call.node.engine.store().partition_of(key), effects)?;
+    check_memory(call, std::slice::from_ref(&writing))?;
     call.reserve_bytes(bytes)?;
     writing.apply(call);
     Ok(())

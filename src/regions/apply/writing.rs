@@ -61,6 +61,20 @@ impl<'e> Writing<'e> {
             })
     }
 
+    fn only_removes(&self) -> bool {
+        self.0.iter().flat_map(|(_, run)| run).all(|effect| {
+            matches!(
+                effect,
+                Effect::Clear
+                    | Effect::Delete { .. }
+                    | Effect::ElementDelete { .. }
+                    | Effect::RangeDelete { .. }
+                    | Effect::AttributeDelete { .. }
+                    | Effect::StreamTrim { .. }
+            )
+        })
+    }
+
     /// Returns the runs of effects on one key. Each other effect is a run of its own.
     fn by_key(&self) -> impl Iterator<Item = (DatabaseId, &[Effect<'e>])> {
         self.0.iter().flat_map(|(database, run)| {
@@ -129,8 +143,11 @@ pub(super) fn load(call: &mut Call<'_, '_>, writings: &[Writing<'_>]) -> Command
     Ok(())
 }
 
-/// Refuses changes far beyond `maxmemory`. A standby can't evict, and needs a margin to follow a primary that is as full.
-pub(super) fn check_memory(call: &Call<'_, '_>) -> CommandResult {
+/// Refuses growth far beyond `maxmemory`. A standby can't evict, and needs a margin to follow a primary that is as full.
+pub(super) fn check_memory(call: &Call<'_, '_>, writings: &[Writing<'_>]) -> CommandResult {
+    if writings.iter().all(Writing::only_removes) {
+        return Ok(());
+    }
     let config = call.node.config.load();
     let used = call.node.engine.store().allocated_bytes() as u64;
     match call.node.eviction(&config) {

@@ -178,6 +178,17 @@ fn a_sharded_standby_outlasts_nodes_of_both_sides_and_completes_a_grouped_record
 }
 
 #[test]
+fn a_full_standby_still_applies_deletes() {
+    let (primary, standby) = (side(1), side(1));
+    write(&primary, 0);
+    follow(&standby, &primary);
+    client(&standby).expect_ok("CONFIG SET maxmemory 1");
+    play(&mut client(&primary), "DEL a; HDEL h{a} f; FLUSHALL");
+    caught_up(&primary);
+    assert_eq!(client(&standby).run("DBSIZE"), Reply::Integer(0));
+}
+
+#[test]
 fn a_promotion_commits_decided_transactions_and_aborts_the_others() {
     let (mut primary, mut standby) = (Cluster::start(setup(2).sharded()), side(1));
     client(&primary).expect_ok("MSET a 0 b 0 c 0 d 0 1{a} 0 1{b} 0");
