@@ -57,13 +57,9 @@ pub(super) fn prepare_for(node: &Node, role: Role) -> io::Result<()> {
 }
 
 fn are_as_configured(node: &Node) -> bool {
-    let users = node.acl.users();
-    node.agreed.own().is_some_and(|own| {
-        own.users.len() == users.len()
-            && users
-                .iter()
-                .all(|(name, user)| own.users.get(name).map(|it| it.rules()) == Some(user.rules()))
-    })
+    node.agreed
+        .own()
+        .is_some_and(|own| own.users == node.acl.users())
 }
 
 /// Notes that the configuration has the present users, so that a primary needs the file no more.

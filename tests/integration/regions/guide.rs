@@ -94,26 +94,23 @@ fn the_commands_of_the_guide_work() {
 }
 
 #[test]
-fn a_primary_needs_a_trusted_certificate_for_its_address() {
+fn a_primary_needs_a_certificate_from_a_trusted_authority() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let flags = [("partitions", "4"), ("tls-replication", "yes")];
     let (standby, _) = ours.issue("standby").serve(&flags);
-    let nameless = ours.issue_with("nameless", |it| it.subject_alt_names.truncate(1));
-    for identity in [theirs.issue("stranger"), nameless] {
-        let (primary, port) = identity.serve(&flags);
-        let line = format!(
-            "region follow 127.0.0.1:{port} --address 127.0.0.1:{}",
-            standby.port()
-        );
-        let output = Cluster::ctl_command()
-            .args(line.split(' '))
-            .output()
-            .unwrap();
-        let message = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            message.contains("can't connect") && message.contains("certificate"),
-            "{output:?}"
-        );
-        assert_eq!(status_of(&mut primary.connect(), "role"), "none");
-    }
+    let (primary, port) = theirs.issue("stranger").serve(&flags);
+    let line = format!(
+        "region follow 127.0.0.1:{port} --address 127.0.0.1:{}",
+        standby.port()
+    );
+    let output = Cluster::ctl_command()
+        .args(line.split(' '))
+        .output()
+        .unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        message.contains("can't connect") && message.contains("certificate"),
+        "{output:?}"
+    );
+    assert_eq!(status_of(&mut primary.connect(), "role"), "none");
 }

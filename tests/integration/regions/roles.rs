@@ -214,7 +214,7 @@ fn transact_until_sealed(mut client: Connection) -> usize {
 
 #[test]
 fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
-    let (east, mut west) = (Cluster::start(setup(2).sharded()), side(2));
+    let (mut east, mut west) = (Cluster::start(setup(2).sharded()), side(2));
     east.set_policy("1", "consistency available");
     east.wait_until_merging(true);
     follow(&west, &east);
@@ -246,9 +246,6 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
     assert_refused(&mut at_east, "SET c 1", "READONLY");
     assert_refused(&mut at_east, "COTERIE.REGION UNLINK", "may be the primary");
     assert_eq!(east.ctl(0, &["region", "status"]).status.code(), Some(2));
-    wait_until("the primary distrusts the remaining node", || {
-        status(&east, "error").contains("majority")
-    });
     west.restart(1);
     west.wait_until_settled(2);
     west.operate(0, &["region", "switchover", "--abort"]);
@@ -302,4 +299,10 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
     assert_same(&west, &east);
     let has_copied = |side: &Cluster| (side.log(0) + &side.log(1)).contains("copying partitions");
     assert!(has_copied(&west) && !has_copied(&east));
+
+    // Of two nodes, only the first votes.
+    east.kill(0);
+    wait_until("the primary distrusts the remaining node", || {
+        status(&west, "error").contains("majority")
+    });
 }
