@@ -107,7 +107,13 @@ impl Case for Lag {
         let others = Others::watch(pair.pids());
         let (tally, lags) = beside(&mut load, || lags(primary, standby, length));
         let (tally, lags, other_percent) = (tally?, lags?, others.percent());
-        let (refused, times) = beside(&mut load, || switch_over(primary, standby));
+        // A standby that is slower than its primary has a backlog, which would grow with the length of the run.
+        generator.drain()?;
+        primary.wait_for_standby()?;
+        let (refused, times) = beside(
+            |until| generator.run(&mut *self.writes, pacing, until),
+            || switch_over(primary, standby),
+        );
         unless_read_only(refused)?;
         let (command, without_writes) = times?;
         // Requests that are still queued must not count as new writes after the return.
