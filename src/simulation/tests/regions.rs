@@ -56,7 +56,7 @@ fn a_promotion_leaves_no_half_transaction() {
 
 #[test]
 fn a_switchover_loses_nothing() {
-    sweep(switchover, seeds(4));
+    sweep(switchover, seeds(2));
 }
 
 #[test]

@@ -91,11 +91,16 @@ impl Regions {
         self.finish(&snapshot)
     }
 
-    /// The standby takes over in the middle of transactions, without any fault.
+    /// The standby takes over in the middle of transactions. A switchover finds it behind.
     pub fn run_takeover(mut self, is_planned: bool) -> Result<Vec<Call>, String> {
         let snapshot = self.follow()?;
         self.catch_up()?;
         self.pass(random_range(0..100))?;
+        if is_planned {
+            let now = self.now();
+            self.wan.begin(Fault::Cut, now, now + 600);
+            self.pass(150)?;
+        }
         self.change_roles(&snapshot, is_planned)
             .map(|()| Vec::new())
     }

@@ -33,6 +33,10 @@ impl Wan {
     pub fn fail(&mut self, now: Ms) {
         let fault = one_of(&[Fault::Cut, Fault::Reset, Fault::Reject, Fault::Loss]);
         let until = now + random_range(1..one_of(&[50, 600]));
+        self.begin(fault, now, until);
+    }
+
+    pub fn begin(&mut self, fault: Fault, now: Ms, until: Ms) {
         tracing::info!(ms = now, until, "FAULT {fault:?} between the regions");
         let paths = (0..PORTS * PORTS).map(|it| (it / PORTS, it % PORTS));
         disturb(&mut self.0, fault, paths.collect(), until);
