@@ -10,6 +10,8 @@ use crate::order::Position;
 /// A search for the changes between a cursor and some targets.
 pub(super) struct Backfill {
     pub targets: Targets,
+    /// The targets that are positions of their own partitions, so that a cursor shows when they are reached.
+    exact: Targets,
     hosts: Vec<Host>,
     /// Number of the hosts that have yet to be asked for these targets.
     untried: usize,
@@ -18,17 +20,20 @@ pub(super) struct Backfill {
 impl Backfill {
     /// A target in a grouped term holds for all partitions, so that records stay whole.
     pub fn new(mut targets: Targets, cursor: &Cursor, hosts: Vec<Host>) -> Backfill {
+        let mut exact = targets.clone();
         if let Some(last) = targets
             .values()
             .copied()
             .filter(|it| it.term.is_grouped())
             .max()
         {
+            exact.retain(|_, it| *it == last);
             let behind = cursor.iter().filter(|(_, it)| it.position < last);
             targets = behind.map(|(partition, _)| (partition, last)).collect();
         }
         Backfill {
             targets,
+            exact,
             untried: hosts.len(),
             hosts,
         }
@@ -57,7 +62,14 @@ impl Backfill {
 
     /// Notes how a node's source has ended.
     pub fn ended(&mut self, gap: &Gap, cursor: &Cursor) {
-        let lacks = |id: &PartitionId| gap.elsewhere.contains_key(id) || gap.lost.contains(id);
+        // A replica that is behind reads to the end of its log, and reports no gap.
+        let is_behind = |id: &PartitionId| {
+            let both = cursor.get(*id).zip(self.exact.get(id));
+            both.is_some_and(|(it, target)| it.position < *target)
+        };
+        let lacks = |id: &PartitionId| {
+            is_behind(id) || gap.elsewhere.contains_key(id) || gap.lost.contains(id)
+        };
         if !self.is_grouped() || !self.targets.keys().any(lacks) {
             self.targets.retain(|id, _| lacks(id));
         }
@@ -79,7 +91,29 @@ impl Backfill {
 
 #[cfg(test)]
 mod tests {
+    use coterie_protocol::Actor;
+
     use super::*;
+    use crate::order::Term;
+
+    #[test]
+    fn a_replica_that_is_behind_does_not_end_the_search() {
+        for term in [Term::ZERO.next(Actor(1)), Term::ZERO.next_grouped(Actor(1))] {
+            let at = |end| Position::from_bits((term.to_bits(), end));
+            let mut cursor = Cursor::new(0, 2);
+            for id in [0, 1].map(PartitionId) {
+                cursor.set(id, Some(Default::default()));
+            }
+            let targets = Targets::from([(PartitionId(1), at(16))]);
+            let mut backfill = Backfill::new(targets, &cursor, vec![None; 3]);
+            for end in [8, 16] {
+                assert!(backfill.next_host().is_some());
+                cursor.change(PartitionId(1), |it| it.position = at(end));
+                backfill.ended(&Gap::default(), &cursor);
+            }
+            assert!(backfill.targets.is_empty());
+        }
+    }
 
     #[test]
     fn a_silent_node_is_asked_again_after_the_others() {
