@@ -86,7 +86,10 @@ fn a_watch_from_now_begins_between_transactions() {
     let server = Server::start(Options::new(Program::Subject).flag("change-log-size", "64mb"));
     let (client, mut writer) = (&mut server.connect(), server.connect());
     let writes = std::thread::spawn(move || {
-        (0..500).for_each(|_| run_all(&mut writer, "MSET a 1 b 1"));
+        for _ in 0..20 {
+            writer.send(&b"MSET a 1 b 1\r\n".repeat(200)).unwrap();
+            (0..200).for_each(|_| assert!(writer.read().is_ok()));
+        }
     });
     while !writes.is_finished() {
         let page = client.run("COTERIE.WATCH now").items();
