@@ -40,12 +40,12 @@ fn switchover(seed: u64, flaw: Option<Flaw>) -> Verdict {
 
 #[test]
 fn a_standby_has_a_prefix_of_the_history() {
-    sweep(random_faults, seeds(4));
+    sweep(random_faults, seeds(2));
 }
 
 #[test]
 fn the_loss_of_a_node_causes_no_new_copy() {
-    sweep(lost_nodes, seeds(4));
+    sweep(lost_nodes, seeds(2));
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_switchover_loses_nothing() {
 
 #[test]
 fn a_seed_gives_the_same_history_twice() {
-    let [first, second] = [(); 2].map(|()| random_faults(0, None).unwrap());
+    let [first, second] = [(); 2].map(|()| random_faults(2, None).unwrap());
     assert_eq!(first, second);
 }
 

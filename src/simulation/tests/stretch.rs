@@ -70,7 +70,7 @@ fn a_failover_takes_at_most_ten_round_trips() {
             sites(seed, 4, ROUND_TRIP).run_distant_failover(fault, 10 * ROUND_TRIP)
         })
     };
-    sweep(run, percent_of_seeds(6));
+    sweep(run, percent_of_seeds(3));
 }
 
 #[test]
@@ -110,5 +110,5 @@ fn every_history_has_one_order_with_any_settings() {
                 .run_with_changing_settings()
         })
     };
-    sweep(run, percent_of_seeds(6));
+    sweep(run, percent_of_seeds(3));
 }

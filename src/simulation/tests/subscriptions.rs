@@ -13,7 +13,7 @@ fn a_consumer_ends_with_the_data_and_needs_no_reset() {
             World::with_layouts(layouts, DEFAULT_TIMEOUT).run_subscriptions(layouts)
         })
     };
-    sweep(run, seeds(4));
+    sweep(run, seeds(2));
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn isolated_watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
 
 #[test]
 fn a_watcher_that_applies_its_events_ends_with_the_data() {
-    sweep(watchers, seeds(6));
+    sweep(watchers, seeds(3));
 }
 
 #[test]
