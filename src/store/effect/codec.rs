@@ -227,8 +227,9 @@ pub fn encode_stamp(stamp: Stamp, out: &mut Vec<u8>) {
     put_stamp(out, stamp);
 }
 
-/// The actor of logged expiries, which no node has. To earlier versions they are ordinary deletions.
-pub(crate) const EXPIRY: Actor = Actor(u16::MAX);
+/// The actor of logged expiries. To earlier versions they are ordinary deletions. No other stamp may have it: those of nodes
+/// are lower, and the highest actors occur in the states of merged keys.
+pub(crate) const EXPIRY: Actor = Actor(coterie_protocol::internal::request_id::CLIENT_ORIGIN);
 
 /// Begins a payload whose effects delete keys and hash fields that had expired at a version.
 pub(crate) fn encode_expiry(version: Version, out: &mut Vec<u8>) {
