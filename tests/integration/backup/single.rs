@@ -203,9 +203,8 @@ fn a_base_comes_in_parts_and_begins_again_after_a_swap() {
     assert!(next_is_first() && !next_is_first());
     run(client, &["SWAPDB 0 1"]);
     while !next_is_first() {}
-    assert!(client.run("SAVE").is_error("ERR"));
-    drop(reader);
-    wait_until("the walk has ended", || client.run("SAVE").is_ok());
+    run(client, &["SAVE"]);
+    assert!(!next_is_first());
 }
 
 #[test]
