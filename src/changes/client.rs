@@ -127,11 +127,8 @@ impl SourceHandle {
             parts.extend_from_slice(&delivery.items);
             delivery.items = parts.into();
         }
-        // The other node's clock may run a little faster.
-        let waited = delivery
-            .complete_after
-            .map(|it| (it - it / 128).min(asked.elapsed()));
-        Ok((delivery, waited.map(|it| asked + it)))
+        let complete_at = delivery.complete.and_then(|it| it.earliest(asked));
+        Ok((delivery, complete_at))
     }
 }
 

@@ -222,7 +222,7 @@ impl Fetcher {
         }
         self.cursor.is_cut = delivery.is_cut && open.partitions.len() == self.partitions.len();
         open.next = Box::pin(open.source.clone().fetch(None));
-        (open.has_answered, open.complete_at) = (true, complete_at.or(open.complete_at));
+        (open.has_answered, open.complete_at) = (true, complete_at.max(open.complete_at));
         self.open.push(open);
         if self.open_at.is_some() || self.open.iter().any(|it| !it.has_answered) {
             return Ok((delivery.items, None));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::{ChangesError, Cursor, Progress, Scope};
 use crate::order::Position;
@@ -56,6 +57,28 @@ pub(super) struct Gap {
     pub swapped: Vec<PartitionId>,
 }
 
+/// A time relative to the arrival of a request, since nodes share no clock.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) enum RelativeTime {
+    Before(Duration),
+    After(Duration),
+}
+
+impl RelativeTime {
+    pub fn of(time: Instant, arrival: Instant) -> RelativeTime {
+        time.checked_duration_since(arrival)
+            .map_or_else(|| RelativeTime::Before(arrival - time), RelativeTime::After)
+    }
+
+    /// Returns a lower bound by the clock of the request's sender, whose rate may differ a little.
+    pub fn earliest(self, sent: Instant) -> Option<Instant> {
+        match self {
+            RelativeTime::Before(it) => sent.checked_sub(it.saturating_add(it / 128)),
+            RelativeTime::After(it) => Some(sent + (it - it / 128).min(sent.elapsed())),
+        }
+    }
+}
+
 /// The answer to any request.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Delivery {
@@ -64,8 +87,8 @@ pub(super) struct Delivery {
     pub items: Bytes,
     /// Whether the items go on in the next delivery, which also has the other fields.
     pub is_partial: bool,
-    /// Everything is delivered that was committed this long after the request arrived.
-    pub complete_after: Option<Duration>,
+    /// Everything is delivered that was committed by this time.
+    pub complete: Option<RelativeTime>,
     /// Whether the source's partitions are at one point of one log.
     pub is_cut: bool,
     pub end: Option<Gap>,

@@ -33,7 +33,7 @@ pub(crate) struct Scope {
     /// `None` for all. A swap of the one database arrives as a reset.
     pub database: Option<DatabaseId>,
     pub keys: Keys,
-    /// Whether the consumer needs the table of requests with a snapshot.
+    /// Whether the consumer is a standby. It needs the table of requests with a snapshot, and heartbeats while it is behind.
     pub is_replica: bool,
     /// The keys in which the consumer differs from its cursor. Each of these partitions starts with a snapshot of only them.
     pub named: BTreeMap<PartitionId, BTreeSet<(DatabaseId, Vec<u8>)>>,

@@ -89,6 +89,30 @@ impl Consumer {
 }
 
 #[tokio::test]
+async fn a_standby_that_stays_behind_still_gets_heartbeats() {
+    let server = Server::new();
+    let scope = Scope {
+        is_replica: true,
+        ..Scope::default()
+    };
+    let mut feed = server.open(&scope, Start::Now).await;
+    let write = format!("SET key {}", "x".repeat(100_000));
+    let (mut written_at, mut received, mut heartbeats) = (Vec::new(), 0, 0);
+    for _ in 0..8 {
+        // This is more than a batch takes.
+        for _ in 0..12 {
+            server.run(&write).await;
+            written_at.push(tokio::time::Instant::now());
+        }
+        let batch = feed.next().await.unwrap();
+        received += batch.items.len() / 100_000;
+        heartbeats += usize::from(batch.heartbeat_ms.is_some());
+        assert!(feed.heartbeat_at() < Some(written_at[received]));
+    }
+    assert!(heartbeats > 1);
+}
+
+#[tokio::test]
 async fn a_snapshot_resumes_after_each_batch_while_its_keys_change() {
     let server = Server::new();
     for key in 0..100 {

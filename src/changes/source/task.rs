@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::leadership::Leadership;
 use super::reader::{Read, Reader};
 use crate::changes::ChangesError;
-use crate::changes::message::{Answer, Delivery, Plan};
+use crate::changes::message::{Answer, Delivery, Plan, RelativeTime};
 use crate::clock::now_ns;
 use crate::cluster::replication::aside::aside;
 use crate::node::Node;
@@ -35,6 +35,26 @@ struct Source<'a> {
     heartbeat_at: Instant,
     /// The start of the last round, if that has left nothing to read.
     idle_since: Option<Instant>,
+    /// The target that the last round has not reached.
+    unreached: Option<Target>,
+}
+
+/// The end of the log at a time. Reaching it allows a heartbeat for that time.
+#[derive(Clone, Copy)]
+struct Target {
+    at: Instant,
+    at_ns: u64,
+    end: LogOffset,
+}
+
+impl Target {
+    fn now(node: &Node) -> Target {
+        Target {
+            at: Instant::now(),
+            at_ns: now_ns(),
+            end: node.engine.log().appended(),
+        }
+    }
 }
 
 /// Serves a plan until it ends, its leadership does, or nobody asks.
@@ -52,6 +72,7 @@ pub(super) async fn run(
         heartbeat,
         heartbeat_at: Instant::now(),
         idle_since: None,
+        unreached: None,
     };
     let deposed = async {
         match &leadership {
@@ -97,8 +118,8 @@ impl Source<'_> {
         let mut reader = self.reader.take().ok_or(ChangesError::Unavailable)?;
         loop {
             self.wait_for_work(reader.offset).await?;
-            let (began, began_ns) = (Instant::now(), now_ns());
-            let end = self.node.engine.log().appended();
+            let target = self.unreached.unwrap_or_else(|| Target::now(self.node));
+            let (began, began_ns, end) = (target.at, target.at_ns, target.end);
             let read;
             (read, reader) = match reader.is_quick(end) {
                 true => (reader.read(end), reader),
@@ -107,6 +128,9 @@ impl Source<'_> {
             let (read, is_due) = (read?, began >= self.heartbeat_at);
             let is_caught_up = matches!(read, Read::CaughtUp);
             self.idle_since = (is_caught_up && !reader.is_copying()).then_some(began);
+            // A standby needs heartbeats even if it never reaches the newest end. To a watch, they mean that it has.
+            let keeps_target = reader.filter.scope.is_replica && !reader.is_copying();
+            self.unreached = (keeps_target && !is_caught_up).then_some(target);
             let mut delivery = Delivery::default();
             if let Read::Ended(gap) = read {
                 delivery.end = Some(gap);
@@ -124,7 +148,7 @@ impl Source<'_> {
                     leadership.renew_leases(began_ns).await?;
                 }
                 if is_caught_up && leadership.has_leases(began_ns) {
-                    delivery.complete_after = Some(began - asked);
+                    delivery.complete = Some(RelativeTime::of(began, asked));
                     self.heartbeat_at = began + self.heartbeat;
                 }
                 delivery.is_cut =
