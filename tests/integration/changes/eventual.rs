@@ -41,7 +41,9 @@ fn a_watch_converges_without_a_reset() {
     follows(&cluster, all_types, "expired e");
     run_all(&mut cluster.client(1), "DEL c; LPOP list");
     cluster.kill(0);
-    follows(&cluster, "INCR a", "del c");
+    // Here, an increment that is forwarded to a dead node has an unknown outcome, and is not repeated.
+    cluster.wait_until_seen_down(0);
+    follows(&cluster, "INCRBY a 2", "del c");
     cluster.restart(0);
     cluster.wait_until_replicas_agree(3);
     follows(&cluster, "FLUSHDB; SET b 1", "set b");
