@@ -172,7 +172,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::executor::attempt::tests::durable_node;
+    use crate::config::Config;
 
     struct Silent;
 
@@ -190,7 +190,11 @@ mod tests {
     #[tokio::test]
     async fn barriers_do_not_keep_a_silent_link_alive() {
         let directory = tempfile::tempdir().unwrap();
-        let node = durable_node(directory.path());
+        let node = Node::made_up(
+            directory.path(),
+            Config::default(),
+            crate::commands::known_commands(),
+        );
         let (applier, mut transport) = (Applier::claim(&node, 1).await.unwrap(), Silent);
         tokio::time::pause();
         let barriers = async {
