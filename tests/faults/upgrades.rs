@@ -43,7 +43,9 @@ async fn the_native_client_sends_no_write_twice_to_an_older_server() {
 /// Repeats a command until its reply contains a text.
 fn wait_for(server: &Server, line: &str, text: &str) {
     wait_until(line, || {
-        server.connect().run(line).to_string().contains(text)
+        let reply = server.connect().run(line);
+        // The display of a long string is shortened.
+        reply.text().contains(text) || reply.to_string().contains(text)
     });
 }
 
