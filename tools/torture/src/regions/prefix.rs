@@ -43,7 +43,7 @@ fn hash(numbers: &[i64]) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(numbers)
 }
 
-/// What the faults of a round leave of the promise.
+/// The guarantees that still hold under a round's faults.
 #[derive(Default, Clone, Copy)]
 pub struct Promise {
     /// Whether both sides had one leader. Otherwise the prefix is that of each partition.
