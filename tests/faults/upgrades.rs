@@ -205,6 +205,8 @@ fn an_older_node_is_filled_with_long_lists_and_streams() {
     let options = Options::new(Program::Subject).flag("partitions", "4");
     let first = Server::start(options.clone().flag("layout", "sharded"));
     let mut client = first.connect();
+    // An empty partition may need no copy, so each gets a key.
+    client.expect_ok("MSET a 1 b 1 c 1 d 1");
     for index in 100..300 {
         let value = index.to_string().repeat(3000);
         client.call(&["RPUSH", "list", &value]);
