@@ -98,7 +98,7 @@ async fn a_standby_that_stays_behind_still_gets_heartbeats() {
     let mut feed = server.open(&scope, Start::Now).await;
     let write = format!("SET key {}", "x".repeat(100_000));
     let (mut written_at, mut received, mut heartbeats) = (Vec::new(), 0, 0);
-    for _ in 0..8 {
+    for _ in 0..14 {
         // This is more than a batch takes.
         for _ in 0..12 {
             server.run(&write).await;
