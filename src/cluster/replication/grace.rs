@@ -1,10 +1,11 @@
-//! Gives nodes more time while a large value is under way, or while they execute a long command.
+//! Gives nodes more time while a large value is under way, a long command runs, or a replica waits for its disk tier.
 //!
 //! The thread that answers pings also copies such a value, on every replica. Without grace, a busy machine would lose its
 //! partitions over that, and the writes that it has under way with them. Only progress depends on this.
 
 use std::time::Duration;
 
+use coterie_protocol::NodeId;
 use tokio::time::Instant;
 
 use super::ordered::wire::Renewal;
@@ -22,8 +23,12 @@ const COPY_SPEEDUP: u32 = 4;
 /// A link that is silent for much longer breaks anyway.
 const SILENCE_MAX: Duration = Duration::from_millis(1600);
 
-/// How long a node is waited for after it has said that requests are late. It says so every 50 ms.
+/// Interval at which a node says that requests are late.
+pub(crate) const LATE_TOLD_EVERY: Duration = Duration::from_millis(50);
+/// How long it is waited for after that.
 const LATE_FOR: Duration = Duration::from_millis(400);
+/// Longest time that back pressure adds to a commit. The replica's disk may hang, or the quorum lack another replica.
+const BACK_PRESSURE_MAX: Duration = Duration::from_secs(30);
 
 /// Time that a node is allowed beyond the usual limits.
 #[derive(Default)]
@@ -31,7 +36,7 @@ pub struct Grace {
     /// The time for sending a large value, and when that is over in nanoseconds. It does not add up, so a frozen node is
     /// replaced also while one large value follows the other.
     sending: Mutex<(Duration, u64)>,
-    /// When it last said that requests of this node are late.
+    /// When it last said that requests of this node are late, or a replica that it holds up its changes.
     late_at: Mutex<Option<Instant>>,
 }
 
@@ -91,7 +96,30 @@ impl Replication {
     #[cold]
     fn announce_large(&self, bytes: u64) {
         self.allow_for(bytes);
-        let message = Renewal::Large(bytes).encode();
+        self.tell_all(&Renewal::Large(bytes));
+    }
+
+    /// Tells all nodes that this one holds up the changes of another, and so the writes that they forward to it.
+    pub(super) fn announce_back_pressure(&self, sender: NodeId) {
+        self.allow_for_back_pressure(sender);
+        self.tell_all(&Renewal::BackPressure(sender));
+    }
+
+    pub(super) fn allow_for_back_pressure(&self, sender: NodeId) {
+        if let Some(peer) = self.peers.find(sender) {
+            peer.heard_of_late();
+        }
+    }
+
+    /// Moves a deadline for the commit of this node's changes on as long as a replica holds them up.
+    pub(crate) fn postponed_commit(&self, deadline: Instant) -> Instant {
+        let late_at = *self.peers.own().grace.late_at.lock();
+        let until = late_at.map_or(deadline, |at| at + LATE_FOR + self.transport.tolerance());
+        until.clamp(deadline, deadline + BACK_PRESSURE_MAX)
+    }
+
+    fn tell_all(&self, message: &Renewal) {
+        let message = message.encode();
         for peer in self.peers.all().iter().skip(1) {
             // If it is lost, that node gives no grace.
             let _ = self.transport.send_datagram(peer.id, &message);

@@ -1,6 +1,7 @@
 //! The receiving end of log streams: a task for each sender, which takes its batches in and acknowledges them.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,11 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use coterie_protocol::{Actor, NodeId};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 
 use super::Replication;
 use super::barrier::Local;
+use super::grace::LATE_TOLD_EVERY;
 use super::wire::{Malformed, Reader};
 use crate::cluster::transport::{CallId, Inbound, Service};
 use crate::engine::preloading::Missing;
@@ -88,6 +91,7 @@ impl Intakes {
                 half: I::HALF,
                 current: current.clone(),
                 taken: Vec::new(),
+                announce_at: Instant::now(),
             };
             tokio::spawn(run(I::new(source), messages));
             (queue, current)
@@ -175,6 +179,8 @@ pub(super) struct Source {
     half: Half,
     current: Current,
     taken: Vec<Taken>,
+    /// When back pressure may be announced again. Many short waits add up like a long one.
+    announce_at: Instant,
 }
 
 impl Source {
@@ -195,11 +201,18 @@ impl Source {
         }
     }
 
-    /// Waits while spilling lags. The sender's window fills meanwhile, which slows its writers down.
+    /// Waits while spilling lags. The sender's writers wait too, beyond their usual time limit.
     pub async fn wait_for_memory(&mut self) {
-        if self.replication.engine.tiering().must_wait() {
-            self.acknowledge().await;
-            self.replication.engine.wait_for_memory().await;
+        if !self.replication.engine.tiering().must_wait() {
+            return;
+        }
+        self.acknowledge().await;
+        let mut memory = pin!(self.replication.engine.wait_for_memory());
+        while timeout_at(self.announce_at, &mut memory).await.is_err() {
+            self.announce_at = Instant::now() + LATE_TOLD_EVERY;
+            if let Some(from) = self.current.load_full().filter(|it| it.is_open()) {
+                self.replication.announce_back_pressure(from.node());
+            }
         }
     }
 

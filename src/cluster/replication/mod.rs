@@ -30,7 +30,7 @@ pub(crate) mod consumers;
 mod copies;
 mod epochs;
 mod following;
-mod grace;
+pub(crate) mod grace;
 mod hearing;
 pub(crate) mod hot_keys;
 mod intake;

@@ -182,6 +182,11 @@ async fn await_replicas(
         deadline += overtime;
         acknowledged = wait(deadline).await;
     }
+    let usual = deadline;
+    while acknowledged.is_err() && replication.postponed_commit(usual) > deadline {
+        deadline = replication.postponed_commit(usual);
+        acknowledged = wait(deadline).await;
+    }
     let is_acknowledged =
         acknowledged.is_ok() && leader::are_settled(replication, &outstanding.led, deadline).await;
     if !is_acknowledged {

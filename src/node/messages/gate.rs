@@ -141,7 +141,12 @@ impl Gate {
             leaders.is_ready(partition) && leaders.term(partition) == term
                 || replication.engine.store().promised(partition) == (term, true)
         };
-        let is_overdue = || Instant::now() > deadline + GRACE + replication.peers.own().overtime();
+        let is_overdue = || {
+            Instant::now()
+                > replication.postponed_commit(deadline)
+                    + GRACE
+                    + replication.peers.own().overtime()
+        };
         while leads() {
             if is_overdue() {
                 return false;

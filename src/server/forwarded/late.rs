@@ -1,20 +1,18 @@
 //! Gives forwarded requests that are late a task each, and tells their node to go on waiting.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::request::LATE_AFTER;
+use crate::cluster::replication::grace::LATE_TOLD_EVERY;
 use crate::cluster::transport::{Inbound, Service};
 use crate::executor::forward::time_limit::time_limit;
 use crate::node::Node;
 
 /// Number of late requests of one node, beyond which all its others wait, too.
 const REQUESTS_MAX: usize = 4096;
-/// Interval at which the node is told that requests are late. Earlier versions ignore that.
-const TOLD_EVERY: Duration = Duration::from_millis(50);
 
 /// The tasks of one node's late requests.
 pub(super) struct LateTasks {
@@ -88,6 +86,6 @@ async fn tell(connection: Weak<Arc<Inbound>>, node: Arc<Node>, room: Arc<Semapho
             connection.push(Service::Execute, &[]);
         }
         drop(connection);
-        tokio::time::sleep(TOLD_EVERY).await;
+        tokio::time::sleep(LATE_TOLD_EVERY).await;
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use coterie::ValueStore;
 use coterie::config::{Config, Loaded};
@@ -103,6 +104,16 @@ fn connect(port: u16) -> Connection {
     Connection::open(port, Protocol::Resp2).unwrap()
 }
 
+fn wait_until_followed(leader: &mut Connection, follower: &mut Connection) {
+    wait_until("it follows", || {
+        let state = follower.run("CLUSTER INFO").text();
+        state.contains("cluster_known_nodes:2")
+            && state.contains("cluster_moving_partitions:0")
+            && leader.run("WAIT 1 10").integer() == Some(1)
+            && leader.info("led_partitions") == 4
+    });
+}
+
 fn check_requests(disk: &Disk, port: u16, leader: &mut Connection) {
     let (mut client, mut other) = (connect(port), connect(port));
     for (lines, count, reply) in [
@@ -169,13 +180,7 @@ fn cold_requests_read_together_and_hold_up_nobody() {
             .flag("write-timeout-ms", "10000")
             .flag("join", &format!("127.0.0.1:{port}")),
     );
-    wait_until("it follows", || {
-        let state = follower.connect().run("CLUSTER INFO").text();
-        state.contains("cluster_known_nodes:2")
-            && state.contains("cluster_moving_partitions:0")
-            && leader.run("WAIT 1 10").integer() == Some(1)
-            && leader.info("led_partitions") == 4
-    });
+    wait_until_followed(leader, &mut follower.connect());
     // Until the follower knows the new term, it retries requests one by one.
     follower.connect().expect_ok("MSET a 1 b 2 c 3");
     check_requests(&disk, follower.port(), leader);
@@ -251,5 +256,45 @@ fn failed_reads_lose_nothing_and_stalled_appends_delay_only_writers() {
     check_failed_read_of_woken_client(&disk, &mut connect(port), client);
     check_stalled_appends(&disk, &mut connect(port), client);
     assert_never_blocked(client);
+    runtime.block_on(node.stop()).unwrap();
+}
+
+#[test]
+fn a_follower_that_spills_slowly_delays_writes_beyond_their_time_limit() {
+    let leader = Server::start(
+        Options::new(Program::Subject)
+            .flag("cluster-port", &free_port().to_string())
+            .flag("partitions", "4")
+            .flag("failure-timeout-ms", "2000")
+            .flag("write-timeout-ms", "400"),
+    );
+    let (directory, disk) = (tempfile::tempdir().unwrap(), Disk::default());
+    let (runtime, port, cluster_port) = (Runtime::new().unwrap(), free_port(), free_port());
+    let flags = format!(
+        "--port {port} --cluster-port {cluster_port} --join 127.0.0.1:{} --log-segment-size 4mb --threads 1 --partitions 4 \
+         --failure-timeout-ms 2000 --disk-tier yes --maxmemory 100gb",
+        leader.port()
+    );
+    let node = start(&runtime, directory.path(), &disk, &flags);
+    let (mut writers, mut follower) = ([leader.connect(), connect(port)], connect(port));
+    wait_until_followed(&mut writers[0], &mut follower);
+    for key in 0..40 {
+        follower.run(&format!("SETRANGE {key} 100000 x"));
+    }
+    let closed = disk.append_gate.lock().unwrap();
+    follower.expect_ok("CONFIG SET maxmemory 2mb");
+    for writer in &mut writers {
+        writer.send(b"INCR n\n").unwrap();
+    }
+    wait_until("the follower waits", || {
+        follower.info("disk_tier_write_waits") > 0
+    });
+    // Longer than both timeouts and the retries of a forwarded request together.
+    std::thread::sleep(Duration::from_millis(3500));
+    follower.expect_ok("CONFIG SET maxmemory 100gb");
+    drop(closed);
+    let mut counts = writers.map(|mut writer| writer.read().text());
+    counts.sort();
+    assert_eq!(counts, ["1", "2"]);
     runtime.block_on(node.stop()).unwrap();
 }

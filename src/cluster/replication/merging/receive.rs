@@ -97,7 +97,7 @@ impl Receiver {
         synced: bool,
         body: &[u8],
     ) -> Result<Taken, Refused> {
-        let replication = &self.0.replication;
+        let replication = &self.0.replication.clone();
         let batch = ReceivedRecords::new(body)?;
         let (actor, end, epoch) = (batch.actor, batch.end, batch.epoch);
         let engine = &replication.engine;
@@ -111,7 +111,7 @@ impl Receiver {
         while let Some((index, record)) = batch.next() {
             let record = record?;
             if window.advance() {
-                engine.wait_for_memory().await;
+                self.0.wait_for_memory().await;
                 let next = next_window(engine, records(body).skip(index));
                 window.load(engine, next).await;
                 routes = replication.routes();

@@ -333,7 +333,7 @@ impl Follower {
         if has_stubs {
             engine.find_missing(&mut missing, change.partition, change.database, &effects);
         }
-        engine.wait_for_memory().await;
+        self.source.wait_for_memory().await;
         let _loaded = missing.load(&engine).await;
         wait_for_room(&replication, effects.len()).await;
         if has_stubs && let Ok(logged) = engine.follow_short(change, &effects) {

@@ -219,6 +219,7 @@ impl Replication {
                 }
             }
             Ok((Renewal::Large(bytes), _)) => self.allow_for(bytes),
+            Ok((Renewal::BackPressure(sender), _)) => self.allow_for_back_pressure(sender),
             Err(error) => tracing::debug!(peer = %from, %error, "malformed lease message"),
         }
     }
