@@ -1,4 +1,4 @@
-//! Gives nodes more time while a large value is under way, a long command runs, or a replica waits for its disk tier.
+//! Gives nodes more time while a large value is under way, a long command runs, or a replica waits for its disk.
 //!
 //! The thread that answers pings also copies such a value, on every replica. Without grace, a busy machine would lose its
 //! partitions over that, and the writes that it has under way with them. Only progress depends on this.

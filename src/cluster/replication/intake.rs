@@ -201,16 +201,37 @@ impl Source {
         }
     }
 
-    /// Waits while spilling lags. The sender's writers wait too, beyond their usual time limit.
+    /// Waits while spilling lags.
     pub async fn wait_for_memory(&mut self) {
-        if !self.replication.engine.tiering().must_wait() {
-            return;
+        if self.replication.engine.tiering().must_wait() {
+            let engine = self.replication.engine.clone();
+            Box::pin(self.apply_back_pressure(engine.wait_for_memory())).await;
         }
+    }
+
+    /// Waits until the log can take a record. Returns whether it had to.
+    pub async fn wait_for_room(&mut self, bytes: usize) -> bool {
+        let room = self
+            .replication
+            .engine
+            .log()
+            .room(Effect::encoded_bytes_max(0, bytes));
+        if room.is_err() {
+            let replication = self.replication.clone();
+            Box::pin(self.apply_back_pressure(wait_for_room(&replication, bytes))).await;
+        }
+        room.is_err()
+    }
+
+    /// Waits for the disk. Unless that is full, the sender's writers wait too, beyond their usual time limit.
+    async fn apply_back_pressure(&mut self, disk: impl Future<Output = ()>) {
         self.acknowledge().await;
-        let mut memory = pin!(self.replication.engine.wait_for_memory());
-        while timeout_at(self.announce_at, &mut memory).await.is_err() {
+        let mut disk = pin!(disk);
+        while timeout_at(self.announce_at, &mut disk).await.is_err() {
             self.announce_at = Instant::now() + LATE_TOLD_EVERY;
-            if let Some(from) = self.current.load_full().filter(|it| it.is_open()) {
+            if let Some(from) = self.current.load_full().filter(|it| it.is_open())
+                && self.replication.engine.log().can_grow()
+            {
                 self.replication.announce_back_pressure(from.node());
             }
         }
@@ -242,17 +263,13 @@ impl Source {
 }
 
 /// Waits until the log can take a record of a peer. It waits as long as the disk is full: the peer's window fills.
-/// Returns whether it waited at all.
-pub(super) async fn wait_for_room(replication: &Replication, bytes: usize) -> bool {
+pub(super) async fn wait_for_room(replication: &Replication, bytes: usize) {
     let log = replication.engine.log();
     let bytes = Effect::encoded_bytes_max(0, bytes);
-    let mut has_waited = false;
     while let Err(reason) = log.room(bytes) {
-        has_waited = true;
         log.wait_for_room(bytes).await;
         if !matches!(reason, NoRoom::Preparing) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
-    has_waited
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_protocol::{Epoch, NodeId, PartitionId};
 
-use crate::cluster::replication::intake::{Intake, Message, Source, Taken, wait_for_room};
+use crate::cluster::replication::intake::{Intake, Message, Source, Taken};
 use crate::cluster::replication::wire::{self, Malformed, ReceivedRecords};
 use crate::cluster::replication::{Local, Routes};
 use crate::cluster::transport::{Inbound, Service};
@@ -55,10 +55,6 @@ impl Intake for Receiver {
             batch.service == Service::DurableRecords,
             &batch.body,
         );
-        if self.0.replication.engine.log().room(body.len()).is_err() {
-            // Room may take as long as the disk is full.
-            self.0.acknowledge().await;
-        }
         self.0.wait_for_memory().await;
         let mut taken = self.merge(from, synced, body).await;
         if let Err(Refused::Unknown(epoch)) = taken {
@@ -119,7 +115,7 @@ impl Receiver {
             if let Some((_, Ok(next))) = batch.peek() {
                 engine.prefetch(next.database, next.effects);
             }
-            if wait_for_room(replication, record.effects.len()).await {
+            if self.0.wait_for_room(record.effects.len()).await {
                 // That may have taken long.
                 routes = replication.routes();
             }

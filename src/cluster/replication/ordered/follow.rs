@@ -18,7 +18,7 @@ use super::wire::{self, Batch, Item, News};
 use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::barrier::Local;
 use crate::cluster::replication::compression::expand;
-use crate::cluster::replication::intake::{Intake, Message, Source, Taken, wait_for_room};
+use crate::cluster::replication::intake::{Intake, Message, Source, Taken};
 use crate::cluster::replication::wire::Malformed;
 use crate::cluster::transport::{Inbound, Service};
 use crate::engine::preloading::{Missing, Window};
@@ -198,9 +198,7 @@ impl Follower {
                 }
             }
             if engine.log().room(body.len()).is_err() {
-                // Room may take as long as the disk is full.
-                self.source.acknowledge().await;
-                wait_for_room(&replication, body.len()).await;
+                self.source.wait_for_room(body.len()).await;
             }
             let logged = match item.partition() {
                 MANY => {
@@ -335,7 +333,7 @@ impl Follower {
         }
         self.source.wait_for_memory().await;
         let _loaded = missing.load(&engine).await;
-        wait_for_room(&replication, effects.len()).await;
+        self.source.wait_for_room(effects.len()).await;
         if has_stubs && let Ok(logged) = engine.follow_short(change, &effects) {
             return logged.map_err(|_| Malformed);
         }

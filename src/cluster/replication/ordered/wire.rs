@@ -123,7 +123,7 @@ pub enum Renewal {
     Granted(Grant),
     /// "A value of this many bytes is under way." Earlier versions ignore it.
     Large(u64),
-    /// "The changes of this node wait until I have spilled values." Earlier versions ignore it.
+    /// "The changes of this node wait for my disk." Earlier versions ignore it.
     BackPressure(coterie_protocol::NodeId),
 }
 

@@ -5,7 +5,6 @@ use coterie_protocol::{Epoch, PartitionId};
 
 use super::{Follower, news_of};
 use crate::cluster::replication::aside::aside;
-use crate::cluster::replication::intake::wait_for_room;
 use crate::cluster::replication::ordered::resync::wire::{Action, Step, read_steps};
 use crate::cluster::replication::ordered::wire::News;
 use crate::cluster::replication::wire::Malformed;
@@ -49,8 +48,7 @@ impl Follower {
                 Progress::Done => return Ok(true),
                 Progress::Full { index, bytes } => {
                     first = index;
-                    self.source.acknowledge().await;
-                    wait_for_room(&self.source.replication, bytes).await;
+                    self.source.wait_for_room(bytes).await;
                 }
                 Progress::Refused => {
                     self.source.disconnect();
