@@ -131,7 +131,10 @@ impl Preparer {
                     stretch.segment.warm(stretch.ahead);
                     stretch.segment.release(stretch.behind);
                 });
-                continue;
+                // Under load there is always more to prefault, and the next segment would begin only when writers need it.
+                if tail.stopped.is_some() || next_job(&tail, self.shared.segment_bytes).is_none() {
+                    continue;
+                }
             }
             if let Some(job) = next_job(&tail, self.shared.segment_bytes) {
                 return Some(job);
