@@ -40,8 +40,8 @@ impl Usage {
     pub fn garbage_max(&self) -> u64 {
         // While a checkpoint is written, the last one stays, and further files are retired.
         let others = self.log + 2 * (self.checkpoint + self.retired_max());
-        // The rest of the budget is for the headers of records, and for the throttle's range.
-        let left = (self.live / 2).saturating_sub(others);
+        // The rest of the budget is for the headers of records, the swings of the WAL, and the throttle's range.
+        let left = (self.live * 9 / 20).saturating_sub(others);
         // With less than a sixth, each byte of space would cost many bytes of writes.
         let least = ((self.live + self.memory) / 6).min(self.live / 2);
         left.max(least).max(self.file)
@@ -96,7 +96,7 @@ mod tests {
             let usage = usage(live, 0);
             let spent = usage.garbage_max() + 2 * usage.retired_max() + 3 * GIB;
             assert!(
-                (usage.live / 2..usage.live * 6 / 10).contains(&spent),
+                (usage.live * 9 / 20..usage.live * 6 / 10).contains(&spent),
                 "{live}"
             );
         }
@@ -105,9 +105,9 @@ mod tests {
     #[test]
     fn growing_files_slow_writers_and_deletes_do_not() {
         let mut throttle = Throttle::default();
-        assert_eq!(throttle.delay(&usage(100, 45)), Duration::ZERO);
-        let delay = throttle.delay(&usage(100, 48));
-        assert!(delay > Duration::ZERO && throttle.delay(&usage(100, 50)) > delay);
+        assert_eq!(throttle.delay(&usage(100, 40)), Duration::ZERO);
+        let delay = throttle.delay(&usage(100, 43));
+        assert!(delay > Duration::ZERO && throttle.delay(&usage(100, 45)) > delay);
         assert_eq!(throttle.delay(&usage(10, 135)), Duration::ZERO);
         assert_eq!(throttle.delay(&usage(10, 40)), Duration::ZERO);
         assert!(throttle.delay(&usage(10, 50)) > Duration::ZERO);

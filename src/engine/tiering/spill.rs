@@ -38,7 +38,7 @@ const SPILLABLE_FRACTION: u64 = 10;
 pub(crate) enum Spilled {
     /// There is enough memory.
     Idle,
-    /// This much was written, and the next step may follow at once.
+    /// About this much has left memory, and the next step may follow at once.
     Bytes(u64),
     /// A lock or a checkpoint has to be waited for.
     Busy,
@@ -254,8 +254,10 @@ impl Tiering {
         let now_ms = self.clock.get().unwrap_or(&Clock::System).now_ms();
         let clock = AccessClock::new(now_ms, self.settings().lfu);
         keep_coldest(&mut candidates, &clock, bytes);
-        self.write(&mut spiller, lock, &candidates, Ends::GoIfLarge)
-            .map(Spilled::Bytes)
+        let written = self.write(&mut spiller, lock, &candidates, Ends::GoIfLarge)?;
+        // Values that a checkpoint has written back count too, or their writers would escape the throttle.
+        let chosen: u64 = candidates.iter().map(|(_, (size, _))| size).sum();
+        Ok(Spilled::Bytes(written.max(chosen.min(bytes))))
     }
 
     /// Copies values under their locks, writes them outside, and replaces those that are unchanged. Returns the bytes written.
