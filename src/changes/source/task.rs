@@ -20,6 +20,8 @@ use crate::wal::LogOffset;
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Shortest time between two rounds at the end of the log, so that many writes share one.
 const PAUSE: Duration = Duration::from_millis(2);
+/// The same for a standby, whose distance costs more time anyway.
+const STANDBY_PAUSE: Duration = Duration::from_millis(10);
 /// Larger deliveries are split, so that they don't hold up a link.
 const PART_BYTES: usize = 2 << 20;
 
@@ -31,6 +33,7 @@ struct Source<'a> {
     leadership: Option<&'a Leadership>,
     /// `None` while another thread has it.
     reader: Option<Box<Reader>>,
+    pause: Duration,
     heartbeat: Duration,
     heartbeat_at: Instant,
     /// The start of the last round, if that has left nothing to read.
@@ -68,6 +71,11 @@ pub(super) async fn run(
     let source = Source {
         node: &node,
         leadership: leadership.as_ref(),
+        pause: if plan.scope.is_replica {
+            STANDBY_PAUSE
+        } else {
+            PAUSE
+        },
         reader: Some(aside(move || Box::new(Reader::open(engine, plan))).await),
         heartbeat,
         heartbeat_at: Instant::now(),
@@ -167,8 +175,8 @@ impl Source<'_> {
     async fn wait_for_work(&mut self, offset: LogOffset) -> Result<(), ChangesError> {
         let engine = &self.node.engine;
         if let Some(since) = self.idle_since {
-            if since.elapsed() < PAUSE {
-                sleep_until(since + PAUSE).await;
+            if since.elapsed() < self.pause {
+                sleep_until(since + self.pause).await;
             }
             if timeout_at(self.heartbeat_at, engine.log().wait_for_growth(offset)).await
                 == Ok(false)
