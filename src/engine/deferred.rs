@@ -74,6 +74,7 @@ pub(crate) struct Deferred {
     headers: Vec<Header>,
     whole_bytes: usize,
     long: VecDeque<LongKey>,
+    is_begun: bool,
 }
 
 impl Deferred {
@@ -84,6 +85,7 @@ impl Deferred {
             headers: Vec::new(),
             whole_bytes: 0,
             long: VecDeque::new(),
+is_begun: false,
         }
     }
 
@@ -122,6 +124,21 @@ impl Deferred {
         self.whole.is_empty() && self.long.is_empty()
     }
 
+    /// Appends the long keys that are damaged. The first block replaces the receiver's keys, so later ones would be too late
+    /// for it to salvage them.
+    fn pass_on_damaged_shelves(&mut self, block: &mut Vec<u8>) -> Result<(), UnreadableKey> {
+        for long in std::mem::take(&mut self.long) {
+            match long.shelves.verify() {
+                Ok(()) => self.long.push_back(long),
+                Err(error) => {
+                    let error = UnreadableKey::new(self.database, &long.header.key, error);
+                    long.header.give_up(error, OnDamage::PassOn, block)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Appends the cold values and one shelf to a block, which is begun if it is empty. Blocks.
     pub fn encode_next(
         &mut self,
@@ -131,6 +148,9 @@ impl Deferred {
     ) -> Result<(), UnreadableKey> {
         if block.is_empty() {
             begin_plain(self.database, block);
+        }
+        if !std::mem::replace(&mut self.is_begun, true) && on_damage == OnDamage::PassOn {
+            self.pass_on_damaged_shelves(block)?;
         }
         let mut whole = std::mem::take(&mut self.whole);
         for header in self.headers.drain(..) {

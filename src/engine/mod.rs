@@ -37,6 +37,7 @@ mod replicated_tests;
 mod replicated_world;
 mod report;
 pub(crate) mod resync;
+pub(crate) mod salvage;
 pub(crate) mod sections;
 #[cfg(test)]
 mod siblings_tests;

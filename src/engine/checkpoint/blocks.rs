@@ -21,7 +21,7 @@ use crate::engine::ordered::{decode_copy, encode_copy};
 use crate::engine::past::COPY_BYTES;
 use crate::engine::recovery::Problem;
 use crate::order::PartitionCopy;
-use crate::store::effect::{Effect, MalformedEffect, Stamped};
+use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped};
 use crate::store::log_index::LogIndex;
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
 use crate::tier::compression;
@@ -185,6 +185,20 @@ pub(in crate::engine) fn restore_plain(
         }
         partition.restore(database, effects, version, saved.access, access)
     })
+}
+
+/// Returns the keys that a plain block has as [`DAMAGED`], as far as it is well-formed.
+pub(in crate::engine) fn damaged_keys_in(block: &[u8]) -> Vec<(DatabaseId, Vec<u8>)> {
+    let mut keys = Vec::new();
+    let _ = decode_block(block.get(1..).unwrap_or_default(), |saved| {
+        if saved.access == DAMAGED
+            && let Some(Ok((_, effect))) = Effects::new(saved.database, saved.effects).next()
+        {
+            keys.extend(effect.key().map(|key| (saved.database, key.to_vec())));
+        }
+        Ok(())
+    });
+    keys
 }
 
 /// Appends the effects of a plain block that this node has just encoded.

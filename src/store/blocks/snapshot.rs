@@ -46,6 +46,11 @@ impl Shelves {
         self.0.front()?.cold()
     }
 
+    /// Checks that all shelves can be read. Blocks.
+    pub fn verify(&self) -> Result<(), ColdError> {
+        self.0.iter().try_for_each(|shelf| shelf.visit(&mut |_| {}))
+    }
+
     /// Drops the next shelf. Returns whether there are more.
     pub fn skip(&mut self) -> bool {
         self.0.pop_front();

@@ -16,7 +16,7 @@ mod policies;
 mod recovery;
 mod reports;
 mod restarts;
-mod resync;
+pub(crate) mod resync;
 mod secrets;
 mod siblings;
 mod status;

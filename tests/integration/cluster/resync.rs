@@ -125,8 +125,8 @@ fn a_node_that_leads_for_the_second_time_needs_no_full_resynchronization() {
     assert_eq!(sent(&cluster, &[leader, near])[1], full);
 }
 
-/// Has the leader execute a command that no follower receives, and return after a failover. Returns what it was sent.
-fn return_after(mut cluster: Cluster, command: &str) -> [usize; 4] {
+/// Has the leader execute a command that no follower receives, and kills it. Returns its index once another node leads.
+pub(crate) fn fail_over_during(cluster: &mut Cluster, command: &str) -> usize {
     let leader = cluster.only_leader();
     let others = [1, 2].map(|next| (leader + next) % 3);
     let (before, mut client) = (cluster.try_digests(leader).unwrap(), cluster.client(leader));
@@ -140,6 +140,13 @@ fn return_after(mut cluster: Cluster, command: &str) -> [usize; 4] {
     others.iter().for_each(|node| cluster.kill(*node));
     others.iter().for_each(|node| cluster.restart(*node));
     cluster.wait_until_all_lead();
+    leader
+}
+
+/// Has that leader return. Returns what it was sent.
+fn return_after(mut cluster: Cluster, command: &str) -> [usize; 4] {
+    let leader = fail_over_during(&mut cluster, command);
+    let others = [1, 2].map(|next| (leader + next) % 3);
     append(&cluster, others[0], "old", 40, 1);
     cluster.restart(leader);
     cluster.wait_until_replicas_agree(3);

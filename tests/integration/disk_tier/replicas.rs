@@ -3,6 +3,8 @@
 use coterie_harness::{Cluster, Connection, Link, Setup, wait_until};
 
 use super::{assert_never_blocked, damage, noise, reads, spill, tiered_cluster};
+use crate::backup::tool::server;
+use crate::cluster::resync::fail_over_during;
 
 fn nodes(count: usize, layout: &str) -> Setup {
     let setup = Setup::new(count, Link::Loopback).flag("layout", layout);
@@ -134,6 +136,45 @@ fn replicas_with_different_damaged_keys_repair_each_other() {
     at_each(&cluster, assert_never_blocked);
     cluster.restart((leader + 2) % 3);
     cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
+fn a_replica_salvages_the_values_that_it_gets_as_damaged_and_is_repaired_later() {
+    let mut cluster = Cluster::start(tiered_cluster(nodes(3, "single")));
+    let (mut client, string) = (writer(&cluster, 0), noise(100, 200));
+    write(&mut client, "SET", "string", &string);
+    (0..10).for_each(|it| write(&mut client, "RPUSH", "list", &noise(it, 200_000)));
+    client.run("EXPIREAT list 9000000000");
+    let digest = |node: &mut Connection| node.run("DEBUG DIGEST").text();
+    let expected = digest(&mut client);
+
+    client.expect_ok("SELECT 1");
+    client.expect_ok("SET other x");
+    // An uncommitted swap needs a full resynchronization.
+    let returning = fail_over_during(&mut cluster, "SWAPDB 1 2");
+    let leader = cluster.only_leader();
+    let absent = 3 - leader - returning;
+    spill(&mut cluster.client(leader));
+    cluster.kill(absent);
+    damage(&cluster.dir(leader), &string);
+    damage(&cluster.dir(leader), &noise(8, 32));
+    cluster.restart(returning);
+    let mut returned = cluster.client(returning);
+    wait_until("the copy", || returned.info("disk_tier_damaged_keys") == 2);
+
+    let spare = server();
+    let mut loader = spare.connect();
+    for file in std::fs::read_dir(cluster.dir(returning).join("salvaged")).unwrap() {
+        loader.send(&std::fs::read(file.unwrap().path()).unwrap()).unwrap();
+    }
+    loader.send(b"PING\r\n").unwrap();
+    while loader.read().is_ok() {}
+    assert_eq!(digest(&mut loader), expected);
+
+    cluster.restart(absent);
+    wait_until("the repairs", || returned.info("repaired_keys") == 2);
+    cluster.wait_until_replicas_agree(3);
+    assert_eq!(returned.run("GET string").bytes(), Some(&string[..]));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::cluster::replication::aside::aside;
 use crate::cluster::replication::ordered::wire::News;
 use crate::cluster::replication::wire::Malformed;
 use crate::engine::preloading::edits;
+use crate::engine::salvage::Salvage;
 use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
 use crate::order::{Position, Term};
 use crate::store::effect::Effects;
@@ -115,6 +116,12 @@ impl Follower {
         let filling = self.filled.remove(&partition);
         if filling.is_none_or(|(filling, _)| filling != term) {
             return Ok(None);
+        }
+        // In a piece without a range, the own value would be a part of the leader's.
+        if range.0 != range.1 && let Some(salvage) = Salvage::of(&block) {
+            self.source.acknowledge().await;
+            let engine = self.source.replication.engine.clone();
+            aside(move || salvage.save(&engine, partition)).await;
         }
         let bytes = block.len();
         let may_read = self.source.replication.engine.store().may_have_stubs();
