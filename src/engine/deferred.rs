@@ -85,7 +85,7 @@ impl Deferred {
             headers: Vec::new(),
             whole_bytes: 0,
             long: VecDeque::new(),
-is_begun: false,
+            is_begun: false,
         }
     }
 

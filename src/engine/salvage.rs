@@ -74,9 +74,11 @@ fn write_file(engine: &Engine, mut values: PinnedQueue, path: &Path) -> io::Resu
     let (bytes_max, mut keys) = (engine.log.headroom()? / 2, 0);
     while let Some(read) = values.read(&engine.store).transpose() {
         let before = file.metadata()?.len();
-        let written = read.map_err(io::Error::other).and_then(|(database, entry)| {
-            write_key(&mut file, database, &entry, bytes_max - before)
-        });
+        let written = read
+            .map_err(io::Error::other)
+            .and_then(|(database, entry)| {
+                write_key(&mut file, database, &entry, bytes_max - before)
+            });
         match written {
             Ok(()) => keys += 1,
             Err(error) => {
@@ -89,13 +91,20 @@ fn write_file(engine: &Engine, mut values: PinnedQueue, path: &Path) -> io::Resu
     Ok(keys)
 }
 
-fn write_key(file: &mut File, database: DatabaseId, entry: &Entry, mut room: u64) -> io::Result<()> {
+fn write_key(
+    file: &mut File,
+    database: DatabaseId,
+    entry: &Entry,
+    mut room: u64,
+) -> io::Result<()> {
     let mut write = |words: &[&[u8]]| -> io::Result<()> {
         let mut command = Vec::new();
         let mut writer = ReplyWriter::new(&mut command, RespVersion::Resp2);
         writer.array(words.len());
         words.iter().for_each(|word| writer.bulk(word));
-        room = room.checked_sub(command.len() as u64).ok_or(io::ErrorKind::StorageFull)?;
+        room = room
+            .checked_sub(command.len() as u64)
+            .ok_or(io::ErrorKind::StorageFull)?;
         file.write_all(&command)
     };
     let (key, expiry) = (entry.key(), entry.expire_at().unwrap_or(0).to_string());
@@ -105,7 +114,13 @@ fn write_key(file: &mut File, database: DatabaseId, entry: &Entry, mut room: u64
             (0, payload) => write(&[b"RESTORE", key, expiry.as_bytes(), &payload, b"ABSTTL"])?,
             (index, payload) => {
                 let index = index.to_string();
-                write(&[b"COTERIE.BACKUP", b"APPEND", key, index.as_bytes(), &payload])?;
+                write(&[
+                    b"COTERIE.BACKUP",
+                    b"APPEND",
+                    key,
+                    index.as_bytes(),
+                    &payload,
+                ])?;
             }
         }
     }

@@ -14,6 +14,10 @@ use crate::store::Account;
 const NONE: u64 = u64::MAX;
 /// Pause of a blocked writer while spilling waits for a lock or a checkpoint.
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
+/// A follower may exceed its memory limit by one part in this many, and at least by these bytes, since a leader with the same
+/// limit reaches it a little later.
+const EXCESS_FRACTION: u64 = 8;
+const EXCESS_BYTES_MIN: u64 = 16 << 20;
 
 pub(super) struct Pressure {
     used: Account,
@@ -119,6 +123,16 @@ impl Tiering {
     /// Returns whether values can't be spilled for lack of disk space.
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Relaxed)
+    }
+
+    /// Returns whether that has let the data grow well beyond the memory limit.
+    #[inline]
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.is_full() && {
+            let memory = self.pressure.memory.load(Relaxed);
+            self.pressure.used().saturating_sub(memory)
+                > EXCESS_BYTES_MIN.max(memory / EXCESS_FRACTION)
+        }
     }
 
     /// Sets how many bytes of the memory limit are not available for data.

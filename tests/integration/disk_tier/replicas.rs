@@ -165,7 +165,9 @@ fn a_replica_salvages_the_values_that_it_gets_as_damaged_and_is_repaired_later()
     let spare = server();
     let mut loader = spare.connect();
     for file in std::fs::read_dir(cluster.dir(returning).join("salvaged")).unwrap() {
-        loader.send(&std::fs::read(file.unwrap().path()).unwrap()).unwrap();
+        loader
+            .send(&std::fs::read(file.unwrap().path()).unwrap())
+            .unwrap();
     }
     loader.send(b"PING\r\n").unwrap();
     while loader.read().is_ok() {}
@@ -311,4 +313,40 @@ fn a_follower_with_a_full_disk_causes_no_refusal_or_eviction() {
     });
     for_each_key(&mut client, &["APPEND # x"]);
     assert_eq!(client.info("evicted_keys"), 0);
+}
+
+#[test]
+fn a_follower_with_a_full_disk_falls_behind_unless_the_majority_needs_it() {
+    let mut cluster = Cluster::start(limited(3));
+    let leader = cluster.only_leader();
+    let [full, other] = [1, 2].map(|next| (leader + next) % 3);
+    let (mut client, mut follower) = (cluster.client(leader), reader(&cluster, full));
+    let wait_for_pauses = |count| {
+        wait_until("a pause", || {
+            cluster.log(full).matches("node is paused").count() >= count
+        })
+    };
+    follower.expect_ok("CONFIG SET disk-tier-max-size 1 maxmemory 1mb");
+    for key in 0..40 {
+        assert!(
+            !client
+                .run(&format!("SETRANGE {key} 1000000 x"))
+                .is_error("")
+        );
+    }
+    wait_for_pauses(1);
+    assert_eq!(client.run("DEL 0").integer(), Some(1));
+    assert!(follower.info("used_memory") < 32 << 20);
+
+    follower.expect_ok("CONFIG SET maxmemory 1gb");
+    wait_until("the lag is gone", || {
+        follower.run("EXISTS 0").integer() == Some(0)
+    });
+    follower.expect_ok("CONFIG SET maxmemory 1mb");
+    assert_eq!(writer(&cluster, leader).run("DEL 1").integer(), Some(1));
+
+    client.expect_ok("SET more data");
+    wait_for_pauses(2);
+    cluster.kill(other);
+    assert_eq!(client.run("DEL 2").integer(), Some(1));
 }

@@ -3,6 +3,7 @@
 mod filling;
 mod group;
 mod offload;
+mod pause;
 mod preload;
 mod resync;
 
@@ -158,6 +159,9 @@ impl Follower {
             &mut local.stored
         };
         if let Some(steps) = batch.take_steps() {
+            if self.must_pause() {
+                self.pause().await;
+            }
             if !Box::pin(self.take_steps(epoch, body.slice_ref(steps), &mut news)).await? {
                 return Ok(());
             }
@@ -169,6 +173,9 @@ impl Follower {
         let mut window = Window::default();
         for (index, item) in batch.skip(applied).enumerate() {
             let item = item?;
+            if self.must_pause() && pause::adds_data(item) {
+                self.pause().await;
+            }
             if window.advance() {
                 self.source.wait_for_memory().await;
                 let next = preload::next_window(engine, preload::items(body).skip(applied + index));

@@ -12,6 +12,7 @@ use crate::cluster::replication::Replication;
 use crate::cluster::replication::peers::{OWN, Peer};
 use crate::cluster::transport::sending_time;
 use crate::lock::Mutex;
+use crate::order::NodeSet;
 use crate::wal::NoRoom;
 
 /// The shortest round trip of this time counts, since pings wait behind large frames.
@@ -59,6 +60,8 @@ pub(super) struct Symptoms {
     cramped_since: Mutex<Option<Instant>>,
     /// Whether the node is about to stop.
     pub is_stopping: AtomicBool,
+    /// Number of leaders whose changes wait for memory.
+    pub paused_streams: AtomicU64,
     /// See [`Health::bytes_per_partition`].
     pub bytes_per_partition: AtomicU64,
 }
@@ -81,7 +84,9 @@ impl Replication {
         health.bytes_per_partition = symptoms.bytes_per_partition.load(Ordering::Relaxed);
         let is_leaving = round_trip.is_none() || symptoms.is_stopping.load(Ordering::Acquire);
         let is_slow = self.engine.log().is_slow();
-        let is_full = self.lacks_room() || !self.engine.log().can_grow();
+        let is_full = self.lacks_room()
+            || !self.engine.log().can_grow()
+            || symptoms.paused_streams.load(Ordering::Relaxed) > 0;
         health.fitness = if is_full || own.is_stale() || is_slow && self.has_synced() {
             Fitness::Unable
         } else if is_leaving {
@@ -145,12 +150,24 @@ impl Replication {
         peer.index == 0 || peer.may_lead() && (peer.is_reliable() || is_needed())
     }
 
-    fn can_do_without(&self, partition: PartitionId, peer: &Peer) -> bool {
+    /// Returns whether neither a commit nor the end of a move needs this node.
+    pub(super) fn may_fall_behind(&self) -> bool {
+        let (routes, others) = (self.routes(), self.reliable_besides(&self.peers.own()));
+        let sets = routes.partitions().map(|(_, route)| route.sets());
+        sets.filter(|it| it.all() & OWN != 0)
+            .all(|it| it.majorities().count() == 1 && it.have_majority(others))
+    }
+
+    fn reliable_besides(&self, peer: &Peer) -> NodeSet {
         let peers = self.peers.all();
         let others = peers
             .iter()
             .filter(|it| it.index != peer.index && it.may_lead() && it.is_reliable());
-        let others = others.fold(0, |all, other| all | other.bit());
+        others.fold(0, |all, other| all | other.bit())
+    }
+
+    fn can_do_without(&self, partition: PartitionId, peer: &Peer) -> bool {
+        let others = self.reliable_besides(peer);
         let counts = || {
             let own = self.engine.copy_of(partition).standing();
             own.filling.is_none() && !own.is_short

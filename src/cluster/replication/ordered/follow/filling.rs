@@ -118,7 +118,9 @@ impl Follower {
             return Ok(None);
         }
         // In a piece without a range, the own value would be a part of the leader's.
-        if range.0 != range.1 && let Some(salvage) = Salvage::of(&block) {
+        if range.0 != range.1
+            && let Some(salvage) = Salvage::of(&block)
+        {
             self.source.acknowledge().await;
             let engine = self.source.replication.engine.clone();
             aside(move || salvage.save(&engine, partition)).await;

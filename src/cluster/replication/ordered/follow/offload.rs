@@ -20,7 +20,7 @@ impl Follower {
     /// Takes in the changes at the start of a batch, as far as they need no wait and no news for the leader. Returns their
     /// number, and the end of their records in the own log.
     pub(super) async fn apply_offloaded(&self, body: &Bytes) -> (usize, Option<LogOffset>) {
-        if body.len() < BYTES_MIN || !self.filled.is_empty() {
+        if body.len() < BYTES_MIN || !self.filled.is_empty() || self.must_pause() {
             return (0, None);
         }
         let (engine, body) = (self.source.replication.engine.clone(), body.clone());
