@@ -2,7 +2,7 @@
 
 use coterie_harness::{Authority, Cluster, Connection, Reply, free_port, wait_until};
 
-use super::{assert_same, caught_up, client, follow, setup, side};
+use super::{assert_same, caught_up, client, encrypted, follow, setup, side};
 use crate::cluster::two_phase::{pause, texts};
 
 /// One of each of the four partitions, in their order.
@@ -70,12 +70,7 @@ fn a_server_follows_over_tls_with_cold_values_and_by_the_clock_of_its_primary() 
     let (authority, ports) = (Authority::new("ours"), [free_port(), free_port()]);
     let identity = authority.issue("node");
     let [mut primary, mut standby] = ports.map(|port| {
-        let mut setup = setup(1)
-            .flag("tls-replication", "yes")
-            .flag("tls-port", &port.to_string());
-        for (name, value) in identity.flags() {
-            setup = setup.flag(name, value);
-        }
+        let setup = encrypted(&identity, &[port]);
         Cluster::start(setup.flag("disk-tier", "yes").flag("maxmemory", "1gb"))
     });
     write(&primary, 0);

@@ -5,7 +5,7 @@ use std::fs;
 use coterie_harness::{Cluster, Reply, wait_until};
 use serde_json::Value;
 
-use super::{address, assert_same, caught_up, client, follow, setup, side, status};
+use super::{address, assert_same, caught_up, client, follow, setup, side, status, wait_for_error};
 
 /// Runs commands that are separated by semicolons.
 fn write(side: &Cluster, commands: &str) {
@@ -63,13 +63,6 @@ fn assert_saved(text: &str, wanted: &[&str]) {
         wanted.iter().all(|it| events.contains(&it.to_string())),
         "{events:?}"
     );
-}
-
-fn wait_for_error(side: &Cluster, part: &str) {
-    side.eventually(|| match status(side, "error") {
-        error if error.contains(part) => Ok(()),
-        error => Err(error),
-    });
 }
 
 #[test]

@@ -6,10 +6,20 @@ mod guide;
 mod monitoring;
 mod roles;
 
-use coterie_harness::{Cluster, Connection, Link, Reply, Setup};
+use coterie_harness::{Cluster, Connection, Identity, Link, Reply, Setup};
 
 pub fn setup(nodes: usize) -> Setup {
     Setup::new(nodes, Link::Loopback).flag("partitions", "4")
+}
+
+/// Returns the setup of a side that links over TLS, with a node for each TLS port.
+fn encrypted(identity: &Identity, ports: &[u16]) -> Setup {
+    let mut setup = setup(ports.len()).flag("tls-replication", "yes");
+    for (node, port) in ports.iter().enumerate() {
+        setup = setup.node_flag(node, "tls-port", &port.to_string());
+    }
+    let flags = identity.flags().into_iter();
+    flags.fold(setup, |setup, (name, value)| setup.flag(name, value))
 }
 
 pub fn side(nodes: usize) -> Cluster {
@@ -55,6 +65,13 @@ fn status_of(client: &mut Connection, field: &str) -> String {
         .find(|pair| pair[0].text() == field)
         .expect(field)[1]
         .text()
+}
+
+fn wait_for_error(side: &Cluster, part: &str) {
+    side.eventually(|| match status(side, "error") {
+        error if error.contains(part) => Ok(()),
+        error => Err(error),
+    });
 }
 
 /// Compares all keys.

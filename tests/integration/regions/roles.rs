@@ -2,9 +2,11 @@
 
 use std::thread;
 
-use coterie_harness::{Cluster, Connection, Reply, api, encode_command, free_port, wait_until};
+use coterie::{CallError, Commands, Node};
+use coterie_grpc::{CoterieClient, PutRequest, message};
+use coterie_harness::{Authority, Cluster, Connection, Link, Reply, Setup, api, encode_command, free_port, wait_until};
 
-use super::{address, assert_same, caught_up, client, follow, setup, side, status};
+use super::{address, assert_same, caught_up, client, encrypted, follow, setup, side, status, wait_for_error};
 use crate::cluster::two_phase::pause;
 
 const LIBRARY: &str = "#!lua name=shop\nredis.register_function{function_name='price', \
@@ -82,6 +84,13 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
     apis[0]
         .put("/api/v1/kv/a", r#"{"value":"2"}"#)
         .expect_error(503, "accepts no writes");
+    let refusal = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let endpoint = tonic::transport::Endpoint::from_shared(apis[0].url()).unwrap();
+        let mut client = CoterieClient::new(endpoint.connect_lazy());
+        client.put(message!(PutRequest { key: "a".into() })).await.unwrap_err()
+    });
+    assert_eq!(refusal.code(), tonic::Code::Unavailable);
+    assert!(refusal.message().contains("accepts no writes"), "{refusal}");
     assert_refused(
         &mut here,
         &format!("REPLICAOF {nobody}"),
@@ -182,6 +191,42 @@ fn a_standby_without_a_complete_copy_is_not_promoted() {
     assert_eq!(status(&primary, "role"), "none");
 }
 
+#[test]
+fn a_first_copy_goes_on_after_a_refused_promotion() {
+    let (primary, standby) = (side(1), Cluster::start(setup(1).flag("maxmemory", "2mb")));
+    let (mut there, mut here) = (client(&primary), client(&standby));
+    for number in 0..80 {
+        there.run(&format!("SETRANGE key:{number} 100000 x"));
+    }
+    here.expect_ok(&following(&primary));
+    wait_for_error(&standby, "OOM");
+    for word in ["promote", "switchover"] {
+        assert_fails(&standby, &["region", word], "incomplete");
+    }
+    there.expect_ok("SET later 1");
+    here.expect_ok("CONFIG SET maxmemory 0");
+    follow(&standby, &primary);
+    standby.operate(0, &["region", "promote"]);
+    assert_same(&primary, &standby);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embedded_standby_refuses_writes_until_it_is_promoted() {
+    let primary = Cluster::start(Setup::new(1, Link::Loopback));
+    client(&primary).expect_ok("SET a 1");
+    let node = Node::builder().ephemeral().address(([127, 0, 0, 1], free_port()).into());
+    let (node, line) = (node.start().unwrap(), following(&primary));
+    let (database, words) = (node.database(0), Vec::from_iter(line.split(' ')));
+    database.command(&words[..]).await.unwrap();
+    caught_up(&primary);
+    let refusal = database.set("a", "5").await.unwrap_err();
+    assert!(matches!(&refusal, CallError::Command(text) if text.starts_with("READONLY")), "{refusal}");
+    assert_eq!(database.get("a").await.unwrap(), Some(b"1".to_vec()));
+    database.command(&["COTERIE.REGION", "PROMOTE"]).await.unwrap();
+    assert_eq!(database.increment("a", 1).await.unwrap(), 2);
+    node.stop().await.unwrap();
+}
+
 /// Increments a counter until the side refuses that. Returns the last acknowledged value.
 fn count_until_sealed(mut client: Connection, database: usize) -> String {
     client.expect_ok(&format!("SELECT {database}"));
@@ -212,26 +257,17 @@ fn transact_until_sealed(mut client: Connection) -> usize {
         .count()
 }
 
-#[test]
-fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
-    let (mut east, mut west) = (Cluster::start(setup(2).sharded()), side(2));
-    east.set_policy("1", "consistency available");
-    east.wait_until_merging(true);
-    follow(&west, &east);
-    let mut at_east = client(&east);
-    assert_eq!(
-        west.client(1).run("COTERIE.POLICY GET 1"),
-        at_east.run("COTERIE.POLICY GET 1")
-    );
-
+/// Leaves a sharded primary sealed, by a crash of the standby's node that runs the switchover.
+fn interrupt_switchover(east: &Cluster, west: &mut Cluster) {
+    let mut at_east = client(east);
     // The seal waits for a prepared transaction, so the switchover is held up until its node is killed.
-    let (mut writer, pausing) = pause(&east, "PREPARED", &["SET a 1", "SET b 1"]);
+    let (mut writer, pausing) = pause(east, "PREPARED", &["SET a 1", "SET b 1"]);
     let mut operator = west.client(1);
     operator
         .send(&encode_command(&["COTERIE.REGION", "SWITCHOVER"]))
         .unwrap();
     wait_until("the primary is sealed", || {
-        status(&east, "role") == "sealed"
+        status(east, "role") == "sealed"
     });
     west.kill(1);
     drop(pausing);
@@ -248,6 +284,38 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
     assert_eq!(east.ctl(0, &["region", "status"]).status.code(), Some(2));
     west.restart(1);
     west.wait_until_settled(2);
+}
+
+#[test]
+fn clusters_with_tls_finish_an_interrupted_switchover_when_it_is_repeated() {
+    let (authority, ports) = (Authority::new("ours"), [(); 4].map(|()| free_port()));
+    let identity = authority.issue("node");
+    let east = Cluster::start(encrypted(&identity, &ports[..2]).sharded());
+    let mut west = Cluster::start(encrypted(&identity, &ports[2..]));
+    client(&east).expect_ok("MSET c 0 d 0");
+    west.operate(0, &["region", "follow", &format!("localhost:{}", ports[1])]);
+    interrupt_switchover(&east, &mut west);
+    west.operate(0, &["region", "switchover"]);
+    assert_eq!(west.client(1).run("APPEND c 1"), Reply::Integer(2));
+    // The reversed link depends on the TLS ports that the nodes have announced.
+    caught_up(&west);
+    assert_eq!([status(&east, "role"), status(&east, "unsent-writes")], ["standby", "(nil)"]);
+    assert_same(&west, &east);
+}
+
+#[test]
+fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
+    let (mut east, mut west) = (Cluster::start(setup(2).sharded()), side(2));
+    east.set_policy("1", "consistency available");
+    east.wait_until_merging(true);
+    follow(&west, &east);
+    let mut at_east = client(&east);
+    assert_eq!(
+        west.client(1).run("COTERIE.POLICY GET 1"),
+        at_east.run("COTERIE.POLICY GET 1")
+    );
+
+    interrupt_switchover(&east, &mut west);
     west.operate(0, &["region", "switchover", "--abort"]);
     wait_until("the primary is open", || status(&east, "role") == "primary");
 
