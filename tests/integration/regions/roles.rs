@@ -1,6 +1,7 @@
 //! Links and changes of roles: their refusals, the metadata that follows, and interruptions.
 
-use std::thread;
+use std::os::unix::fs::PermissionsExt;
+use std::{fs, thread};
 
 use coterie::{CallError, Commands, Node};
 use coterie_grpc::{CoterieClient, PutRequest, message};
@@ -294,7 +295,13 @@ fn clusters_with_tls_finish_an_interrupted_switchover_when_it_is_repeated() {
     let mut west = Cluster::start(encrypted(&identity, &ports[2..]));
     client(&east).expect_ok("MSET c 0 d 0");
     west.operate(0, &["region", "follow", &format!("localhost:{}", ports[1])]);
+    // The file with the link's secret, as an earlier version has left it.
+    let log = |side: &Cluster| side.dir(1).join("topology/log");
+    fs::set_permissions(log(&west), fs::Permissions::from_mode(0o644)).unwrap();
     interrupt_switchover(&east, &mut west);
+    for path in [log(&west), log(&east), east.dir(1).join("topology/known")] {
+        assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
     west.operate(0, &["region", "switchover"]);
     assert_eq!(west.client(1).run("APPEND c 1"), Reply::Integer(2));
     // The reversed link depends on the TLS ports that the nodes have announced.

@@ -2,7 +2,17 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+
+/// Only the owner has access, since the agreement holds hashes of passwords and the secret of a link between regions.
+const MODE: u32 = 0o600;
+
+/// Gives that mode to a file that an earlier version may have created.
+pub(super) fn make_private(file: &File) {
+    // Some file systems have no modes, and the file may belong to another user.
+    let _ = file.set_permissions(fs::Permissions::from_mode(MODE));
+}
 
 /// Returns the CRC-32 of the concatenated parts.
 pub(super) fn checksum(parts: &[&[u8]]) -> u32 {
@@ -29,7 +39,7 @@ pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<File> {
 }
 
 fn write_new(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    let mut file = File::create(path)?;
+    let mut file = File::options().write(true).create(true).truncate(true).mode(MODE).open(path)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     Ok(file)

@@ -215,6 +215,7 @@ impl LogStore {
             return Err(damaged(end));
         }
         let mut file = File::options().write(true).open(&path)?;
+        files::make_private(&file);
         if end < bytes.len() {
             tracing::warn!(path = %path.display(), bytes = bytes.len() - end, "truncated an incomplete record at the end of the topology's log");
             file.set_len(end as u64)?;
