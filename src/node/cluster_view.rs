@@ -45,6 +45,11 @@ pub trait Cluster: Send + Sync {
     /// Returns everything that this node knows about the cluster.
     fn view(&self) -> ClusterView;
 
+    /// Returns the latest topology that this node has learned, even if it does not route by it yet.
+    fn agreed_topology(&self) -> Arc<Topology> {
+        self.topology()
+    }
+
     /// Returns whether a member needs a new copy of a partition that this node leads.
     fn needs_copies(&self, _member: NodeId) -> bool {
         false

@@ -6,14 +6,20 @@ use coterie_protocol::{DatabaseId, ReplyWriter};
 use super::conflicts;
 use super::consistency::quorum;
 use crate::cluster::topology::{Policy, Quorum};
+use crate::commands::agreement::Proposer;
 use crate::executor::admission::region::check_primary;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
+use crate::regions::control::storage::latest;
 use crate::store::Databases;
 use crate::wal::Durability;
 
 /// Maximum number of replicas of a key.
 const REPLICAS_MAX: u64 = 16;
+
+const OVERTAKEN: CommandError = CommandError::line(
+    "NOQUORUM This region may no longer be the primary, so the change may be lost. Repeat it at the primary",
+);
 
 const HELP: &[&str] = &[
     "GET <database>|DEFAULT",
@@ -70,7 +76,24 @@ fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
 }
 
 pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let before = call.node.region.state();
     check_primary(call.node)?;
+    let proposed = propose(call)?;
+    let Some(epoch) = before.filter(|it| it.link.is_some()).map(|it| it.epoch) else {
+        return Ok(proposed);
+    };
+    // Unlike an amendment, a policy is agreed even after a seal. The standby may then take over without it.
+    let proposer = Proposer::of(call);
+    Ok(Box::pin(async move {
+        let reply = proposed.await;
+        match reply.starts_with(b"-") || latest(&proposer.node).await.is_ok_and(|it| it.epoch == epoch) {
+            true => reply,
+            false => proposer.refusal(&OVERTAKEN),
+        }
+    }))
+}
+
+fn propose(call: &Control<'_, '_>) -> Result<Deferred, CommandError> {
     let database = database(call)?;
     let mut words: Vec<&[u8]> = call.request.iter().skip(3).collect();
     let kept = database.is_some_and(|it| call.node.keeps_siblings(it));

@@ -41,7 +41,8 @@ pub(crate) struct Policies {
 
 impl Policies {
     pub(crate) fn of(node: &Node) -> Option<Policies> {
-        let topology = node.cluster()?.topology();
+        // A seal can be in force sooner than the routes of a policy that was agreed before it.
+        let topology = node.cluster()?.agreed_topology();
         topology.has_grown().then(|| Policies {
             default: topology.default_policy,
             databases: topology.policies.clone(),

@@ -25,6 +25,10 @@ impl cluster_view::Cluster for ClusterNode {
         self.replication.routes().topology.clone()
     }
 
+    fn agreed_topology(&self) -> Arc<Topology> {
+        self.topology.current()
+    }
+
     fn view(&self) -> ClusterView {
         let (status, counters) = (self.topology.status(), self.transport.counters());
         let mut topology = self.replication.topology_for_clients();

@@ -258,6 +258,19 @@ fn transact_until_sealed(mut client: Connection) -> usize {
         .count()
 }
 
+/// Changes a policy until the side refuses that. Returns the durabilities that it may have afterwards.
+fn set_policies_until_sealed(mut client: Connection) -> [&'static str; 2] {
+    let mut words = ["default", "always", "everysec", "os"];
+    loop {
+        match client.run(&format!("COTERIE.POLICY SET 9 durability {}", words[1])) {
+            Reply::Integer(_) => words.rotate_left(1),
+            refusal if refusal.is_error("READONLY") => return [words[0]; 2],
+            unknown if unknown.is_error("NOQUORUM") => return [words[0], words[1]],
+            other => panic!("{other}"),
+        }
+    }
+}
+
 /// Leaves a sharded primary sealed, by a crash of the standby's node that runs the switchover.
 fn interrupt_switchover(east: &Cluster, west: &mut Cluster) {
     let mut at_east = client(east);
@@ -308,6 +321,12 @@ fn clusters_with_tls_finish_an_interrupted_switchover_when_it_is_repeated() {
     caught_up(&west);
     assert_eq!([status(&east, "role"), status(&east, "unsent-writes")], ["standby", "(nil)"]);
     assert_same(&west, &east);
+
+    let operator = west.client(1);
+    let operator = thread::spawn(move || set_policies_until_sealed(operator));
+    east.operate(0, &["region", "switchover"]);
+    let (possible, policy) = (operator.join().unwrap(), client(&east).run("COTERIE.POLICY GET 9"));
+    assert!(policy.items().iter().any(|it| possible.contains(&it.text().as_str())), "{possible:?}");
 }
 
 #[test]
