@@ -35,6 +35,9 @@ pub(crate) struct Scope {
     pub keys: Keys,
     /// Whether the consumer is a standby. It needs the table of requests with a snapshot, and heartbeats while it is behind.
     pub is_replica: bool,
+    /// Whether a snapshot has a deletion for a damaged value, instead of failing. Only for a source on the same node.
+    #[serde(skip)]
+    pub skips_damaged: bool,
     /// The keys in which the consumer differs from its cursor. Each of these partitions starts with a snapshot of only them.
     pub named: BTreeMap<PartitionId, BTreeSet<(DatabaseId, Vec<u8>)>>,
 }

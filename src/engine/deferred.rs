@@ -10,6 +10,7 @@ use super::Engine;
 use super::checkpoint::{DAMAGED, begin_plain, encode_entry};
 use super::filling::put_entry;
 use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
+use crate::store::effect::Effect;
 use crate::store::{Entry, Kind, Partition, Shelves};
 
 /// Size of the values that are read together, in bytes.
@@ -21,6 +22,8 @@ pub(crate) enum OnDamage {
     Fail,
     /// The receiver gets a damaged key too, which it repairs by itself.
     PassOn,
+    /// The receiver gets a deletion of the key.
+    Delete,
 }
 
 /// The parts of an entry that need no read.
@@ -51,6 +54,11 @@ impl Header {
     ) -> Result<(), UnreadableKey> {
         if !error.is_damaged() || on_damage == OnDamage::Fail {
             return Err(error);
+        }
+        if on_damage == OnDamage::Delete {
+            let deletion = Effect::Delete { key: &self.key };
+            encode_entry((self.version, self.access), block, |block| deletion.encode(block));
+            return Ok(());
         }
         encode_entry((self.version, DAMAGED), block, |block| {
             encode_damaged(&self.key, self.kind, self.expire_at, block)

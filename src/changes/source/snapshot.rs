@@ -8,6 +8,7 @@ use crate::changes::filter::Filter;
 use crate::changes::{ChangesError, Copied, Item, Keys, Scope};
 use crate::engine::Engine;
 use crate::engine::chunks::Chunk;
+use crate::engine::deferred::OnDamage;
 use crate::store::{Half, PartitionGuard};
 use crate::wal::LogOffset;
 
@@ -88,7 +89,11 @@ impl Snapshots {
             waiting.chunk.version(),
             waiting.chunk.database(),
         );
-        let part = waiting.chunk.next_part(engine);
+        let on_damage = match filter.scope.skips_damaged {
+            true => OnDamage::Delete,
+            false => OnDamage::Fail,
+        };
+        let part = waiting.chunk.next_part(engine, on_damage);
         let (effects, is_last) =
             part.map_err(|error| ChangesError::Unreadable(error.to_string()))?;
         let copied = match (copied_of(filter, partition), waiting.next) {

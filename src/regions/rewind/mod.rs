@@ -84,6 +84,8 @@ async fn add_history(
 async fn subscribe(node: &Arc<Node>, start: Start) -> Result<Subscription, ChangesError> {
     let scope = Scope {
         is_replica: true,
+        // No replica can repair such a value, and no client can delete it at a standby.
+        skips_damaged: node.others().is_none(),
         ..Scope::default()
     };
     Subscription::open(node, scope, start, HEARTBEAT).await

@@ -10,7 +10,7 @@ use super::differences::Differences;
 use super::file::{EventFile, FOLDER};
 use super::{counted, decode, subscribe};
 use crate::changes::watch::for_each_event;
-use crate::changes::{Batch, ChangesError, Cursor, Start, history_id};
+use crate::changes::{Batch, ChangesError, Cursor, Item, Start, history_id};
 use crate::cluster::replication::aside::aside;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
@@ -76,6 +76,8 @@ struct Unsent {
     file: Option<EventFile>,
     changes: usize,
     has_snapshots: bool,
+    /// Number of keys in those whose values can't be read.
+    damaged: usize,
     /// Tells the operator in advance which copies this side makes necessary.
     differences: Differences,
 }
@@ -93,6 +95,7 @@ impl Unsent {
             file: None,
             changes: 0,
             has_snapshots: false,
+            damaged: 0,
             differences: Differences::new(node.engine.store().ids()),
         };
         loop {
@@ -110,7 +113,10 @@ impl Unsent {
         self.differences.add_batch(batch)?;
         let (layout, mut written) = (self.node.engine.store().layout(), Ok(()));
         for item in batch.items() {
-            for_each_event(&item?, layout, &mut |event| {
+            let item = item?;
+            let is_snapshot = matches!(item, Item::Snapshot { .. });
+            for_each_event(&item, layout, &mut |event| {
+                self.damaged += usize::from(is_snapshot && event.kind() == EventType::Delete);
                 if written.is_ok() {
                     written = self.write(&event);
                 }
@@ -152,9 +158,8 @@ impl Unsent {
                 self.place(&path)
             ),
         };
-        Ok(self
-            .differences
-            .explanations()
+        let damage = (self.damaged > 0).then(|| format!("The file has a 'del' in place of {}.", counted(self.damaged, "damaged value")));
+        Ok(damage.into_iter().chain(self.differences.explanations())
             .fold(first, |text, next| text + " " + &next))
     }
 

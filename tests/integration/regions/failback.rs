@@ -2,10 +2,11 @@
 
 use std::fs;
 
-use coterie_harness::{Cluster, Reply, wait_until};
+use coterie_harness::{Cluster, Reply, cold, wait_until};
 use serde_json::Value;
 
 use super::{address, assert_same, caught_up, client, follow, setup, side, status, wait_for_error};
+use crate::disk_tier::{damage, noise, spill};
 
 /// Runs commands that are separated by semicolons.
 fn write(side: &Cluster, commands: &str) {
@@ -216,4 +217,33 @@ fn clusters_of_both_layouts_fail_back_with_an_eventually_consistent_database() {
         assert_same(&new, &old);
         std::mem::swap(&mut old, &mut new);
     }
+}
+
+#[test]
+fn a_failback_skips_its_own_damaged_values_and_waits_for_those_of_the_primary() {
+    let [mut east, mut west] = [(); 2].map(|()| {
+        let flags = cold::FLAGS.into_iter();
+        Cluster::start(flags.fold(setup(1), |setup, (name, value)| setup.flag(name, value)))
+    });
+    let lose = |side: &Cluster, key: &str| {
+        let (mut client, value) = (client(side), noise(1, 1000));
+        assert!(client.call(&[&b"SET"[..], key.as_bytes(), &value[..]]).is_ok());
+        spill(&mut client);
+        damage(&side.dir(0), &value[..32]);
+        assert!(client.call(&["GET", key]).is_error("DAMAGED"));
+        client.expect_ok("SAVE");
+    };
+    follow(&west, &east);
+    fail_over(&mut east, &mut west, |east| {
+        write(east, "CONFIG SET change-log-size 0; HSET sound f 1; RPUSH list a");
+        lose(east, "ours");
+    });
+    lose(&west, "theirs");
+    east.operate(0, &["region", "follow", &address(&west), "--no-wait"]);
+    wait_for_error(&east, "theirs");
+    write(&west, "SET theirs 1");
+    let text = follow(&east, &west);
+    assert!(text.contains("of 1 damaged value"), "{text}");
+    assert_saved(&text, &["del 0 ours", "hset 0 sound f 1"]);
+    assert_same(&west, &east);
 }
