@@ -107,15 +107,18 @@ impl Chunk {
     }
 
     /// Returns its next effects, and whether they are the last. Blocks.
-    pub fn next_part(&mut self, engine: &Engine, on_damage: OnDamage) -> Result<(&[u8], bool), UnreadableKey> {
+    pub fn next_part(
+        &mut self,
+        engine: &Engine,
+        on_damage: OnDamage,
+    ) -> Result<(&[u8], bool), UnreadableKey> {
         if self.taken == self.effects.len() {
             self.effects.clear();
             self.taken = 0;
         }
         if self.taken == 0 {
             let mut block = std::mem::take(&mut self.piece.block);
-            self.deferred
-                .encode_next(engine, on_damage, &mut block)?;
+            self.deferred.encode_next(engine, on_damage, &mut block)?;
             append_effects(&block, &mut self.effects);
         }
         let (start, mut end) = (self.taken, self.effects.len());

@@ -57,7 +57,9 @@ impl Header {
         }
         if on_damage == OnDamage::Delete {
             let deletion = Effect::Delete { key: &self.key };
-            encode_entry((self.version, self.access), block, |block| deletion.encode(block));
+            encode_entry((self.version, self.access), block, |block| {
+                deletion.encode(block)
+            });
             return Ok(());
         }
         encode_entry((self.version, DAMAGED), block, |block| {

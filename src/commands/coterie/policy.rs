@@ -86,7 +86,11 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let proposer = Proposer::of(call);
     Ok(Box::pin(async move {
         let reply = proposed.await;
-        match reply.starts_with(b"-") || latest(&proposer.node).await.is_ok_and(|it| it.epoch == epoch) {
+        match reply.starts_with(b"-")
+            || latest(&proposer.node)
+                .await
+                .is_ok_and(|it| it.epoch == epoch)
+        {
             true => reply,
             false => proposer.refusal(&OVERTAKEN),
         }

@@ -158,8 +158,15 @@ impl Unsent {
                 self.place(&path)
             ),
         };
-        let damage = (self.damaged > 0).then(|| format!("The file has a 'del' in place of {}.", counted(self.damaged, "damaged value")));
-        Ok(damage.into_iter().chain(self.differences.explanations())
+        let damage = (self.damaged > 0).then(|| {
+            format!(
+                "The file has a 'del' in place of {}.",
+                counted(self.damaged, "damaged value")
+            )
+        });
+        Ok(damage
+            .into_iter()
+            .chain(self.differences.explanations())
             .fold(first, |text, next| text + " " + &next))
     }
 

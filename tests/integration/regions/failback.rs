@@ -227,7 +227,11 @@ fn a_failback_skips_its_own_damaged_values_and_waits_for_those_of_the_primary() 
     });
     let lose = |side: &Cluster, key: &str| {
         let (mut client, value) = (client(side), noise(1, 1000));
-        assert!(client.call(&[&b"SET"[..], key.as_bytes(), &value[..]]).is_ok());
+        assert!(
+            client
+                .call(&[&b"SET"[..], key.as_bytes(), &value[..]])
+                .is_ok()
+        );
         spill(&mut client);
         damage(&side.dir(0), &value[..32]);
         assert!(client.call(&["GET", key]).is_error("DAMAGED"));
@@ -235,7 +239,10 @@ fn a_failback_skips_its_own_damaged_values_and_waits_for_those_of_the_primary() 
     };
     follow(&west, &east);
     fail_over(&mut east, &mut west, |east| {
-        write(east, "CONFIG SET change-log-size 0; HSET sound f 1; RPUSH list a");
+        write(
+            east,
+            "CONFIG SET change-log-size 0; HSET sound f 1; RPUSH list a",
+        );
         lose(east, "ours");
     });
     lose(&west, "theirs");

@@ -5,9 +5,13 @@ use std::{fs, thread};
 
 use coterie::{CallError, Commands, Node};
 use coterie_grpc::{CoterieClient, PutRequest, message};
-use coterie_harness::{Authority, Cluster, Connection, Link, Reply, Setup, api, encode_command, free_port, wait_until};
+use coterie_harness::{
+    Authority, Cluster, Connection, Link, Reply, Setup, api, encode_command, free_port, wait_until,
+};
 
-use super::{address, assert_same, caught_up, client, encrypted, follow, setup, side, status, wait_for_error};
+use super::{
+    address, assert_same, caught_up, client, encrypted, follow, setup, side, status, wait_for_error,
+};
 use crate::cluster::two_phase::pause;
 
 const LIBRARY: &str = "#!lua name=shop\nredis.register_function{function_name='price', \
@@ -82,13 +86,17 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
         &["region", "follow", &address(&standby)],
         "no chain or circle",
     );
+    assert_eq!(here.run("ROLE").items()[0].text(), "master");
     apis[0]
         .put("/api/v1/kv/a", r#"{"value":"2"}"#)
         .expect_error(503, "accepts no writes");
     let refusal = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let endpoint = tonic::transport::Endpoint::from_shared(apis[0].url()).unwrap();
         let mut client = CoterieClient::new(endpoint.connect_lazy());
-        client.put(message!(PutRequest { key: "a".into() })).await.unwrap_err()
+        client
+            .put(message!(PutRequest { key: "a".into() }))
+            .await
+            .unwrap_err()
     });
     assert_eq!(refusal.code(), tonic::Code::Unavailable);
     assert!(refusal.message().contains("accepts no writes"), "{refusal}");
@@ -215,15 +223,23 @@ fn a_first_copy_goes_on_after_a_refused_promotion() {
 async fn an_embedded_standby_refuses_writes_until_it_is_promoted() {
     let primary = Cluster::start(Setup::new(1, Link::Loopback));
     client(&primary).expect_ok("SET a 1");
-    let node = Node::builder().ephemeral().address(([127, 0, 0, 1], free_port()).into());
+    let node = Node::builder()
+        .ephemeral()
+        .address(([127, 0, 0, 1], free_port()).into());
     let (node, line) = (node.start().unwrap(), following(&primary));
     let (database, words) = (node.database(0), Vec::from_iter(line.split(' ')));
     database.command(&words[..]).await.unwrap();
     caught_up(&primary);
     let refusal = database.set("a", "5").await.unwrap_err();
-    assert!(matches!(&refusal, CallError::Command(text) if text.starts_with("READONLY")), "{refusal}");
+    assert!(
+        matches!(&refusal, CallError::Command(text) if text.starts_with("READONLY")),
+        "{refusal}"
+    );
     assert_eq!(database.get("a").await.unwrap(), Some(b"1".to_vec()));
-    database.command(&["COTERIE.REGION", "PROMOTE"]).await.unwrap();
+    database
+        .command(&["COTERIE.REGION", "PROMOTE"])
+        .await
+        .unwrap();
     assert_eq!(database.increment("a", 1).await.unwrap(), 2);
     node.stop().await.unwrap();
 }
@@ -280,9 +296,7 @@ fn interrupt_switchover(east: &Cluster, west: &mut Cluster) {
     operator
         .send(&encode_command(&["COTERIE.REGION", "SWITCHOVER"]))
         .unwrap();
-    wait_until("the primary is sealed", || {
-        status(east, "role") == "sealed"
-    });
+    wait_until("the primary is sealed", || status(east, "role") == "sealed");
     west.kill(1);
     drop(pausing);
     // It commits only if its decision comes before the seal of that partition.
@@ -313,20 +327,35 @@ fn clusters_with_tls_finish_an_interrupted_switchover_when_it_is_repeated() {
     fs::set_permissions(log(&west), fs::Permissions::from_mode(0o644)).unwrap();
     interrupt_switchover(&east, &mut west);
     for path in [log(&west), log(&east), east.dir(1).join("topology/known")] {
-        assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(path).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
     }
     west.operate(0, &["region", "switchover"]);
     assert_eq!(west.client(1).run("APPEND c 1"), Reply::Integer(2));
     // The reversed link depends on the TLS ports that the nodes have announced.
     caught_up(&west);
-    assert_eq!([status(&east, "role"), status(&east, "unsent-writes")], ["standby", "(nil)"]);
+    assert_eq!(
+        [status(&east, "role"), status(&east, "unsent-writes")],
+        ["standby", "(nil)"]
+    );
     assert_same(&west, &east);
 
     let operator = west.client(1);
     let operator = thread::spawn(move || set_policies_until_sealed(operator));
     east.operate(0, &["region", "switchover"]);
-    let (possible, policy) = (operator.join().unwrap(), client(&east).run("COTERIE.POLICY GET 9"));
-    assert!(policy.items().iter().any(|it| possible.contains(&it.text().as_str())), "{possible:?}");
+    let (possible, policy) = (
+        operator.join().unwrap(),
+        client(&east).run("COTERIE.POLICY GET 9"),
+    );
+    assert!(
+        policy
+            .items()
+            .iter()
+            .any(|it| possible.contains(&it.text().as_str())),
+        "{possible:?}"
+    );
 }
 
 #[test]

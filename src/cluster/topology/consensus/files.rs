@@ -39,7 +39,12 @@ pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<File> {
 }
 
 fn write_new(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    let mut file = File::options().write(true).create(true).truncate(true).mode(MODE).open(path)?;
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(MODE)
+        .open(path)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     Ok(file)
