@@ -96,13 +96,13 @@ impl Replication {
     #[cold]
     fn announce_large(&self, bytes: u64) {
         self.allow_for(bytes);
-        self.tell_all(&Renewal::Large(bytes));
+        self.announce_to_all(&Renewal::Large(bytes));
     }
 
     /// Tells all nodes that this one holds up the changes of another, and so the writes that they forward to it.
     pub(super) fn announce_back_pressure(&self, sender: NodeId) {
         self.allow_for_back_pressure(sender);
-        self.tell_all(&Renewal::BackPressure(sender));
+        self.announce_to_all(&Renewal::BackPressure(sender));
     }
 
     pub(super) fn allow_for_back_pressure(&self, sender: NodeId) {
@@ -118,7 +118,7 @@ impl Replication {
         until.clamp(deadline, deadline + BACK_PRESSURE_MAX)
     }
 
-    fn tell_all(&self, message: &Renewal) {
+    fn announce_to_all(&self, message: &Renewal) {
         let message = message.encode();
         for peer in self.peers.all().iter().skip(1) {
             // If it is lost, that node gives no grace.
