@@ -7,8 +7,14 @@ use crate::rdb::reader::{Read, Reader};
 use crate::rdb::{BYTES_MAX, DecodeError, Value, collections, kinds, put_number};
 use crate::store::StreamId;
 
+/// Returns the most nodes in a part, which bounds the size of compressed ones; `None` for a type that stays whole.
+pub(super) fn nodes_per_part(kind: u8) -> Option<u64> {
+    // In a plain list, each element is a node.
+    has_nodes(kind).then_some(if kind == kinds::LIST { 4096 } else { 32 })
+}
+
 /// Returns whether values of this type begin with a sequence of nodes.
-pub(super) fn has_nodes(kind: u8) -> bool {
+fn has_nodes(kind: u8) -> bool {
     is_list(kind)
         || matches!(
             kind,
@@ -21,7 +27,10 @@ pub(super) fn has_nodes(kind: u8) -> bool {
 }
 
 fn is_list(kind: u8) -> bool {
-    matches!(kind, kinds::LIST_QUICKLIST | kinds::LIST_QUICKLIST_2)
+    matches!(
+        kind,
+        kinds::LIST | kinds::LIST_QUICKLIST | kinds::LIST_QUICKLIST_2
+    )
 }
 
 /// A key whose last part has not been read.
@@ -193,6 +202,24 @@ mod tests {
         let part = |before, value: &str| (before, Value::List(vec![value.into()]));
         let parts = read(&file(kinds::LIST_QUICKLIST_2, node, &[]), true);
         assert_eq!(parts.unwrap(), [part(0, "40"), part(1, "70")]);
+    }
+
+    /// Lists on disk are exported in this form.
+    #[test]
+    fn a_plain_list_is_cut_by_size() {
+        let element = |number: u64| vec![number as u8; 4096];
+        let node = |number: u64, out: &mut Vec<u8>| {
+            put_number(4096, out);
+            out.extend(element(number));
+        };
+        let part = |before: u64, last: u64| {
+            (
+                before,
+                Value::List((before + 1..=last).map(element).collect()),
+            )
+        };
+        let parts = read(&file(kinds::LIST, node, &[]), true).unwrap();
+        assert!(parts == [part(0, 64), part(64, NODES)]);
     }
 
     #[test]

@@ -167,9 +167,9 @@ impl FileReader {
         let first = *bytes.first().ok_or(Problem::Truncated)?;
         if !self.walk.is_under_way() {
             let parts = layout::of_record(first, self.dialect, self.version >= CHECKSUM_VERSION);
-            let may_pause = self.is_in_parts && long::has_nodes(first);
+            let nodes_max = long::nodes_per_part(first).filter(|_| self.is_in_parts);
             self.walk
-                .begin(parts.ok_or(Problem::UnknownType(first))?, may_pause);
+                .begin(parts.ok_or(Problem::UnknownType(first))?, nodes_max);
         }
         let (length, nodes_left) = self.walk.finish(bytes).map_err(|stop| match stop {
             Stop::Short => Problem::Truncated,

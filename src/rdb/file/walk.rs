@@ -3,8 +3,7 @@
 use super::layout::{ELEMENT, Part};
 use crate::rdb::BYTES_MAX;
 
-/// A walk that may pause does so after this many nodes or bytes. The number bounds the size of compressed nodes.
-const PAUSE_NODES: u64 = 32;
+/// A walk that may pause does so at the latest after this many bytes.
 const PAUSE_BYTES: usize = 256 << 10;
 
 /// Reason why a walk has not reached the record's end.
@@ -29,8 +28,8 @@ pub struct Walk {
     levels: Vec<Level>,
     /// Length of the parts that have been passed.
     passed: usize,
-    /// Whether it pauses between the nodes of a list or stream.
-    may_pause: bool,
+    /// Number of nodes of a list or stream after which it pauses; `None` if it never does.
+    nodes_max: Option<u64>,
     /// Number of nodes since the last pause.
     nodes: u64,
 }
@@ -41,8 +40,8 @@ impl Walk {
     }
 
     /// Begins a record with these parts behind its first byte.
-    pub fn begin(&mut self, parts: &'static [Part], may_pause: bool) {
-        (self.passed, self.may_pause, self.nodes) = (1, may_pause, 0);
+    pub fn begin(&mut self, parts: &'static [Part], nodes_max: Option<u64>) {
+        (self.passed, self.nodes_max, self.nodes) = (1, nodes_max, 0);
         self.enter(parts, 1);
     }
 
@@ -67,7 +66,9 @@ impl Walk {
                     Some(rounds) => (level.rounds, level.next) = (rounds, 0),
                     None => drop(self.levels.pop()),
                 }
-                if self.may_pause && self.pauses_after_node(left) {
+                if let Some(nodes_max) = self.nodes_max
+                    && self.pauses_after_node(left, nodes_max)
+                {
                     self.nodes = 0;
                     return Ok((std::mem::take(&mut self.passed), left));
                 }
@@ -85,11 +86,11 @@ impl Walk {
         Ok((self.passed, 0))
     }
 
-    fn pauses_after_node(&mut self, left: u64) -> bool {
+    fn pauses_after_node(&mut self, left: u64, nodes_max: u64) -> bool {
         // Nodes are the second part of a record, behind the key. A stream's groups come later, and stay together.
         let is_node = matches!(self.levels[..], [Level { next: 2, .. }, _]);
         self.nodes += 1;
-        is_node && left > 0 && (self.nodes >= PAUSE_NODES || self.passed >= PAUSE_BYTES)
+        is_node && left > 0 && (self.nodes >= nodes_max || self.passed >= PAUSE_BYTES)
     }
 }
 
