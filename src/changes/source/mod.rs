@@ -145,7 +145,7 @@ fn present_ends(
         let mut guard = engine.store().lock(id);
         let mut progress = reader::present(engine, &mut guard);
         if guard.copy().is_none() {
-            progress.position = Position::new(progress.position.term, began);
+            progress.position = engine.standalone_position(began);
         }
         (id, progress)
     };

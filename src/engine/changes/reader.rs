@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coterie_protocol::{PartitionId, Partitions};
 
 use super::reorder::Reorder;
-use super::standalone::split;
+use super::standalone::{Boundary, split};
 use super::track::Track;
 use super::{
     ChangeRange, ChangeRecord, ChangeSection, ChangeSlice, Missing, Retention, ends_history,
@@ -13,7 +13,6 @@ use super::{
 use crate::engine::history::SLICE_BYTES;
 use crate::engine::sections::{self, Section};
 use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, MANY, RECEIVED};
-use crate::order::Position;
 use crate::store::effect::{Effects, MalformedEffect};
 use crate::wal::{LogOffset, Record, TailError, TailReader};
 
@@ -29,7 +28,7 @@ struct Decoder {
     layout: Partitions,
     tracks: BTreeMap<PartitionId, Track>,
     retention: Retention,
-    boundary: Option<Position>,
+    boundary: Option<Boundary>,
     reorder: Reorder,
     /// The changes of the current record.
     sections: Vec<ChangeSection>,
@@ -161,7 +160,7 @@ impl Decoder {
             for step in Vec::from_iter(self.tracks.values_mut().filter_map(|it| it.pass(boundary)))
             {
                 self.deliver(ChangeRecord {
-                    end: boundary.end,
+                    end: boundary.offset,
                     sections: [step].into(),
                 });
             }

@@ -7,7 +7,7 @@ use std::io;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::standalone::Terms;
+use super::standalone::{Boundary, Terms};
 use crate::engine::checkpoint::{LAYOUT_BYTES, layout_payload};
 use crate::engine::history::history_start;
 use crate::engine::ordered::numbers;
@@ -34,7 +34,7 @@ impl Retention {
             .terms
             .0
             .iter()
-            .flat_map(|it| <[u64; 2]>::from(it.to_bits()));
+            .flat_map(|it| it.to_bits());
         let numbers = [self.bytes, self.since.to_u64(), self.history]
             .into_iter()
             .chain(starts);
@@ -61,7 +61,7 @@ impl Retention {
             bytes,
             since: LogOffset::from_u64(since),
             history,
-            terms: Terms(starts.map(|it| Position::from_bits(it.into())).collect()),
+            terms: Terms(starts.map(Boundary::from_bits).collect()),
         }
     }
 }
@@ -95,8 +95,13 @@ impl Engine {
     pub(crate) fn change_position(&self, guard: &PartitionGuard<'_>) -> Position {
         match guard.copy() {
             Some(copy) => copy.position(),
-            None => Position::new(self.retention.lock().terms.last(), self.log.appended()),
+            None => self.standalone_position(self.log.appended()),
         }
+    }
+
+    /// Returns the position of an offset in a standalone server's present term.
+    pub(crate) fn standalone_position(&self, offset: LogOffset) -> Position {
+        self.retention.lock().terms.last().position_of(offset)
     }
 
     /// Sets how much history is kept. Zero ends the history.

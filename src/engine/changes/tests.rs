@@ -172,23 +172,53 @@ fn a_key_that_is_copied_by_name_ends_the_history_of_its_partition() {
     assert_eq!(read(&engine, &mut after), "c");
 }
 
+fn copy_log(engine: &Engine, from: &Path, to: &Path) {
+    engine.log.wait_until_durable(engine.log.appended()).unwrap();
+    for name in ["FORMAT", "segment-00000000000000000001.log"] {
+        std::fs::copy(from.join(name), to.join(name)).unwrap();
+    }
+}
+
+#[test]
+fn an_older_copy_refuses_a_later_position_with_the_same_term_and_offset() {
+    let [original, one, other] = [(); 3].map(|()| tempdir().unwrap());
+    let engine = retaining(original.path());
+    let [first, second] = [(&one, "a"), (&other, "d")].map(|(directory, key)| {
+        copy_log(&engine, original.path(), directory.path());
+        let copy = open(directory.path());
+        write(&copy, NOW_MS, &[put(key, b"", None)]);
+        copy
+    });
+    assert_eq!(now(&first)[0].term, now(&second)[0].term);
+    assert_eq!(first.log.appended(), second.log.appended());
+    assert_eq!(read(&second, &mut now(&first)), "0 Lost, 1 Lost");
+    assert_eq!(read(&second, &mut now(&engine)), "d");
+}
+
+#[test]
+fn an_older_copy_refuses_the_start_of_a_later_segment() {
+    let (original, copy) = (tempdir().unwrap(), tempdir().unwrap());
+    let engine = retaining(original.path());
+    let mut cursor = now(&engine);
+    copy_log(&engine, original.path(), copy.path());
+    write(&engine, NOW_MS, &[put("a", b"", None)]);
+    (0..4).for_each(|_| write(&engine, NOW_MS, &[put("b", &[0; 20_000], None)]));
+    assert_eq!(read(&engine, &mut cursor), "a, b, b, b, b");
+    assert_eq!(read(&open(copy.path()), &mut cursor), "0 Lost, 1 Lost");
+}
+
 #[test]
 fn a_position_in_a_lost_end_of_the_log_is_not_used_again() {
     let (directory, before_loss) = (tempdir().unwrap(), tempdir().unwrap());
     let engine = retaining(directory.path());
     let mut kept = now(&engine);
-    engine
-        .log
-        .wait_until_durable(engine.log.appended())
-        .unwrap();
-    for name in ["FORMAT", "segment-00000000000000000001.log"] {
-        std::fs::copy(directory.path().join(name), before_loss.path().join(name)).unwrap();
-    }
+    copy_log(&engine, directory.path(), before_loss.path());
     write(&engine, NOW_MS, &[put("a", b"", None)]);
     let mut lost = now(&engine);
+    let start = engine.retention.lock().terms.last();
     let engine = open(before_loss.path());
     write(&engine, NOW_MS, &[put("d", b"", None)]);
-    lost[1].end = engine.log.appended();
+    lost[1] = start.position_of(engine.log.appended());
     assert_eq!(read(&engine, &mut lost), "0 Lost, 1 Lost");
     assert_eq!(read(&engine, &mut kept), "d");
 }

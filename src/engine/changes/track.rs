@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coterie_protocol::{PartitionId, Version};
 
-use super::standalone::is_standalone;
+use super::standalone::{Boundary, is_standalone};
 use super::{ChangeRange, ChangeSection, Missing, Retention};
 use crate::engine::history::{Cursor, LoggedChange};
 use crate::engine::modes::MODES;
@@ -22,8 +22,8 @@ pub(super) struct Track {
     pub range: ChangeRange,
     /// The offset after which they are.
     pub from: LogOffset,
-    /// The term of the next records, while those are a standalone server's.
-    standalone: Option<Term>,
+    /// The last boundary before the next records, while those are a standalone server's.
+    standalone: Option<Boundary>,
     /// The reader of the history in a cluster.
     cursor: Option<Cursor>,
     /// The answer for changes from before the retained history.
@@ -44,13 +44,15 @@ impl Track {
         let ChangeRange { after, until, .. } = range;
         let mut guard = engine.store.lock(range.partition);
         let (oldest, end) = (engine.log.oldest(), engine.log.appended());
-        let was_here = retention.history == engine.history_id()
-            && retention.terms.contains(after, end)
-            && after.end.segment() >= oldest.segment();
+        let found = retention.terms.find(after, end).filter(|(_, offset)| {
+            retention.history == engine.history_id() && offset.segment() >= oldest.segment()
+        });
+        let was_here = found.is_some();
+        let (start, from) = found.unwrap_or_default();
         let mut track = Track {
             range,
-            from: after.end,
-            standalone: Some(after.term).filter(|term| is_standalone(*term)),
+            from,
+            standalone: is_standalone(after.term).then_some(start),
             cursor: None,
             too_old: Missing::Lost,
             since: retention.since,
@@ -82,7 +84,7 @@ impl Track {
         track.too_old = earliest.map_or(Missing::Lost, Missing::Before);
         let (anchor, rewinds) = index.find(wanted).ok_or(track.too_old)?;
         let wanted = match track.standalone {
-            Some(_) if was_here && after.end < anchor.offset => anchor.position,
+            Some(_) if was_here && from < anchor.offset => anchor.position,
             Some(_) => return Err(track.too_old),
             None => {
                 track.from = anchor.offset;
@@ -94,10 +96,11 @@ impl Track {
     }
 
     /// Steps to the start of a standalone server's term or segment, if that is ahead.
-    pub fn pass(&mut self, boundary: Position) -> Option<ChangeSection> {
-        *self.standalone.as_mut()? = boundary.term;
-        (boundary > self.range.after)
-            .then(|| step(&mut self.range, LoggedChange::untimed(boundary, &[]), false))
+    pub fn pass(&mut self, boundary: Boundary) -> Option<ChangeSection> {
+        *self.standalone.as_mut()? = boundary;
+        let position = boundary.position_of(boundary.offset);
+        (position > self.range.after)
+            .then(|| step(&mut self.range, LoggedChange::untimed(position, &[]), false))
     }
 
     /// Appends the wanted changes of a record. After an error, those are void.
@@ -109,8 +112,8 @@ impl Track {
         if record.end <= self.from {
             return Ok(());
         }
-        if let Some(term) = self.standalone {
-            return self.read_standalone(term, record, out).ok_or(Missing::Lost);
+        if let Some(boundary) = self.standalone {
+            return self.read_standalone(boundary, record, out).ok_or(Missing::Lost);
         }
         let (cursor, count) = (self.cursor.as_mut().ok_or(Missing::Lost)?, out.len());
         let switch = switch_of(record, self.last_kind, cursor.position());
@@ -133,13 +136,13 @@ impl Track {
 
     fn read_standalone(
         &mut self,
-        term: Term,
+        boundary: Boundary,
         record: &Section<'_>,
         out: &mut Vec<ChangeSection>,
     ) -> Option<()> {
         if record.kind == EFFECTS {
             let change = LoggedChange {
-                position: Position::new(term, record.end),
+                position: boundary.position_of(record.end),
                 version: record.version,
                 database: record.database,
                 effects: record.payload,
