@@ -13,6 +13,8 @@ const PASSED_OVER_MS: u64 = 5000;
 const SLICE: usize = 64;
 /// How long a follower leaves an expiry for its leader to log, in milliseconds. As the next leader, it needs the name.
 const LEFT_TO_LEADER_MS: u64 = 60_000;
+/// The same while the leader keeps logging expiries, and so may be working through many.
+const LEFT_TO_BUSY_LEADER_MS: u64 = 3_600_000;
 
 /// Progress of the removal of expired keys and fields.
 ///
@@ -81,10 +83,11 @@ impl ExpiryCycle {
                     break;
                 }
             }
+            // Partitions take turns, so that the followers of each see that their leader is busy.
+            self.partition = (self.partition + 1) % partitions;
             if spent >= budget {
                 break;
             }
-            self.partition = (self.partition + 1) % partitions;
         }
         engine.tell_departed();
         spent >= budget
@@ -94,7 +97,12 @@ impl ExpiryCycle {
     /// do, since the time jumps after an outage.
     fn earlier_time(&mut self, partition: &PartitionGuard<'_>) -> u64 {
         let (earlier, last) = self.leader_times.entry(partition.id()).or_default();
-        if partition.time() >= *last + LEFT_TO_LEADER_MS {
+        let is_busy = partition.time() < partition.expiries_followed_ms() + LEFT_TO_LEADER_MS;
+        let wait_ms = match is_busy {
+            true => LEFT_TO_BUSY_LEADER_MS,
+            false => LEFT_TO_LEADER_MS,
+        };
+        if partition.time() >= *last + wait_ms {
             *earlier = std::mem::replace(last, partition.time());
         }
         *earlier

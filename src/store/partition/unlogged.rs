@@ -42,6 +42,8 @@ pub(in crate::store) struct Unlogged {
     /// Shared by all partitions of a store.
     pub is_wanted: Arc<AtomicBool>,
     pub(super) all: Vec<Expired>,
+    /// Time of the last expiries that came from a leader, in Unix milliseconds.
+    followed_ms: u64,
 }
 
 impl Unlogged {
@@ -71,6 +73,7 @@ impl Unlogged {
     pub fn split_off(&mut self, keys: &[&[u8]]) -> Unlogged {
         Unlogged {
             is_wanted: self.is_wanted.clone(),
+            followed_ms: self.followed_ms,
             all: self
                 .all
                 .extract_if(.., |it| keys.contains(&&it.key[..]))
@@ -106,10 +109,16 @@ impl Partition {
         for (database, effect) in Effects::new(database, effects).flatten() {
             self.remove_expired(database, effect.key().unwrap_or_default(), leader);
         }
+        self.unlogged.followed_ms = leader.millis();
         self.clock = clock;
         self.clock
             .observe(Version::from_bits(version.to_bits() - 1));
         version
+    }
+
+    /// Returns when its leader last logged expiries, in Unix milliseconds.
+    pub(crate) fn expiries_followed_ms(&self) -> u64 {
+        self.unlogged.followed_ms
     }
 
     #[inline(always)]

@@ -7,6 +7,7 @@ use crate::engine::StartBody;
 use crate::engine::history::LoggedChange;
 use crate::order::Term;
 use crate::store::PastChange;
+use crate::store::effect::encode_expiry;
 
 const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
 const SECOND: Term = FIRST.next_grouped(Actor(2));
@@ -48,6 +49,10 @@ fn follower(directory: &Path) -> Arc<Engine> {
 }
 
 fn follow(engine: &Engine, position: Position, key: &str, now_ms: u64) {
+    follow_effects(engine, position, key, now_ms, &encoded(key));
+}
+
+fn follow_effects(engine: &Engine, position: Position, key: &str, now_ms: u64, effects: &[u8]) {
     let about = (
         Version::new(now_ms, 0),
         engine.store.partition_of(key.as_bytes()),
@@ -57,7 +62,7 @@ fn follow(engine: &Engine, position: Position, key: &str, now_ms: u64) {
         position.term.leader(),
         (position.end, LogOffset::ZERO),
         about,
-        &encoded(key),
+        effects,
         None,
     );
     assert!(logged.unwrap().is_some());
@@ -248,4 +253,20 @@ fn a_follower_waits_for_its_leaders_expiries_after_an_outage_but_not_for_ever() 
         engine.store.lock(BOTH[0]).find(DATABASE, b"b", 0).is_some()
     });
     assert_eq!(is_kept, [true, true, false]);
+}
+
+#[test]
+fn a_follower_waits_longer_for_a_leader_that_keeps_logging_expiries() {
+    let directory = tempdir().unwrap();
+    let (engine, mut cycle) = (follower(directory.path()), ExpiryCycle::default());
+    follow(&engine, at(FIRST, 2), "b", NOW_MS);
+    let is_kept = [10, 70, 3609, 3610].map(|seconds: u32| {
+        let (now_ms, mut effects) = (NOW_MS + 1000 * u64::from(seconds), Vec::new());
+        encode_expiry(Version::new(now_ms, 0), &mut effects);
+        Effect::Delete { key: b"c" }.encode(&mut effects);
+        follow_effects(&engine, at(FIRST, seconds), "c", now_ms, &effects);
+        cycle.step(&engine, 100, now_ms + 1);
+        engine.store.lock(BOTH[0]).find(DATABASE, b"b", 0).is_some()
+    });
+    assert_eq!(is_kept, [true, true, true, false]);
 }
