@@ -2,7 +2,7 @@
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::checkpoint::{append_effects, begin_plain};
+use super::checkpoint::{begin_plain, into_effects};
 use super::deferred::{Deferred, OnDamage};
 use super::filling::{SLICE_BYTES, is_large, put_entry};
 use super::long_commands::Needs;
@@ -119,7 +119,8 @@ impl Chunk {
         if self.taken == 0 {
             let mut block = std::mem::take(&mut self.piece.block);
             self.deferred.encode_next(engine, on_damage, &mut block)?;
-            append_effects(&block, &mut self.effects);
+            let deletions = std::mem::replace(&mut self.effects, into_effects(block));
+            self.effects.splice(..0, deletions);
         }
         let (start, mut end) = (self.taken, self.effects.len());
         if end - start > 2 * PART_BYTES {

@@ -201,13 +201,21 @@ pub(in crate::engine) fn damaged_keys_in(block: &[u8]) -> Vec<(DatabaseId, Vec<u
     keys
 }
 
-/// Appends the effects of a plain block that this node has just encoded.
-pub(in crate::engine) fn append_effects(block: &[u8], out: &mut Vec<u8>) {
+/// Returns the effects of a plain block that this node has just encoded. They stay in its memory, since they may be large.
+pub(in crate::engine) fn into_effects(mut block: Vec<u8>) -> Vec<u8> {
+    let (mut ranges, mut length) = (Vec::new(), 0);
     let decoded = decode_block(&block[1..], |saved| {
-        out.extend_from_slice(saved.effects);
+        let start = saved.effects.as_ptr().addr() - block.as_ptr().addr();
+        ranges.push(start..start + saved.effects.len());
         Ok(())
     });
     assert!(decoded.is_ok(), "an own block is well-formed");
+    for range in ranges {
+        block.copy_within(range.clone(), length);
+        length += range.len();
+    }
+    block.truncate(length);
+    block
 }
 
 /// Restores the entries of a block into a partition. Returns their number.

@@ -39,7 +39,7 @@ const MARK_BYTES: usize = 10;
 const BEFORE_RETENTION: [u8; MARK_BYTES] = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
 
 pub(super) use blocks::{
-    DAMAGED, append_effects, begin_plain, damaged_keys_in, encode_entry, has_shelves,
+    DAMAGED, into_effects, begin_plain, damaged_keys_in, encode_entry, has_shelves,
     restore_block, restore_plain,
 };
 pub(super) use manifest::Manifest;
