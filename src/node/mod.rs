@@ -10,6 +10,7 @@ mod dialect;
 pub(crate) mod distributed;
 pub(crate) mod endpoints;
 pub(crate) mod error_codes;
+mod eviction;
 pub(crate) mod feed;
 pub mod following;
 pub(crate) mod forward_batch;
@@ -31,6 +32,7 @@ pub mod rates;
 pub(crate) mod region;
 pub(crate) mod region_link;
 pub(crate) mod resources;
+mod settings;
 mod shutdowns;
 pub(crate) mod slowlog;
 pub mod statistics;
@@ -49,10 +51,9 @@ use crate::acl::{Acl, KnownCommands};
 use crate::clock::Clock;
 use crate::cluster::replication::Replication;
 use crate::config::logging::LogControl;
-use crate::config::{Config, Durability, MaxmemoryPolicy, RewriteError};
+use crate::config::{Config, Durability};
 pub use crate::engine::long_commands;
-use crate::engine::tiering::TierSettings;
-use crate::engine::{Engine, EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
+use crate::engine::{Engine, EvictionPolicy, Moment};
 use crate::lua::functions::Functions;
 use crate::lua::scripts::Scripts;
 use crate::store::access::LfuSettings;
@@ -382,155 +383,6 @@ impl Node {
         }
     }
 
-    /// Returns the memory limit of the data and the eviction policy; `None` without `maxmemory`, and while the disk tier
-    /// keeps it. The limit is `maxmemory` minus the latest measurement of memory that is not data.
-    pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
-        let overhead = self.overhead_bytes.load(Ordering::Relaxed);
-        (config.maxmemory > 0 && !self.engine.tiering().keeps_limit()).then(|| EvictionSettings {
-            limit_bytes: config.maxmemory.saturating_sub(overhead),
-            // The source decides which keys there are.
-            policy: EvictionPolicy::of(
-                match self.following.is_on() || self.region.is_read_only() {
-                    true => MaxmemoryPolicy::Noeviction,
-                    false => config.maxmemory_policy,
-                },
-            ),
-            samples: config.maxmemory_samples as usize,
-        })
-    }
-
-    /// Returns the size of the data from which keys are evicted. In a cluster, the smallest limit of all nodes applies.
-    #[inline]
-    pub(crate) fn eviction_limit(&self, settings: &EvictionSettings) -> u64 {
-        (settings.limit_bytes).min(self.shared_limit_bytes.load(Ordering::Relaxed))
-    }
-
-    /// Evicts keys until memory is below its limit, at most a fixed number of them. Returns how many.
-    #[inline]
-    pub fn evict(&self, settings: &EvictionSettings, moment: Moment) -> Result<usize, OutOfMemory> {
-        let limit_bytes = self.eviction_limit(settings);
-        if self.engine.store().allocated_bytes() as u64 <= limit_bytes {
-            return Ok(0);
-        }
-        // Asked first, since this node may begin to lead just after it has found nothing to evict.
-        let is_up_to_leaders = self
-            .replication()
-            .is_some_and(|it| it.leaves_eviction_to_leaders(settings.policy));
-        let evicted = match self.engine.evict(
-            &EvictionSettings {
-                limit_bytes,
-                ..*settings
-            },
-            moment,
-        ) {
-            Err(OutOfMemory)
-                if is_up_to_leaders
-                    || self.engine.store().allocated_bytes() as u64 <= settings.limit_bytes =>
-            {
-                0
-            }
-            evicted => evicted?,
-        };
-        if evicted > 0 {
-            (self.statistics.evicted_keys).fetch_add(evicted as u64, Ordering::Relaxed);
-        }
-        Ok(evicted)
-    }
-
-    /// Agrees with the other nodes on when this one evicts. To be called now and then.
-    pub fn share_eviction(&self, config: &Config) {
-        if let Some(replication) = self.replication().filter(|it| it.is_clustered()) {
-            let settings = self
-                .eviction(config)
-                .filter(|_| config.maxmemory_policy != MaxmemoryPolicy::Noeviction);
-            let limit = replication.share_eviction(settings.map(|it| it.limit_bytes));
-            self.shared_limit_bytes.store(limit, Ordering::Relaxed);
-        }
-    }
-
-    /// Returns whether memory is above its limit.
-    pub fn is_out_of_memory(&self, config: &Config) -> bool {
-        !self.has_memory_for(config, 0)
-    }
-
-    /// Returns whether this many more bytes of data would keep memory within its limit.
-    pub(crate) fn has_memory_for(&self, config: &Config, bytes: usize) -> bool {
-        let total = || (self.engine.store().allocated_bytes() + bytes) as u64;
-        self.eviction(config)
-            .is_none_or(|it| total() <= it.limit_bytes)
-    }
-
-    /// Sets the control by which `CONFIG SET loglevel` changes the log level.
-    pub fn set_log_control(&self, control: LogControl) {
-        // A second call could only pass the same control.
-        let _ = self.log_control.set(control);
-    }
-
-    /// Changes settings. Concurrent changes are applied one after the other, so that none is lost.
-    pub fn change_config<E>(
-        &self,
-        change: impl FnOnce(&Config) -> Result<Config, E>,
-    ) -> Result<(), E> {
-        let _changing = self.config_change.lock();
-        self.set_config(change(&self.config.load())?);
-        Ok(())
-    }
-
-    /// Writes the current settings to the file that they were loaded from. Blocks on the disk.
-    pub fn rewrite_config(&self) -> Result<(), RewriteError> {
-        // Under the lock, the last writer writes the newest settings.
-        let _rewriting = self.config_rewrite.lock();
-        let mut config = Config::clone(&self.config.load());
-        if config.aclfile.is_none() {
-            let password = config.requirepass.expose().as_bytes();
-            let lines = self.acl.lines_beside(password);
-            config.user = lines.map_err(|_| RewriteError::Structure("user"))?;
-        }
-        config.rewrite()
-    }
-
-    /// Replaces the `change-log-size` of the last run with the present one.
-    pub(crate) fn settle_change_log(&self) {
-        let _changing = self.config_change.lock();
-        self.engine
-            .set_change_log_size(self.config.load().change_log_size);
-    }
-
-    /// Applies new settings.
-    fn set_config(&self, config: Config) {
-        if let Some(control) = self.log_control.get() {
-            control.set_level(config.loglevel);
-        }
-        match self.replication() {
-            Some(replication) => replication.configure(&config),
-            None => {
-                (self.engine.log()).set_durability(crate::config::log_durability(config.durability))
-            }
-        }
-        config.redis_version.show_to_scripts();
-        self.engine.log().keep_room_for_deletes(config.disk_tier);
-        self.engine.log().allow_direct_io(config.direct_io);
-        if config.change_log_size != self.config.load().change_log_size {
-            self.engine.set_change_log_size(config.change_log_size);
-        }
-        self.engine.count_uses(uses_counted(&config));
-        self.region.set_max_lag(config.region_max_lag_ms.into());
-        self.set_overhead(self.measure_overhead());
-        // In a cluster, the new password comes with the agreed default user.
-        if config.requirepass != self.config.load().requirepass && !self.agreed.is_begun() {
-            let password = config.requirepass.expose().as_bytes();
-            self.acl.set_default_password(password);
-        }
-        // In this order, no key is evicted because of a limit that is meant for the tier.
-        let (tiering, settings) = (self.engine.tiering(), TierSettings::of(&config));
-        if settings.is_on {
-            tiering.configure(settings);
-        }
-        self.config.store(Arc::new(config));
-        tiering.configure(settings);
-        self.refresh_watch();
-    }
-
     /// Returns whether writes to a database are acknowledged only once they are on disk.
     #[inline]
     pub fn is_synced(&self, config: &Config, database: DatabaseId) -> bool {
@@ -546,32 +398,6 @@ impl Node {
             Some(replication) => replication.has_synced(),
             None => config.durability == Durability::Always,
         }
-    }
-
-    /// Returns the allocated bytes that are neither data nor about to be freed.
-    pub fn overhead(&self, allocated_bytes: usize) -> u64 {
-        let data = self.engine.store().allocated_bytes();
-        allocated_bytes.saturating_sub(data + self.leaving_bytes()) as u64
-    }
-
-    /// Returns how many bytes of `maxmemory` are not available for data.
-    pub(crate) fn lasting_overhead(&self) -> u64 {
-        self.overhead_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Sets how many bytes of `maxmemory` are not available for data.
-    pub fn set_overhead(&self, bytes: u64) {
-        self.overhead_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// Returns the bytes that will be freed soon: data queued for the log or for other nodes, and garbage. Eviction
-    /// must not remove keys to make up for them.
-    pub fn leaving_bytes(&self) -> usize {
-        let peers = self.replication().map(|it| it.peers.all());
-        let links = peers.iter().flat_map(|peers| peers.iter());
-        let links = links.filter_map(|peer| peer.link());
-        let unsent: usize = links.map(|link| link.status().bytes_waiting).sum();
-        self.engine.leaving_bytes() + unsent + self.feeds.backlog_bytes() as usize
     }
 
     /// Returns the bytes received from and sent to other nodes since the start.
