@@ -30,11 +30,7 @@ pub(in crate::engine) struct Retention {
 
 impl Retention {
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let starts = self
-            .terms
-            .0
-            .iter()
-            .flat_map(|it| it.to_bits());
+        let starts = self.terms.0.iter().flat_map(|it| it.to_bits());
         let numbers = [self.bytes, self.since.to_u64(), self.history]
             .into_iter()
             .chain(starts);

@@ -76,7 +76,9 @@ impl Terms {
         let start = self.0[index];
         let end = self.0.get(index + 1).map_or(end, |next| next.offset);
         let offset = LogOffset::from_u64(position.end.to_u64().checked_sub(start.base)?);
-        (start.offset..=end).contains(&offset).then_some((start, offset))
+        (start.offset..=end)
+            .contains(&offset)
+            .then_some((start, offset))
     }
 
     /// Returns the last boundary before the end of a record. All partitions step to it, so that the position of a quiet one

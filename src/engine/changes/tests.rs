@@ -173,7 +173,10 @@ fn a_key_that_is_copied_by_name_ends_the_history_of_its_partition() {
 }
 
 fn copy_log(engine: &Engine, from: &Path, to: &Path) {
-    engine.log.wait_until_durable(engine.log.appended()).unwrap();
+    engine
+        .log
+        .wait_until_durable(engine.log.appended())
+        .unwrap();
     for name in ["FORMAT", "segment-00000000000000000001.log"] {
         std::fs::copy(from.join(name), to.join(name)).unwrap();
     }

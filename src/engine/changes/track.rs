@@ -113,7 +113,9 @@ impl Track {
             return Ok(());
         }
         if let Some(boundary) = self.standalone {
-            return self.read_standalone(boundary, record, out).ok_or(Missing::Lost);
+            return self
+                .read_standalone(boundary, record, out)
+                .ok_or(Missing::Lost);
         }
         let (cursor, count) = (self.cursor.as_mut().ok_or(Missing::Lost)?, out.len());
         let switch = switch_of(record, self.last_kind, cursor.position());

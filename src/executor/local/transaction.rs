@@ -1,37 +1,32 @@
 //! A unit: several commands that are executed as one transaction, with one log record (`MULTI`, scripts).
 
-use std::pin::Pin;
+mod commands;
+
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 
-use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, Request};
+use coterie_protocol::{DatabaseId, PartitionId, Request};
 
-use super::Data;
-use super::handler::{call_control, call_data, count_lookups};
 use super::idempotency::Once;
 use crate::config::Config;
 use crate::engine::{Scope, Transaction};
 use crate::executor::admission::resources::record_bytes;
 use crate::executor::admission::{Source, admit};
 use crate::executor::batch::Batch;
-use crate::executor::blocking::Patience;
 use crate::executor::cold::ahead::pin_commands;
 use crate::executor::cold::load_values;
 use crate::executor::commit::conditions::await_record;
-use crate::executor::distributed::{self, Remote};
+use crate::executor::distributed::Remote;
 use crate::executor::offload::Haste;
 use crate::executor::offload::narrowing::{self, Named};
-use crate::executor::reply::write_failure;
-use crate::executor::reply_limit::{self, Budget};
-use crate::executor::routing::router::{Levels, MOVING, may_execute, may_lock_any, not_led};
-use crate::executor::session::{Session, track_read};
-use crate::executor::spec::{CommandSpec, Flags, Handler, ScriptHandler};
-use crate::executor::statistics::{Pending, finish, finish_in_script, show_script};
+use crate::executor::reply_limit::Budget;
+use crate::executor::routing::router::{Levels, may_execute, may_lock_any, not_led};
+use crate::executor::session::Session;
+use crate::executor::spec::{CommandSpec, Flags, Handler};
+use crate::executor::statistics::Pending;
 use crate::executor::table::Command;
-use crate::executor::{CommandError, CommandResult, Deferred};
+use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
-use crate::node::statistics::Tally;
-use crate::wal::{MAX_PAYLOAD, NoRoom};
+use crate::wal::MAX_PAYLOAD;
 
 /// Size of a unit's changes in bytes beyond which further writes are refused. A log record can't be larger, and one
 /// more command may add the largest possible value.
@@ -246,11 +241,6 @@ impl<'u> Unit<'u> {
         )
     }
 
-    /// Returns whether the current command was counted by an attempt that a cold value has ended.
-    fn is_repeated(&self) -> bool {
-        self.commands <= self.session.outstanding.loads.request.counted
-    }
-
     /// Returns the transaction, to inspect the data of the following commands.
     pub fn transaction(&mut self) -> &mut Transaction<'u> {
         &mut self.transaction
@@ -356,230 +346,6 @@ impl<'u> Unit<'u> {
         (2 * changed + bytes).min(MAX_PAYLOAD.max(changed + bytes))
     }
 
-    /// Executes the next command, appending its reply or its error to `out`. The commands after it may add
-    /// `later_bytes` to the log.
-    ///
-    /// # Errors
-    /// The log has no room yet, or the command takes long: the unit must be dropped and restarted. Or a script was
-    /// stopped: all changes of the unit must be undone.
-    pub fn run(
-        &mut self,
-        command: &'static Command,
-        request: Request<'_>,
-        later_bytes: usize,
-        out: &mut Vec<u8>,
-    ) -> Result<(), CommandError> {
-        let start = out.len();
-        self.execute(command, request, later_bytes, None, out)?;
-        self.replies.charge(out, start);
-        Ok(())
-    }
-
-    /// Executes the next command to completion, for a script that needs the reply before it continues. Calls
-    /// `may_go_on` now and then, and stops if it returns `false`.
-    ///
-    /// # Errors
-    /// The log has no room yet.
-    pub fn run_to_end(
-        &mut self,
-        command: &'static Command,
-        request: Request<'_>,
-        may_go_on: &dyn Fn() -> bool,
-        out: &mut Vec<u8>,
-    ) -> Result<(), CommandError> {
-        self.execute(command, request, 0, Some(may_go_on), out)
-    }
-
-    fn execute(
-        &mut self,
-        command: &'static Command,
-        request: Request<'_>,
-        later_bytes: usize,
-        to_end: Option<&dyn Fn() -> bool>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), CommandError> {
-        debug_assert!(self.covers(command.spec, request));
-        let start = out.len();
-        if let Handler::Script(script) = command.spec.handler {
-            return self.run_script(command, script, request, out);
-        }
-        if self.transaction.has_intents() {
-            distributed::check_locks(&mut self.transaction, command.spec, request)?;
-        }
-        self.transaction
-            .begin_command(!self.session.origin.no_touch, later_bytes);
-        self.is_wide |= self.session.origin.database != self.database;
-        let limit = match to_end {
-            // A script may read more than its client may be sent.
-            Some(_) => reply_limit::of_server(&self.batch.config),
-            None => self.replies.room(),
-        };
-        self.commands = self.commands.saturating_add(1);
-        let (is_repeated, result) = (
-            self.is_repeated(),
-            self.handle(command.spec, request, limit, out),
-        );
-        let finish = |node: &Node, session: &Session, batch: &mut Batch, bytes| match to_end {
-            _ if is_repeated => {}
-            Some(_) => finish_in_script(node, session, command, request, batch),
-            None => finish(node, session, command, request, batch, bytes),
-        };
-        let Unit {
-            node,
-            session,
-            batch,
-            ..
-        } = self;
-        match result {
-            Ok(None) => {}
-            Ok(Some(mut reply)) => {
-                out.truncate(start);
-                // The command has read the data by now. What remains may wait, and does so without locks.
-                let now = match to_end {
-                    Some(may_go_on) => Some(complete(reply.as_mut(), session, may_go_on)),
-                    None if command.spec.locks.is_all() => ready(reply.as_mut()),
-                    None => None,
-                };
-                if let Some(reply) = now {
-                    out.extend_from_slice(&reply);
-                    finish(node, session, batch, reply.len());
-                    return Ok(());
-                }
-                let began = batch.ticks;
-                batch.ticks = node.ticks.raw();
-                let pending = Pending::new(node, reply, command, request, session, began, false);
-                self.later.push((start, pending));
-                return Ok(());
-            }
-            Err(error) if error.is_miss() => {
-                let counted = &mut session.outstanding.loads.request.counted;
-                *counted = (self.commands - 1).max(*counted);
-                return Err(error);
-            }
-            Err(error @ (CommandError::TakesLong | CommandError::Stopped(_))) => return Err(error),
-            Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
-                let bytes = self.bytes_wanted(bytes + later_bytes);
-                return Err(CommandError::NoRoom(NoRoom::Preparing, bytes));
-            }
-            Err(error) => {
-                out.truncate(start);
-                write_failure(node, command, session.origin.resp, &error, out);
-            }
-        }
-        if command.spec.flags.contains(Flags::ADMIN) {
-            batch.refresh_settings(node);
-        }
-        finish(node, session, batch, out.len() - start);
-        Ok(())
-    }
-
-    fn run_script(
-        &mut self,
-        command: &'static Command,
-        script: ScriptHandler,
-        request: Request<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), CommandError> {
-        let start = out.len();
-        self.commands = self.commands.saturating_add(1);
-        if !self.is_repeated() {
-            show_script(self.node, self.session, command.spec, request);
-        }
-        match script(self, request, out) {
-            Ok(()) => {}
-            Err(
-                error @ (CommandError::NoRoom(NoRoom::Preparing, _)
-                | CommandError::TakesLong
-                | CommandError::Blocked(_)
-                | CommandError::Stopped(_)),
-            ) => {
-                return Err(error);
-            }
-            Err(CommandError::NotLocked)
-                if distributed::is_available(self.node, &self.session.origin) =>
-            {
-                return Err(CommandError::NotLocked);
-            }
-            Err(error) => {
-                out.truncate(start);
-                write_failure(self.node, command, self.session.origin.resp, &error, out);
-            }
-        }
-        let bytes = out.len() - start;
-        // Its end has a number of its own, since an earlier attempt may have missed in the middle of it.
-        self.commands = self.commands.saturating_add(1);
-        if !self.is_repeated() {
-            finish(self.node, self.session, command, request, self.batch, bytes);
-        }
-        Ok(())
-    }
-
-    fn handle(
-        &mut self,
-        spec: &'static CommandSpec,
-        request: Request<'_>,
-        limit: usize,
-        out: &mut Vec<u8>,
-    ) -> Result<Option<Deferred>, CommandError> {
-        track_read(self.session.tracking.as_deref(), spec, request);
-        if let Some(remote) = &mut self.remote
-            && let Some(reply) = remote.call(&self.session.origin, spec, request)?
-        {
-            out.extend_from_slice(&reply);
-            return Ok(None);
-        }
-        if let Handler::Data(handler) = spec.handler {
-            let data = Data {
-                spec,
-                request,
-                handler,
-                here: self.here,
-                patience: Patience::Allowed,
-            };
-            return self.handle_data(&data, limit, out).map(|()| None);
-        }
-        self.haste = Haste::None;
-        let opening = Opening {
-            node: self.node,
-            session: self.session,
-            batch: self.batch,
-            here: self.here,
-            unsent_bytes: self.unsent_bytes,
-        };
-        let transaction = self.remote.is_none().then_some(&mut self.transaction);
-        call_control(opening, (spec, request), transaction, (out, limit))
-            .map(|(deferred, _)| deferred)
-    }
-
-    fn handle_data(&mut self, data: &Data<'_>, limit: usize, out: &mut Vec<u8>) -> CommandResult {
-        let mut discarded = self.is_repeated().then(Box::<Tally>::default);
-        let (origin, transaction) = (&self.session.origin, &mut self.transaction);
-        let before = transaction.changed_bytes();
-        if data.spec.flags.contains(Flags::WRITE) && before > CHANGED_BYTES_MAX {
-            return Err(CommandError::NoRoom(NoRoom::TooLarge { bytes: before }, 0));
-        }
-        if !transaction.has_database(origin.database) {
-            return Err(OTHER_DATABASE);
-        }
-        if !transaction.takes_writes(origin.database) {
-            return Err(MOVING);
-        }
-        let (caller, tally) = (
-            (origin, &self.haste),
-            discarded.as_deref_mut().unwrap_or(&mut self.batch.tally),
-        );
-        match call_data(self.node, caller, data, transaction, (out, limit), tally) {
-            Ok(_) => {}
-            Err(CommandError::Blocked(wait)) if wait.missing.is_none() => {
-                wait.deny(&mut ReplyWriter::new(out, origin.resp));
-                count_lookups(transaction, tally);
-            }
-            Err(error) => return Err(error),
-        }
-        tally.changes += u64::from(transaction.changed_bytes() > before);
-        Ok(())
-    }
-
     /// Commits the changes, and unlocks. `reply` is recorded with them if the request must be executed exactly once. Returns
     /// the deferred replies, and their positions in the output.
     pub fn commit(mut self, reply: &[u8]) -> Vec<(usize, Pending)> {
@@ -619,33 +385,5 @@ impl<'u> Unit<'u> {
         // The time of the opening command includes that of all others.
         batch.ticks = self.began;
         self.later
-    }
-}
-
-/// Returns the reply if it is ready.
-fn ready(reply: Pin<&mut (impl Future<Output = Vec<u8>> + ?Sized)>) -> Option<Vec<u8>> {
-    match reply.poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(reply) => Some(reply),
-        Poll::Pending => None,
-    }
-}
-
-/// Polls in a loop until the reply is ready. If the future yielded to other tasks, it could not resume while this
-/// thread holds the locks.
-fn complete(
-    mut reply: Pin<&mut (impl Future<Output = Vec<u8>> + ?Sized)>,
-    session: &Session,
-    may_go_on: &dyn Fn() -> bool,
-) -> Vec<u8> {
-    loop {
-        if let Some(reply) = ready(reply.as_mut()) {
-            return reply;
-        }
-        if !may_go_on() {
-            let mut out = Vec::new();
-            ReplyWriter::new(&mut out, session.origin.resp).error("ERR the script is stopped");
-            return out;
-        }
-        std::thread::yield_now();
     }
 }
