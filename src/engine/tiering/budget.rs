@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(throttle.delay(&usage(100, 40)), Duration::ZERO);
         let delay = throttle.delay(&usage(100, 43));
         assert!(delay > Duration::ZERO && throttle.delay(&usage(100, 45)) > delay);
-        assert_eq!(throttle.delay(&usage(10, 135)), Duration::ZERO);
+        assert_eq!(throttle.delay(&usage(10, 130)), Duration::ZERO);
         assert_eq!(throttle.delay(&usage(10, 40)), Duration::ZERO);
         assert!(throttle.delay(&usage(10, 50)) > Duration::ZERO);
     }
