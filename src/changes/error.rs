@@ -9,10 +9,10 @@ pub(crate) enum ChangesError {
     Disabled,
     #[error("a node runs an older version without the change feed. Upgrade all nodes first")]
     Outdated,
-    #[error("the cursor is damaged. Pass it exactly as it was received, or start without one")]
+    #[error("the cursor is damaged. Pass it exactly as it was received, or begin with 'snapshot'")]
     DamagedCursor,
     #[error(
-        "the cursor belongs to another cluster, or to this one before a restore. Start without a cursor"
+        "the cursor belongs to another cluster, or to this one before a restore. Begin with 'snapshot'"
     )]
     ForeignCursor,
     #[error("a partition has no leader that this node can reach. Resume later or at another node")]
