@@ -6,7 +6,7 @@ use std::{fs, thread};
 use coterie::{CallError, Commands, Node};
 use coterie_grpc::{CoterieClient, PutRequest, message};
 use coterie_harness::{
-    Authority, Cluster, Connection, Link, Reply, Setup, api, encode_command, free_port, wait_until,
+    Authority, Cluster, Connection, Reply, api, encode_command, free_port, wait_until,
 };
 
 use super::{
@@ -221,7 +221,7 @@ fn a_first_copy_goes_on_after_a_refused_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_embedded_standby_refuses_writes_until_it_is_promoted() {
-    let primary = Cluster::start(Setup::new(1, Link::Loopback));
+    let primary = Cluster::start(setup(1).flag("partitions", "256"));
     client(&primary).expect_ok("SET a 1");
     let node = Node::builder()
         .ephemeral()
