@@ -13,6 +13,8 @@ use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
 use crate::store::effect::Effect;
 use crate::store::{Entry, Kind, Partition, Shelves};
 
+/// Number of shelves of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
+const VERIFIED_SHELVES_MAX: usize = 2048;
 /// Size of the values that are read together, in bytes.
 const BYTES_MAX: usize = 256 << 10;
 
@@ -138,7 +140,7 @@ impl Deferred {
     /// for it to salvage them.
     fn pass_on_damaged_shelves(&mut self, block: &mut Vec<u8>) -> Result<(), UnreadableKey> {
         for long in std::mem::take(&mut self.long) {
-            match long.shelves.verify() {
+            match long.shelves.verify(VERIFIED_SHELVES_MAX) {
                 Ok(()) => self.long.push_back(long),
                 Err(error) => {
                     let error = UnreadableKey::new(self.database, &long.header.key, error);

@@ -46,9 +46,12 @@ impl Shelves {
         self.0.front()?.cold()
     }
 
-    /// Checks that all shelves can be read. Blocks.
-    pub fn verify(&self) -> Result<(), ColdError> {
-        self.0.iter().try_for_each(|shelf| shelf.visit(&mut |_| {}))
+    /// Checks that the first shelves can be read. Blocks.
+    pub fn verify(&self, count: usize) -> Result<(), ColdError> {
+        self.0
+            .iter()
+            .take(count)
+            .try_for_each(|shelf| shelf.visit(&mut |_| {}))
     }
 
     /// Drops the next shelf. Returns whether there are more.
