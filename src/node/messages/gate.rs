@@ -119,7 +119,11 @@ impl Gate {
         self.wait_as_leader(replication, led, deadline).await
             && (!self.needs_lease
                 || replication
-                    .confirm_lease(led.partition, led.term, deadline)
+                    .confirm_lease(
+                        led.partition,
+                        led.term,
+                        replication.postponed_commit(deadline),
+                    )
                     .await)
     }
 
@@ -156,7 +160,10 @@ impl Gate {
             }
         }
         replication
-            .is_settled((partition, term, end), deadline)
+            .is_settled(
+                (partition, term, end),
+                replication.postponed_commit(deadline),
+            )
             .await
     }
 }
