@@ -18,7 +18,7 @@ use crate::store::{Databases, Half};
 pub(super) enum Stage {
     /// With its home.
     Prepared(PartitionId),
-    /// With its other participants.
+    /// With its other participants, or with the home alone.
     Decided(Vec<PartitionId>),
     /// A participant has applied it, or its home has forgotten it.
     Ended,

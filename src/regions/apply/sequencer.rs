@@ -192,7 +192,8 @@ impl Sequencer {
             (Stage::Ended, Some(Stage::Decided(participants))) => (participants.as_slice(), false),
             _ => return true,
         };
-        others.iter().all(|&other| {
+        // The home of a resent transaction may name itself as a participant, so that its decision is logged.
+        others.iter().filter(|it| **it != partition).all(|&other| {
             // A cause was committed before the change was sent. If it has not come by then, a snapshot has covered it.
             self.intents.contains_key(&(other, id)) == must_have
                 || sent_ms < self.heard_ms && !self.held_intents.contains_key(&(other, id))
@@ -269,6 +270,15 @@ mod tests {
             assert!(sequencer.intents.is_empty() && sequencer.held_intents.is_empty());
             assert_eq!(sequencer.held_bytes() + sequencer.ready_bytes(), 0);
         }
+    }
+
+    #[test]
+    fn a_home_that_is_its_own_participant_does_not_wait_for_itself() {
+        let mut sequencer = Sequencer::new(true, BTreeMap::new());
+        sequencer.push(change(1, HOME, Some(Decided(vec![HOME]))));
+        sequencer.push(change(2, HOME, Some(Ended)));
+        sequencer.end_batch(3, Some(3));
+        assert_eq!(output(&mut sequencer), "1 2 Heartbeat(3)");
     }
 
     #[test]
