@@ -35,13 +35,13 @@ pub(super) const NO_TOKEN: u64 = 0;
 
 /// An active intent, in the state that its coordinator knows.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Handle {
+pub(crate) struct Handle {
     pub id: u64,
     pub token: u64,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Message {
+pub(crate) enum Message {
     /// Reads without taking locks. The reply is a [`Snapshot`].
     Read(Invocation),
     /// The reply is a [`Stepped`].
@@ -66,7 +66,7 @@ pub(super) enum Message {
 
 /// Locks keys, and works on them tentatively.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Step {
+pub(crate) struct Step {
     pub owner: Owner,
     pub token: u64,
     /// Whether the attempt has no other lock, so that it can wait for anyone without a deadlock.
@@ -77,7 +77,7 @@ pub(super) struct Step {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum Action {
+pub(crate) enum Action {
     /// Executes a command. Keys of other partitions are missing unless they are among the copies.
     Run(Invocation, Changes),
     /// Returns the size of a key.
@@ -92,7 +92,7 @@ pub(super) enum Action {
 
 /// How much of a key is copied. Databases that it does not name get an outline.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Extent {
+pub(crate) enum Extent {
     /// The outline of a set tells whether it has this member.
     Outline(Vec<u8>),
     Whole(DatabaseId),
@@ -106,7 +106,7 @@ pub(super) enum Extent {
 
 /// A data command with the settings of its caller.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Invocation {
+pub(crate) struct Invocation {
     pub database: DatabaseId,
     pub is_resp3: bool,
     pub words: Vec<Vec<u8>>,

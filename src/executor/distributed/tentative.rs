@@ -6,6 +6,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request};
 
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
 use crate::engine::Transaction;
+use crate::executor::cold::ahead::pin_actions;
 use crate::executor::local::handler::prepare_data;
 use crate::executor::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
 use crate::executor::reply::write_failure;
@@ -74,11 +75,9 @@ impl Tentative {
             replies,
         };
         call.transaction.begin_tentatively();
-        let done = step.resume(call, earlier).and_then(|()| {
-            actions
-                .into_iter()
-                .try_for_each(|action| step.perform(call, action))
-        });
+        let done = step
+            .resume(call, earlier)
+            .and_then(|()| step.perform_all(call, actions));
         for (database, key) in std::mem::take(&mut step.attached) {
             step.staged(database, &key).working_copy.0 = call.transaction.detach(database, &key);
         }
@@ -109,6 +108,17 @@ impl Tentative {
                 }
                 call.transaction
                     .note_result(database, &key, self.staged(database, &key));
+            }
+        }
+        Ok(())
+    }
+
+    fn perform_all(&mut self, call: &mut Call<'_, '_>, actions: Vec<Action>) -> CommandResult {
+        let mut rest = actions.into_iter();
+        while !rest.as_slice().is_empty() {
+            let pinned = pin_actions(call, rest.as_slice())?;
+            for action in rest.by_ref().take(pinned) {
+                self.perform(call, action)?;
             }
         }
         Ok(())

@@ -104,6 +104,18 @@ fn connect(port: u16) -> Connection {
     Connection::open(port, Protocol::Resp2).unwrap()
 }
 
+fn join(port: u16, partitions: &str, layout: &str) -> Server {
+    Server::start(
+        Options::new(Program::Subject)
+            .flag("cluster-port", &free_port().to_string())
+            .flag("partitions", partitions)
+            .flag("layout", layout)
+            .flag("failure-timeout-ms", "20000")
+            .flag("write-timeout-ms", "10000")
+            .flag("join", &format!("127.0.0.1:{port}")),
+    )
+}
+
 fn wait_until_followed(leader: &mut Connection, follower: &mut Connection) {
     wait_until("it follows", || {
         let state = follower.run("CLUSTER INFO").text();
@@ -171,20 +183,98 @@ fn cold_requests_read_together_and_hold_up_nobody() {
         "repeated hits promote"
     );
 
-    let follower = Server::start(
-        Options::new(Program::Subject)
-            .flag("cluster-port", &free_port().to_string())
-            .flag("partitions", "4")
-            .flag("layout", "single")
-            .flag("failure-timeout-ms", "20000")
-            .flag("write-timeout-ms", "10000")
-            .flag("join", &format!("127.0.0.1:{port}")),
-    );
+    let follower = join(port, "4", "single");
     wait_until_followed(leader, &mut follower.connect());
     // Until the follower knows the new term, it retries requests one by one.
     follower.connect().expect_ok("MSET a 1 b 2 c 3");
     check_requests(&disk, follower.port(), leader);
     assert_never_blocked(leader);
+    runtime.block_on(node.stop()).unwrap();
+}
+
+/// Returns a key that a node reads from its own disk, or one that it doesn't.
+fn key_read_by(node: &mut Connection, is_read: bool) -> u32 {
+    let found = (0..100).find(|key| {
+        node.expect_ok(&format!("SET {key} value"));
+        spill(node);
+        let before = node.info("disk_tier_misses");
+        node.run(&format!("GET {key}"));
+        (node.info("disk_tier_misses") > before) == is_read
+    });
+    found.unwrap()
+}
+
+/// The `cold` node leads half of 16 partitions. Each has about four of the 64 keys of a type, and none has twelve.
+fn check_distributed_requests(disk: &Disk, port: u16, cold: &mut Connection) {
+    let (mut client, mut other) = (connect(port), connect(port));
+    let each = |pattern: &str| {
+        String::from_iter((0..64).map(|number| pattern.replace('#', &number.to_string())))
+    };
+    let (here, there) = (key_read_by(cold, true), key_read_by(cold, false));
+    for line in each(&format!("SET k# #\nSADD set# #\nSET {{{here}}}# #\n")).lines() {
+        assert!(!client.run(line).is_error(""), "{line}");
+    }
+    let values = format!("[{}]", each("#, ").trim_end_matches(", "));
+    let in_one_partition = each(&format!("GET {{{here}}}#\n"));
+    for (lines, reply) in [
+        (format!("MGET{}\n", each(" k#")), &*values),
+        (format!("MULTI\n{}EXEC\n", each("GET k#\n")), &values),
+        (
+            format!("WATCH {there}\nMULTI\n{in_one_partition}EXEC\n"),
+            &values,
+        ),
+        (format!("SUNIONSTORE union{}\n", each(" set#")), ":64"),
+    ] {
+        println!("{lines:?} at {port}");
+        spill(cold);
+        disk.hold(12, &mut other, || client.send(lines.as_bytes()).unwrap());
+        let replies = Vec::from_iter(lines.lines().map(|_| client.read().to_string()));
+        assert_eq!(replies.last().unwrap().replace('"', ""), reply);
+    }
+}
+
+fn check_step_of_several_loads(cold: &mut Connection) {
+    let (here, there) = (key_read_by(cold, true), key_read_by(cold, false));
+    for number in 0..64 {
+        cold.run(&format!(
+            "SETRANGE {{{here}}}{number} {} x",
+            50_000 + number
+        ));
+    }
+    spill(cold);
+    cold.expect_ok(&format!("WATCH {there}"));
+    cold.expect_ok("MULTI");
+    for number in 0..64 {
+        cold.run(&format!("APPEND {{{here}}}{number} y"));
+    }
+    let lengths = Vec::from_iter((0..64).map(|number| format!(":{}", 50_002 + number)));
+    assert_eq!(
+        cold.run("EXEC").to_string(),
+        format!("[{}]", lengths.join(", "))
+    );
+}
+
+#[test]
+fn a_request_across_partitions_reads_its_values_together() {
+    let (directory, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
+    let (disk, port, cluster_port) = (Disk::default(), free_port(), free_port());
+    let flags = format!(
+        "--port {port} --cluster-port {cluster_port} --enable-debug-command yes --log-segment-size 4mb --threads 1 \
+         --partitions 16 --layout sharded --failure-timeout-ms 20000 --write-timeout-ms 10000 --disk-tier yes --maxmemory 100gb"
+    );
+    let node = start(&runtime, directory.path(), &disk, &flags);
+    let second = join(port, "16", "sharded");
+    for mut client in [second.connect(), connect(port)] {
+        wait_until("each leads half", || {
+            let state = client.run("CLUSTER INFO").text();
+            state.contains("cluster_moving_partitions:0") && client.info("led_partitions") == 8
+        });
+    }
+    let cold = &mut connect(port);
+    check_distributed_requests(&disk, port, cold);
+    check_distributed_requests(&disk, second.port(), cold);
+    check_step_of_several_loads(cold);
+    assert_never_blocked(cold);
     runtime.block_on(node.stop()).unwrap();
 }
 
