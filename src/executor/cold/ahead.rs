@@ -7,7 +7,7 @@ use super::{fetch, for_each_value};
 use crate::engine::Transaction;
 use crate::engine::loads::Missing;
 use crate::executor::delay::Delay;
-use crate::executor::distributed::message::{Action, Extent, Invocation, Message, STAGE};
+use crate::executor::distributed::message::{Action, Extent, Invocation, Message};
 use crate::executor::{Call, CommandError, CommandSpec, table};
 use crate::node::Node;
 use crate::store::{Entry, Kind};
@@ -98,7 +98,7 @@ pub(crate) fn add_request(
             }
         }
     };
-    match request.get(1).filter(|_| command.spec.name == STAGE) {
+    match request.get(1).filter(|_| command.spec.flags.is_staging()) {
         Some(message) if message.len() > MESSAGE_BYTES_MAX => {}
         Some(message) => visit_message(message, &mut visit),
         None => for_each_value(command.spec, request, |key| visit(database, key, ALWAYS)),

@@ -161,6 +161,12 @@ impl Flags {
         self.contains(Flags::TWO_PHASE | Flags::STALE)
     }
 
+    /// Returns whether a command's first argument is a message that may read values for a distributed transaction.
+    pub(crate) fn is_staging(self) -> bool {
+        self.contains(Flags::TWO_PHASE | Flags::READONLY)
+            && !self.intersects(Flags::BLOCKING | Flags::STALE)
+    }
+
     /// Returns whether a command may change anything, be it only a cached count. A pause of writes delays it.
     #[inline]
     pub(crate) fn may_write(self) -> bool {

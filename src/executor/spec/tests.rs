@@ -139,6 +139,15 @@ fn keys_used_in_various_ways_are_looked_at_with_each_request() {
     }
 }
 
+#[test]
+fn only_the_steps_of_distributed_transactions_are_staging() {
+    let staging = all().filter(|spec| spec.flags.is_staging());
+    assert_eq!(
+        Vec::from_iter(staging.map(|spec| spec.name)),
+        ["coterie.stage"]
+    );
+}
+
 /// Code that asks for a command's name decides something that the command's description does not say.
 #[test]
 fn nothing_is_decided_by_the_name_of_a_command() {
