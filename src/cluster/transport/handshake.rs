@@ -361,13 +361,14 @@ fn examine(shared: &Shared, who: &Introduction, sent_ms: u64, side: Side) -> Res
         if who.cluster.succeeds(ours) {
             shared.handler().met_successor(who.node, who.cluster);
         }
-        return Err(Refusal::new(
-            Reason::Cluster,
-            format!(
+        let detail = match ours {
+            ClusterId(0) => format!("node {} is still starting or joining", options.node),
+            _ => format!(
                 "node {} belongs to cluster {}, node {} to {ours}",
                 who.node, who.cluster, options.node
             ),
-        ));
+        };
+        return Err(Refusal::new(Reason::Cluster, detail));
     }
     if who.partitions != options.partitions.count() {
         return Err(Refusal::new(

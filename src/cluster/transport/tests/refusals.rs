@@ -210,9 +210,9 @@ async fn a_joiner_may_only_join() {
     let back = b.dial_at(&joiner, joiner.address());
     eventually("refused", || {
         let refusals = b.recorder.refusals.lock();
-        refusals
-            .iter()
-            .any(|refusal| refusal.reason == Reason::Cluster)
+        refusals.iter().any(|it| {
+            it.reason == Reason::Cluster && it.detail.contains("still starting or joining")
+        })
     })
     .await;
     joiner.transport.set_cluster(b.transport.cluster());
