@@ -1,6 +1,8 @@
 //! Starts a node in its cluster: the one that its data directory belongs to, the one that it is told to join, or a new
 //! one of its own.
 
+mod join;
+
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,22 +10,19 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_protocol::{ClusterId, NodeId};
-use tokio::time::Instant;
 
 use super::handler::{Calls, Dispatch};
 use super::plane::Plane;
 use super::removal::Former;
 use super::restore::restore;
-use super::seed::Seed;
 use super::upkeep::{Upkeep, set_topology};
 use super::{ClusterNode, agreement, is_connected, recovery, secrets, stretch};
 use crate::cluster::membership::Membership;
 use crate::cluster::replication::Replication;
 use crate::cluster::topology::{
-    self, Description, JOIN_VERSION, JoinError, JoinRequest, Joined, Options, Policy, RecoveryPlan,
-    Salvage, TopologyHandle,
+    self, Description, JoinError, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
 };
-use crate::cluster::transport::{self, CallError, Secrets, Service, Transport};
+use crate::cluster::transport::{self, CallError, Secrets, Transport};
 use crate::commands;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
@@ -31,12 +30,6 @@ use crate::node::Node;
 use crate::node::cluster_view::{self, REMOVED, own_id};
 use crate::wal;
 
-/// How long a node tries to join before it gives up.
-const JOIN_WITHIN: Duration = Duration::from_secs(30);
-/// Timeout of one attempt.
-const JOIN_ATTEMPT: Duration = Duration::from_secs(10);
-/// Pause between attempts.
-const JOIN_PAUSE: Duration = Duration::from_millis(200);
 /// Time without any data after which a connection is considered broken and opened again.
 const BROKEN_AFTER: Duration = Duration::from_secs(2);
 /// Highest number of partitions that move at the same time.
@@ -544,80 +537,5 @@ impl Begin {
         self.transport.set_cluster(id);
         self.dispatch.node.engine.store().reseed(id.seed());
         Ok(TopologyHandle::join(options, calls, joined).await?)
-    }
-
-    /// Asks the nodes in `join`, one after the other, to admit this node.
-    async fn join(&self) -> Result<Joined, ClusterError> {
-        let request = JoinRequest {
-            version: JOIN_VERSION,
-            node: self.own,
-            description: self.description.clone(),
-            partitions: self.dispatch.node.engine.store().layout().count(),
-        };
-        let body = request.encode();
-        let give_up = Instant::now() + JOIN_WITHIN;
-        let mut all_told = vec![String::new(); self.config.join.len()];
-        loop {
-            for (name, told) in self.config.join.iter().zip(&mut all_told) {
-                let error = match self.ask_to_join(name, &body).await {
-                    Ok(joined) => {
-                        tracing::info!(cluster = %joined.topology.cluster, seed = name, "joined the cluster");
-                        return Ok(joined);
-                    }
-                    // Containers have a name only while they run.
-                    Err(error @ ClusterError::Address(_))
-                        if self.config.join.len() > 1 && Instant::now() < give_up =>
-                    {
-                        error.to_string()
-                    }
-                    Err(error) if error.is_final() || Instant::now() >= give_up => {
-                        return Err(error);
-                    }
-                    Err(error) => error.to_string(),
-                };
-                // Logged once, not for each attempt.
-                if *told != error {
-                    tracing::warn!("not joined yet: {error}");
-                    *told = error;
-                }
-            }
-            tokio::time::sleep(JOIN_PAUSE).await;
-        }
-    }
-
-    /// Makes one attempt to join through one node.
-    async fn ask_to_join(&self, name: &str, body: &[u8]) -> Result<Joined, ClusterError> {
-        let node = &self.dispatch.node;
-        let seed = Seed::find(name, node).await?;
-        let deadline = std::time::Instant::now() + JOIN_ATTEMPT;
-        let transport = &self.transport;
-        let called = transport.call_address(seed.internal, Service::Join, body, deadline);
-        let address = name.to_owned();
-        match called.await {
-            Ok(answer) => Ok(topology::decode_answer(&answer)?),
-            Err(error) if !seed.answers || matches!(error, CallError::Refused(_)) => {
-                Err(ClusterError::Unreachable { address, error })
-            }
-            Err(error) => Err(match seed.stranger(node).await {
-                Some(server) => ClusterError::Stranger { address, server },
-                None => ClusterError::Silent {
-                    address,
-                    internal: seed.internal,
-                    error,
-                },
-            }),
-        }
-    }
-}
-
-impl ClusterError {
-    /// Returns whether another attempt to join would fail the same way.
-    fn is_final(&self) -> bool {
-        match self {
-            ClusterError::Unreachable { error, .. } => matches!(error, CallError::Refused(_)),
-            ClusterError::Join(JoinError::Unavailable(_) | JoinError::Unreadable)
-            | ClusterError::Silent { .. } => false,
-            _ => true,
-        }
     }
 }
