@@ -10,6 +10,7 @@ pub(crate) mod shelves;
 use coterie_protocol::{DatabaseId, Request};
 use smallvec::SmallVec;
 
+use super::reply::error_line;
 use super::spec::key_access::{accesses, flags};
 use super::{Call, CommandError, CommandResult, CommandSpec, Flags, Haste, KeyFlags, Wait};
 use crate::engine::Transaction;
@@ -156,6 +157,12 @@ fn check_size(node: &Node, bytes: usize) -> CommandResult {
         true => Err(TOO_MUCH),
         false => Ok(()),
     }
+}
+
+/// Returns whether a reply refuses a command for the size of its cold values. Unlike other `OOM`s, spilling does not end it.
+pub(crate) fn is_too_large(reply: &[u8]) -> bool {
+    let errors = [TOO_MUCH, shelves::TOO_LONG];
+    error_line(reply).is_some_and(|line| errors.iter().any(|it| line.starts_with(&it.to_line())))
 }
 
 fn miss(missing: Missing) -> CommandError {

@@ -16,8 +16,8 @@ use crate::store::{Blocks, ColdShelf, Entry, Part, Shelved};
 /// How often a whole value is in memory while a command copies it: loaded, encoded, logged and applied.
 const COPIES: usize = 4;
 
-const TOO_LONG: CommandError = CommandError::line(
-    "OOM This command needs the whole list or stream, which is too large for the memory of this machine. Work on ranges, or rename it within its hash tag.",
+pub(super) const TOO_LONG: CommandError = CommandError::line(
+    "OOM This command needs the whole list or stream, which is too large for the memory of this machine. Work on ranges, or rename it within its hash tag while 'change-log-size' is off.",
 );
 
 /// The order in which a command goes through elements.

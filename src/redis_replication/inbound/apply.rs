@@ -20,7 +20,7 @@ use crate::executor::forward::time_limit::tolerance;
 use crate::executor::reply::{Replies, Status};
 use crate::executor::session::{Origin, Session};
 use crate::executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
-use crate::executor::{Pipeline, execute, execute_one, table};
+use crate::executor::{Pipeline, cold, execute, execute_one, table};
 use crate::node::Node;
 use crate::node::clients::Client;
 use crate::redis_replication::normalize;
@@ -252,6 +252,7 @@ impl<'a> Applier<'a> {
             let error = wrong
                 .or(failed)
                 .map(|index| failure(&requests[index], latest[index].bytes));
+            let is_too_large = failed.is_some_and(|index| cold::is_too_large(latest[index].bytes));
             for (place, reply) in places.iter().zip(latest) {
                 replies[*place] = reply.bytes.to_vec();
             }
@@ -264,6 +265,8 @@ impl<'a> Applier<'a> {
                     return Err(Trouble::Stop(error));
                 }
                 Some(_) => None,
+                // A full sync brings the command's result in parts.
+                None if is_too_large => None,
                 None => redo(&tried(&requests, &statuses, repeat)),
             };
             let Some(again) = again.filter(|_| *self.wishes.borrow() != Wish::Halt) else {

@@ -228,3 +228,26 @@ fn a_source_that_has_lost_its_own_master_allows_no_switch() {
     switch(&mut to);
     assert_eq!(to.run("GET last").text(), "write");
 }
+
+#[test]
+fn a_command_on_more_cold_data_than_fits_in_memory_starts_a_full_sync() {
+    let options = Options::new(Program::Subject)
+        .flag("disk-tier", "yes")
+        .flag("maxmemory", "32mb");
+    let (source, target) = (
+        Server::start(source(Program::Redis8)),
+        Server::start(options),
+    );
+    let (mut from, mut to) = both(&source, &target);
+    let element = "x".repeat(100_000);
+    for _ in 0..900 {
+        from.call(&["RPUSH", "list", &element]);
+    }
+    follow(&mut to, source.port());
+    to.expect_ok("DEBUG SPILL");
+    run_all(&mut from, "RPUSH list last\nLPOP list 900\nSET later write");
+    wait_for(&mut from, "sync_full", "2");
+    wait_until("the full sync", || to.run("LLEN list").integer() == Some(1));
+    settle(&mut from, &mut to);
+    assert_same(&mut [&mut from], &mut to);
+}
