@@ -150,3 +150,45 @@ async fn grpc_splits_large_pages_and_resumes() {
         Code::Unavailable
     );
 }
+
+#[tokio::test]
+async fn streams_that_are_not_read_buffer_little_and_get_a_reset() {
+    const WRITES: usize = 400;
+    let (server, api) = api::server(&[FLAGS[0], FLAGS[1], ("log-segment-size", "1mb")]);
+    let client = &mut server.connect();
+    let mut sse = open(&api, "cursor=now");
+    let mut grpc = CoterieClient::new(Endpoint::from_shared(api.url()).unwrap().connect_lazy());
+    let mut grpc = grpc
+        .watch(WatchRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
+
+    let value = "v".repeat(100_000);
+    for _ in 0..WRITES {
+        assert!(client.call(&["SET", "k", &value]).is_ok());
+    }
+    // What arrives from here until the reset was in a buffer.
+    run_all(client, "CONFIG SET change-log-size 1");
+    wait_until("the history is trimmed", || {
+        client.run("INCR other");
+        client.run("SAVE");
+        client.info("change_log_bytes") <= 2 << 20
+    });
+
+    let (mut by_sse, mut by_grpc) = (Vec::new(), Vec::new());
+    let is_synced = |types: &[String]| types.iter().any(|it| it == "synced");
+    while !is_synced(&by_sse) {
+        let (_, events) = next_message(&mut sse);
+        let events = events.as_array().unwrap().iter();
+        by_sse.extend(events.map(|it| it["type"].as_str().unwrap().to_owned()));
+    }
+    while !is_synced(&by_grpc) {
+        let events = next_events(&mut grpc).await.unwrap().events;
+        by_grpc.extend(events.into_iter().map(|it| it.r#type));
+    }
+    for types in [by_sse, by_grpc] {
+        let buffered = types.iter().position(|it| it == "reset").expect("a reset");
+        assert!(buffered < WRITES / 2, "{buffered}");
+    }
+}

@@ -139,6 +139,30 @@ fn commands_read_only_what_they_need_and_only_once() {
 }
 
 #[test]
+fn rest_and_upstash_read_cold_values() {
+    let (server, api) = api::server(&cold::FLAGS);
+    let client = &mut server.connect();
+    let (commands, replies) = (
+        r#"[["APPEND","k","s"],["GET","k"]]"#,
+        r#"[{"result":6},{"result":"values"}]"#,
+    );
+    for (path, body, expected) in [
+        ("/api/v1/kv/k", None, r#"{"key":"k","value":"value"}"#),
+        ("/get/k", None, r#"{"result":"value"}"#),
+        ("/pipeline", Some(commands), replies),
+        ("/multi-exec", Some(commands), replies),
+    ] {
+        client.expect_ok("SET k value");
+        spill(client);
+        let before = reads(client);
+        let response = body.map_or_else(|| api.get(path), |body| api.post(path, body));
+        assert_eq!(response.text(), expected);
+        assert!(reads(client) > before, "{path}");
+    }
+    assert_never_blocked(client);
+}
+
+#[test]
 fn a_damaged_value_fails_only_the_commands_that_need_it() {
     let (server, api) = api::server(&cold::FLAGS);
     let (client, value) = (&mut server.connect(), noise(1, 300));
