@@ -214,14 +214,20 @@ impl World {
     /// Checks that all replicas have the same keys, and none has needed a full resynchronization.
     fn check_equal(&mut self) -> Result<(), String> {
         self.heal()?;
-        let contents = [0, 1, 2].map(|machine| {
-            let (store, mut all) = (self.running(machine).node.engine.store(), Vec::new());
-            let guard = store.lock(self.partition_of(TAG));
+        let id = self.partition_of(TAG);
+        let stores = [0, 1, 2].map(|machine| self.running(machine).node.engine.store());
+        // Each replica frees expired keys in its own time.
+        let times = stores.map(|store| store.lock(id).time());
+        let contents = stores.map(|store| {
+            let (guard, mut all) = (store.lock(id), Vec::new());
             guard.scan_entries(DatabaseId::DEFAULT, 0, |entry| {
-                guard
-                    .resident(entry, Wait::Block)
-                    .expect("a sound value")
-                    .encode(&mut all);
+                let is_live = |time| guard.find(DatabaseId::DEFAULT, entry.key(), time).is_some();
+                if times.into_iter().any(is_live) {
+                    guard
+                        .resident(entry, Wait::Block)
+                        .expect("a sound value")
+                        .encode(&mut all);
+                }
                 false
             });
             all
