@@ -168,7 +168,7 @@ async fn streams_that_are_not_read_buffer_little_and_get_a_reset() {
     for _ in 0..WRITES {
         assert!(client.call(&["SET", "k", &value]).is_ok());
     }
-    // What arrives from here until the reset was in a buffer.
+    // Once the history is trimmed, only buffered events can precede the reset.
     run_all(client, "CONFIG SET change-log-size 1");
     wait_until("the history is trimmed", || {
         client.run("INCR other");
