@@ -229,9 +229,17 @@ impl Machine {
     pub fn make_checkpoint(&mut self) {
         if let Some(process) = &mut self.process {
             process.sync();
-            let engine = &process.node.engine;
+            let engine = process.node.engine.clone();
             let claim = engine.checkpoints().claim().expect("one at a time");
-            engine.checkpoint(claim).expect("a checkpoint");
+            // A checkpoint may log expiries and then waits for them, but no thread syncs a simulated log.
+            let mut sync = || {
+                if engine.log().durable() < engine.log().appended() {
+                    process.sync();
+                }
+            };
+            engine
+                .checkpoint_with(claim, &mut sync)
+                .expect("a checkpoint");
         }
     }
 }

@@ -500,6 +500,7 @@ impl Log {
             if let Some(reason) = &tail.stopped {
                 return Err(io::Error::other(reason.clone()));
             }
+            assert!(seams::has_threads(), "no thread syncs a simulated log");
             tail.sync_requested = true;
             shared.flush.notify_one();
             shared.advanced.wait(&mut tail);

@@ -186,7 +186,7 @@ impl Engine {
         })
     }
 
-    /// Makes a checkpoint, and calls `rest` between slices, when nothing is locked.
+    /// Makes a checkpoint, and calls `rest` between slices and after the last one, when nothing is locked.
     pub(crate) fn checkpoint_with(
         &self,
         claim: CheckpointClaim,
@@ -251,6 +251,7 @@ impl Engine {
             writer.end_partition()?;
             self.checkpoints.expected.note_written(writer.position());
         }
+        rest();
         let failed = |action| {
             let path = self.checkpoints.directory.clone();
             move |source| FileError::Io {

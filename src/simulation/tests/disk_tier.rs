@@ -39,6 +39,12 @@ fn damaged_values_are_repaired_while_they_change() {
     sweep(damaged, seeds(2));
 }
 
+/// With this seed, only some replicas have removed a key that has expired on all.
+#[test]
+fn an_expired_key_makes_no_difference_between_replicas() {
+    sweep(damaged, 4_200_282..4_200_283);
+}
+
 #[test]
 fn a_repair_needs_the_changes_since_its_snapshot() {
     let wrong = (0..20).find_map(|seed| damaged(seed, Some(Flaw::RepairsWithoutReplay)).err());
