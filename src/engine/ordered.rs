@@ -171,6 +171,7 @@ impl Engine {
             encode_copy(copy, &mut payload);
         }
         let end = self.log_ordered(guard, COPY, &payload);
+        guard.index_logged_state();
         guard.index_position(end);
         end
     }

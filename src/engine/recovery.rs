@@ -512,6 +512,7 @@ impl<'a> Loading<'a> {
             COPY => {
                 let copy = decode_copy(record.payload).ok_or(Problem::Block)?;
                 self.partition.change_copy(|own| *own = copy);
+                self.partition.index_logged_state();
             }
             _ => {
                 replace_part(&mut self.partition, record.payload, access)?;

@@ -76,6 +76,11 @@ impl LogIndex {
         }
     }
 
+    /// Notes that the present resynchronization no longer continues the history, even if it began with a rewind.
+    pub fn interrupt(&mut self) {
+        self.is_interrupted = true;
+    }
+
     fn retire(&mut self) {
         if self
             .anchors

@@ -44,6 +44,17 @@ fn a_standby_has_a_prefix_of_the_history() {
 }
 
 #[test]
+fn a_simulated_checkpoint_can_log_expiries() {
+    sweep(random_faults, 4_200_087..4_200_088);
+}
+
+/// With this seed, a node loses power during a partial resynchronization, gets a full one, and then leads.
+#[test]
+fn an_interrupted_resync_does_not_hide_the_history_of_other_replicas() {
+    sweep(random_faults, 4_200_029..4_200_030);
+}
+
+#[test]
 fn the_loss_of_a_node_causes_no_new_copy() {
     sweep(lost_nodes, seeds(2));
 }

@@ -153,6 +153,18 @@ impl Partition {
         }
     }
 
+    /// Notes that the replica's state was logged. During a resynchronization, no reader of the history gets past that record:
+    /// a partial one may be starting over as a full one, in the same term and so with the same state.
+    pub(crate) fn index_logged_state(&mut self) {
+        if self
+            .copy()
+            .is_some_and(|it| it.standing().filling.is_some())
+            && let Some(index) = self.log_index()
+        {
+            index.interrupt();
+        }
+    }
+
     /// Notes that the records after an offset continue from an earlier position.
     pub(crate) fn index_rewind(&mut self, position: Position, offset: LogOffset) {
         if let Some(index) = self.log_index() {

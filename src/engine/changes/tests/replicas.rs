@@ -168,6 +168,40 @@ fn a_former_replica_serves_only_changes_that_lead_to_a_committed_position() {
 }
 
 #[test]
+fn a_partial_resync_that_starts_over_as_a_full_one_leaves_the_gap_to_other_replicas() {
+    for (term, takes_checkpoint) in [
+        (SECOND, false),
+        (SECOND, true),
+        (SECOND.next_grouped(Actor(1)), false),
+    ] {
+        let directory = tempdir().unwrap();
+        let engine = follower(directory.path());
+        let cursor = now(&engine);
+        follow(&engine, at(FIRST, 2), "a", NOW_MS);
+        follow(&engine, at(FIRST, 3), "b", NOW_MS);
+        engine.before_group_start(SECOND);
+        for (id, from) in BOTH.into_iter().zip(now(&engine)) {
+            let is_rewound = engine.rewind(id, SECOND, from, &LoggedChange::untimed(from, &[]));
+            assert_eq!(is_rewound, Ok(true));
+        }
+        if takes_checkpoint {
+            checkpoint(&engine);
+        }
+        for id in BOTH {
+            engine.begin_filling(id, term).unwrap();
+            assert!(engine.end_filling(id, at(term, 5)));
+        }
+        let check = |engine: Arc<Engine>| {
+            let mut cursor = cursor;
+            assert_eq!(read(&engine, &mut cursor), "0 Before, 1 Before");
+            assert_eq!(read_until(&engine, &mut cursor, Some(at(FIRST, 2))), "a");
+        };
+        check(engine);
+        check(open(directory.path()));
+    }
+}
+
+#[test]
 fn a_follower_keeps_the_leaders_time_and_logs_open_expiries_once_it_leads() {
     let directory = tempdir().unwrap();
     let engine = follower(directory.path());
