@@ -42,12 +42,12 @@ impl Reached {
     pub(crate) fn note_mapped(&self, end: LogOffset) {
         // A kill must not find the note without its records.
         std::sync::atomic::compiler_fence(std::sync::atomic::Ordering::SeqCst);
-        self.0.copy_in(&end.to_u64().to_le_bytes(), STORED_AT);
+        self.0.store(end.to_u64(), STORED_AT);
     }
 
     /// Notes the end of records that the flusher has synced. Not where a store to a map may take disk space.
     pub(crate) fn note_synced(&self, end: LogOffset) {
-        self.0.copy_in(&end.to_u64().to_le_bytes(), SYNCED_AT);
+        self.0.store(end.to_u64(), SYNCED_AT);
     }
 
     /// Notes the end of records that the flusher has written, or synced, with a system call.

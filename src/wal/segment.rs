@@ -15,6 +15,7 @@
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use memmap2::{Advice, MmapRaw, UncheckedAdvice};
 
@@ -194,12 +195,18 @@ impl Segment {
     }
 
     /// Like `copy_in`, and keeps little of it mapped.
+    ///
+    /// # Safety
+    ///
+    /// No other thread may use that range of the map meanwhile.
     #[cold]
-    pub(crate) fn copy_in_large(&self, bytes: &[u8], mut position: u32) {
+    #[allow(unsafe_code)]
+    pub(crate) unsafe fn copy_in_large(&self, bytes: &[u8], mut position: u32) {
         for piece in bytes.chunks(LARGE_BYTES) {
             let range = position..position + piece.len() as u32;
             self.warm(range.clone());
-            self.copy_in(piece, position);
+            // SAFETY: the piece is part of the caller's range.
+            unsafe { self.copy_in(piece, position) };
             position = range.end;
             self.release(range);
         }
@@ -219,11 +226,29 @@ impl Segment {
         unsafe { std::slice::from_raw_parts(self.map.as_ptr().add(start), end - start) }
     }
 
-    /// Copies `bytes` into the page cache at `position`. Nobody else may use that range meanwhile: in a segment of the
-    /// log, the caller holds the lock of the tail.
+    /// Stores a little-endian number in the page cache at an aligned `position`.
     #[inline]
     #[allow(unsafe_code)]
-    pub(crate) fn copy_in(&self, bytes: &[u8], position: u32) {
+    pub(crate) fn store(&self, number: u64, position: u32) {
+        let position = position as usize;
+        assert!(
+            position.is_multiple_of(8) && position / 8 < self.map.len() / 8,
+            "aligned, and inside the file"
+        );
+        // SAFETY: the map starts at a page, so the word is aligned and inside it, just checked. The callers of the unsafe
+        // methods guarantee that no access other than an atomic one happens at the same time.
+        let word = unsafe { AtomicU64::from_ptr(self.map.as_mut_ptr().add(position).cast()) };
+        word.store(number.to_le(), Ordering::Relaxed);
+    }
+
+    /// Copies `bytes` into the page cache at `position`.
+    ///
+    /// # Safety
+    ///
+    /// No other thread may use that range of the map meanwhile.
+    #[inline]
+    #[allow(unsafe_code)]
+    pub(crate) unsafe fn copy_in(&self, bytes: &[u8], position: u32) {
         let position = position as usize;
         let fits = position
             .checked_add(bytes.len())

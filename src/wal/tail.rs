@@ -259,23 +259,27 @@ impl Tail {
 
     /// Writes a record of `size` bytes, padding included, and moves the end.
     #[inline(always)]
+    #[allow(unsafe_code)]
     fn put(&mut self, header: &[u8; HEADER_BYTES], payload: [&[u8]; 2], size: usize) {
         const PADDING: [u8; 8] = [0; 8];
 
         if self.mapped
             && let Some(file) = &self.file
         {
-            // The padding first: a copy of a fixed size is cheaper, and the record overwrites what is too much.
-            file.copy_in(&PADDING, self.position + (size - PADDING.len()) as u32);
-            file.copy_in(header, self.position);
-            let mut at = self.position + HEADER_BYTES as u32;
-            for part in payload {
-                match part.len() {
-                    0 => {}
-                    1..LARGE_BYTES => file.copy_in(part, at),
-                    _ => file.copy_in_large(part, at),
+            // SAFETY: only the tail writes beyond its position, and readers stay before `Marks::stored`.
+            unsafe {
+                // The padding first: a copy of a fixed size is cheaper, and the record overwrites what is too much.
+                file.copy_in(&PADDING, self.position + (size - PADDING.len()) as u32);
+                file.copy_in(header, self.position);
+                let mut at = self.position + HEADER_BYTES as u32;
+                for part in payload {
+                    match part.len() {
+                        0 => {}
+                        1..LARGE_BYTES => file.copy_in(part, at),
+                        _ => file.copy_in_large(part, at),
+                    }
+                    at += part.len() as u32;
                 }
-                at += part.len() as u32;
             }
         } else {
             // A copy, so that the header of a mapped record can stay in registers.
@@ -413,6 +417,7 @@ impl Tail {
 
     /// Switches to mapped appending, and copies the pending records into the map. Chunks from `take_chunks` must have
     /// been written before. Returns whether mapped appending is possible.
+    #[allow(unsafe_code)]
     pub(crate) fn start_mapping(&mut self, marks: &Marks) -> bool {
         let ready = !self.limits.takes_space
             && self.file.is_some()
@@ -420,7 +425,8 @@ impl Tail {
         if ready && !self.mapped {
             for chunk in std::mem::take(&mut self.pending) {
                 if let Some(file) = &chunk.file {
-                    file.copy_in(&chunk.bytes, chunk.position);
+                    // SAFETY: the flusher has not taken this chunk, so it lies beyond `Marks::stored`, where nobody reads.
+                    unsafe { file.copy_in(&chunk.bytes, chunk.position) };
                     // The flusher has never heard of a segment that was full before it had a file.
                     if chunk.segment < self.segment {
                         self.sealed.push(file.clone());
