@@ -38,32 +38,19 @@ fn others_go_on(before: &[&str], request: &str) {
     assert_eq!(same_key.read().integer(), Some(400_000));
 }
 
-fn peak_bytes(server: &Server) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-    let line = status
-        .lines()
-        .find(|line| line.starts_with("VmHWM:"))
-        .unwrap();
-    line.split_whitespace()
-        .nth(1)
-        .unwrap()
-        .parse::<usize>()
-        .unwrap()
-        * 1024
-}
-
 #[test]
 fn a_large_value_is_not_copied_and_survives_a_kill() {
     for durability in ["everysec", "always"] {
         let mut server = Server::start(Options::new(Program::Subject).durability(durability));
         let mut value: Vec<u8> = (0..50_000_003).map(|n| (n % 251) as u8).collect();
-        let (mut c, before) = (server.connect(), peak_bytes(&server));
+        let mut c = server.connect();
+        let before = c.peak_bytes();
         assert!(
             c.call(&[&b"SET"[..], b"large", &value, b"EX", b"1000"])
                 .is_ok()
         );
         // One copy waits for the flusher, unless the log is mapped.
-        let grown = peak_bytes(&server) - before;
+        let grown = c.peak_bytes() - before;
         assert!(grown < value.len() * 5 / 2, "{grown}");
         value.push(b'!');
         assert_eq!(c.run("APPEND large !").integer(), Some(value.len() as i64));

@@ -127,6 +127,14 @@ impl Connection {
         assert!(reply.is_ok(), "{line}: {reply}");
     }
 
+    /// Returns the highest resident memory that the server has had, according to the kernel.
+    pub fn peak_bytes(&mut self) -> usize {
+        let path = format!("/proc/{}/status", self.info("process_id"));
+        let status = std::fs::read_to_string(path).unwrap();
+        let mut words = status.split_whitespace().skip_while(|it| *it != "VmHWM:");
+        words.nth(1).unwrap().parse::<usize>().unwrap() << 10
+    }
+
     /// Returns a number from `INFO`.
     pub fn info(&mut self, field: &str) -> u64 {
         let (text, prefix) = (self.run("INFO everything").text(), format!("{field}:"));

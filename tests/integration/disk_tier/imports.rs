@@ -70,14 +70,6 @@ fn state(client: &mut Connection) -> Vec<Vec<u8>> {
     replies.collect()
 }
 
-fn peak_bytes(server: &Server) -> usize {
-    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-    let mut words = status
-        .split_whitespace()
-        .skip_while(|word| *word != "VmHWM:");
-    words.nth(1).unwrap().parse::<usize>().unwrap() << 10
-}
-
 fn ctl(words: &str, path: &Path, server: &Server) {
     let mut command = Cluster::ctl_command();
     command.args(words.split(' ')).arg(path);
@@ -92,7 +84,7 @@ fn ctl(words: &str, path: &Path, server: &Server) {
 fn data_beyond_memory_is_taken_in_within_the_limit() {
     let mut source = Server::start(options(false));
     // The program itself is larger than this limit, and the buffers of a load are not much smaller.
-    let allowed = peak_bytes(&source) + 2 * MEMORY;
+    let allowed = source.connect().peak_bytes() + 2 * MEMORY;
     let (mut client, mut logged) = (source.connect(), Vec::new());
     for batch in commands().chunks(64) {
         assert!(client.pipeline(batch).iter().all(|it| !it.is_error("")));
@@ -102,7 +94,7 @@ fn data_beyond_memory_is_taken_in_within_the_limit() {
     }
     let expected = state(&mut client);
     let check = |way: &str, server: &Server| {
-        let peak = peak_bytes(server);
+        let peak = server.connect().peak_bytes();
         println!("{way}: {peak} of {allowed} bytes");
         assert!(peak < allowed, "{way}");
         assert!(state(&mut server.connect()) == expected, "{way}");

@@ -60,19 +60,11 @@ fn check_transaction(c: &mut Connection) {
     assert_eq!(c.run("DEL {k}n"), Reply::Integer(1));
 }
 
-fn peak_bytes(c: &mut Connection) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", c.info("process_id"))).unwrap();
-    let mut words = status
-        .split_whitespace()
-        .skip_while(|word| *word != "VmHWM:");
-    words.nth(1).unwrap().parse::<usize>().unwrap() * 1024
-}
-
 /// Checks that the server never holds as much as half of a huge reply.
 fn in_little_memory(c: &mut Connection, work: impl FnOnce(&mut Connection)) {
-    let before = peak_bytes(c);
+    let before = c.peak_bytes();
     work(c);
-    let grown = peak_bytes(c).saturating_sub(before);
+    let grown = c.peak_bytes().saturating_sub(before);
     assert!(grown < MANY * VALUE_BYTES / 2, "{grown} bytes more");
 }
 
