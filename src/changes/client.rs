@@ -17,6 +17,8 @@ use crate::node::Node;
 
 /// Time limit for a node that is still heard. It exceeds the longest heartbeat interval.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
+/// A node that has the only copy of some history may be away for this long without causing a reset.
+const RETRIED_FOR: Duration = Duration::from_secs(5);
 
 /// Another node; `None` for this one.
 pub(super) type Host = Option<NodeId>;
@@ -58,15 +60,21 @@ fn relay_to(node: &Node, id: NodeId) -> Option<NodeId> {
         .map(|it| it.id)
 }
 
-/// Returns the connected nodes, this one last.
+/// Returns all nodes, to be asked from the end: this one, the connected ones, and then the rest.
 pub(super) fn hosts(node: &Node) -> Vec<Host> {
-    let peers = node.others().map(|it| it.peers.all().to_vec());
-    let others = peers
-        .into_iter()
-        .flatten()
-        .skip(1)
-        .filter(|it| it.is_connected());
-    others.map(|it| Some(it.id)).chain([None]).collect()
+    let mut others = node
+        .others()
+        .map_or_else(Vec::new, |it| it.peers.all()[1..].to_vec());
+    others.retain(|it| it.link().is_some());
+    others.sort_by_cached_key(|it| it.is_connected());
+    others.iter().map(|it| Some(it.id)).chain([None]).collect()
+}
+
+/// Returns whether to ask a node for its history again, after failures since a time. One that has long been down must not
+/// delay every reset: other partitions could lose their history meanwhile.
+pub(super) fn is_worth_retrying(node: &Node, host: Host, failing_since: Instant) -> bool {
+    let peer = host.and_then(|id| node.others()?.peers.find(id));
+    failing_since.elapsed() < RETRIED_FOR && peer.is_none_or(|it| it.silent_for() < RETRIED_FOR)
 }
 
 /// An older node would close the connection after a request.

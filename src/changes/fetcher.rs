@@ -10,7 +10,7 @@ use coterie_protocol::PartitionId;
 use tokio::time::{Instant, timeout_at};
 
 use super::backfill::Backfill;
-use super::client::{Fetched, Host, SourceHandle, by_leader, hosts};
+use super::client::{Fetched, Host, SourceHandle, by_leader, hosts, is_worth_retrying};
 use super::message::{Gap, Plan, Targets};
 use super::{ChangesError, Copied, Cursor, Item, Items, Scope};
 use crate::cluster::topology::BoxFuture;
@@ -200,10 +200,9 @@ impl Fetcher {
             // The setting may not have reached that node yet.
             Err(ChangesError::Unavailable | ChangesError::Disabled) => {
                 // A short silence, or a source that has waited too long for the consumer, must not cause a reset.
+                let since = self.failing_since.unwrap_or_else(Instant::now);
                 if let Some(backfill) = &mut self.backfill
-                    && self
-                        .failing_since
-                        .is_none_or(|it| it.elapsed() < PATIENCE / 2)
+                    && is_worth_retrying(&self.node, open.source.host, since)
                 {
                     backfill.ask_again();
                 }

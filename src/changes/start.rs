@@ -6,7 +6,7 @@ use coterie_protocol::PartitionId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::client::{ask, by_leader, hosts};
+use super::client::{ask, by_leader, hosts, is_worth_retrying};
 use super::fetcher::{PATIENCE, RETRY_AFTER};
 use super::message::Request;
 use super::{ChangesError, Cursor, Token, history_id};
@@ -98,8 +98,13 @@ async fn locate(
             // A node that is starting or cut off must not conclude that the history is gone.
             ends(node, &partitions).await?;
         }
-        for host in hosts(node).into_iter().rev() {
+        let (mut untried, began) = (hosts(node), Instant::now());
+        while let Some(host) = untried.pop() {
             let answer = ask(node, host, Request::Locate(partitions.clone(), bound)).await;
+            if is_last && answer.is_err() && is_worth_retrying(node, host, began) {
+                untried.insert(0, host);
+                sleep(RETRY_AFTER).await;
+            }
             for (partition, found) in answer.into_iter().flat_map(|it| it.found) {
                 cursor.change(partition, |it| it.position = found.position);
             }

@@ -236,7 +236,7 @@ impl Segment {
             "aligned, and inside the file"
         );
         // SAFETY: the map starts at a page, so the word is aligned and inside it, just checked. The callers of the unsafe
-        // methods guarantee that no access other than an atomic one happens at the same time.
+        // methods guarantee that all other accesses through the map at the same time are atomic.
         let word = unsafe { AtomicU64::from_ptr(self.map.as_mut_ptr().add(position).cast()) };
         word.store(number.to_le(), Ordering::Relaxed);
     }

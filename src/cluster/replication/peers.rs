@@ -252,7 +252,12 @@ impl Peer {
 
     /// Whether it has not been heard for so long that others must hear it if it still leads.
     pub fn is_out_of_reach(&self) -> bool {
-        self.hearing.lock().pause(Instant::now()) > OUT_OF_REACH_AFTER
+        self.silent_for() > OUT_OF_REACH_AFTER
+    }
+
+    /// Returns for how long it has not been heard, with or without a connection.
+    pub(crate) fn silent_for(&self) -> Duration {
+        self.hearing.lock().pause(Instant::now())
     }
 
     /// Whether it is connected, even if it has not been heard from for a moment.
@@ -519,7 +524,7 @@ impl Peers {
     /// Those of a set that are connected, and are worth waiting for.
     pub fn in_reach(&self, set: NodeSet) -> NodeSet {
         self.those_of(set, |peer| {
-            peer.is_connected() && peer.hearing.lock().pause(Instant::now()) < AWAITED_FOR
+            peer.is_connected() && peer.silent_for() < AWAITED_FOR
         })
     }
 

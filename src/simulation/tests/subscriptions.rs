@@ -44,6 +44,14 @@ fn a_watcher_that_applies_its_events_ends_with_the_data() {
     sweep(watchers, seeds(3));
 }
 
+/// With these seeds, watchers resume after a move, while all nodes with their history are restarting or cut off.
+#[test]
+fn a_short_outage_of_the_former_replicas_causes_no_reset() {
+    for seed in [4_200_538, 4_200_583] {
+        sweep(watchers, seed..seed + 1);
+    }
+}
+
 #[test]
 fn planted_delivers_uncommitted() {
     is_found_by(
