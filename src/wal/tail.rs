@@ -373,7 +373,6 @@ impl Tail {
         self.put(&header, [&[]; 2], size);
         self.sealed.extend(self.file.take());
         let required = SEGMENT_HEADER_BYTES + needed;
-        let stored = self.end();
         self.segment += 1;
         self.position = SEGMENT_HEADER_BYTES;
         self.warm = Warm {
@@ -390,29 +389,25 @@ impl Tail {
             }
             None => {
                 self.capacity = required.max(self.limits.segment_bytes);
-                if self.mapped {
-                    self.use_buffer(stored, marks);
-                }
+                self.stop_mapping(marks);
             }
         }
         self.publish_room(marks);
     }
 
-    fn use_buffer(&mut self, stored: LogOffset, marks: &Marks) {
+    /// Switches from mapped to buffered appending. After a seal, the tail must be in the next segment already: readers skip
+    /// to there, so they could never reach a mark at the end of the seal.
+    pub(crate) fn stop_mapping(&mut self, marks: &Marks) {
+        if !self.mapped {
+            return;
+        }
         self.mapped = false;
         self.last_mapped = self.segment;
         #[cfg(test)]
         if is_planted(Flaw::StoredWithoutSegment) {
             return;
         }
-        marks.set_stored(stored);
-    }
-
-    /// Switches from mapped to buffered appending.
-    pub(crate) fn stop_mapping(&mut self, marks: &Marks) {
-        if self.mapped {
-            self.use_buffer(self.end(), marks);
-        }
+        marks.set_stored(self.end());
     }
 
     /// Switches to mapped appending, and copies the pending records into the map. Chunks from `take_chunks` must have

@@ -98,6 +98,22 @@ fn appending_beyond_the_room_loses_and_acknowledges_nothing_early() {
 }
 
 #[test]
+fn a_reader_reaches_the_stored_mark_while_the_next_segment_is_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (options, faults) = faulty(directory.path(), Durability::Os);
+    let (log, _) = Log::open(options, START).unwrap();
+    spare_is_ready(&log);
+    wait_until("it is mapped", || log.stored() == LogOffset::MAX);
+    // Keeps the flusher from moving the mark on.
+    faults.syncs_hang.store(true, Ordering::SeqCst);
+    log.append(header(1), &vec![1; 2 * MIN_SEGMENT_BYTES as usize]);
+    let stored = log.stored();
+    let reached = log.tail(START).unwrap().read_up_to(stored, |_| true);
+    faults.syncs_hang.store(false, Ordering::SeqCst);
+    assert_eq!(reached.unwrap(), stored);
+}
+
+#[test]
 fn closing_with_a_full_disk_reports_what_is_lost() {
     let directory = tempfile::tempdir().unwrap();
     let (options_, faults) = faulty(directory.path(), Durability::Os);
