@@ -18,7 +18,7 @@ use crate::node::Node;
 /// Time limit for a node that is still heard. It exceeds the longest heartbeat interval.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
 /// A node that has the only copy of some history may be away for this long without causing a reset.
-const RETRIED_FOR: Duration = Duration::from_secs(5);
+pub(super) const RETRIED_FOR: Duration = Duration::from_secs(5);
 
 /// Another node; `None` for this one.
 pub(super) type Host = Option<NodeId>;

@@ -10,7 +10,9 @@ use coterie_protocol::PartitionId;
 use tokio::time::{Instant, timeout_at};
 
 use super::backfill::Backfill;
-use super::client::{Fetched, Host, SourceHandle, by_leader, hosts, is_worth_retrying};
+use super::client::{
+    Fetched, Host, RETRIED_FOR, SourceHandle, by_leader, hosts, is_worth_retrying,
+};
 use super::message::{Gap, Plan, Targets};
 use super::{ChangesError, Copied, Cursor, Item, Items, Scope};
 use crate::cluster::topology::BoxFuture;
@@ -19,7 +21,7 @@ use crate::node::Node;
 /// Pause before the leaders are looked up again after a failure.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// The consumer is told when a partition has had no source for this long.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const PATIENCE: Duration = RETRIED_FOR.saturating_mul(2);
 
 /// Items, and the time before which they complete all commits.
 pub(super) type Update = (Bytes, Option<Instant>);
@@ -116,6 +118,7 @@ impl Fetcher {
                 return Ok(());
             }
             self.forget(&partitions);
+            self.failing_since = None;
         }
         let mut led = by_leader(&self.node, &self.partitions);
         let count: usize = led.values().map(Vec::len).sum();
@@ -202,7 +205,7 @@ impl Fetcher {
                 // A short silence, or a source that has waited too long for the consumer, must not cause a reset.
                 let since = self.failing_since.unwrap_or_else(Instant::now);
                 if let Some(backfill) = &mut self.backfill
-                    && is_worth_retrying(&self.node, open.source.host, since)
+                    && (open.has_answered || is_worth_retrying(&self.node, open.source.host, since))
                 {
                     backfill.ask_again();
                 }

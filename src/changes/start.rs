@@ -101,7 +101,11 @@ async fn locate(
         let (mut untried, began) = (hosts(node), Instant::now());
         while let Some(host) = untried.pop() {
             let answer = ask(node, host, Request::Locate(partitions.clone(), bound)).await;
-            if is_last && answer.is_err() && is_worth_retrying(node, host, began) {
+            let is_away = matches!(
+                answer,
+                Err(ChangesError::Unavailable | ChangesError::Disabled)
+            );
+            if is_last && is_away && is_worth_retrying(node, host, began) {
                 untried.insert(0, host);
                 sleep(RETRY_AFTER).await;
             }
