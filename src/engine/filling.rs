@@ -1,6 +1,7 @@
 //! Fills a copy of an ordered partition from its leader's, piece by piece (R7).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
@@ -177,8 +178,15 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         guard.change_copy(|copy| copy.fill(term))?;
         guard.keep_to(Version::ZERO);
-        self.log_copy(&mut guard);
+        let end = self.log_copy(&mut guard);
+        self.resynced_at[partition.index()].store(end.to_u64(), Ordering::Release);
         Ok(())
+    }
+
+    /// Returns whether a full or partial resynchronization has begun after an offset of this process's log. Does not lock the
+    /// partition.
+    pub(crate) fn was_resynced_since(&self, partition: PartitionId, offset: LogOffset) -> bool {
+        self.resynced_at[partition.index()].load(Ordering::Acquire) > offset.to_u64()
     }
 
     /// Puts part of the copy of a term's leader in the place of what is here. Returns `None` if that one does not fill the

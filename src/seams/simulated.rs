@@ -35,6 +35,8 @@ pub enum Flaw {
     KeepsDivergedKeys,
     /// R19: changes are replayed on keys that have expired only on the replica.
     IgnoresEarlyExpiry,
+    /// R19: the `expired` events of such keys are kept for the next failover.
+    KeepsDivergedExpiries,
     /// R20: a damaged key gets the value of another replica without the later changes.
     RepairsWithoutReplay,
     /// R8: a leader answers reads without a lease.

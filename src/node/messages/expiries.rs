@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::order::Term;
 use crate::store::Half;
+use crate::wal::LogOffset;
 
 /// Events that are not below a watermark may take this many times the room of [`Events::KEPT`].
 pub(super) const BURST_FACTOR: usize = 64;
@@ -144,8 +144,8 @@ pub(super) type Unsent = BTreeMap<Source, Recent>;
 
 /// The latest expiries in a partition.
 pub(super) struct Recent {
-    /// The term whose leader should have sent them.
-    pub term: Term,
+    /// Offset of this node's log at the first of them.
+    pub since: LogOffset,
     /// Keys and their deadlines, oldest first.
     keys: VecDeque<(DatabaseId, Box<[u8]>, u64)>,
     bytes: usize,
@@ -154,9 +154,9 @@ pub(super) struct Recent {
 impl Recent {
     const ENTRY_BYTES: usize = size_of::<(DatabaseId, Box<[u8]>, u64)>();
 
-    pub fn new(term: Term) -> Self {
+    pub fn new(since: LogOffset) -> Self {
         Recent {
-            term,
+            since,
             keys: VecDeque::new(),
             bytes: 0,
         }
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn unsent_events_are_kept_until_their_watermark_or_the_limit() {
         let key = vec![0; Recent::KEPT / 2 - Recent::ENTRY_BYTES];
-        let mut recent = Recent::new(Term::ZERO);
+        let mut recent = Recent::new(LogOffset::ZERO);
         (0..10).for_each(|deadline| recent.push((KEY.0, &key), deadline));
         let mut unsent = Unsent::from([(SOURCE, recent)]);
         for (before, factor, first) in [(0, 5, 0), (3, 5, 3), (3, 2, 6), (10, 5, 8)] {

@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::order::Term;
 use crate::store::events::EventClasses;
 use crate::store::{Departure, Half};
+use crate::wal::LogOffset;
 
 /// The leaders of all partitions at the last look.
 #[derive(Default)]
@@ -72,7 +73,11 @@ impl Node {
         } else {
             Half::Ordered
         };
-        let store = self.engine.store();
+        let since = match basis.role {
+            // The report has waited for a commit, and a resynchronization may have begun meanwhile.
+            Role::Leader(_, end) => end,
+            _ => self.engine.log().appended(),
+        };
         let mut unsent = self.messages.unsent_expiries.lock();
         for (notice, deadline) in report.with_deadlines() {
             if let Notice::Expired {
@@ -82,11 +87,13 @@ impl Node {
                 ..
             } = notice
             {
-                let partition = store.partition_of(key);
-                let new = || Recent::new(replication.ordered.leaders.term(partition));
-                let recent = unsent.entry((partition, half)).or_insert_with(new);
-                if is_superseded(replication, (partition, half), recent) {
-                    *recent = new();
+                let source = (self.engine.store().partition_of(key), half);
+                if is_superseded(replication, source, since) {
+                    continue;
+                }
+                let recent = unsent.entry(source).or_insert_with(|| Recent::new(since));
+                if is_superseded(replication, source, recent.since) {
+                    *recent = Recent::new(since);
                 }
                 recent.push((*database, key), deadline);
             }
@@ -117,7 +124,9 @@ impl Node {
     fn inherit_expiries(&self, replication: &Replication) -> Vec<Recent> {
         let is_wanted = self.engine.watch().wanted().wants(EventClasses::EXPIRED);
         let mut unsent = self.messages.unsent_expiries.lock();
-        unsent.retain(|source, recent| is_wanted && !is_superseded(replication, *source, recent));
+        unsent.retain(|source, recent| {
+            is_wanted && !is_superseded(replication, *source, recent.since)
+        });
         let inherited = unsent.extract_if(.., |source, _| is_sender(replication, *source));
         inherited.map(|(_, recent)| recent).collect()
     }
@@ -197,10 +206,13 @@ pub(super) fn is_sender(replication: &Replication, (partition, half): Source) ->
     }
 }
 
-/// Returns whether another node has been elected since some expiries. Its history may lack them, and prolong their keys.
-fn is_superseded(replication: &Replication, (partition, half): Source, recent: &Recent) -> bool {
-    let term = replication.ordered.leaders.term(partition);
-    half == Half::Ordered && term != recent.term && Some(term.leader()) != replication.actor()
+/// Returns whether this replica was resynchronized or removed since some expiries. The leader's history may lack them, and
+/// prolong their keys. An election alone is no reason: its winner may hand the partition on before it has sent them.
+fn is_superseded(replication: &Replication, (partition, half): Source, since: LogOffset) -> bool {
+    crate::seams::plant!(KeepsDivergedExpiries, return false);
+    half == Half::Ordered
+        && (replication.engine.was_resynced_since(partition, since)
+            || !replication.holds(partition))
 }
 
 /// Returns whether this node is the first replica of a partition that has not failed.

@@ -36,12 +36,23 @@ fn a_key_that_expired_only_on_a_former_leader_comes_back() {
     fails_only_with(Flaw::IgnoresEarlyExpiry, World::run_early_expiry);
 }
 
+fn group() -> World {
+    World::of(3, 4, 1, DEFAULT_TIMEOUT).in_single_layout()
+}
+
 fn holds_in_a_group(scenario: fn(World) -> Verdict) {
     for seed in few_seeds().step_by(2) {
-        let world = || World::of(3, 4, 1, DEFAULT_TIMEOUT).in_single_layout();
-        let verdict = simulate(seed, None, move || scenario(world()));
+        let verdict = simulate(seed, None, move || scenario(group()));
         assert_eq!(verdict.err(), None, "seed {seed}");
     }
+}
+
+#[test]
+fn a_key_that_expired_only_on_a_former_leader_leaves_no_event() {
+    holds_in_a_group(World::run_early_expiry_event);
+    let flaw = Some(Flaw::KeepsDivergedExpiries);
+    let verdict = simulate(0, flaw, || group().run_early_expiry_event());
+    assert!(verdict.is_err_and(|it| it.starts_with("surplus")));
 }
 
 #[test]

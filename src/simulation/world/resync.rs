@@ -6,10 +6,12 @@ use std::time::Duration;
 use coterie_protocol::{DatabaseId, OwnedRequest};
 
 use super::{Call, Fault, Ms, Process, World};
-use crate::engine::ExpiryCycle;
+use crate::engine::{ExpiryCycle, Wanted};
 use crate::executor::execute_one;
 use crate::executor::session::{Origin, Session};
+use crate::node::messages::{deliver, follow_up_expiries};
 use crate::store::cold::Wait;
+use crate::store::events::EventClasses;
 
 /// All keys here have this tag.
 const TAG: &str = "{a}";
@@ -72,8 +74,30 @@ impl World {
 
     /// A frozen leader wakes up and lets a key expire, which the next leader has made persistent meanwhile.
     pub fn run_early_expiry(mut self) -> Result<Vec<Call>, String> {
-        const FROZEN: Ms = 1500;
         let [leader, other, _] = self.roles()?;
+        self.expire_early(leader, other)?;
+        self.compare()
+    }
+
+    /// The same while `expired` events are wanted. In the single layout, the former leader stays a follower.
+    pub fn run_early_expiry_event(mut self) -> Result<Vec<Call>, String> {
+        let [leader, other, _] = self.roles()?;
+        let Process { node, runtime, .. } = self.running(leader);
+        node.engine
+            .set_wanted(Wanted::new(EventClasses::EXPIRED, false));
+        runtime.spawn(deliver(node.clone()));
+        runtime.spawn(follow_up_expiries(node.clone()));
+        self.expire_early(leader, other)?;
+        self.check_equal()?;
+        self.pass(SETTLED_AFTER)?;
+        if self.running(leader).node.retained_expiry_bytes() > 0 {
+            return Err("surplus: an expired event of a key that exists".to_owned());
+        }
+        self.finish()
+    }
+
+    fn expire_early(&mut self, leader: usize, other: usize) -> Result<(), String> {
+        const FROZEN: Ms = 1500;
         self.send(leader, &["SET volatile{a} 1 PX 1000"])?;
         let time = self.now..self.now + FROZEN;
         self.faults.begin(
@@ -85,9 +109,10 @@ impl World {
         );
         self.pass(SETTLED_AFTER)?;
         self.send(other, &["PERSIST volatile{a}"])?;
-        let node = &self.running(leader).node;
+        let Process { node, runtime, .. } = self.running(leader);
+        let _inside = runtime.enter();
         ExpiryCycle::default().step(&node.engine, 64, node.now_ms() + FROZEN);
-        self.compare()
+        Ok(())
     }
 
     /// The leader fails. By the time that a follower votes, its earlier records must be synced.

@@ -375,6 +375,40 @@ fn fail_over(layout: &str) {
 }
 
 #[test]
+fn an_expiry_outlasts_a_successor_that_hands_over_before_it_sends_the_event() {
+    const ZONES: [&str; 3] = ["east", "west", "north"];
+    let setup = (0..3).fold(setup("single", "Ex"), |it, node| {
+        it.node_flag(node, "zone", ZONES[node])
+    });
+    let partitions = setup.partitions();
+    let cluster = Cluster::start(setup);
+    let (mut last, mut listener) = (cluster.client(2), cluster.client(2));
+    let hand_over_to = |node: usize| {
+        cluster
+            .client(node)
+            .expect_ok(&format!("CONFIG SET leader-zone {}", ZONES[node]));
+        wait_until("the zone leads", || {
+            cluster.statistic(node, "led_partitions") == Some(partitions)
+        });
+    };
+    listener.run("SUBSCRIBE __keyevent@0__:expired");
+    for node in 0..2 {
+        cluster.client(node).expect_ok("DEBUG SET-ACTIVE-EXPIRE 0");
+    }
+    for node in 0..2 {
+        hand_over_to(node);
+        last.expect_ok(&format!("SET {{t}}{node} 1 PX 1"));
+        wait_until("the last node has removed the key", || {
+            last.run("INCR {t}");
+            last.info("expired_keys") > node as u64
+        });
+    }
+    hand_over_to(2);
+    assert_eq!(message(&mut listener), "{t}0");
+    assert_eq!(message(&mut listener), "{t}1");
+}
+
+#[test]
 fn a_burst_of_expiries_is_retained_until_it_is_delivered_and_survives_a_failover() {
     const TIMERS: u64 = 1500;
     const ALWAYS_RETAINED_BYTES: u64 = 4 << 20;
