@@ -1,7 +1,6 @@
 //! Fills a copy of an ordered partition from its leader's, piece by piece (R7).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
@@ -171,6 +170,13 @@ impl Engine {
     /// # Errors
     /// Another term was promised.
     pub fn begin_filling(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
+        self.begin_resync(partition, term)?;
+        self.note_discarded(partition);
+        Ok(())
+    }
+
+    /// Begins a full or partial resynchronization.
+    pub(super) fn begin_resync(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
         if term.is_grouped() && self.copy_of(partition).fill(term).is_ok() {
             self.note_prior_votes(term);
             self.mark_behind(term);
@@ -178,15 +184,8 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         guard.change_copy(|copy| copy.fill(term))?;
         guard.keep_to(Version::ZERO);
-        let end = self.log_copy(&mut guard);
-        self.resynced_at[partition.index()].store(end.to_u64(), Ordering::Release);
+        self.log_copy(&mut guard);
         Ok(())
-    }
-
-    /// Returns whether a full or partial resynchronization has begun after an offset of this process's log. Does not lock the
-    /// partition.
-    pub(crate) fn was_resynced_since(&self, partition: PartitionId, offset: LogOffset) -> bool {
-        self.resynced_at[partition.index()].load(Ordering::Acquire) > offset.to_u64()
     }
 
     /// Puts part of the copy of a term's leader in the place of what is here. Returns `None` if that one does not fill the

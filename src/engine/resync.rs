@@ -196,11 +196,12 @@ impl Engine {
         from: Position,
         deletions: &LoggedChange<'_>,
     ) -> Result<bool, MalformedEffect> {
-        Ok(
-            resumable_position(&self.copy_of(partition), term) == Some(from)
-                && self.begin_filling(partition, term).is_ok()
-                && self.apply_history(REWOUND, partition, term, deletions)?,
-        )
+        let has_begun = resumable_position(&self.copy_of(partition), term) == Some(from)
+            && self.begin_resync(partition, term).is_ok();
+        if has_begun && deletions.position != from {
+            self.note_discarded(partition);
+        }
+        Ok(has_begun && self.apply_history(REWOUND, partition, term, deletions)?)
     }
 
     /// Applies the next change of the leader's history. Returns whether that leader still resynchronizes the replica. Blocks.

@@ -144,7 +144,7 @@ pub(super) type Unsent = BTreeMap<Source, Recent>;
 
 /// The latest expiries in a partition.
 pub(super) struct Recent {
-    /// Offset of this node's log at the first of them.
+    /// An offset of this node's log from before all of them.
     pub since: LogOffset,
     /// Keys and their deadlines, oldest first.
     keys: VecDeque<(DatabaseId, Box<[u8]>, u64)>,

@@ -206,13 +206,11 @@ pub(super) fn is_sender(replication: &Replication, (partition, half): Source) ->
     }
 }
 
-/// Returns whether this replica was resynchronized or removed since some expiries. The leader's history may lack them, and
+/// Returns whether this replica has discarded changes since some expiries. The leader's history may lack them, and
 /// prolong their keys. An election alone is no reason: its winner may hand the partition on before it has sent them.
 fn is_superseded(replication: &Replication, (partition, half): Source, since: LogOffset) -> bool {
     crate::seams::plant!(KeepsDivergedExpiries, return false);
-    half == Half::Ordered
-        && (replication.engine.was_resynced_since(partition, since)
-            || !replication.holds(partition))
+    half == Half::Ordered && replication.engine.has_discarded_since(partition, since)
 }
 
 /// Returns whether this node is the first replica of a partition that has not failed.

@@ -392,6 +392,7 @@ fn an_expiry_outlasts_a_successor_that_hands_over_before_it_sends_the_event() {
         });
     };
     listener.run("SUBSCRIBE __keyevent@0__:expired");
+    // Keeps the first two leaders from sending the events.
     for node in 0..2 {
         cluster.client(node).expect_ok("DEBUG SET-ACTIVE-EXPIRE 0");
     }

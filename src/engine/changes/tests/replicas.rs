@@ -202,6 +202,34 @@ fn a_partial_resync_that_starts_over_as_a_full_one_leaves_the_gap_to_other_repli
 }
 
 #[test]
+fn a_replica_that_only_catches_up_discards_nothing() {
+    let (id, last) = (BOTH[0], at(FIRST, 2));
+    let discards = |step: &dyn Fn(&Engine)| {
+        let directory = tempdir().unwrap();
+        let engine = follower(directory.path());
+        let key = ["a", "b"]
+            .into_iter()
+            .find(|it| engine.store.partition_of(it.as_bytes()) == id);
+        follow(&engine, last, key.unwrap(), NOW_MS);
+        engine.before_group_start(SECOND);
+        let before = engine.log.appended();
+        step(&engine);
+        assert!(!engine.has_discarded_since(id, engine.log.appended()));
+        engine.has_discarded_since(id, before)
+    };
+    let rewind = |engine: &Engine, to| {
+        assert_eq!(
+            engine.rewind(id, SECOND, last, &LoggedChange::untimed(to, &[])),
+            Ok(true)
+        );
+    };
+    assert!(!discards(&|it| rewind(it, last)));
+    assert!(discards(&|it| rewind(it, at(FIRST, 1))));
+    assert!(discards(&|it| it.begin_filling(id, SECOND).unwrap()));
+    assert!(discards(&|it| it.forget(id, Epoch(1))));
+}
+
+#[test]
 fn a_follower_keeps_the_leaders_time_and_logs_open_expiries_once_it_leads() {
     let directory = tempdir().unwrap();
     let engine = follower(directory.path());
