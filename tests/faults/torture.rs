@@ -116,6 +116,14 @@ fn two_servers_change_their_roles() {
 }
 
 #[test]
+fn a_failback_survives_power_loss() {
+    survive(
+        "interrupted-failback",
+        "--standby --nodes 1 --durability os",
+    );
+}
+
+#[test]
 fn a_standby_cluster_keeps_up_and_is_promoted() {
     // Six nodes on a busy machine can miss the default timeouts for minutes.
     survive_with_a_standby(

@@ -156,6 +156,8 @@ pub enum Fault {
     InterruptedSwitchover,
     /// The primary is lost and the standby promoted, which the old primary then follows
     Promote,
+    /// After a promotion, machines of either side lose power while the old primary fails back
+    InterruptedFailback,
 }
 
 impl Fault {
@@ -163,7 +165,7 @@ impl Fault {
         use Fault::*;
         matches!(
             self,
-            RegionLink | Switchover | InterruptedSwitchover | Promote
+            RegionLink | Switchover | InterruptedSwitchover | Promote | InterruptedFailback
         )
     }
 

@@ -222,6 +222,7 @@ impl Run<'_> {
                 regions.wait_for_reader(&has_seen)?;
                 regions.suffer(load, fault, layout, fault_seed)
             })
+            .and_then(|()| regions.fail_back(load, fault, fault_seed))
             .and_then(|()| regions.conclude(number, &sequence, one_leader))
             .map(|states| *self.summary.prefixes.get_or_insert(0) += states);
         let Regions {

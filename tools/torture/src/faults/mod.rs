@@ -145,7 +145,7 @@ impl<'a, 'r> Round<'a, 'r> {
             DamageLog | DamageCheckpoint | DamageTopology => self.damage_one(fault)?,
             Rot => self.rot()?,
             DamageTwo => self.damage_two()?,
-            RegionLink | Switchover | InterruptedSwitchover | Promote => {
+            RegionLink | Switchover | InterruptedSwitchover | Promote | InterruptedFailback => {
                 unreachable!("it takes two clusters")
             }
         }

@@ -49,6 +49,15 @@ impl Round<'_, '_> {
         Ok(())
     }
 
+    /// Cuts the power of up to this many machines, and waits until their nodes answer again.
+    pub fn cycle_power(&mut self, machines: usize) -> Result {
+        let nodes = self.victims(machines);
+        self.cut_power(&nodes)?;
+        self.heal_links();
+        self.cluster.start_all()?;
+        nodes.into_iter().try_for_each(|node| self.revive(node))
+    }
+
     /// Cuts the power of so many machines that only the durability protects writes.
     pub(super) fn black_out(&mut self, machines: usize) -> Result {
         let options = self.cluster.options;

@@ -40,7 +40,7 @@ impl Regions<'_, '_> {
         load.rush();
         match fault {
             Fault::RegionLink => self.spoil_link(lasts, &mut random)?,
-            Fault::Promote => return self.promote(),
+            Fault::Promote | Fault::InterruptedFailback => return self.promote(),
             Fault::InterruptedSwitchover => {
                 self.interrupt_switchover(lasts, &mut random)?;
                 self.take_over("SWITCHOVER")?;
@@ -144,9 +144,39 @@ impl Regions<'_, '_> {
         pause(500)
     }
 
-    /// Makes the old primary the standby. It would accept writes at first, so its clients must have stopped.
-    pub(super) fn fail_back(&mut self) -> Result {
+    /// Makes the old primary the standby if the round had a promotion. It would accept writes at first, so its clients must
+    /// have stopped.
+    pub fn fail_back(&mut self, load: &Load, fault: Fault, seed: u64) -> Result {
+        if !self.harm.was_promoted {
+            return Ok(());
+        }
         self.standby.start_all()?;
-        self.follow()
+        match fault {
+            Fault::InterruptedFailback => {
+                self.interrupt_failback(load, &mut StdRng::seed_from_u64(seed))
+            }
+            _ => self.link(),
+        }
+    }
+
+    fn interrupt_failback(&mut self, load: &Load, random: &mut StdRng) -> Result {
+        // Only the failback's own writes are at stake, so every acknowledged one must survive.
+        self.primary.sync()?;
+        self.standby.sync()?;
+        self.link()?;
+        for _ in 0..random.random_range(1..=3) {
+            pause(random.random_range(0..1200))?;
+            let side = match random.random_bool(0.25) {
+                true => &mut *self.primary,
+                false => &mut *self.standby,
+            };
+            let machines = if random.random_bool(0.25) {
+                1
+            } else {
+                usize::MAX
+            };
+            Round::new(side, load, random.random()).cycle_power(machines)?;
+        }
+        self.primary.wait_until_well()
     }
 }

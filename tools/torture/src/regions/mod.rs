@@ -66,10 +66,14 @@ impl<'a, 'r> Regions<'a, 'r> {
 
     /// Links the sides, and waits for the copy.
     pub fn follow(&mut self) -> Result {
+        self.link()?;
+        self.wait_until_equal()
+    }
+
+    fn link(&mut self) -> Result {
         self.set_link(DISTANT, DISTANT);
         let address = self.primary.hosts()[self.primary.members()[0]].address();
-        self.operate(&format!("FOLLOW {address} {PORT}"))?;
-        self.wait_until_equal()
+        self.operate(&format!("FOLLOW {address} {PORT}"))
     }
 
     /// Waits until the clients of a [`Sequence`] work, so that no round passes for lack of reads.
@@ -130,10 +134,7 @@ impl<'a, 'r> Regions<'a, 'r> {
         sequence: &Sequence,
         had_one_leader: bool,
     ) -> Result<usize> {
-        match self.harm.was_promoted {
-            true => self.fail_back()?,
-            false => self.wait_until_equal()?,
-        }
+        self.wait_until_equal()?;
         let node = self.primary.members()[0];
         let committed = self
             .primary
