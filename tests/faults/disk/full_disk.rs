@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use coterie_harness::{Cluster, Options, Program, Server, encode_command, wait_until};
+use coterie_harness::{Cluster, Options, Program, Server, encode_command, free_port, wait_until};
 
 const MOUNT: &str = r#"mount -t tmpfs -o size="$SIZE" none "$DATA" && head -c 24m /dev/zero > "$DATA/ballast" && exec "$@""#;
 
@@ -270,15 +270,53 @@ fn fill_with_cold_values(size: &str, folder: &str) {
     }
 }
 
+fn region_options() -> Options {
+    Options::new(Program::Subject)
+        .flag("partitions", "4")
+        .flag("log-segment-size", "1mb")
+        .flag("checkpoint-log-size", "2mb")
+}
+
 #[test]
 fn a_primary_goes_on_while_its_standby_misses_more_than_the_disk_holds() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let options = Options::new(Program::Subject)
-        .flag("partitions", "4")
-        .flag("log-segment-size", "1mb")
-        .flag("checkpoint-log-size", "2mb");
-    let primary = on_small_disk(options.clone(), temporary.path());
-    let mut standby = Server::start(options);
+    outrun_a_standby(&on_small_disk(region_options(), temporary.path()));
+}
+
+#[test]
+fn a_cluster_goes_on_while_its_standby_misses_more_than_its_disks_hold() {
+    // Each node mounts its own file system there.
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    for layout in ["single", "sharded"] {
+        let options = || {
+            region_options()
+                .flag("layout", layout)
+                .flag("cluster-port", &free_port().to_string())
+                .flag("failure-timeout-ms", "20000")
+                .flag("write-timeout-ms", "10000")
+        };
+        let first = on_small_disk(options(), temporary.path());
+        let address = format!("127.0.0.1:{}", first.port());
+        let _others =
+            [(); 2].map(|()| on_small_disk(options().flag("join", &address), temporary.path()));
+        let is_replicated = || {
+            let mut client = first.connect();
+            client.run("SET probe 1").is_ok()
+                && client.run("WAIT 2 100").integer() == Some(2)
+                && client
+                    .run("CLUSTER INFO")
+                    .text()
+                    .contains("cluster_moving_partitions:0\r\n")
+        };
+        wait_until("all nodes are in sync", is_replicated);
+        outrun_a_standby(&first);
+        wait_until("all nodes are still in sync", is_replicated);
+    }
+}
+
+/// Writes 60 MB while a standby is down, and expects it to catch up by a new copy.
+fn outrun_a_standby(primary: &Server) {
+    let mut standby = Server::start(region_options());
     let line = format!(
         "region follow 127.0.0.1:{} --address 127.0.0.1:{}",
         primary.port(),
