@@ -2,7 +2,7 @@
 //!
 //! | module | its one job |
 //! | --- | --- |
-//! | `peers` | other nodes, and how far each has followed this node's log |
+//! | `peer`, `peers` | other nodes, and how far each has followed this node's log |
 //! | `barrier` | what replies wait for |
 //! | `waiters` | who waits for it, and how they are woken |
 //! | `copies` | how many replicas have the log, for `WAIT` |
@@ -39,6 +39,7 @@ mod merging;
 mod operations;
 pub mod ordered;
 mod outflow;
+mod peer;
 pub mod peers;
 pub(crate) mod repair;
 pub mod routes;
@@ -275,7 +276,7 @@ impl Replication {
         self.durability.store(durability as u8, Ordering::Release);
         self.adjust_log();
         let failure_timeout = Duration::from_millis(config.failure_timeout_ms.into());
-        let tolerance = failure_timeout.saturating_sub(peers::LOST_AFTER);
+        let tolerance = failure_timeout.saturating_sub(peer::LOST_AFTER);
         self.transport.set_tolerance(tolerance);
         self.engine.log().set_tolerance(tolerance);
         self.transport
