@@ -197,7 +197,10 @@ impl Shared {
     /// Counts and logs that this node refuses a peer.
     fn refusing(&self, address: SocketAddr, refusal: &Refusal) {
         Counts::one(&self.counts.refused);
-        if self.is_news(Refused::Connection(address.ip(), refusal.reason)) {
+        if refusal.reason == Reason::Cluster && self.cluster() == ClusterId(0) {
+            // Peers dial a node before it knows its cluster, and try again.
+            tracing::debug!(%address, "refused a node: {refusal}");
+        } else if self.is_news(Refused::Connection(address.ip(), refusal.reason)) {
             tracing::warn!(%address, reason = ?refusal.reason, "refused a node: {refusal}");
         }
     }
