@@ -22,13 +22,18 @@ fn spare_is_ready(log: &Log) {
     wait_until("the spare is ready", || log.status().segments >= 2);
 }
 
+fn open_with_spare(directory: &std::path::Path, durability: Durability) -> (Log, Arc<Faults>) {
+    let (options, faults) = faulty(directory, durability);
+    let (log, _) = Log::open(options, START).unwrap();
+    spare_is_ready(&log);
+    (log, faults)
+}
+
 #[test]
 fn a_full_disk_is_refused_before_writing_and_passes() {
     for durability in [Durability::Always, Durability::Everysec] {
         let directory = tempfile::tempdir().unwrap();
-        let (options_, faults) = faulty(directory.path(), durability);
-        let (log, _) = Log::open(options_, START).unwrap();
-        spare_is_ready(&log);
+        let (log, faults) = open_with_spare(directory.path(), durability);
         // Buffered writes into a prepared segment find no new block to allocate, in truth; here
         // every write fails, so only mapped appending can go on.
         if durability == Durability::Everysec {
@@ -74,9 +79,7 @@ fn a_full_disk_is_refused_before_writing_and_passes() {
 #[test]
 fn appending_beyond_the_room_loses_and_acknowledges_nothing_early() {
     let directory = tempfile::tempdir().unwrap();
-    let (options_, faults) = faulty(directory.path(), Durability::Os);
-    let (log, _) = Log::open(options_, START).unwrap();
-    spare_is_ready(&log);
+    let (log, faults) = open_with_spare(directory.path(), Durability::Os);
     faults.no_space.store(true, Ordering::SeqCst);
     // Five segments' worth, of which two are there.
     let ends: Vec<_> = (0..2000_u64)
@@ -100,9 +103,7 @@ fn appending_beyond_the_room_loses_and_acknowledges_nothing_early() {
 #[test]
 fn a_reader_reaches_the_stored_mark_while_the_next_segment_is_missing() {
     let directory = tempfile::tempdir().unwrap();
-    let (options, faults) = faulty(directory.path(), Durability::Os);
-    let (log, _) = Log::open(options, START).unwrap();
-    spare_is_ready(&log);
+    let (log, faults) = open_with_spare(directory.path(), Durability::Os);
     wait_until("it is mapped", || log.stored() == LogOffset::MAX);
     // Keeps the flusher from moving the mark on.
     faults.syncs_hang.store(true, Ordering::SeqCst);
@@ -116,9 +117,7 @@ fn a_reader_reaches_the_stored_mark_while_the_next_segment_is_missing() {
 #[test]
 fn closing_with_a_full_disk_reports_what_is_lost() {
     let directory = tempfile::tempdir().unwrap();
-    let (options_, faults) = faulty(directory.path(), Durability::Os);
-    let (log, _) = Log::open(options_, START).unwrap();
-    spare_is_ready(&log);
+    let (log, faults) = open_with_spare(directory.path(), Durability::Os);
     faults.no_space.store(true, Ordering::SeqCst);
     let ends: Vec<_> = (0..2000_u64)
         .map(|n| log.append(header(n), &[1; 130]))
@@ -137,9 +136,7 @@ fn closing_with_a_full_disk_reports_what_is_lost() {
 #[test]
 fn short_writes_are_continued() {
     let directory = tempfile::tempdir().unwrap();
-    let (options_, faults) = faulty(directory.path(), Durability::Always);
-    let (log, _) = Log::open(options_, START).unwrap();
-    spare_is_ready(&log);
+    let (log, faults) = open_with_spare(directory.path(), Durability::Always);
     faults.write_limit.store(7, Ordering::SeqCst);
     let ends: Vec<_> = (0..50).map(|n| append(&log, n, &[3; 100])).collect();
     acknowledged(&log, ends[49]);
@@ -285,9 +282,7 @@ fn records_larger_than_a_segment() {
 #[test]
 fn room_for_a_large_record_fails_without_harm_to_others() {
     let directory = tempfile::tempdir().unwrap();
-    let (options, faults) = faulty(directory.path(), Durability::Os);
-    let (log, _) = Log::open(options, START).unwrap();
-    spare_is_ready(&log);
+    let (log, faults) = open_with_spare(directory.path(), Durability::Os);
     faults.no_space.store(true, Ordering::SeqCst);
     let large = 10 * MIN_SEGMENT_BYTES as usize;
     log.make_room(large);
@@ -342,9 +337,7 @@ fn what_is_still_read_is_not_overwritten() {
 #[test]
 fn a_large_record_refused_for_lack_of_space_is_tried_again_for_the_next() {
     let directory = tempfile::tempdir().unwrap();
-    let (options, faults) = faulty(directory.path(), Durability::Os);
-    let (log, _) = Log::open(options, START).unwrap();
-    spare_is_ready(&log);
+    let (log, faults) = open_with_spare(directory.path(), Durability::Os);
     faults.no_space.store(true, Ordering::SeqCst);
     let large = 10 * MIN_SEGMENT_BYTES as usize;
     log.make_room(large);
@@ -361,9 +354,7 @@ fn a_large_record_refused_for_lack_of_space_is_tried_again_for_the_next() {
 async fn a_record_is_waited_for_until_it_is_synced() {
     for durability in [Durability::Always, Durability::Everysec, Durability::Os] {
         let directory = tempfile::tempdir().unwrap();
-        let (options, faults) = faulty(directory.path(), durability);
-        let (log, _) = Log::open(options, START).unwrap();
-        spare_is_ready(&log);
+        let (log, faults) = open_with_spare(directory.path(), durability);
         faults.syncs_hang.store(true, Ordering::SeqCst);
         let end = log.append(header(1), b"payload");
         let mut synced = std::pin::pin!(log.wait_until_synced(end));
