@@ -54,6 +54,12 @@ fn an_interrupted_resync_does_not_hide_the_history_of_other_replicas() {
     sweep(random_faults, 4_200_029..4_200_030);
 }
 
+/// With this seed, a segment is sealed before the next one is ready.
+#[test]
+fn a_sender_waits_at_the_end_of_a_sealed_segment() {
+    sweep(random_faults, 4_300_120..4_300_121);
+}
+
 #[test]
 fn the_loss_of_a_node_causes_no_new_copy() {
     sweep(lost_nodes, seeds(2));
