@@ -98,35 +98,40 @@ fn faults_overlap() {
     survive("mixed,catch-up", "--nodes 3");
 }
 
-/// Runs faults after which neither a watcher nor the standby may need a new copy.
-fn survive_with_a_standby(faults: &str, options: &str) {
+fn survive_with_a_standby(faults: &str, options: &str) -> String {
     let text = survive(faults, &format!("--standby {options}"));
     assert!(figures(&text, "events watched:")[0] > 0, "{text}");
     assert!(
         figures(&text, "prefixes seen at the standby:")[0] > 0,
         "{text}"
     );
+    text
+}
+
+/// Runs faults after which neither a watcher nor the standby may need a new copy.
+fn survive_without_a_copy(faults: &str, options: &str) {
+    let text = survive_with_a_standby(faults, options);
     assert_eq!(figures(&text, "resets of watches:"), [0], "{text}");
     assert_eq!(figures(&text, "partitions seen flushed:"), [0], "{text}");
 }
 
 #[test]
 fn two_servers_change_their_roles() {
-    survive_with_a_standby("region-link,switchover,interrupted-switchover", "--nodes 1");
+    survive_without_a_copy("region-link,switchover,interrupted-switchover", "--nodes 1");
 }
 
 #[test]
 fn a_failback_survives_power_loss() {
-    survive(
+    survive_with_a_standby(
         "interrupted-failback",
-        "--standby --nodes 1 --durability os",
+        "--nodes 1 --durability os --rounds 2",
     );
 }
 
 #[test]
 fn a_standby_cluster_keeps_up_and_is_promoted() {
     // Six nodes on a busy machine can miss the default timeouts for minutes.
-    survive_with_a_standby(
+    survive_without_a_copy(
         "kill,promote",
         "--clients 1 --set layout=sharded --set write-timeout-ms=4000 --set failure-timeout-ms=1000",
     );

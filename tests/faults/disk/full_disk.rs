@@ -280,7 +280,7 @@ fn region_options() -> Options {
 #[test]
 fn a_primary_goes_on_while_its_standby_misses_more_than_the_disk_holds() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    outrun_a_standby(&on_small_disk(region_options(), temporary.path()));
+    outrun_a_standby(&on_small_disk(region_options(), temporary.path()), 0);
 }
 
 #[test]
@@ -309,13 +309,12 @@ fn a_cluster_goes_on_while_its_standby_misses_more_than_its_disks_hold() {
                     .contains("cluster_moving_partitions:0\r\n")
         };
         wait_until("all nodes are in sync", is_replicated);
-        outrun_a_standby(&first);
-        wait_until("all nodes are still in sync", is_replicated);
+        outrun_a_standby(&first, 2);
     }
 }
 
-/// Writes 60 MB while a standby is down, and expects it to catch up by a new copy.
-fn outrun_a_standby(primary: &Server) {
+/// Writes 60 MB while a standby is down, and expects it to catch up by a new copy. All followers must take each write.
+fn outrun_a_standby(primary: &Server, followers: i64) {
     let mut standby = Server::start(region_options());
     let line = format!(
         "region follow 127.0.0.1:{} --address 127.0.0.1:{}",
@@ -334,15 +333,17 @@ fn outrun_a_standby(primary: &Server) {
     standby.kill();
     client.run("DEL gone");
     for round in 0..600 {
-        let reply = client.call(&["SET", "big", &value]);
+        let reply = client.call(&["SET", &format!("big:{}", round % 8), &value]);
         assert!(reply.is_ok(), "write {round}: {reply}");
+        let in_sync = client.run(&format!("WAIT {followers} 20000"));
+        assert_eq!(in_sync.integer(), Some(followers), "write {round}");
     }
     standby.restart();
     assert_eq!(client.run("COTERIE.WAITREGION 0").text(), "1");
     let mut reader = standby.connect();
     assert!(reader.info("region_resets") > 0);
     assert_eq!(reader.run("EXISTS gone").text(), "0");
-    assert_eq!(reader.run("GET big").text(), value);
+    assert_eq!(reader.run("GET big:7").text(), value);
 }
 
 #[test]

@@ -160,12 +160,18 @@ impl Regions<'_, '_> {
     }
 
     fn interrupt_failback(&mut self, load: &Load, random: &mut StdRng) -> Result {
-        // Only the failback's own writes are at stake, so every acknowledged one must survive.
+        // The cuts may lose only what the failback writes.
         self.primary.sync()?;
         self.standby.sync()?;
         self.link()?;
-        for _ in 0..random.random_range(1..=3) {
-            pause(random.random_range(0..1200))?;
+        // A failback takes more than two round trips, so the first cut interrupts it.
+        for most_ms in [160, 800, 800].into_iter().take(random.random_range(1..=3)) {
+            pause(random.random_range(0..most_ms))?;
+            let status = self
+                .standby
+                .ask(self.standby.members()[0], "COTERIE.REGION STATUS");
+            self.standby
+                .note(format_args!("before the cut: {status:?}"));
             let side = match random.random_bool(0.25) {
                 true => &mut *self.primary,
                 false => &mut *self.standby,
