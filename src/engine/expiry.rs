@@ -46,11 +46,10 @@ impl ExpiryCycle {
                     break;
                 };
                 let mut is_over = true;
-                // A replica learns of a seal only during its resynchronization.
-                let is_filling = is_logged
-                    && partition
-                        .copy()
-                        .is_some_and(|it| it.standing().filling.is_some());
+                // Until its resynchronization ends, a replica may lack later deadlines and a seal.
+                let is_filling = partition
+                    .copy()
+                    .is_some_and(|it| it.standing().filling.is_some());
                 if partition.due_at() < now_ms && !partition.is_sealed() && !is_filling {
                     let now_ms = match partition.is_ordered() {
                         true if is_logged && !partition.is_led() => self.earlier_time(&partition),

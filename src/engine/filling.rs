@@ -171,7 +171,7 @@ impl Engine {
     /// Another term was promised.
     pub fn begin_filling(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
         self.begin_resync(partition, term)?;
-        self.note_discarded(partition);
+        self.store.departed().note_discarded(partition);
         Ok(())
     }
 

@@ -146,8 +146,6 @@ pub struct Engine {
     prior_votes: Mutex<PriorVotes>,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
-    /// By partition: see [`Engine::has_discarded_since`].
-    discarded_at: Box<[AtomicU64]>,
     /// See [`Engine::set_peers_read_bulk`].
     peers_read_bulk: AtomicBool,
     /// See [`Engine::track_written_keys`].

@@ -293,19 +293,7 @@ impl Engine {
         guard.change_copy(|copy| *copy = empty);
         guard.intents_mut().map(std::mem::take);
         self.log_copy(guard);
-        self.note_discarded(guard.id());
-    }
-
-    /// Notes that a replica discards some or all of its changes. Its new state must be logged already.
-    pub(super) fn note_discarded(&self, partition: PartitionId) {
-        self.discarded_at[partition.index()]
-            .fetch_max(self.log.appended().to_u64(), Ordering::AcqRel);
-    }
-
-    /// Returns whether a replica has discarded changes since this process's log was at an offset: it was rewound, copied in
-    /// full or emptied. Does not lock the partition.
-    pub(crate) fn has_discarded_since(&self, partition: PartitionId, offset: LogOffset) -> bool {
-        self.discarded_at[partition.index()].load(Ordering::Acquire) > offset.to_u64()
+        self.store.departed().note_discarded(guard.id());
     }
 
     /// Before this node leads no more: records that keys have expired since the last change, if a read has removed any. The copy is

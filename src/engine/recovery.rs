@@ -171,7 +171,6 @@ pub(super) fn open(
         expected,
     );
     let engine = Engine {
-        discarded_at: store.ids().map(|_| 0.into()).collect(),
         store,
         log: log.into(),
         waited_keys: Arc::default(),

@@ -4,7 +4,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::watch::Notice;
 use crate::order::Term;
-use crate::store::{Half, PartitionGuard};
+use crate::store::{Discards, Half, PartitionGuard};
 use crate::wal::LogOffset;
 
 /// The notices of one transaction, or of one step of expiry.
@@ -32,6 +32,8 @@ pub(crate) struct Basis {
     pub database: Option<DatabaseId>,
     /// Whether a record was appended.
     pub is_logged: bool,
+    /// The stamp of the expiries.
+    pub discards: Discards,
 }
 
 /// What this node is to a partition.
@@ -71,6 +73,7 @@ impl Basis {
             role,
             database,
             is_logged,
+            discards: first.discards(),
         })
     }
 }

@@ -199,7 +199,7 @@ impl Engine {
         let has_begun = resumable_position(&self.copy_of(partition), term) == Some(from)
             && self.begin_resync(partition, term).is_ok();
         if has_begun && deletions.position != from {
-            self.note_discarded(partition);
+            self.store.departed().note_discarded(partition);
         }
         Ok(has_begun && self.apply_history(REWOUND, partition, term, deletions)?)
     }

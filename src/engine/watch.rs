@@ -155,9 +155,12 @@ impl Engine {
 
     /// Delivers notices of keys that were found expired outside transactions.
     pub fn tell_departed(&self) {
-        for (partition, half, expiries) in self.store.departed().take_expiries() {
+        let departed = self.store.departed();
+        for (partition, half, discards, expiries) in departed.take_expiries() {
             let role = match self.store.promised(partition) {
                 _ if half == Half::Merging => Role::Merging,
+                // These expiries may not be part of the history that this node leads now.
+                _ if departed.has_discarded_since(partition, discards) => Role::Follower,
                 (term, true) => Role::Leader(term, self.log.appended()),
                 // A single node's expiries are sent all the same, since it is the first replica.
                 (_, false) => Role::Follower,
@@ -168,6 +171,7 @@ impl Engine {
                     role,
                     database: None,
                     is_logged: false,
+                    discards,
                 },
                 expiries,
             );

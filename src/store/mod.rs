@@ -69,8 +69,8 @@ pub use collection::{
 pub(crate) use collection::{Field, FieldRange, Weighed};
 pub(crate) use collection::{Part, Shelved};
 pub use databases::Databases;
-pub(crate) use departed::Expiry;
 pub use departed::{Departed, Departure};
+pub(crate) use departed::{Discards, Expiry};
 pub use digest::BUCKETS;
 pub use effect::Kind;
 pub use entry::{Entry, Parts, element_effect};
@@ -214,7 +214,7 @@ impl Store {
             actor: AtomicU32::new(0),
             merging: AtomicUsize::new(0),
             promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
-            departed: Departed::default(),
+            departed: Departed::new(layout.count()),
             logs_expiry,
             cold,
         }
@@ -429,6 +429,11 @@ impl PartitionGuard<'_> {
         result
     }
 
+    /// Returns the stamp for keys that have expired under this lock.
+    pub(crate) fn discards(&self) -> Discards {
+        self.departed.discards()
+    }
+
     /// Returns the half that is shown.
     pub fn half(&self) -> Half {
         self.half
@@ -562,7 +567,7 @@ impl PartitionGuard<'_> {
                 } else {
                     Half::Ordered
                 };
-                self.departed.add((half.id(), which, keys));
+                self.departed.add(half.id(), which, keys);
             }
         }
     }

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::store::Half;
-use crate::wal::LogOffset;
+use crate::store::{Discards, Half};
 
 /// Events that are not below a watermark may take this many times the room of [`Events::KEPT`].
 pub(super) const BURST_FACTOR: usize = 64;
@@ -144,8 +143,8 @@ pub(super) type Unsent = BTreeMap<Source, Recent>;
 
 /// The latest expiries in a partition.
 pub(super) struct Recent {
-    /// An offset of this node's log from before all of them.
-    pub since: LogOffset,
+    /// The stamp of the first of them.
+    pub since: Discards,
     /// Keys and their deadlines, oldest first.
     keys: VecDeque<(DatabaseId, Box<[u8]>, u64)>,
     bytes: usize,
@@ -154,7 +153,7 @@ pub(super) struct Recent {
 impl Recent {
     const ENTRY_BYTES: usize = size_of::<(DatabaseId, Box<[u8]>, u64)>();
 
-    pub fn new(since: LogOffset) -> Self {
+    pub fn new(since: Discards) -> Self {
         Recent {
             since,
             keys: VecDeque::new(),
@@ -231,7 +230,7 @@ mod tests {
     #[test]
     fn unsent_events_are_kept_until_their_watermark_or_the_limit() {
         let key = vec![0; Recent::KEPT / 2 - Recent::ENTRY_BYTES];
-        let mut recent = Recent::new(LogOffset::ZERO);
+        let mut recent = Recent::new(Discards::default());
         (0..10).for_each(|deadline| recent.push((KEY.0, &key), deadline));
         let mut unsent = Unsent::from([(SOURCE, recent)]);
         for (before, factor, first) in [(0, 5, 0), (3, 5, 3), (3, 2, 6), (10, 5, 8)] {

@@ -14,8 +14,7 @@ use crate::engine::{Notice, Report, Role};
 use crate::node::Node;
 use crate::order::Term;
 use crate::store::events::EventClasses;
-use crate::store::{Departure, Half};
-use crate::wal::LogOffset;
+use crate::store::{Departure, Discards, Half};
 
 /// The leaders of all partitions at the last look.
 #[derive(Default)]
@@ -73,11 +72,7 @@ impl Node {
         } else {
             Half::Ordered
         };
-        let since = match basis.role {
-            // The report has waited for a commit, and a resynchronization may have begun meanwhile.
-            Role::Leader(_, end) => end,
-            _ => self.engine.log().appended(),
-        };
+        let since = basis.discards;
         let mut unsent = self.messages.unsent_expiries.lock();
         for (notice, deadline) in report.with_deadlines() {
             if let Notice::Expired {
@@ -208,9 +203,10 @@ pub(super) fn is_sender(replication: &Replication, (partition, half): Source) ->
 
 /// Returns whether this replica has discarded changes since some expiries. The leader's history may lack them, and
 /// prolong their keys. An election alone is no reason: its winner may hand the partition on before it has sent them.
-fn is_superseded(replication: &Replication, (partition, half): Source, since: LogOffset) -> bool {
+fn is_superseded(replication: &Replication, (partition, half): Source, since: Discards) -> bool {
     crate::seams::plant!(KeepsDivergedExpiries, return false);
-    half == Half::Ordered && replication.engine.has_discarded_since(partition, since)
+    let departed = replication.engine.store().departed();
+    half == Half::Ordered && departed.has_discarded_since(partition, since)
 }
 
 /// Returns whether this node is the first replica of a partition that has not failed.

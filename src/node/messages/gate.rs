@@ -43,6 +43,7 @@ impl Gate {
             role,
             database,
             is_logged,
+            ..
         }) = report.basis
         else {
             return gate;

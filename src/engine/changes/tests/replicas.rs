@@ -1,13 +1,16 @@
 //! Histories of leaders, followers and former replicas.
 
+use std::sync::mpsc;
+
 use coterie_protocol::Epoch;
 
 use super::*;
-use crate::engine::StartBody;
 use crate::engine::history::LoggedChange;
+use crate::engine::{Report, Role, StartBody, Wanted};
 use crate::order::Term;
 use crate::store::PastChange;
 use crate::store::effect::encode_expiry;
+use crate::store::events::EventClasses;
 
 const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
 const SECOND: Term = FIRST.next_grouped(Actor(2));
@@ -212,10 +215,11 @@ fn a_replica_that_only_catches_up_discards_nothing() {
             .find(|it| engine.store.partition_of(it.as_bytes()) == id);
         follow(&engine, last, key.unwrap(), NOW_MS);
         engine.before_group_start(SECOND);
-        let before = engine.log.appended();
+        let departed = engine.store.departed();
+        let before = departed.discards();
         step(&engine);
-        assert!(!engine.has_discarded_since(id, engine.log.appended()));
-        engine.has_discarded_since(id, before)
+        assert!(!departed.has_discarded_since(id, departed.discards()));
+        departed.has_discarded_since(id, before)
     };
     let rewind = |engine: &Engine, to| {
         assert_eq!(
@@ -227,6 +231,64 @@ fn a_replica_that_only_catches_up_discards_nothing() {
     assert!(discards(&|it| rewind(it, at(FIRST, 1))));
     assert!(discards(&|it| it.begin_filling(id, SECOND).unwrap()));
     assert!(discards(&|it| it.forget(id, Epoch(1))));
+}
+
+/// Gives each partition of a follower a key that is about to expire, and returns the reports of expiries.
+fn expect_expiries(engine: &Engine) -> mpsc::Receiver<Report> {
+    let (sender, reports) = mpsc::channel();
+    engine.watch.report_to(move |it| sender.send(it).unwrap());
+    engine.set_wanted(Wanted::new(EventClasses::EXPIRED, false));
+    follow(engine, at(FIRST, 2), "b", NOW_MS);
+    follow(engine, at(FIRST, 3), "a", NOW_MS);
+    reports
+}
+
+#[test]
+fn queued_expiries_of_discarded_data_are_neither_sent_nor_kept() {
+    let directory = tempdir().unwrap();
+    let engine = follower(directory.path());
+    let reports = expect_expiries(&engine);
+    for id in BOTH {
+        engine.store.lock(id).collect_due(100, NOW_MS + 10_000);
+    }
+    engine.forget(BOTH[0], Epoch(1));
+    lead(&engine, FIRST.next(Actor(2)));
+    assert_eq!(reports.try_iter().count(), 0);
+    engine.tell_departed();
+    let departed = engine.store.departed();
+    let outcomes = reports.try_iter().map(|report| {
+        let basis = report.basis.unwrap();
+        let is_kept = !departed.has_discarded_since(basis.partition, basis.discards);
+        (matches!(basis.role, Role::Leader(..)), is_kept)
+    });
+    assert_eq!(Vec::from_iter(outcomes), [(false, false), (true, true)]);
+}
+
+#[test]
+fn no_key_expires_during_a_full_resync() {
+    let directory = tempdir().unwrap();
+    let engine = follower(directory.path());
+    engine.set_change_log_size(0);
+    let reports = expect_expiries(&engine);
+    let (id, position, later_ms) = (BOTH[0], at(SECOND, 2), NOW_MS + 10_000);
+    engine.before_group_start(SECOND);
+    engine.begin_filling(id, SECOND).unwrap();
+    // A live change advances the time beyond the deadline of `b`, which the leader may have prolonged.
+    let logged = engine.follow(
+        SECOND.leader(),
+        (position.end, LogOffset::ZERO),
+        (Version::new(later_ms, 0), id, DATABASE),
+        &[],
+        Some((SECOND, &|_| false)),
+    );
+    assert!(logged.unwrap().is_some());
+    let expire = || {
+        ExpiryCycle::default().step(&engine, 100, later_ms);
+        reports.try_iter().count()
+    };
+    assert_eq!(expire(), 0);
+    assert!(engine.end_filling(id, position));
+    assert_eq!(expire(), 1);
 }
 
 #[test]
