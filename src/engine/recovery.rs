@@ -4,6 +4,7 @@
 //! which its walk began. Everything up to that version is in the checkpoint, so the log is replayed only from there. An
 //! effect is skipped if the entry that it would change already has its version or a later one.
 
+mod followed;
 pub(super) mod rebuilt;
 mod resync;
 mod share;
@@ -17,7 +18,7 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Stamp,
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
 use super::eviction::Pool;
 use super::filling::replace_part;
-use super::followed::split_followed;
+use super::followed::{split_followed, split_leader_version};
 use super::modes::{CHANGED_OVER, MODES, replay_modes};
 use super::ordered::{COPY, FILLED, FOLLOWED, START, StartBody, decode_copy};
 use super::past::{COPY_BYTES, JOINED, decode_changes};
@@ -34,9 +35,10 @@ use crate::clock::Clock;
 use crate::order::{PartitionCopy, Position, State};
 use crate::store::access::LfuSettings;
 use crate::store::effect::{EXPIRY, Effect, MalformedEffect, Stamped, split_actor};
-use crate::store::{AccessClock, Half, PartitionGuard, PastChange, Store};
+use crate::store::{AccessClock, Half, PartitionGuard, Store};
 use crate::wal::checkpoint::{Checkpoint, CheckpointError};
 use crate::wal::{Log, LogOffset, Loss, OpenError, Record, RecordHeader};
+use followed::Versions;
 use share::Load;
 
 /// Why a data directory can't be opened.
@@ -344,6 +346,9 @@ impl<'a> Loader<'a> {
                     self.marks.raise(Half::Ordered, actor, end);
                 }
                 self.note_change(record, end);
+                if let Some((leader, _)) = split_leader_version(record.payload) {
+                    return self.replay_ahead(record, leader, effects);
+                }
                 (false, Actor::default(), effects)
             }
             START | COPY | JOINED | FILLED | MODES | CHANGED_OVER | REPLAYED | REWOUND => {
@@ -386,7 +391,7 @@ impl<'a> Loader<'a> {
             let access = self.access;
             if let Some(key) = effect.key() {
                 if let Some(loading) = self.loading(self.store.partition_of(key)) {
-                    loading.replay(change, key, &access);
+                    loading.replay(change, key, record.version, &access);
                 }
             } else if record.partition != MANY {
                 if let Some(loading) = self.loading(record.partition) {
@@ -504,7 +509,17 @@ impl<'a> Loading<'a> {
                 let (copy, changes) =
                     (record.payload.split_at_checked(COPY_BYTES)).ok_or(Problem::Block)?;
                 for change in decode_changes(changes).ok_or(Problem::Block)? {
-                    self.replay_past(&change, access)?;
+                    // The record lacks the leader's versions.
+                    let versions = Versions {
+                        own: change.version,
+                        leader: change.version,
+                    };
+                    self.replay_followed(
+                        versions,
+                        (change.database, &change.effects),
+                        |_| true,
+                        access,
+                    )?;
                 }
                 let copy = decode_copy(copy).ok_or(Problem::Block)?;
                 self.partition.change_copy(|own| *own = copy);
@@ -523,25 +538,11 @@ impl<'a> Loading<'a> {
         Ok(())
     }
 
-    /// Replays a change that was taken in with the start of a term.
-    fn replay_past(&mut self, change: &PastChange, access: &AccessClock) -> Result<(), Problem> {
-        let stamp = Stamp::new(change.version, Actor::default());
-        for effect in Stamped::new(change.database, stamp, &change.effects).of(Half::Ordered) {
-            let (database, effect, stamp) = effect?;
-            let change = (database, &effect, stamp, false);
-            match effect.key() {
-                Some(key) => self.replay(change, key, access),
-                None => self.replay_everywhere(change, access),
-            }
-        }
-        Ok(())
-    }
-
-    /// Applies a change to a key, unless the checkpoint has it already.
-    fn replay(&mut self, change: Change<'_, '_>, key: &[u8], access: &AccessClock) {
+    /// Applies a change to a key, unless the checkpoint has it already. `own` is the version of its record here.
+    fn replay(&mut self, change: Change<'_, '_>, key: &[u8], own: Version, access: &AccessClock) {
         let (database, _, Stamp { version, actor }, stamped) = change;
         if actor == EXPIRY {
-            return self.replay_expiry(change, key);
+            return self.replay_expiry(change, key, own);
         }
         if stamped {
             return self.merge(change, access);
@@ -555,18 +556,6 @@ impl<'a> Loading<'a> {
         let is_request = matches!(change.1, Effect::Operation { .. });
         if is_request || self.skips_nothing || present.is_none_or(|present| present < version) {
             self.apply(change, access);
-        }
-    }
-
-    /// Removes what a logged expiry names, but leaves the key's version: the next change may have the same one.
-    fn replay_expiry(&mut self, (database, _, stamp, stamped): Change<'_, '_>, key: &[u8]) {
-        self.partition.show(Half::Ordered);
-        if !stamped
-            && stamp.version > self.start
-            && self.partition.version_of(database, key) < Some(stamp.version)
-        {
-            self.partition.remove_expired(database, key, stamp.version);
-            drop(self.partition.take_garbage());
         }
     }
 

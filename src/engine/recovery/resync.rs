@@ -1,14 +1,12 @@
 //! Recovers partial resynchronizations, and the index that later ones need.
 
-use coterie_protocol::{Actor, Stamp};
-
+use super::followed::Versions;
 use super::{Loader, Loading, Problem};
 use crate::engine::history::index_interval_bytes;
 use crate::engine::ordered::COPY;
 use crate::engine::resync::{REWOUND, decode_replayed, is_replayed};
 use crate::engine::sections::Section;
-use crate::store::effect::Stamped;
-use crate::store::{AccessClock, Half};
+use crate::store::AccessClock;
 use crate::wal::{LogOffset, Record};
 
 impl Loader<'_> {
@@ -49,16 +47,16 @@ impl Loading<'_> {
         access: &AccessClock,
     ) -> Result<(), Problem> {
         let logged = decode_replayed(record.database, record.payload).ok_or(Problem::Block)?;
-        let stamp = Stamp::new(record.version, Actor::default());
-        for effect in Stamped::new(logged.database, stamp, logged.effects).of(Half::Ordered) {
-            let (database, effect, stamp) = effect?;
-            let change = (database, &effect, stamp, false);
-            match effect.key() {
-                Some(key) if is_replayed(&effect) => self.replay(change, key, access),
-                Some(_) => {}
-                None => self.replay_everywhere(change, access),
-            }
-        }
+        let versions = Versions {
+            own: record.version,
+            leader: logged.version,
+        };
+        self.replay_followed(
+            versions,
+            (logged.database, logged.effects),
+            is_replayed,
+            access,
+        )?;
         if record.kind == REWOUND {
             self.partition.index_rewind(logged.position, record.end);
         }

@@ -60,6 +60,12 @@ fn a_sender_waits_at_the_end_of_a_sealed_segment() {
     sweep(random_faults, 4_300_120..4_300_121);
 }
 
+/// With this seed, a follower whose versions are ahead logs an expiry, becomes part of a standby, and restarts.
+#[test]
+fn an_expired_field_does_not_come_back_at_a_standby() {
+    sweep(random_faults, 5_200_071..5_200_072);
+}
+
 #[test]
 fn the_loss_of_a_node_causes_no_new_copy() {
     sweep(lost_nodes, seeds(2));

@@ -192,6 +192,11 @@ impl Partition {
         self.wall_ms = if self.is_ordered() { u64::MAX } else { now_ms };
     }
 
+    /// Lets changes find nothing expired after a time, in Unix milliseconds. Returns the limit before.
+    pub(crate) fn limit_time(&mut self, at_ms: u64) -> u64 {
+        std::mem::replace(&mut self.wall_ms, at_ms)
+    }
+
     /// Time of a change for the purpose of expiry, Unix milliseconds.
     fn time_of(&self, version: Version) -> u64 {
         match self.is_sealed() {

@@ -365,6 +365,63 @@ fn logged_expiries_leave_followers_with_the_versions_of_their_leader() {
     assert_eq!(state(&follower)[1].unwrap().1, Some(1));
 }
 
+/// Returns a leader's changes with their times. The hash `c` outlives its deadline, and one of its three fields expires.
+fn changes_around_deadlines() -> [(u64, Vec<u8>); 2] {
+    let field = |field, life| Effect::FieldUntil {
+        key: b"c",
+        field,
+        value: b"",
+        at: NOW_MS + life,
+    };
+    let expire = |at| Effect::ExpireAt { key: b"c", at };
+    let (mut writes, mut expiry) = (Vec::new(), Vec::new());
+    for effect in [
+        field(b"f", 1000),
+        expire(Some(NOW_MS + 1)),
+        field(b"g", 1000),
+        expire(None),
+        field(b"h", 1),
+    ] {
+        effect.encode(&mut writes);
+    }
+    encode_expiry(Version::new(NOW_MS + 2, 0), &mut expiry);
+    let (kind, key, element) = (Kind::Hash, b"c", b"h");
+    Effect::ElementDelete { kind, key, element }.encode(&mut expiry);
+    [(NOW_MS, writes), (NOW_MS + 2, expiry)]
+}
+
+#[test]
+fn a_replica_whose_versions_are_ahead_recovers_by_its_leaders_time() {
+    let fields = |engine: &Engine| {
+        let guard = engine.store.lock(BOTH[0]);
+        let hash = guard.find(DATABASE, b"c", 0).unwrap().hash().unwrap();
+        [b"f", b"g", b"h"].map(|it| hash.value(it).is_some())
+    };
+    for is_resync in [false, true] {
+        let directory = tempdir().unwrap();
+        let engine = follower(directory.path());
+        follow(&engine, at(FIRST, 2), "b", NOW_MS + 9);
+        if is_resync {
+            engine.before_group_start(SECOND);
+            engine.begin_resync(BOTH[0], SECOND).unwrap();
+        }
+        for (step, (now_ms, effects)) in (3..).zip(changes_around_deadlines()) {
+            let change = LoggedChange {
+                version: Version::new(now_ms, 0),
+                ..LoggedChange::untimed(at(FIRST, step), &effects)
+            };
+            match is_resync {
+                true => assert_eq!(engine.replay(BOTH[0], SECOND, &change), Ok(true)),
+                false => follow_effects(&engine, change.position, "c", now_ms, &effects),
+            }
+        }
+        assert_eq!(fields(&engine), [true, true, false]);
+        drop(engine);
+        let recovered = fields(&open(directory.path()));
+        assert_eq!(recovered, [true, true, false], "resync: {is_resync}");
+    }
+}
+
 #[test]
 fn a_follower_waits_for_its_leaders_expiries_after_an_outage_but_not_for_ever() {
     let directory = tempdir().unwrap();
