@@ -55,7 +55,7 @@ pub struct Peer {
     passed: Mutex<(LogOffset, LogOffset)>,
     /// It refuses records of epochs before this one.
     fence: AtomicU64,
-    /// What this process has sent it ends here.
+    /// End offset of the records that this process has sent to it.
     sent: AtomicU64,
     /// Bytes of records that it was sent and has not acknowledged.
     pub(super) under_way: AtomicUsize,
