@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 pub use builder::Builder;
 pub use database::Database;
 
-use crate::commands::obstacles;
+use crate::executor::readiness::obstacles;
 use crate::node;
 use crate::node::cluster_view::{ClusterView, LayoutState, LayoutStatus};
 use crate::running::Running;

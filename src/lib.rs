@@ -29,73 +29,47 @@
 
 #![warn(missing_docs)]
 
-pub mod config;
-pub mod tier;
-
+#[doc(inline)]
+pub use coterie_config::config;
+#[doc(inline)]
+pub use coterie_disk::tier;
 #[doc(inline)]
 pub use coterie_protocol::Frame;
 #[doc(inline)]
 pub use coterie_protocol::api::{Batch, CallError, Commands, Level};
 
+#[doc(inline)]
 pub use config::{Config, Durability};
 pub use embed::{Builder, Database, Node, NotReady};
 #[doc(inline)]
 pub use running::NodeError;
+#[doc(inline)]
 pub use tier::ValueStore;
 
-// Internals that are public for the server binary, the tools, and programs that use a released version.
-#[doc(hidden)]
-pub mod acl;
-#[doc(hidden)]
-pub mod clock;
-#[doc(hidden)]
-pub mod cluster;
-#[doc(hidden)]
-pub mod commands;
-#[doc(hidden)]
-pub mod doctor;
-#[doc(hidden)]
-pub mod engine;
+// Internals that are public for the server binary, and for programs that use a released version.
 #[doc(hidden)]
 pub mod http;
 #[doc(hidden)]
-pub mod lua;
-#[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
 pub mod running;
-#[doc(hidden)]
-pub mod server;
-#[doc(hidden)]
-pub mod service;
-#[doc(hidden)]
-pub mod store;
-#[doc(hidden)]
-pub mod tls;
-#[doc(hidden)]
-pub mod wal;
 
 // Without `no_inline`, rustdoc shows the items of a hidden glob.
 #[doc(hidden, no_inline)]
 pub use compat::paths::*;
 
-mod api;
-mod changes;
 mod compat;
 mod embed;
-mod executor;
-mod histogram;
-mod lasting;
-mod lock;
-mod order;
-mod rdb;
-mod redis_replication;
-mod regions;
-mod seams;
 #[cfg(test)]
 mod simulation;
-mod text;
-mod wakeups;
+
+use coterie_base::{allocator, lasting, lock, seams, text, version};
+use coterie_executor::executor;
+use coterie_feeds::{changes, redis_replication, regions};
+use coterie_server::api;
+#[cfg(test)]
+use coterie_store::order;
+
+#[cfg(test)]
+coterie_base::unit_tests!();
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/guides/rust.md")]

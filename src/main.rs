@@ -13,6 +13,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
 
 fn main() -> ExitCode {
+    coterie_base::version::set_commit(coterie_commit::COMMIT);
     service::leave_terminal();
     match run() {
         Ok(()) => ExitCode::SUCCESS,

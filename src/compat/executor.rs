@@ -1,16 +1,14 @@
 //! The executor's items under the paths and signatures that `commands` has released.
 
-pub use crate::executor::spec::key_access::accesses;
-
 /// Items of `commands`.
 pub mod commands {
     use std::sync::Arc;
 
     use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 
-    use crate::commands::table::register;
     use crate::executor::{self, Pipeline};
     use crate::node::Node;
+    use coterie_commands::commands::table::register;
     use session::Session;
 
     pub use crate::executor::attempt::{Outcome, attempt_prepared as execute_prepared};
@@ -98,8 +96,8 @@ pub mod commands {
 pub mod table {
     use coterie_protocol::Request;
 
-    use crate::commands::table::register;
     use crate::executor::{CommandError, table};
+    use coterie_commands::commands::table::register;
 
     pub use crate::executor::table::Command;
 

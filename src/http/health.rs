@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::Site;
-use crate::commands::obstacles;
+use crate::executor::readiness::obstacles;
 use crate::node::cluster_view::ClusterView;
 
 /// `/health/live`: the process runs. What makes it not ready is no reason for a restart.

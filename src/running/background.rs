@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 use coterie_protocol::NodeId;
 
 use crate::clock;
-use crate::cluster::replication::Replication;
 use crate::config::Config;
 use crate::engine::ExpiryCycle;
 use crate::engine::history::history_start;
 use crate::node::Node;
-use crate::node::checkpoints::make_checkpoint;
+use crate::node::checkpoints::{is_checkpoint_due, make_checkpoint};
 use crate::node::latency::EXPIRE_CYCLE;
 use crate::node::rates;
 use crate::node::resources::Resources;
+use crate::replication::Replication;
 use crate::store::Databases;
 use crate::wal::{Hold, LogOffset};
 
@@ -312,30 +312,6 @@ pub async fn checkpoint(node: Arc<Node>) {
     }
 }
 
-pub(super) fn is_checkpoint_due(node: &Node) -> bool {
-    let config = node.config.load();
-    let status = node.engine.checkpoints().status();
-    let grown = node.engine.log_growth();
-    let by_size = is_too_long(grown, config.checkpoint_log_size, status.last_bytes);
-    let scheduled = node.checkpoint_scheduled.load(Relaxed);
-    let age_ms = node.now_ms().saturating_sub(status.last_ms);
-    let by_age = config.checkpoint_interval > 0
-        && grown > 0
-        && age_ms >= u64::from(config.checkpoint_interval) * 1000;
-    let by_tier = node.engine.tiering().wants_checkpoint();
-    // Checked last, because it asks the file system.
-    let by_space = || config.checkpoint_log_size > 0 && node.engine.is_short_of_space();
-    !status.running && (by_size || by_age || by_tier || scheduled || by_space())
-}
-
-/// Returns whether the log has grown enough for a checkpoint. From the default limit on, it must also be as large as the last
-/// checkpoint: otherwise the cost of each write would grow with the size of all data.
-fn is_too_long(grown: u64, limit: u64, last_checkpoint: Option<u64>) -> bool {
-    const DEFAULT_LIMIT: u64 = 256 << 20;
-    let least = last_checkpoint.filter(|_| limit >= DEFAULT_LIMIT);
-    limit > 0 && grown >= limit.max(least.unwrap_or(0))
-}
-
 /// Interval at which the part of the log that absent replicas still need is determined.
 const RETENTION_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -375,21 +351,5 @@ pub async fn retain_log(node: Arc<Node>, replication: Arc<Replication>) {
             }
         }
         clock::next_tick(RETENTION_INTERVAL).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Config;
-
-    #[test]
-    fn large_data_is_not_written_again_after_little_log() {
-        let (limit, large) = (Config::default().checkpoint_log_size, Some(10 << 30));
-        assert!(is_too_long(limit, limit, None) && is_too_long(limit, limit, Some(1000)));
-        assert!(!is_too_long(limit - 1, limit, Some(1000)));
-        assert!(!is_too_long(9 << 30, limit, large) && is_too_long(10 << 30, limit, large));
-        assert!(is_too_long(1 << 20, 1 << 20, large), "a low limit holds");
-        assert!(!is_too_long(u64::MAX, 0, large));
     }
 }

@@ -3,15 +3,12 @@
 mod background;
 pub(crate) mod cluster;
 mod compression;
-pub mod import;
 mod preflight;
 pub mod restart;
-mod tiering;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::Partitions;
 use tokio::task::JoinSet;
 
 use crate::api::ApiPort;
@@ -26,7 +23,7 @@ use crate::http::{self, Http, HttpError};
 use crate::lasting::lasting;
 use crate::node::checkpoints::make_checkpoint_in_turn;
 use crate::node::configured::Configured;
-use crate::node::{Node, Phase, uses_counted};
+use crate::node::{Node, Phase, tiering, uses_counted};
 use crate::redis_replication::{self, outbound};
 use crate::regions::control;
 use crate::server::{Server, StartError};
@@ -34,6 +31,7 @@ use crate::tier::ValueStore;
 use crate::tls::{CertificateError, Certificates};
 use crate::{commands, wal};
 use cluster::{ClusterError, ClusterNode};
+pub use coterie_commands::import;
 use import::{FirstStart, NotStarted};
 
 /// A node that has its data, and accepts no clients yet.
@@ -101,6 +99,7 @@ impl Prepared {
         unsaved: &Unsaved,
         values: Option<Arc<dyn ValueStore>>,
     ) -> Result<Prepared, NodeError> {
+        crate::version::set_commit(coterie_commit::COMMIT);
         let known = commands::known_commands();
         let mut config = unsaved.settings_over(&configured.config);
         if descriptors::may_raise(&config) {
@@ -111,7 +110,7 @@ impl Prepared {
         let certificates = config.uses_tls().then(|| Certificates::open(&config));
         let certificates = certificates.transpose()?;
         if EvictionPolicy::of(config.maxmemory_policy).evicts() || config.disk_tier {
-            crate::store::arena::share_if_small(config.maxmemory);
+            crate::allocator::arena::share_if_small(config.maxmemory);
         }
         let tier = TierOptions {
             values,
@@ -371,22 +370,7 @@ fn tell_ineffective(config: &Config) {
 }
 
 fn engine_options(config: &Config) -> Result<EngineOptions, NodeError> {
-    let mut log = wal::Options::new(&config.dir);
-    log.segment_bytes = u32::try_from(config.log_segment_size).unwrap_or(wal::MAX_SEGMENT_BYTES);
-    log.durability = log_durability(config.durability);
-    // The segments that a checkpoint frees are recycled for the log up to the next checkpoint, without zero-filling.
-    let between = config
-        .checkpoint_log_size
-        .div_ceil(config.log_segment_size.max(1));
-    log.recycled_segments = usize::try_from(between)
-        .unwrap_or(usize::MAX)
-        .saturating_add(2);
-    Ok(EngineOptions {
-        directory: config.dir.clone(),
-        databases: config.databases,
-        partitions: Partitions::new(config.partitions).ok_or(NodeError::Partitions)?,
-        seed: cluster::known_seed(config)?,
-        threads: config.thread_count(),
-        log,
-    })
+    let options = EngineOptions::of(config).ok_or(NodeError::Partitions)?;
+    let seed = cluster::known_seed(config)?;
+    Ok(EngineOptions { seed, ..options })
 }

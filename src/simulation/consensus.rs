@@ -6,10 +6,10 @@ use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 
 use super::machine::Machine;
 use super::{Ms, one_in, one_of};
-use crate::cluster::topology::{Change, Mover, Topology};
 use crate::config::Layout;
 use crate::node::cluster_view::made_up;
 use crate::seams::random_range;
+use crate::topology::{Change, Mover, Topology};
 
 const STEP_EVERY: Ms = 8;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use coterie_protocol::{Actor, Epoch};
 use tokio::sync::{mpsc, watch};
 
-use crate::cluster::replication::Replication;
-use crate::cluster::topology::{BoxFuture, Fetch, Participant, Report, Reporter, Topology};
 use crate::lock::Mutex;
+use crate::replication::Replication;
 use crate::running::cluster::plane::Plane;
+use crate::topology::{BoxFuture, Fetch, Participant, Report, Reporter, Topology};
 
 /// Messages between a node and the consensus.
 pub struct Mailbox {
@@ -19,9 +19,11 @@ pub struct Mailbox {
     pub spent: Option<Actor>,
 }
 
-impl Reporter for Mutex<Mailbox> {
+struct ToMailbox(Arc<Mutex<Mailbox>>);
+
+impl Reporter for ToMailbox {
     fn report(&self, report: Report) -> BoxFuture<'static, Option<Epoch>> {
-        let mut mailbox = self.lock();
+        let mut mailbox = self.0.lock();
         mailbox.reports.push(report);
         Box::pin(std::future::ready(mailbox.agreed))
     }
@@ -46,7 +48,8 @@ impl Delegate {
             replication.routes().topology.clone(),
         );
         let plane = Arc::new(Plane(replication.clone()));
-        let participant = Participant::new(own, plane, mailbox.clone(), topology.clone());
+        let reporter = Arc::new(ToMailbox(mailbox.clone()));
+        let participant = Participant::new(own, plane, reporter, topology.clone());
         let ((topologies, published), (orders, mut ordered)) =
             (watch::channel(topology), mpsc::channel(4));
         tokio::spawn(async move {

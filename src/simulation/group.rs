@@ -3,8 +3,8 @@
 
 use coterie_protocol::PartitionId;
 
-use crate::cluster::replication::{Quorum, Replication};
 use crate::order::{PartitionCopy, Position, State};
+use crate::replication::{Quorum, Replication};
 use crate::wal::LogOffset;
 
 #[derive(Clone, Copy, Default)]

@@ -11,13 +11,13 @@ use super::network::Network;
 use super::process::Process;
 use super::{Ms, one_in};
 use crate::clock::Clock;
-use crate::cluster::topology::Topology;
 use crate::config::{Config, log_durability};
 use crate::engine::tiering::TierOptions;
 use crate::engine::{Engine, EngineOptions};
 use crate::node::cluster_view::{ClusterView, made_up};
 use crate::seams::{random_range, simulated};
 use crate::tier::MemoryStore;
+use crate::topology::Topology;
 use crate::wal::{self, simulated::Unsynced};
 
 /// Unix time at which a run begins.

@@ -3,9 +3,9 @@
 
 use coterie_protocol::{NodeId, PartitionId};
 
-use crate::cluster::replication::{Quorum, Replication};
-use crate::cluster::topology::{Placement, Topology};
 use crate::order::{Position, Term};
+use crate::replication::{Quorum, Replication};
+use crate::topology::{Placement, Topology};
 use crate::wal::LogOffset;
 
 struct Replica {

@@ -10,9 +10,9 @@ use coterie_protocol::internal::NEWEST_VERSION;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{Ms, one_in};
-use crate::cluster::transport::simulated::Wires;
 use crate::lock::Mutex;
 use crate::seams::{TcpStream, random_range};
+use crate::transport::simulated::Wires;
 
 /// Returns the address of a machine. No socket is ever opened for it.
 pub fn address(machine: usize) -> SocketAddr {

@@ -13,9 +13,6 @@ use super::delegate::Delegate;
 use super::network::{Content, Packet, Plug, address};
 use crate::changes;
 use crate::clock::Clock;
-use crate::cluster::replication::ordered::wire::LEASE;
-use crate::cluster::replication::{Replication, ordered, watch_silence};
-use crate::cluster::transport::{CallId, Handler, Inbound, Options, Service, Transport};
 use crate::commands;
 use crate::config::Config;
 use crate::engine::{Engine, ExpiryCycle};
@@ -23,7 +20,10 @@ use crate::executor::distributed::resolve_abandoned;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::cluster_view::made_up::{self, MadeUp};
+use crate::replication::ordered::wire::LEASE;
+use crate::replication::{Replication, ordered, watch_silence};
 use crate::server::forwarded::Executors;
+use crate::transport::{CallId, Handler, Inbound, Options, Service, Transport};
 use crate::wal::simulated::Disk;
 
 pub struct Process {
@@ -86,9 +86,7 @@ impl Process {
         tokio::spawn(ordered::store_lease_limit(replication.clone()));
         tokio::spawn(ordered::index_log(replication.clone()));
         if config.disk_tier {
-            tokio::spawn(crate::cluster::replication::repair::run(
-                replication.clone(),
-            ));
+            tokio::spawn(crate::replication::repair::run(replication.clone()));
         }
         tokio::spawn(expire_keys(node.clone()));
         tokio::spawn(resolve_abandoned(node.clone(), replication.clone()));

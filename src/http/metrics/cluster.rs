@@ -5,12 +5,13 @@ use std::fmt::Display;
 use coterie_protocol::NodeId;
 
 use super::exposition::{Exposition, Kind};
-use crate::cluster::topology::Wait;
-use crate::commands::{Slots, obstacles};
 use crate::config::Layout;
+use crate::executor::readiness::obstacles;
 use crate::node::Node;
+use crate::node::cluster_view::Slots;
 use crate::node::cluster_view::{ClusterView, LayoutState, LayoutStatus, Liveness, PeerView};
 use crate::node::leads::{Lead, leads};
+use crate::topology::Wait;
 
 /// Name and help of a gauge of each other member, and how to read it.
 type Row = (&'static str, &'static str, fn(&PeerView) -> Option<u64>);

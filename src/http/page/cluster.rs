@@ -8,14 +8,14 @@ use axum::extract::State;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use serde_json::{Value, json};
 
-use crate::cluster::topology::{Member, MemberState, Step, Wait};
-use crate::commands::obstacles;
 use crate::commands::replicaof::report::Summary;
+use crate::executor::readiness::obstacles;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::cluster_view::{ClusterView, LayoutStatus, Liveness};
 use crate::node::leads::{Lead, leads};
+use crate::topology::{Member, MemberState, Step, Wait};
 
 /// Describes the cluster. Nodes are referred to by their index in the list of nodes.
 pub async fn cluster(

@@ -8,13 +8,13 @@ use coterie_protocol::NodeId;
 use serde::Serialize;
 
 use super::nodes::Statuses;
-use crate::cluster::topology::MemberState;
 use crate::http::Site;
 use crate::http::refusal::Refusal;
 use crate::http::visitor::Visitor;
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, Liveness};
 use crate::node::leads::leads;
+use crate::topology::MemberState;
 
 /// A change, and when it was noticed.
 #[derive(Clone, Serialize)]

@@ -68,18 +68,14 @@ impl Report for Facts {
             .flat_map(|name| config.get(name.as_bytes()));
         let default = node.acl.default_account();
         let user = default.user();
-        Facts {
-            server: fields.collect(),
-            cluster: Info::read(&cluster_info(node)),
-            settings: Some(
-                settings
-                    .map(|(name, value)| (name.into_owned(), value))
-                    .collect(),
-            ),
-            lets_anyone_in: Some(user.is_on && user.no_password),
-            is_restoring: is_restoring(node),
-            clock_ahead_ms: None,
-        }
+        let settings = settings.map(|(name, value)| (name.into_owned(), value));
+        let mut facts = Facts::default();
+        facts.server = fields.collect();
+        facts.cluster = Info::read(&cluster_info(node));
+        facts.settings = Some(settings.collect());
+        facts.lets_anyone_in = Some(user.is_on && user.no_password);
+        facts.is_restoring = is_restoring(node);
+        facts
     }
 }
 

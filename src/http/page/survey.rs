@@ -10,10 +10,10 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::nodes::Status;
-use crate::cluster::transport::Service;
 use crate::doctor::{Answers, Facts};
 use crate::node::Node;
 use crate::node::cluster_view::{Answer, ClusterView, Liveness};
+use crate::transport::Service;
 
 /// Time for the answers of all members.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -9,11 +9,11 @@ use tokio::time::{sleep, timeout};
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
-use crate::cluster::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
-use crate::cluster::transport::Service;
 use crate::commands::agreement;
 use crate::node::Node;
 use crate::node::cluster_view::ProposalError;
+use crate::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
+use crate::transport::Service;
 
 /// Longest time that a node is given to put an agreed revision in force.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(10);

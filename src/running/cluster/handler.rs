@@ -13,18 +13,18 @@ use coterie_protocol::{ClusterId, NodeId};
 use super::start::topology_directory;
 use super::{ClusterNode, agreement, ports, recovery, restore, search};
 use crate::changes;
-use crate::cluster::replication::ordered::wire::LEASE;
-use crate::cluster::topology::{
-    BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
-};
-use crate::cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 use crate::commands;
 use crate::http::answer_survey;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::cluster_view::own_id;
+use crate::replication::ordered::wire::LEASE;
 use crate::server::forwarded::Executors;
 use crate::server::native::NativeClients;
+use crate::topology::{
+    BoxFuture, Channel, RaftTransport, TransportError, answer_to_outdated, encode_answer,
+};
+use crate::transport::{CallId, Handler, Inbound, Refusal, Service, Transport};
 
 /// Message handler of the transport, which starts before the other components. It keeps the node alive until the
 /// transport has stopped.
@@ -254,8 +254,8 @@ mod tests {
     use coterie_protocol::internal::execute::{ExecuteHead, execution};
 
     use super::*;
-    use crate::cluster::transport::{CallError, Options};
     use crate::config::Config;
+    use crate::transport::{CallError, Options};
 
     /// Handler of a node that only makes calls.
     struct Asker;

@@ -8,7 +8,7 @@ use coterie_protocol::NodeId;
 
 use super::removal;
 use super::upkeep::Upkeep;
-use crate::cluster::topology::{Change, Description, MemberState, ProposeError, Refusal};
+use crate::topology::{Change, Description, MemberState, ProposeError, Refusal};
 
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
-use crate::cluster::topology::{JoinError, layout};
 use crate::config::{Layout, Redirect};
 use crate::executor::consensus::agree_for_node;
 use crate::node::Node;
+use crate::topology::{JoinError, layout};
 
 /// Pause between checks whether the last member has been upgraded.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -25,11 +25,11 @@ use std::time::Duration;
 
 use coterie_protocol::NodeId;
 
-use crate::cluster::membership::{Liveness, Membership};
-use crate::cluster::replication::Replication;
-use crate::cluster::topology::{Description, TopologyHandle};
-use crate::cluster::transport::Transport;
+use crate::membership::{Liveness, Membership};
 use crate::node::Node;
+use crate::replication::Replication;
+use crate::topology::{Description, TopologyHandle};
+use crate::transport::Transport;
 
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use coterie_protocol::{Epoch, NodeId, PartitionId};
 
-use crate::cluster::replication::Replication;
-use crate::cluster::topology::{BoxFuture, DataPlane, SyncSummary};
+use crate::replication::Replication;
+use crate::topology::{BoxFuture, DataPlane, SyncSummary};
 
 /// Replication as the topology's moves use it.
 pub(crate) struct Plane(pub(crate) Arc<Replication>);

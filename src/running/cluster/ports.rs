@@ -7,9 +7,9 @@ use coterie_protocol::NodeId;
 use tokio::time::timeout;
 
 use super::upkeep::Upkeep;
-use crate::cluster::transport::Service;
 use crate::node::Node;
 use crate::node::ports::{ClientPorts, PeerPorts};
+use crate::transport::Service;
 
 /// Beginning of the call. Earlier versions answer it as a search for members, which does no harm.
 pub(super) const PREFIX: &[u8] = b"client ports 1";

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use coterie_protocol::{Epoch, NodeId};
 use tokio::time::Instant;
 
-use crate::cluster::topology::{Topology, TopologyHandle};
 use crate::node::Node;
 use crate::node::cluster_view::{
     self, Answer, ClusterView, Proposal, ProposalError, REMOVED, Safety,
 };
+use crate::topology::{Topology, TopologyHandle};
 use crate::wal::LogOffset;
 
 /// Notes that the cluster has removed this node.

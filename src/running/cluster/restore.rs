@@ -12,8 +12,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::handler::Dispatch;
 use super::search;
-use crate::cluster::topology::{Salvage, Soundness};
-use crate::cluster::transport::{Service, Transport};
+use crate::topology::{Salvage, Soundness};
+use crate::transport::{Service, Transport};
 
 /// Body of the call for the files, and beginning of the answer. Earlier versions answer as to a search.
 pub(super) const QUESTION: &[u8] = b"topology files 1";

@@ -12,8 +12,8 @@ use coterie_protocol::NodeId;
 
 use super::seed::Seed;
 use super::upkeep::Upkeep;
-use crate::cluster::transport::{Service, Transport};
 use crate::node::Node;
+use crate::transport::{Service, Transport};
 
 /// Interval at which the search checks for missing members.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::ClusterError;
 use super::upkeep::Upkeep;
-use crate::cluster::transport::{Secret, Secrets};
 use crate::config::Config;
 use crate::text::word;
+use crate::transport::{Secret, Secrets};
 
 /// Interval at which the files are read.
 const READ_EVERY: Duration = Duration::from_millis(500);

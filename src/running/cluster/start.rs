@@ -17,17 +17,17 @@ use super::removal::Former;
 use super::restore::restore;
 use super::upkeep::{Upkeep, set_topology};
 use super::{ClusterNode, agreement, is_connected, recovery, secrets, stretch};
-use crate::cluster::membership::Membership;
-use crate::cluster::replication::Replication;
-use crate::cluster::topology::{
-    self, Description, JoinError, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
-};
-use crate::cluster::transport::{self, CallError, Secrets, Transport};
 use crate::commands;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
+use crate::membership::Membership;
 use crate::node::Node;
 use crate::node::cluster_view::{self, REMOVED, own_id};
+use crate::replication::Replication;
+use crate::topology::{
+    self, Description, JoinError, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
+};
+use crate::transport::{self, CallError, Secrets, Transport};
 use crate::wal;
 
 /// Time without any data after which a connection is considered broken and opened again.
@@ -225,7 +225,7 @@ fn start_on(
     // All tasks of the cluster run on the transport's runtime.
     let (send, receive) = std::sync::mpsc::sync_channel(1);
     transport.runtime().spawn(async move {
-        crate::store::arena::join();
+        crate::allocator::arena::join();
         let _ = send.send(begin.run().await);
     });
     let ended = |_| Err(std::io::Error::other("the thread 'cluster' ended").into());

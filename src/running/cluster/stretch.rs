@@ -5,10 +5,10 @@ use std::time::Duration;
 use coterie_protocol::internal::REGIONS_VERSION;
 
 use super::upkeep::Upkeep;
-use crate::cluster::topology::{Timing, Topic, Topology, leader_zone};
 use crate::config::Config;
 use crate::executor::consensus::agree_for_node;
 use crate::node::Node;
+use crate::topology::{Timing, Topic, Topology, leader_zone};
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 

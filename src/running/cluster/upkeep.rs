@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::{
     ClusterNode, agreement, introduction, layout, ports, removal, search, secrets, stretch,
 };
-use crate::cluster::membership::Membership;
-use crate::cluster::replication::{self, Replication, ordered};
-use crate::cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
 use crate::executor::distributed;
 use crate::lasting::lasting;
+use crate::membership::Membership;
 use crate::node::messages;
+use crate::replication::{self, Replication, ordered};
 use crate::running::background;
+use crate::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
 
 /// Interval between checks of the routes of published messages.
 const STEERED_EVERY: Duration = Duration::from_millis(20);

@@ -8,11 +8,11 @@ use coterie_protocol::{ClusterId, NodeId};
 use tokio::time::{Instant, timeout};
 
 use super::ClusterNode;
-use crate::cluster::membership;
-use crate::cluster::topology::{Amendment, Change, ProposeError, RecoveryPlan, Topology};
+use crate::membership;
 use crate::node::cluster_view::{
     self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
 };
+use crate::topology::{Amendment, Change, ProposeError, RecoveryPlan, Topology};
 use crate::wal::{Durability, LogOffset};
 
 /// Duration of a wait without a timeout: a century.

@@ -9,11 +9,11 @@ use super::layouts::Layouts;
 use super::{World, machine_of};
 use crate::changes::mirror::Mirror;
 use crate::changes::{ChangesError, Scope, Start, Subscription};
-use crate::cluster::topology::Step;
 use crate::lock::{Mutex, place};
 use crate::seams::random_range;
 use crate::simulation::judge::Call;
 use crate::simulation::one_in;
+use crate::topology::Step;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
 

@@ -104,7 +104,7 @@ impl ClientError {
     }
 }
 
-impl coterie::doctor::Connection for Client {
+impl coterie_cluster::doctor::Connection for Client {
     type Error = ClientError;
 
     fn call(&mut self, words: &[&str]) -> Result<Frame, ClientError> {

@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
-use coterie::engine::backup::SNAPSHOT_FAILED;
-use coterie::report::human_bytes;
-use coterie::store::ExportTally;
-use coterie::store::rdb::export::has_ambiguous_streams;
+use coterie_commands::commands::report::human_bytes;
+use coterie_engine::engine::backup::SNAPSHOT_FAILED;
+use coterie_store::rdb::export::Tally as ExportTally;
+use coterie_store::rdb::export::has_ambiguous_streams;
 
 use crate::client::{Client, ClientError, Target};
 use crate::output::exit_code;

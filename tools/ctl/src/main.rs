@@ -33,7 +33,7 @@ Exit codes:
 
 /// Operates and inspects Coterie nodes.
 #[derive(Parser)]
-#[command(name = "coterie-ctl", version, max_term_width = 100, after_help = EXIT_CODES)]
+#[command(name = "coterie-ctl", version = version(), max_term_width = 100, after_help = EXIT_CODES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -96,11 +96,11 @@ enum Command {
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Log(#[from] coterie::wal::OpenError),
+    Log(#[from] coterie_disk::wal::OpenError),
     #[error(transparent)]
-    Checkpoint(#[from] coterie::wal::checkpoint::CheckpointError),
+    Checkpoint(#[from] coterie_disk::wal::checkpoint::CheckpointError),
     #[error(transparent)]
-    Repair(#[from] coterie::wal::RepairError),
+    Repair(#[from] coterie_disk::wal::RepairError),
     #[error(transparent)]
     Client(#[from] client::ClientError),
     #[error(transparent)]
@@ -125,6 +125,11 @@ enum Error {
     Values(io::Error),
     #[error("writing the output: {0}")]
     Output(#[from] io::Error),
+}
+
+fn version() -> &'static str {
+    coterie_base::version::set_commit(coterie_commit::COMMIT);
+    coterie_base::version::description().leak()
 }
 
 fn main() -> ExitCode {

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Args;
-pub use coterie::doctor::text::{escaped, size};
+pub use coterie_cluster::doctor::text::{escaped, size};
 use serde_json::Value;
 
 use crate::client::Target;

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use coterie::tls::{CertificateError, Failure, Flaw, tool_side};
+use coterie_config::tls::{CertificateError, Failure, Flaw, tool_side};
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig, ClientConnection, StreamOwned};
 

@@ -6,8 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use coterie::wal::checkpoint::CheckpointWriter;
-use coterie::wal::{
+use coterie_disk::wal::checkpoint::CheckpointWriter;
+use coterie_disk::wal::{
     Durability, Log, LogOffset, MIN_SEGMENT_BYTES, OpenError, Options, RecordHeader,
 };
 use coterie_protocol::{DatabaseId, PartitionId, Version};

@@ -8,9 +8,9 @@ use coterie_protocol::{ClusterId, NodeId};
 use tokio::task::JoinSet;
 
 use super::survivor::{Report, Request, Response, decode, encode};
-use crate::cluster::topology::{RecoveryPlan, Survivors, Topology};
-use crate::cluster::transport::{CallError, Reason, Service};
 use crate::running::cluster::ClusterNode;
+use crate::topology::{RecoveryPlan, Survivors, Topology};
+use crate::transport::{CallError, Reason, Service};
 
 /// Time limit for a member's response. It includes a sync.
 const RESPOND_WITHIN: Duration = Duration::from_secs(10);

@@ -7,12 +7,12 @@ use coterie_protocol::{ClusterId, Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use crate::cluster::replication::ordered::wire::Claim;
-use crate::cluster::topology::RecoveryPlan;
 use crate::node::Node;
 use crate::node::cluster_view::{log_failure, own_id};
+use crate::replication::ordered::wire::Claim;
 use crate::running::cluster::start::topology_directory;
 use crate::running::cluster::{ClusterNode, removal};
+use crate::topology::RecoveryPlan;
 
 /// Beginning of requests and responses. Earlier versions answer as to a search for members.
 pub(in crate::running::cluster) const PREFIX: &[u8] = b"recovery 1";

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Begin, ClusterError};
-use crate::cluster::topology::{self, JOIN_VERSION, JoinError, JoinRequest, Joined};
-use crate::cluster::transport::{CallError, Service};
 use crate::running::cluster::seed::Seed;
+use crate::topology::{self, JOIN_VERSION, JoinError, JoinRequest, Joined};
+use crate::transport::{CallError, Service};
 
 /// How long a node tries to join before it gives up.
 const JOIN_WITHIN: Duration = Duration::from_secs(30);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cluster::transport::simulated::Wires;
 use crate::node::Node;
 use crate::node::region_link::HeardBarrier;
 use crate::regions::link::sender;
@@ -14,6 +13,7 @@ use crate::simulation::faults::{Fault, disturb};
 use crate::simulation::machine::Machine;
 use crate::simulation::network::{Content, Network, address};
 use crate::simulation::{Ms, one_of};
+use crate::transport::simulated::Wires;
 
 /// Number of machines in both regions at most. Each is known by its client port, which is below this.
 pub const PORTS: usize = 10;

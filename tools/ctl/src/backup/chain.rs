@@ -6,10 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use coterie::engine::backup::{ConsistentCut, HistoryError, Rebuilt, Trace, UNFINISHED_RESTORE};
-use coterie::node::usable_memory;
-use coterie::store::{Checksum, Entry};
+use coterie_engine::engine::backup::{
+    ConsistentCut, HistoryError, Rebuilt, Trace, UNFINISHED_RESTORE,
+};
+use coterie_executor::node::usable_memory;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::{Checksum, Entry};
 
 use super::error::{BackupError, MALFORMED};
 use super::files::Stored;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use coterie::engine::backup::UNFINISHED_RESTORE;
-use coterie::store::Entry;
-use coterie::store::rdb::{self, Payloads, file::Key};
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 use coterie_protocol::{DatabaseId, Frame, PartitionId, Partitions};
+use coterie_store::rdb::{self, Payloads, file::Key};
+use coterie_store::store::Entry;
 
 use super::error::BackupError;
 use super::leaders::{Leaders, is_passing};

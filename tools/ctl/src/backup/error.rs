@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use coterie::engine::backup::UNFINISHED_RESTORE;
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 
 use crate::client::ClientError;
 

@@ -1,6 +1,6 @@
 //! A generation: what one run has added to a backup, in a folder that is named by its number.
 //!
-//! The folder has a file for each partition with a base or with changes (see `coterie::engine::backup`), one of the same format
+//! The folder has a file for each partition with a base or with changes (see `coterie_engine::engine::backup`), one of the same format
 //! for each bridge, `functions`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. It gets its name
 //! when all of it is on the disk. Fields of the manifest that are optional or have a default may be missing, or be ignored.
 //!
@@ -10,7 +10,7 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use coterie::engine::backup::{Position, TransactionRecord};
+use coterie_engine::engine::backup::{Position, TransactionRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie::engine::backup::{Change, Position};
+use coterie_engine::engine::backup::{Change, Position};
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;

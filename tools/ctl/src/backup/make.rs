@@ -8,7 +8,7 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-use coterie::engine::backup::TransactionRecord;
+use coterie_engine::engine::backup::TransactionRecord;
 
 use super::bridge::add_bridges;
 use super::chain::{Chain, Resources, each_partition};

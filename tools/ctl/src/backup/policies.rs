@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use coterie::cluster::topology::{self, Refusal};
+use coterie_cluster::topology::{self, Refusal};
 use coterie_protocol::Frame;
 use serde::{Deserialize, Serialize};
 

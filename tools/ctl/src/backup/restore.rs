@@ -1,9 +1,9 @@
 //! Writes a backup into an empty cluster of any size, and compares the two.
 
-use coterie::engine::backup::ConsistentCut;
-use coterie::lua::functions;
-use coterie::store::Checksum;
+use coterie_engine::engine::backup::ConsistentCut;
+use coterie_lua::lua::functions;
 use coterie_protocol::PartitionId;
+use coterie_store::store::Checksum;
 
 use super::chain::{Chain, checksum_of, each_partition, visit};
 use super::destination::{Destination, Found};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
-use coterie::acl::DEFAULT_USER;
+use coterie_config::acl::DEFAULT_USER;
 use coterie_protocol::Frame;
 
 use super::destination::Destination;

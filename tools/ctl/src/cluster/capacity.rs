@@ -1,6 +1,6 @@
 //! Estimates whether the data of a sharded cluster fits on one node.
 
-use coterie::doctor::text::size;
+use coterie_cluster::doctor::text::size;
 
 use super::info::Info;
 use super::survey::{Answers, survey};

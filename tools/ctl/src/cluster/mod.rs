@@ -17,8 +17,8 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-pub use coterie::doctor::info::{self, SLOTS};
-pub use coterie::doctor::text::{USE_AGAIN, short};
+pub use coterie_cluster::doctor::info::{self, SLOTS};
+pub use coterie_cluster::doctor::text::{USE_AGAIN, short};
 
 use crate::Error;
 use crate::client::Client;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use coterie::doctor::Answers;
+pub use coterie_cluster::doctor::Answers;
 
 use super::topology::{Member, Topology};
 use crate::client::{Client, ClientError, Target};

@@ -1,6 +1,6 @@
 //! The cluster topology, decoded from the answer to `COTERIE.TOPOLOGY`.
 
-pub use coterie::doctor::topology::{Member, Move, Topology, field, integer, list, text};
+pub use coterie_cluster::doctor::topology::{Member, Move, Topology, field, integer, list, text};
 
 #[cfg(test)]
 pub mod tests {

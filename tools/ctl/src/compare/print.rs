@@ -1,10 +1,10 @@
 //! The fingerprint of a key: what two servers must agree on, whatever their versions and encodings.
 
-use coterie::clock::Clock;
-use coterie::store::hyperloglog;
-use coterie::store::rdb::{self, Value};
-use coterie::store::{Attribute, GroupState, Kind, PendingState, StreamMark};
+use coterie_base::clock::Clock;
 use coterie_protocol::Frame;
+use coterie_store::rdb::{self, Value};
+use coterie_store::store::hyperloglog;
+use coterie_store::store::{Attribute, GroupState, Kind, PendingState, StreamMark};
 use sha2::{Digest, Sha256};
 
 use super::CompareError;

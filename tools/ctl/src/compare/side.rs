@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use coterie::lua::functions;
+use coterie_lua::lua::functions;
 use coterie_protocol::{Frame, Slot};
 
 use super::CompareError;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use coterie::doctor::topology::Topology;
+use coterie_cluster::doctor::topology::Topology;
 use coterie_protocol::{Frame, OwnedRequest};
 
 use super::connection::Connection;

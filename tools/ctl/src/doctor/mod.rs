@@ -6,7 +6,7 @@ mod tests;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use coterie::doctor::{self, Facts, Finding, Severity};
+use coterie_cluster::doctor::{self, Facts, Finding, Severity};
 use serde_json::{Value, json};
 
 use crate::Error;

@@ -1,6 +1,6 @@
 //! Findings that real nodes can't be brought to at will, from answers that are made up.
 
-use coterie::doctor::{Facts, examine};
+use coterie_cluster::doctor::{Facts, examine};
 
 use crate::cluster::info::Info;
 use crate::cluster::topology::Topology;

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-use coterie::engine::backup::UNFINISHED_RESTORE;
-use coterie::node::Node;
-use coterie::running::import::{
+use coterie_commands::import::{
     Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside_within,
 };
-use coterie::store::rdb::Value;
-use coterie::store::rdb::file::{Item, Key};
-use coterie::store::{Entry, Kind};
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_executor::node::Node;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::rdb::Value;
+use coterie_store::rdb::file::{Item, Key};
+use coterie_store::store::{Entry, Kind};
 use tempfile::TempDir;
 
 use super::Failure;

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use coterie::engine::backup::UNFINISHED_RESTORE;
-use coterie::running::import::ImportError;
+use coterie_commands::import::ImportError;
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 
 use crate::backup::BackupError;
 

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use coterie::running::import::{Accepted, Source};
+use coterie_commands::import::{Accepted, Source};
 use serde_json::{Map, Value, json};
 
 use crate::Error;

@@ -1,7 +1,7 @@
 //! Sends an RDB file to a single server in pieces, which is several times faster than a `RESTORE` for each key.
 
-use coterie::store::rdb::file::{Item, Key, Piece};
 use coterie_protocol::PartitionId;
+use coterie_store::rdb::file::{Item, Key, Piece};
 
 use crate::backup::BackupError;
 use crate::backup::leaders::Leaders;

@@ -4,10 +4,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use coterie::engine::{MANY, value_files};
-use coterie::topology::Salvage;
-use coterie::wal::checkpoint::{Checkpoint, CheckpointError};
-use coterie::wal::{Inspection, LogOffset, inspect};
+use coterie_cluster::topology::Salvage;
+use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError};
+use coterie_disk::wal::{Inspection, LogOffset, inspect};
+use coterie_engine::engine::{MANY, value_files};
 use serde_json::json;
 
 use crate::Error;

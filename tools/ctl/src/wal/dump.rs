@@ -4,10 +4,10 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use coterie::effect::{Effect, Stamped};
-use coterie::engine::explain;
-use coterie::wal::{LogOffset, Record, inspect};
+use coterie_disk::wal::{LogOffset, Record, inspect};
+use coterie_engine::engine::explain;
 use coterie_protocol::{Actor, Stamp};
+use coterie_store::store::effect::{Effect, Stamped};
 
 use super::replay_start;
 use crate::Error;

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use coterie::wal::LogOffset;
-use coterie::wal::checkpoint::{Checkpoint, CheckpointError};
+use coterie_disk::wal::LogOffset;
+use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError};
 
 use crate::Error;
 

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use coterie::engine::value_files;
-use coterie::wal::{RepairStep, repair};
+use coterie_disk::wal::{RepairStep, repair};
+use coterie_engine::engine::value_files;
 
 use super::check::report;
 use crate::Error;

@@ -1,0 +1,53 @@
+//! The allocator of the process: its size classes, statistics and controls.
+
+pub mod arena;
+#[cfg(all(feature = "jemalloc", not(fuzzing)))]
+mod global;
+#[cfg(feature = "jemalloc")]
+mod jemalloc;
+mod size_class;
+
+use std::io;
+
+pub use size_class::size_class;
+
+use crate::seams::is_unit_test;
+
+/// Memory of the process as the allocator sees it, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Statistics {
+    /// Bytes that the program has allocated.
+    pub allocated: usize,
+    /// Pages that contain these allocations.
+    pub active: usize,
+    /// Physical memory that the allocator holds.
+    pub resident: usize,
+}
+
+/// An allocator that reports the memory of the process.
+pub trait Controls {
+    /// Returns the current figures.
+    fn statistics(&self) -> Option<Statistics>;
+
+    /// Returns the allocator's name and version.
+    fn name(&self) -> String;
+
+    /// Returns unused pages to the operating system. May take long.
+    fn purge(&self) -> io::Result<()>;
+
+    /// Returns the allocator's own report, a text of some tens of kilobytes.
+    fn report(&self) -> io::Result<Vec<u8>>;
+}
+
+#[cfg(feature = "jemalloc")]
+const CONTROLS: Option<&dyn Controls> = Some(&jemalloc::Jemalloc);
+#[cfg(not(feature = "jemalloc"))]
+const CONTROLS: Option<&dyn Controls> = None;
+
+/// Returns the controls of the allocator, unless the embedding program has chosen its own.
+///
+/// Unit tests run many nodes in one process, whose total says nothing about any of them. They go without, which also
+/// tests that configuration without another build.
+pub fn controls() -> Option<&'static dyn Controls> {
+    CONTROLS.filter(|_| !is_unit_test())
+}

@@ -1,0 +1,31 @@
+//! Clocks, locks, supervised tasks, the allocator, and the seams at which tests replace sockets, time and chance.
+//!
+//! It must not know of files, keys or other nodes.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod allocator;
+#[doc(hidden)]
+pub mod clock;
+#[doc(hidden)]
+pub mod events;
+#[doc(hidden)]
+pub mod histogram;
+#[doc(hidden)]
+pub mod lasting;
+#[doc(hidden)]
+pub mod lock;
+#[doc(hidden)]
+pub mod redis_version;
+#[doc(hidden)]
+pub mod seams;
+#[doc(hidden)]
+pub mod text;
+#[doc(hidden)]
+pub mod version;
+#[doc(hidden)]
+pub mod wakeups;
+
+#[cfg(test)]
+crate::unit_tests!();

@@ -1,0 +1,191 @@
+//! Time, chance and the planted flaw of the simulation that runs on this thread, if one does.
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Instant;
+
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
+
+use super::TcpStream;
+
+/// A way to break a rule of `docs/internals/leaders.md`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Flaw {
+    /// R1: a follower changes its copy by itself.
+    FollowerWrites,
+    /// R2: a promise is told before it is on the disk.
+    UnsyncedPromise,
+    /// R3: a candidate leads although another replica has a better copy.
+    WorseCopyLeads,
+    /// R4: a copy joins a term without the changes that its start brings.
+    StartWithoutChanges,
+    /// R5: a copy counts that is not in step.
+    CountsCopyApart,
+    /// R5: a read in a stretched cluster does not wait for the commit of its key.
+    ReadsUncommitted,
+    /// R6: a leader goes on when it hears of a higher term.
+    IgnoresHigherTerm,
+    /// R7: a copy counts as filled without having taken the pieces.
+    FilledWithoutPieces,
+    /// R17: a replica that catches up misses the changes of earlier terms.
+    ReplaysOnlyCurrentTerm,
+    /// R18: a replica is rewound, but keeps the keys that its abandoned changes wrote.
+    KeepsDivergedKeys,
+    /// R19: changes are replayed on keys that have expired only on the replica.
+    IgnoresEarlyExpiry,
+    /// R19: the `expired` events of such keys are kept for the next failover.
+    KeepsDivergedExpiries,
+    /// R20: a damaged key gets the value of another replica without the later changes.
+    RepairsWithoutReplay,
+    /// R8: a leader answers reads without a lease.
+    ReadsWithoutLease,
+    /// R9: a node promises while its lease to another one lasts.
+    PromisesDuringLease,
+    /// R9: a node keeps to an extended lease only as long as to an ordinary one.
+    IgnoresLeaseExtension,
+    /// R9: a node forgets in a restart that it has given extended leases.
+    ForgetsLeaseExtension,
+    /// R10: a record does not note its request.
+    ForgetsOperation,
+    /// R11: a copy counts as whole after a power loss.
+    HidesLostTail,
+    /// R11: a node that has lost all it knew of its copies merges them, as versions before leaders did.
+    TakesCrashForOldVersion,
+    /// R12: the new replicas decide alone while a partition moves.
+    NewSetDecidesAlone,
+    /// R12: a copy is brought in step by batches of a move that was rolled back.
+    TakesEarlierMove,
+
+    /// R13: a node that returns is not given its partitions back.
+    KeepsLeading,
+    /// R14: a follower removes keys by its own clock.
+    FollowerExpires,
+    /// R15: requests don't go around a cut link.
+    NoRelay,
+    /// X1: a request uses a key that a distributed transaction has locked.
+    IgnoresKeyLocks,
+    /// X2: a transaction goes on although a key that it has read has expired.
+    IgnoresExpiredLock,
+    /// X3: a participant that has only read votes to commit although it has lost its locks.
+    SkipsReadValidation,
+    /// X3: a prepared transaction is known only to the leader.
+    ForgetsPrepared,
+    /// X4: the home confirms a commit although its intent is no longer active.
+    DecidesWithoutIntent,
+    /// X5: the home answers that a transaction has not committed, and lets it commit later.
+    AbortsWithoutFence,
+    /// X6: the home forgets a commit before the participants know of it.
+    ForgetsDecisionEarly,
+    /// X7: a key expires although a prepared transaction prolongs its life.
+    ExpiresWhilePrepared,
+    /// X8: a read of several partitions takes whatever each has at its moment.
+    ReadsOnce,
+    /// R16: a pipelined write is executed although the one before it was not.
+    IgnoresPredecessor,
+    /// G1: a follower logs each section of a transaction as a record of its own.
+    LogsSectionsApart,
+    /// G2: the partitions of a group elect their leaders one by one.
+    ElectsPartitionsApart,
+    /// G3: a replica leads although only some of its partitions were in sync.
+    PartialReplicaLeads,
+    /// G4: a replica counts for a commit although it lacks another partition of the group.
+    CountsPartialReplica,
+    /// G5: a group counts as dissolved as soon as the topology asks for that.
+    DissolvesByTopology,
+    /// C3: a source does not wait for the commit.
+    DeliversUncommitted,
+    /// C5: each link begins with a new copy.
+    IgnoresCursor,
+    /// C9: an expiry has no event.
+    HidesExpiry,
+    /// S1: a standby logs effects without their position.
+    KeepsPosition,
+    /// S10: a claim does not complete the staged parts.
+    ForgetsStaged,
+    /// S11: a promotion aborts the intents of decided transactions.
+    AbortsDecided,
+    /// A standby passes a barrier before the primary has repeated it.
+    PassesBarrierEarly,
+}
+
+type Dialer = Rc<dyn Fn(u16, u16) -> TcpStream>;
+
+struct Surroundings {
+    chance: Xoshiro256PlusPlus,
+    flaw: Option<Flaw>,
+    uptime_ns: u64,
+    dialer: Option<Dialer>,
+}
+
+thread_local!(static CURRENT: RefCell<Option<Surroundings>> = const { RefCell::new(None) });
+
+fn with<T>(work: impl FnOnce(&mut Surroundings) -> T) -> Option<T> {
+    CURRENT.with_borrow_mut(|current| current.as_mut().map(work))
+}
+
+/// Has this thread simulate from now on.
+pub fn begin(seed: u64, flaw: Option<Flaw>) {
+    CURRENT.set(Some(Surroundings {
+        chance: SeedableRng::seed_from_u64(seed),
+        flaw,
+        uptime_ns: 0,
+        dialer: None,
+    }));
+}
+
+/// Returns whether work may go to other threads. A simulation could not replay their order.
+pub fn has_threads() -> bool {
+    CURRENT.with_borrow(Option::is_none)
+}
+
+pub fn is_planted(flaw: Flaw) -> bool {
+    with(|it| it.flaw) == Some(Some(flaw))
+}
+
+/// Returns a random number, which in a simulation follows from the seed.
+pub fn random_range<T>(range: Range<T>) -> T
+where
+    T: rand::distr::uniform::SampleUniform + PartialOrd + Clone,
+{
+    with(|it| it.chance.random_range(range.clone())).unwrap_or_else(|| rand::random_range(range))
+}
+
+/// Returns the size at which a batch ends. A simulation often lowers it, so that little data has many boundaries.
+pub fn batch_limit(bytes: usize) -> usize {
+    let lower = with(|it| {
+        it.chance
+            .random_bool(0.5)
+            .then(|| it.chance.random_range(1..500))
+    });
+    lower.flatten().unwrap_or(bytes)
+}
+
+/// Sets how the node with one client port connects to another client port.
+pub fn set_dialer(dialer: impl Fn(u16, u16) -> TcpStream + 'static) {
+    with(|it| it.dialer = Some(Rc::new(dialer)));
+}
+
+/// Makes such a connection; `None` outside of a simulation.
+pub fn dial(from: u16, to: u16) -> Option<TcpStream> {
+    with(|it| it.dialer.clone()).map(|dialer| dialer.expect("a simulated network")(from, to))
+}
+
+/// Sets the clock of leases for the machine that runs next.
+pub fn set_uptime_ms(uptime_ms: u64) {
+    with(|it| it.uptime_ns = uptime_ms * 1_000_000);
+}
+
+/// Reads the clock of leases. Like a real one, it never shows the same time twice.
+pub fn uptime_ns() -> Option<u64> {
+    with(|it| {
+        it.uptime_ns += 1;
+        it.uptime_ns
+    })
+}
+
+/// Reads the clock of timers.
+pub fn now() -> Option<Instant> {
+    with(|_| tokio::time::Instant::now().into_std())
+}

@@ -1,0 +1,60 @@
+//! Finds what is wrong with a cluster from the reports of its nodes, for `coterie-ctl doctor` and the cluster page.
+//!
+//! The checks have no I/O. They read replies to ordinary commands, so that they also work on nodes of earlier versions.
+
+mod cluster;
+mod facts;
+mod finding;
+pub mod info;
+mod node;
+mod region;
+mod resources;
+mod stretch;
+pub mod text;
+mod tier;
+pub mod topology;
+
+use std::cmp::Reverse;
+
+use coterie_protocol::Frame;
+
+pub use facts::Facts;
+pub use facts::settings;
+pub use finding::{Finding, Severity};
+use text::{USE_AGAIN, short};
+use topology::Topology;
+
+/// Answer or error of each member, in their order; `None` for members that are down, which are not asked.
+pub type Answers<T> = Vec<Option<Result<T, String>>>;
+
+/// A connection to a node, in RESP3.
+pub trait Connection {
+    /// An error reply, or a failure of the connection.
+    type Error;
+
+    /// Sends a command and returns its reply.
+    fn call(&mut self, words: &[&str]) -> Result<Frame, Self::Error>;
+
+    /// Returns the error for a reply of the wrong form.
+    fn unexpected(&self) -> Self::Error;
+
+    /// Returns the text of an error reply; `None` for other errors.
+    fn refusal(error: &Self::Error) -> Option<&str>;
+}
+
+/// Returns all findings, the worst first. A node that was removed needs no answers.
+pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
+    if let Some(own) = topology.removed() {
+        let own = short(own);
+        let problem = format!("Node {own} was removed from the cluster and serves no data.");
+        let advice = format!("Connect to a current member to check the cluster. {USE_AGAIN}.");
+        return vec![Severity::Failure.of("removed", problem, advice)];
+    }
+    let mut findings = Vec::new();
+    for (member, answer) in topology.members.iter().zip(answers) {
+        findings.extend(node::examine(topology, member, answer.as_ref()));
+    }
+    findings.extend(cluster::examine(topology, answers));
+    findings.sort_by_key(|it| Reverse(it.severity));
+    findings
+}

@@ -1,0 +1,157 @@
+//! The topology's snapshot, in one file. There is one write at a time, and an older snapshot never replaces a newer
+//! one.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::lock::{Mutex, place};
+use serde::{Deserialize, Serialize};
+
+use super::patience::Patience;
+use super::types::{Snapshot, SnapshotMeta};
+use super::{files, standing};
+use crate::topology::Topology;
+use crate::topology::join::encode;
+
+pub(super) const NAME: &str = "snapshot";
+const HEAD: &[u8; 8] = b"COTTOPS\x02";
+
+/// A snapshot: the topology, and the position in the log that it belongs to.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Image {
+    pub(super) meta: SnapshotMeta,
+    pub(super) topology: Topology,
+}
+
+impl From<&Image> for Snapshot {
+    fn from(image: &Image) -> Snapshot {
+        Snapshot {
+            meta: image.meta.clone(),
+            snapshot: Box::new(image.topology.clone()),
+        }
+    }
+}
+
+pub(super) fn load(directory: &Path) -> io::Result<Option<Image>> {
+    standing::load(&directory.join(NAME), HEAD)
+}
+
+pub(super) fn save(directory: &Path, image: &Image) -> io::Result<()> {
+    files::save(&directory.join(NAME), HEAD, &encode(image))
+}
+
+/// Reads and writes the snapshot file.
+pub(super) struct Snapshots {
+    directory: PathBuf,
+    /// Held while the file is written.
+    writing: Mutex<(), { place::TURN }>,
+    /// Snapshot that is in the file.
+    latest: Mutex<Option<Arc<Image>>>,
+    patience: Arc<Patience>,
+}
+
+impl Snapshots {
+    /// Opens the snapshot in a directory, if there is one.
+    pub(super) fn open(directory: &Path, patience: Arc<Patience>) -> io::Result<Snapshots> {
+        let image = load(directory)?;
+        Ok(Snapshots {
+            directory: directory.to_owned(),
+            writing: Mutex::new(()),
+            latest: Mutex::new(image.map(Arc::new)),
+            patience,
+        })
+    }
+
+    /// Returns the snapshot that is on disk.
+    pub(super) fn latest(&self) -> Option<Arc<Image>> {
+        self.latest.lock().clone()
+    }
+
+    /// Writes a snapshot to disk, unless a newer one is there. Returns the one that is on disk afterwards.
+    pub(super) async fn save(self: &Arc<Self>, image: Image) -> io::Result<Arc<Image>> {
+        let this = Arc::clone(self);
+        let saved = tokio::task::spawn_blocking(move || this.write(image)).await;
+        saved.unwrap_or_else(|error| Err(io::Error::other(error)))
+    }
+
+    fn write(&self, image: Image) -> io::Result<Arc<Image>> {
+        let _writing = self.writing.lock();
+        if let Some(latest) = self.latest()
+            && latest.meta.last_log_id >= image.meta.last_log_id
+        {
+            return Ok(latest);
+        }
+        let save = || save(&self.directory, &image);
+        self.patience.until_done("the topology's snapshot", save)?;
+        let image = Arc::new(image);
+        *self.latest.lock() = Some(Arc::clone(&image));
+        Ok(image)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_protocol::NodeId;
+    use openraft::{CommittedLeaderId, LogId};
+
+    use super::*;
+
+    fn image(index: u64) -> Image {
+        Image {
+            meta: SnapshotMeta {
+                last_log_id: Some(LogId::new(
+                    CommittedLeaderId::new(1, NodeId::default()),
+                    index,
+                )),
+                snapshot_id: index.to_string(),
+                ..SnapshotMeta::default()
+            },
+            topology: Topology::empty(),
+        }
+    }
+
+    #[tokio::test]
+    async fn the_newest_snapshot_stays_whoever_writes_last() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || Arc::new(Snapshots::open(directory.path(), Arc::default()).unwrap());
+        let snapshots = open();
+        assert!(snapshots.latest().is_none());
+        let all = (1..=20).rev().map(|index| {
+            let snapshots = snapshots.clone();
+            tokio::spawn(async move { snapshots.save(image(index)).await.unwrap() })
+        });
+        for saved in all.collect::<Vec<_>>() {
+            saved.await.unwrap();
+        }
+        let id = |snapshots: &Snapshots| snapshots.latest().unwrap().meta.snapshot_id.clone();
+        assert_eq!(id(&snapshots), "20");
+        assert_eq!(
+            snapshots.save(image(5)).await.unwrap().meta.snapshot_id,
+            "20"
+        );
+        assert_eq!(id(&open()), "20");
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_that_can_t_be_written_is_tried_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let patience = Arc::new(Patience::default());
+        let snapshots = Snapshots::open(directory.path(), patience.clone());
+        let snapshots = Arc::new(snapshots.unwrap());
+        // A directory at the path of the temporary file makes the write fail.
+        let obstacle = directory.path().join("snapshot.new");
+        std::fs::create_dir(&obstacle).unwrap();
+        let saving = tokio::spawn({
+            let snapshots = snapshots.clone();
+            async move { snapshots.save(image(1)).await }
+        });
+        while !patience.is_stuck() {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+        assert!(snapshots.latest().is_none());
+        std::fs::remove_dir(&obstacle).unwrap();
+        assert!(saving.await.unwrap().is_ok());
+        assert!(!patience.is_stuck());
+    }
+}

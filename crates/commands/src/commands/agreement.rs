@@ -1,0 +1,164 @@
+//! Changes users, libraries and settings through the topology's consensus, and puts agreed ones in force.
+//!
+//! Each family has a file `agreed.rs` with the encoding of its entries.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
+
+use super::{acl, config, functions};
+use crate::acl::Account;
+use crate::executor::admission::permissions;
+use crate::executor::consensus::{Drafted, amend, catch_up};
+use crate::executor::{CommandError, Control};
+use crate::node::Node;
+use crate::node::agreed::Agreed;
+use crate::node::clients::Client;
+use crate::redis_replication::inbound;
+use crate::regions::control;
+use crate::topology::{Common, Entries};
+
+/// A client that changes something for the whole cluster.
+pub(super) struct Proposer {
+    pub(super) node: Arc<Node>,
+    client: Arc<Client>,
+    account: Option<Arc<Account>>,
+    request: OwnedRequest,
+    resp: RespVersion,
+}
+
+impl Proposer {
+    pub(super) fn of(call: &Control<'_, '_>) -> Proposer {
+        let origin = &call.session.origin;
+        Proposer {
+            node: call.node.clone(),
+            client: origin.client.clone(),
+            account: origin.user.clone(),
+            request: call.request.into(),
+            resp: origin.resp,
+        }
+    }
+
+    /// Has the cluster agree on a change. `draft` makes it from the state of the node, and is called again whenever
+    /// another change came first.
+    pub(super) async fn agree<T>(
+        &self,
+        mut draft: impl FnMut(&Node) -> Drafted<T>,
+    ) -> Result<T, CommandError> {
+        let node = &*self.node;
+        let was_on = self.account.as_ref().is_some_and(|it| it.user().is_on);
+        // Without a majority, clients would otherwise wait for each other's refusals.
+        catch_up(node).await?;
+        // The semaphore is never closed.
+        let _turn = node.agreed.turn.acquire().await;
+        node.agreed.amending.store(self.client.id, Relaxed);
+        let draft = |node: &Node| {
+            let (mut entries, result) = draft(node)?;
+            acl::agreed::renew_default(node, &node.agreed.in_force(), &mut entries);
+            Ok((entries, result))
+        };
+        let result = amend(node, draft, || self.admit_again(was_on)).await;
+        node.agreed.amending.store(Agreed::NOBODY, Relaxed);
+        if let Some(own) = &self.account
+            && !(node.acl.get(own.name())).is_some_and(|it| Arc::ptr_eq(&it, own))
+        {
+            node.clients.kill(&self.client);
+        }
+        result
+    }
+
+    /// Checks the client's rights again: its node may have learned of their loss since the command arrived.
+    fn admit_again(&self, was_on: bool) -> Result<(), CommandError> {
+        match &self.account {
+            Some(account) if was_on && !account.user().is_on => Err(CommandError::line(
+                "NOPERM this user was disabled while the command waited",
+            )),
+            Some(account) => permissions::admit_again(&self.node, account, self.request.request()),
+            None => Ok(()),
+        }
+    }
+
+    /// Encodes the reply to the client.
+    pub(super) fn reply<T>(
+        &self,
+        result: Result<T, CommandError>,
+        write: impl FnOnce(&mut ReplyWriter<'_>, T),
+    ) -> Vec<u8> {
+        let mut out = Vec::new();
+        match result {
+            Ok(value) => write(&mut ReplyWriter::new(&mut out, self.resp), value),
+            Err(error) => return self.refusal(&error),
+        }
+        out
+    }
+
+    /// Encodes an error for the client.
+    pub(super) fn refusal(&self, error: &CommandError) -> Vec<u8> {
+        let mut out = Vec::new();
+        ReplyWriter::new(&mut out, self.resp).error(error.to_line());
+        out
+    }
+}
+
+/// Puts the agreed entries in force. Blocks on the disk, and must not be called by two threads at once.
+pub fn put_in_force(node: &Node, common: Arc<Common>) {
+    let earlier = node.agreed.in_force();
+    if common.revision > earlier.revision {
+        acl::agreed::put_in_force(node, &common, &earlier);
+        config::agreed::put_in_force(node, &common, &earlier);
+        functions::agreed::put_in_force(node, &common, &earlier);
+        inbound::plan::put_in_force(node, &common, &earlier);
+        control::storage::put_in_force(node, &common, &earlier);
+        node.engine
+            .set_sibling_databases(common.sibling_databases());
+        node.agreed.set_in_force(common);
+    }
+}
+
+/// Returns the changes that commands have made on this node alone, before its cluster agreed on such things.
+pub fn unshared(node: &Node, common: &Common) -> Entries {
+    let mut entries = Entries::new();
+    if let Some(own) = node.agreed.own() {
+        entries.extend(acl::agreed::changed_since(node, own));
+        entries.extend(config::agreed::changed_since(node, own));
+        entries.retain(|(topic, name), _| common.get(*topic, name).is_none());
+    }
+    let libraries = functions::agreed::unagreed(node, common);
+    entries.extend(functions::agreed::entries(libraries));
+    entries.extend(inbound::plan::unagreed(node, common));
+    entries.extend(control::storage::unagreed(node, common));
+    entries
+}
+
+/// Compares the agreed entries with the node's own files and flags, before it serves. Keeps their password, and warns
+/// of users and settings that are not as they say.
+pub fn compare_with_own(node: &Node) {
+    // Without an agreement, whatever differs is a command's change that a restart has kept.
+    let Some(own) = node.agreed.own().filter(|_| node.agreed.is_begun()) else {
+        return;
+    };
+    acl::agreed::keep_own_password(node, own);
+    let users = acl::agreed::changed_since(node, own).into_keys();
+    let (users, added): (Vec<_>, Vec<_>) =
+        users.partition(|(_, name)| own.users.contains_key(name));
+    if own.config.aclfile.is_some() && !added.is_empty() {
+        let names = added
+            .iter()
+            .map(|(_, name)| format!("'{}'", name.escape_ascii()));
+        tracing::warn!(
+            "the cluster has users that this node's aclfile lacks (ACL LOAD deletes them, ACL SAVE adds them): {}",
+            names.collect::<Vec<_>>().join(", ")
+        );
+    }
+    let settings = config::agreed::changed_since(node, own).into_keys();
+    let names: Vec<String> = (users.into_iter().chain(settings))
+        .map(|(topic, name)| format!("{topic:?} '{}'", name.escape_ascii()))
+        .collect();
+    if !names.is_empty() {
+        tracing::warn!(
+            "the cluster-wide configuration overrides this node's own files and flags (ACL and CONFIG SET change it): {}",
+            names.join(", ")
+        );
+    }
+}

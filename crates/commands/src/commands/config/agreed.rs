@@ -1,0 +1,112 @@
+//! Cluster-wide settings as entries of the cluster's agreement. A value is the text that `CONFIG GET` shows.
+
+use coterie_protocol::internal::REGIONS_VERSION;
+
+use super::changed;
+use crate::acl::{DEFAULT_USER, User};
+use crate::commands::acl;
+use crate::commands::agreement::Proposer;
+use crate::config::Config;
+use crate::executor::{CommandError, Control, Deferred};
+use crate::node::Node;
+use crate::node::agreed::Own;
+use crate::redis_replication::inbound;
+use crate::topology::{Common, Entries, Topic, conflicts, layout, leader_zone, region};
+
+/// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
+const PASSWORD: &str = "requirepass";
+
+/// Returns the proper name of a setting if it has an entry of its own.
+fn entry_name(name: &[u8]) -> Option<&'static str> {
+    Config::cluster_wide(name).filter(|name| *name != PASSWORD)
+}
+
+/// Returns the entries for those of the named settings that have one.
+fn entries<'n>(config: &Config, names: impl Iterator<Item = &'n [u8]>) -> Entries {
+    let values = names
+        .filter_map(entry_name)
+        .flat_map(|name| config.get(name.as_bytes()));
+    values
+        .map(|(name, value)| ((Topic::Setting, name.as_bytes().to_vec()), value.into()))
+        .collect()
+}
+
+/// Refuses settings that an older node would defeat: it hands the leadership back, and logs no expiries. One that is
+/// offline doesn't count, since its site may be lost.
+fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
+    let unset: [(&[u8], &[u8]); 2] = [(leader_zone::NAME, b""), (b"change-log-size", b"0")];
+    for (name, off) in unset {
+        let value = settings.get(&(Topic::Setting, name.to_vec()));
+        if value.is_some_and(|it| it[..] != *off)
+            && node
+                .others()
+                .is_some_and(|it| it.has_peer_before(REGIONS_VERSION))
+        {
+            return Err(CommandError::err(format!(
+                "A node runs a version without {}. Upgrade all nodes first",
+                name.escape_ascii()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Executes a `CONFIG SET` that names cluster-wide settings. Its other settings change once those are agreed.
+pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred, CommandError> {
+    let wanted = changed(&call.node.config.load(), pairs)?;
+    let mut names = pairs.iter().map(|(name, _)| *name);
+    let settings = entries(&wanted, names.clone());
+    check_versions(call.node, &settings)?;
+    let has_password = names.any(|name| Config::cluster_wide(name) == Some(PASSWORD));
+    let own = pairs.iter().filter(|(name, _)| entry_name(name).is_none());
+    let own: Vec<_> = own
+        .map(|(name, value)| (name.to_vec(), value.to_vec()))
+        .collect();
+    let draft = move |node: &Node| {
+        let mut entries = settings.clone();
+        if has_password {
+            let mut user = User::clone(&node.acl.default_account().user());
+            user.set_password(wanted.requirepass.expose().as_bytes());
+            entries.extend([acl::agreed::entry(DEFAULT_USER, &user, b"")]);
+        }
+        Ok((entries, ()))
+    };
+    let proposer = Proposer::of(call);
+    Ok(Box::pin(async move {
+        let set = proposer.agree(draft).await.and_then(|()| {
+            let own: Vec<_> = own
+                .iter()
+                .map(|(name, value)| (&name[..], &value[..]))
+                .collect();
+            proposer
+                .node
+                .change_config(|current| changed(current, &own))
+        });
+        proposer.reply(set, |reply, ()| reply.ok())
+    }))
+}
+
+/// Applies the settings that have changed since `earlier`.
+pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
+    let news = common.since(earlier, Topic::Setting);
+    let applied_elsewhere = [
+        inbound::plan::NAME.as_bytes(),
+        layout::NAME,
+        conflicts::NAME,
+        region::NAME.as_bytes(),
+    ];
+    for (name, value) in news.filter(|(name, _)| !applied_elsewhere.contains(name)) {
+        if let Err(error) = node.change_config(|current| current.set(&[(name, value)])) {
+            tracing::error!(%error, "this version can't apply a cluster-wide setting");
+        }
+    }
+}
+
+/// Returns the entries of the cluster-wide settings that were changed since the node's start.
+pub fn changed_since(node: &Node, own: &Own) -> Entries {
+    let now = node.config.load();
+    entries(
+        &now,
+        now.changed(&own.config).into_iter().map(str::as_bytes),
+    )
+}

@@ -1,0 +1,168 @@
+//! `CONFIG`: settings of the running server.
+
+pub(super) mod agreed;
+mod table;
+pub mod unsaved;
+
+use super::help;
+use super::report::totals::Totals;
+use crate::config::{Config, descriptors};
+use crate::engine::tiering::{TierRefusal, TierSettings};
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
+use crate::node::statistics::Baseline;
+use coterie_protocol::ReplyWriter;
+
+pub use table::COMMANDS;
+
+fn get(call: &mut Control<'_, '_>) -> CommandResult {
+    let config = call.node.config.load();
+    let mut found: Vec<(std::borrow::Cow<'static, str>, String)> = Vec::new();
+    for pattern in call.request.iter().skip(2) {
+        for (name, value) in config.get(pattern) {
+            // A linear search is enough, because the table of settings bounds the list.
+            let known =
+                |(other, _): &(std::borrow::Cow<'_, str>, _)| other.eq_ignore_ascii_case(&name);
+            if !found.iter().any(known) {
+                found.push((name, value));
+            }
+        }
+    }
+    call.reply.map(found.len());
+    for (name, value) in found {
+        call.reply.bulk(name.as_bytes());
+        call.reply.bulk(value.as_bytes());
+    }
+    Ok(())
+}
+
+fn set(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError> {
+    if !call.request.len().is_multiple_of(2) {
+        return Err(CommandError::Syntax);
+    }
+    let arguments: Vec<&[u8]> = call.request.iter().skip(2).collect();
+    let (pairs, _) = arguments.as_chunks::<2>();
+    let pairs: Vec<(&[u8], &[u8])> = pairs.iter().map(|[name, value]| (*name, *value)).collect();
+    check_tier_off(call, &pairs)?;
+    // Even the path in force has the files read again, as in Redis.
+    let mut names = pairs.iter().map(|(name, _)| name.to_ascii_lowercase());
+    let tls_setting = names.find(|name| name.starts_with(b"tls-"));
+    let renewal = call.node.certificates.get().zip(tls_setting);
+    let is_cluster_wide = |(name, _): &(&[u8], _)| Config::cluster_wide(name).is_some();
+    if call.node.agreed.is_begun() && pairs.iter().any(is_cluster_wide) {
+        if renewal.is_some() {
+            // Certificates are checked as they take effect, which is too late to undo an agreement.
+            return Err(CommandError::line(
+                "ERR CONFIG SET failed - TLS settings and cluster-wide settings can't be changed in one command",
+            ));
+        }
+        return agreed::set(call, &pairs).map(Some);
+    }
+    if renewal.is_some() && call.transaction.is_none() {
+        call.session.haste.allow_files()?;
+    }
+    call.node.change_config(|current| {
+        let config = changed(current, &pairs)?;
+        // Last, because it takes effect.
+        if let Some((certificates, name)) = &renewal {
+            certificates.configure(&config).map_err(|error| {
+                CommandError::err(format_args!(
+                    "CONFIG SET failed (possibly related to argument '{}') - Unable to update TLS configuration: \
+                     {error}",
+                    name.escape_ascii()
+                ))
+            })?;
+        }
+        Ok::<_, CommandError>(config)
+    })?;
+    call.reply.ok();
+    Ok(None)
+}
+
+/// Checks that all data fits in memory if these settings turn the disk tier off.
+fn check_tier_off(call: &mut Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> CommandResult {
+    let current = call.node.config.load_full();
+    let next = current.set(pairs).map_err(CommandError::err)?;
+    if !current.disk_tier || next.disk_tier {
+        return Ok(());
+    }
+    if call.transaction.is_some() {
+        return Err(refused_tier(TierRefusal::InTransaction));
+    }
+    // The check waits for the lock of each partition.
+    call.session.haste.allow_files()?;
+    let overhead = call.node.lasting_overhead();
+    (call.node.engine.check_fit(&next, overhead)).map_err(refused_tier)
+}
+
+fn refused_tier(refusal: TierRefusal) -> CommandError {
+    CommandError::err(format_args!(
+        "CONFIG SET failed (possibly related to argument 'disk-tier') - {refusal}"
+    ))
+}
+
+/// Returns the settings with new values, if the process can work with them.
+fn changed(current: &Config, pairs: &[(&[u8], &[u8])]) -> Result<Config, CommandError> {
+    let config = current.set(pairs).map_err(CommandError::err)?;
+    TierSettings::of(&config).check().map_err(refused_tier)?;
+    if config.maxclients != current.maxclients {
+        descriptors::allow_clients(&config).map_err(|few| {
+            CommandError::err(format_args!(
+                "CONFIG SET failed (possibly related to argument 'maxclients') - The operating system is \
+                 not able to handle the specified number of clients, try with {}",
+                few.clients
+            ))
+        })?;
+    }
+    Ok(config)
+}
+
+fn reset_statistics(call: &mut Control<'_, '_>) -> CommandResult {
+    let totals = Totals::gather(call.node, call.view(), call.now_ms);
+    let (link_input, link_output) = call.node.link_bytes();
+    call.node.feeds.reset_counters();
+    call.node.statistics.reset(Baseline {
+        expired: totals.expired,
+        expired_fields: totals.expired_fields,
+        evicted_scripts: call.node.scripts.evicted(),
+        reclaimed: call.node.engine.reclaimed().1,
+        link_input,
+        link_output,
+    });
+    call.node.slot_loads.reset();
+    call.reply.ok();
+    Ok(())
+}
+
+fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let (node, resp) = (call.node.clone(), call.session.origin.resp);
+    Ok(Box::pin(async move {
+        let write = move || node.rewrite_config().map(|()| unsaved::note_rewrite(&node));
+        let written = tokio::task::spawn_blocking(write).await;
+        let mut out = Vec::new();
+        let mut reply = ReplyWriter::new(&mut out, resp);
+        match written {
+            Ok(Ok(())) => reply.ok(),
+            Ok(Err(error)) => reply.error_display(format_args!("ERR {error}")),
+            Err(error) => reply.error_display(format_args!("ERR Rewriting config file: {error}")),
+        }
+        out
+    }))
+}
+
+fn help(call: &mut Control<'_, '_>) -> CommandResult {
+    help::help(
+        call.reply,
+        "CONFIG",
+        &[
+            "GET <pattern> [<pattern> ...]",
+            "    List the settings whose names match a pattern, with their values.",
+            "SET <name> <value> [<name> <value> ...]",
+            "    Change settings, all of them or none.",
+            "RESETSTAT",
+            "    Set the counters of INFO back to zero.",
+            "REWRITE",
+            "    Write the settings in force to the configuration file.",
+        ],
+    );
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! The `conflicts` field of `COTERIE.POLICY`: whether a database keeps concurrent values as siblings.
+
+use coterie_protocol::internal::SIBLINGS_VERSION;
+use coterie_protocol::{DatabaseId, Epoch, ReplyWriter};
+
+use crate::commands::agreement::Proposer;
+use crate::executor::consensus::refusal;
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
+use crate::node::Node;
+use crate::node::cluster_view::{Proposal, ProposalError};
+use crate::topology::Policy;
+
+/// Removes the field from the names and values of a change. Returns whether it asks for siblings, if it is there.
+pub(super) fn take(words: &mut Vec<&[u8]>) -> Result<Option<bool>, CommandError> {
+    let (mut keeps, mut others) = (None, Vec::new());
+    for pair in words.chunks(2) {
+        match pair {
+            [name, value] if name.eq_ignore_ascii_case(b"conflicts") => keeps = Some(parse(value)?),
+            _ => others.extend_from_slice(pair),
+        }
+    }
+    *words = others;
+    Ok(keeps)
+}
+
+fn parse(value: &[u8]) -> Result<bool, CommandError> {
+    match value.to_ascii_lowercase().as_slice() {
+        b"siblings" => Ok(true),
+        b"last-write-wins" => Ok(false),
+        _ => Err(CommandError::line(
+            "ERR conflicts must be one of last-write-wins, siblings",
+        )),
+    }
+}
+
+/// Writes the field of a database that keeps siblings. Others lack it, so that older nodes accept their policies.
+pub(super) fn write_field(reply: &mut ReplyWriter<'_>) {
+    reply.bulk(b"conflicts");
+    reply.bulk(b"siblings");
+}
+
+/// Checks that a database with this policy can keep siblings.
+pub(super) fn check(database: Option<DatabaseId>, policy: Policy) -> CommandResult {
+    match database {
+        None => Err(CommandError::line(
+            "ERR 'conflicts siblings' applies to a numbered database, not to DEFAULT",
+        )),
+        Some(_) if !policy.merges() => Err(CommandError::line(
+            "ERR Only an eventually consistent database keeps siblings. Add 'consistency available', or \
+             'conflicts last-write-wins' to keep only the newest value of each key",
+        )),
+        Some(_) => Ok(()),
+    }
+}
+
+/// Checks that no member would go on overwriting concurrent values.
+fn check_members(node: &Node) -> CommandResult {
+    let replication = node.replication();
+    let replication = replication.filter(|it| it.routes().topology.has_grown());
+    let replication = replication.ok_or(CommandError::line(
+        "ERR This server is standalone, and 'conflicts siblings' needs a cluster",
+    ))?;
+    let topology = &replication.routes().topology;
+    match replication.older_than(SIBLINGS_VERSION, topology) {
+        Some(member) => Err(CommandError::err(format_args!(
+            "Node {member} is offline or runs a version without siblings. Start, upgrade or remove it first"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Sets the policy of a database that begins or ceases to keep siblings.
+pub(super) fn switch(
+    call: &Control<'_, '_>,
+    database: DatabaseId,
+    policy: Policy,
+    keeps: bool,
+) -> Result<Deferred, CommandError> {
+    if keeps {
+        check_members(call.node)?;
+    }
+    let proposer = Proposer::of(call);
+    Ok(Box::pin(async move {
+        let epoch = agree(&proposer, database, policy, keeps).await;
+        proposer.reply(epoch, |reply, epoch| reply.integer(epoch.0 as i64))
+    }))
+}
+
+/// Makes two changes, in such an order that a database with siblings is always eventually consistent.
+async fn agree(
+    proposer: &Proposer,
+    database: DatabaseId,
+    policy: Policy,
+    keeps: bool,
+) -> Result<Epoch, CommandError> {
+    let cluster = proposer.node.cluster().ok_or_else(ProposalError::no_member);
+    let cluster = cluster.map_err(refusal)?;
+    let draft = move |node: &Node| Ok((node.agreed.in_force().with_siblings(database, keeps), ()));
+    let proposal = Proposal::SetPolicy(database, policy);
+    if keeps {
+        let epoch = cluster.propose(proposal).await.map_err(refusal)?;
+        proposer.agree(draft).await.map_err(|it| partly(&it))?;
+        Ok(epoch.max(cluster.topology().epoch))
+    } else {
+        proposer.agree(draft).await?;
+        let epoch = cluster.propose(proposal).await;
+        epoch.map_err(|it| partly(&refusal(it)))
+    }
+}
+
+/// Returns the error of the second change, which must not claim that nothing was done (I3).
+fn partly(cause: &CommandError) -> CommandError {
+    refusal(ProposalError::Unknown(format!(
+        "The policy was changed only in part, so repeat the command. The rest failed with: {}",
+        String::from_utf8_lossy(&cause.to_line())
+    )))
+}

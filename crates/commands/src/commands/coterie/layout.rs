@@ -1,0 +1,96 @@
+//! `COTERIE.LAYOUT`: whether all partitions share one leader.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::topology::view_for_client;
+use crate::commands::agreement::Proposer;
+use crate::config::{Layout, Redirect};
+use crate::executor::consensus::Drafted;
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
+use crate::node::Node;
+use crate::node::cluster_view::LayoutStatus;
+use crate::replication::Replication;
+use crate::topology::{Topic, layout};
+
+/// Longest time that the reply to a change waits until this node has applied it.
+const APPLIED_WITHIN: Duration = Duration::from_secs(5);
+
+const HELP: &[&str] = &[
+    "GET",
+    "    Return the layout of the cluster.",
+    "    Reply: a map of the `configured` layout, the `effective` one (`single` or `sharded`), its",
+    "    `state` (`moving`, `electing` or `stable`), and the address of the `leader` of all",
+    "    partitions, or null.",
+    "SET SINGLE|SHARDED|AUTO",
+    "    Start changing the layout of the cluster. This is refused during an upgrade from a version",
+    "    without layouts.",
+    "    Reply: OK.",
+];
+
+pub fn help(call: &mut Control<'_, '_>) -> CommandResult {
+    super::super::help::help(call.reply, "COTERIE.LAYOUT", HELP);
+    Ok(())
+}
+
+pub fn get(call: &mut Control<'_, '_>) -> CommandResult {
+    let status = LayoutStatus::of(call.node, &view_for_client(call));
+    call.reply.map(4);
+    call.reply.bulk(b"configured");
+    call.reply.bulk_display(status.configured);
+    call.reply.bulk(b"effective");
+    call.reply.bulk_display(status.effective);
+    call.reply.bulk(b"state");
+    call.reply.bulk_display(status.state.as_str());
+    call.reply.bulk(b"leader");
+    match status.leader {
+        Some(address) => call.reply.bulk_display(address),
+        None => call.reply.null(),
+    }
+    Ok(())
+}
+
+pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let wanted = Layout::named(call.request.arg(2))
+        .ok_or_else(|| CommandError::err("layout must be one of single, sharded, auto"))?;
+    let replication = call.node.replication();
+    let replication = replication.filter(|it| it.routes().topology.has_grown());
+    let replication = replication.cloned().ok_or_else(|| {
+        CommandError::err(
+            "This server is standalone; its setting 'layout' applies when another node joins",
+        )
+    })?;
+    // An older Raft leader may not even answer the request that precedes the draft.
+    check_members(&replication)?;
+    let proposer = Proposer::of(call);
+    Ok(Box::pin(async move {
+        let set = proposer.agree(|node| draft(node, &replication, wanted));
+        let set = set.await;
+        let revision = proposer.node.agreed.in_force().revision;
+        let _late = timeout(APPLIED_WITHIN, replication.reached_revision(revision)).await;
+        proposer.reply(set, |reply, ()| reply.ok())
+    }))
+}
+
+fn draft(node: &Node, replication: &Replication, wanted: Layout) -> Drafted<()> {
+    check_members(replication)?;
+    let mut entries = layout::entries(wanted);
+    let redirect = node.config.load().redirect;
+    if wanted == Layout::Auto && redirect == Redirect::Moved {
+        // The planner sees only cluster-wide settings, and this one may come from a file or a flag.
+        let name = (Topic::Setting, layout::REDIRECT.into());
+        entries.insert(name, redirect.as_str().into());
+    }
+    Ok((entries, ()))
+}
+
+fn check_members(replication: &Replication) -> CommandResult {
+    let topology = &replication.routes().topology;
+    match replication.without_layouts(topology) {
+        Some(member) if !topology.uses_layouts() => Err(CommandError::err(format_args!(
+            "Node {member} is offline or runs a version without layouts. Start, upgrade or remove it first"
+        ))),
+        _ => Ok(()),
+    }
+}

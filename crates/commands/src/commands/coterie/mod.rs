@@ -1,0 +1,98 @@
+//! `COTERIE.…`: commands that Redis does not have, for consistency and policies, the members, the topology, and backups.
+
+mod backup;
+mod conflicts;
+mod consistency;
+mod layout;
+mod load;
+mod native;
+mod node;
+mod policy;
+mod recover;
+pub(super) mod table;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+use coterie_protocol::{ReplyWriter, RespVersion};
+
+use crate::executor::{CommandError, CommandResult, Control, Deferred};
+use crate::node::cluster_view::{Proposal, ProposalError};
+
+pub use table::COMMANDS;
+pub use topology::write as write_topology;
+
+const HELP: &[&str] = &[
+    "COTERIE.BACKUP HELP",
+    "    List the subcommands that coterie-ctl uses for backups.",
+    "COTERIE.CONSISTENCY [READ <quorum>] [WRITE <quorum>]",
+    "    Set the quorums of this connection: `one`, `majority`, `all` or a number. A write to a",
+    "    strict database always needs at least a majority.",
+    "    Reply: OK. Without arguments, a map of `read` and `write` (a quorum or `default`) and",
+    "    `local-reads` (`yes` after READONLY).",
+    "COTERIE.CONSISTENCY DEFAULT",
+    "    Use the quorums of each database's policy again.",
+    "    Reply: OK.",
+    "COTERIE.LAYOUT HELP",
+    "    List the subcommands that show and change whether all partitions share one leader.",
+    "COTERIE.NATIVE",
+    "    Switch this connection to the binary protocol of the native client. It keeps its user.",
+    "    Any user that has logged in may do so.",
+    "    Reply: the newest version of that protocol and the ID of this node, in one string.",
+    "COTERIE.NODE HELP",
+    "    List the subcommands that manage nodes.",
+    "COTERIE.POLICY HELP",
+    "    List the subcommands that manage the replication policies of databases.",
+    "COTERIE.REGION HELP",
+    "    List the subcommands that manage a standby cluster in another region.",
+    "COTERIE.REGIONLINK (HELLO | ACK) <message>",
+    "    Begin or acknowledge the stream of changes to a standby. Only its nodes send this.",
+    "    Reply: compressed frames of changes after HELLO, and none to ACK.",
+    "COTERIE.TOPOLOGY",
+    "    Return the nodes, the replicas of every partition and the state of rebalancing.",
+    "    Reply: a topology map.",
+    "COTERIE.WAITREGION <timeout>",
+    "    Wait until the standby region has committed every write that this cluster has acknowledged.",
+    "    The timeout is in milliseconds; 0 waits forever.",
+    "    Reply: 1 if it has, or 0 after the timeout or a change of roles.",
+    "COTERIE.WAITREPLICAS <numreplicas> <timeout>",
+    "    Wait until this many Redis replicas of this node have every write that the cluster has",
+    "    acknowledged. The timeout is in milliseconds; 0 waits forever.",
+    "    Reply: the number of Redis replicas that have those writes.",
+    "COTERIE.WATCH <cursor> [KEY <key> | PREFIX <prefix>] [BLOCK <milliseconds>]",
+    "    Return the next committed changes of a key, a prefix or the selected database. The first",
+    "    cursor is `now` or `snapshot`. BLOCK waits for changes; 0 waits forever.",
+    "    Reply: an array of the next cursor and an array of events, each of which is a map.",
+];
+
+fn help(call: &mut Control<'_, '_>) -> CommandResult {
+    super::help::help(call.reply, "COTERIE", HELP);
+    Ok(())
+}
+
+/// Proposes a change of the topology. The reply is the epoch in which it was agreed on.
+fn propose(call: &Control<'_, '_>, change: Proposal) -> Result<Deferred, CommandError> {
+    let resp = call.session.origin.resp;
+    let cluster = call.node.cluster().ok_or_else(|| {
+        CommandError::err("This node is not part of a cluster; its settings define its policy")
+    })?;
+    let agreed = cluster.propose(change);
+    Ok(Box::pin(async move {
+        let answer = agreed.await.map(|epoch| epoch.0);
+        encode(resp, &answer)
+    }))
+}
+
+fn encode(resp: RespVersion, answer: &Result<u64, ProposalError>) -> Vec<u8> {
+    let mut out = Vec::new();
+    let mut reply = ReplyWriter::new(&mut out, resp);
+    match answer {
+        Ok(epoch) => reply.integer(*epoch as i64),
+        Err(error) => reply.error_display(error),
+    }
+    out
+}
+
+fn yes_or_no(value: bool) -> &'static str {
+    if value { "yes" } else { "no" }
+}

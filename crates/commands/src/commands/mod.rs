@@ -1,0 +1,62 @@
+//! Redis commands: a folder or file for each family, with its handlers and its part of the command table.
+
+mod acl;
+pub mod agreement;
+mod bitmaps;
+mod client;
+mod cluster;
+pub mod command;
+pub mod config;
+mod connection;
+mod coterie;
+mod debug;
+pub(crate) mod dump;
+mod expiry;
+mod functions;
+mod geo;
+mod hashes;
+mod help;
+mod hot_keys;
+mod hyperloglog;
+mod info;
+mod items;
+mod keys;
+mod latency;
+mod lists;
+mod long_double;
+mod memory;
+mod modules;
+mod object;
+mod psync;
+mod pubsub;
+mod region;
+mod region_link;
+pub mod replicaof;
+pub mod report;
+mod sampling;
+mod scan;
+mod scripts;
+mod sentinel;
+mod server;
+mod sets;
+mod slowlog;
+mod sort;
+mod sorted_sets;
+mod streams;
+mod strings;
+pub mod table;
+mod timeout;
+mod transactions;
+mod value;
+mod wait;
+mod watch;
+
+pub use acl::configured_users;
+pub use acl::{known_commands, load_at_start as load_users};
+pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
+pub use cluster::cluster_info;
+pub use coterie::write_topology;
+pub use functions::{
+    hear as hear_of_library, open as open_functions, tell_again as tell_of_libraries,
+};
+pub use sentinel::announce_masters;

@@ -1,0 +1,93 @@
+//! `COTERIE.WATCH`: returns the committed changes after a cursor.
+
+use coterie_protocol::watch::Page;
+use tokio::time::Instant;
+
+use super::timeout::milliseconds;
+use crate::changes::Keys;
+use crate::changes::watch::poll::{Timeout, poll};
+use crate::changes::watch::{Selection, admit_key};
+use crate::executor::blocking::{Absence, UNBLOCKED, ended};
+use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler};
+use crate::executor::{CommandError, Control, Deferred, reply, reply_limit};
+use crate::node::blocked::End;
+use crate::replication::aside::aside;
+
+/// Largest page that is encoded on the connection's thread.
+const INLINE_BYTES: usize = 256 << 10;
+
+const KEYS: &[Argument] = &[
+    Argument::new("key", "string").after("KEY"),
+    Argument::new("prefix", "string").after("PREFIX"),
+];
+
+/// The family's part of the command table. It declares no key, since any node serves any watch.
+pub static COMMANDS: &[CommandSpec] = &[CommandSpec {
+    name: "coterie.watch",
+    arity: -2,
+    handler: Handler::Deferred(watch),
+    flags: Flags::READONLY
+        .union(Flags::BLOCKING)
+        .union(Flags::NOSCRIPT)
+        .union(Flags::NO_MULTI),
+    tips: &["nondeterministic_output"],
+    docs: Docs {
+        summary: "Returns the committed changes of a key, a prefix or the database after a cursor.",
+        group: "generic",
+        complexity: "O(N) where N is the number of changes after the cursor.",
+        arguments: &[
+            Argument::new("cursor", "string"),
+            Argument::one_of("selection", KEYS).optional(),
+            Argument::new("milliseconds", "integer")
+                .after("BLOCK")
+                .optional(),
+        ],
+        ..Docs::NEW
+    },
+    ..CommandSpec::NEW
+}];
+
+fn watch(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let request = call.request;
+    let (mut keys, mut timeout) = (Keys::All, None);
+    for index in (2..request.len()).step_by(2) {
+        let is = |name: &str| request.arg(index).eq_ignore_ascii_case(name.as_bytes());
+        match request.get(index + 1) {
+            Some(key) if is("KEY") && keys == Keys::All => keys = Keys::One(key.to_vec()),
+            Some(prefix) if is("PREFIX") && keys == Keys::All => {
+                keys = Keys::Prefix(prefix.to_vec())
+            }
+            Some(time) if is("BLOCK") && timeout.is_none() => timeout = Some(block(call, time)?),
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    let (node, origin) = (call.node.clone(), call.session.origin.clone());
+    let selection = Selection {
+        database: origin.database,
+        keys,
+        account: origin.user.clone(),
+    };
+    admit_key(&node, call.session, &selection)?;
+    let cursor = request.arg(1).to_vec();
+    let (resp, limit) = (origin.resp, reply_limit::of_clients(&node.config.load()));
+    let encode = move |page: Page| reply_limit::build(resp, limit, |reply| page.write(reply));
+    Ok(Box::pin(async move {
+        match poll(&node, &origin.client, selection, &cursor, timeout).await {
+            Ok(page) if page.size() <= INLINE_BYTES => encode(page),
+            Ok(page) => aside(move || encode(page)).await,
+            Err(error) => reply::error(resp, &error.to_line()),
+        }
+    }))
+}
+
+/// Registers the client as blocked, so that `CLIENT UNBLOCK` finds it.
+fn block(call: &Control<'_, '_>, time: &[u8]) -> Result<Timeout, CommandError> {
+    let time = milliseconds(time)?;
+    let absence = Absence::of(call.node, call.session.origin.clone(), call.request.into());
+    Ok(Box::pin(async move {
+        match ended(&absence, time.and_then(|it| Instant::now().checked_add(it))).await {
+            End::Unblocked => Err(CommandError::Bytes(UNBLOCKED.to_vec())),
+            _ => Ok(()),
+        }
+    }))
+}

@@ -1,0 +1,226 @@
+//! Loads Redis' files into a node that has no clients yet.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+
+use coterie_protocol::{DatabaseId, OwnedRequest};
+use tokio::runtime::Runtime;
+
+use super::replay::{LONG_AGO_MS, Replay, count_from_now};
+use super::report::shown;
+use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snapshot};
+use crate::commands::dump::loader::{KeyLoader, NotLoaded};
+use crate::node::Node;
+use crate::node::checkpoints::is_checkpoint_due;
+use crate::rdb::file::Item;
+use crate::wal::NoRoom;
+
+/// Most threads that store keys. They share the end of the log.
+const THREADS_MAX: usize = 4;
+
+/// The losses that are accepted.
+#[derive(Clone, Copy, Debug)]
+pub struct Accepted {
+    /// Keys, commands and libraries that can't be taken over.
+    pub unsupported: bool,
+    /// The command or transaction within which the last file ends.
+    pub cut_off: bool,
+}
+
+/// Is told how many bytes have been loaded.
+pub type Progress<'p> = &'p mut (dyn FnMut(u64) + Send);
+
+struct Load<'a> {
+    node: &'a Arc<Node>,
+    runtime: Runtime,
+    replay: Replay<'a>,
+    /// The time at which keys expire or not.
+    now_ms: u64,
+    progress: Progress<'a>,
+    /// Size of the files before the present one.
+    done_bytes: u64,
+    report: Report,
+}
+
+/// Loads the files, on a thread outside any runtime. If commands were replayed, only a checkpoint makes the data last.
+pub fn load(
+    node: &Arc<Node>,
+    source: &Source,
+    accepted: Accepted,
+    progress: Progress<'_>,
+) -> Result<Report, ImportError> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let mut load = Load {
+        node,
+        runtime: runtime
+            .enable_time()
+            .build()
+            .map_err(ImportError::storage)?,
+        replay: Replay::new(node),
+        now_ms: match source.is_log {
+            true => LONG_AGO_MS,
+            false => node.now_ms(),
+        },
+        progress,
+        done_bytes: 0,
+        report: Report::default(),
+    };
+    for (index, (path, bytes)) in source.files.iter().enumerate() {
+        let has_snapshot = !source.is_log || begins_with_snapshot(path)?;
+        let offset = has_snapshot.then(|| load.snapshot(path)).transpose()?;
+        if source.is_log {
+            let is_last = index + 1 == source.files.len();
+            load.commands(path, offset.unwrap_or(0), is_last, accepted)?;
+        }
+        load.done_bytes += bytes;
+    }
+    if !accepted.unsupported && !load.report.left_out.is_empty() {
+        return Err(ImportError::Unsupported(load.report.unsupported()));
+    }
+    if load.report.commands > 0 {
+        count_from_now(node).map_err(ImportError::storage)?;
+    }
+    Ok(load.report)
+}
+
+impl Load<'_> {
+    /// Loads an RDB file. Returns its length.
+    fn snapshot(&mut self, path: &Path) -> Result<u64, ImportError> {
+        let snapshot = Snapshot::open_in_parts(path, self.node.engine.tiering().is_on())?;
+        let (node, now_ms, done_bytes) = (&**self.node, self.now_ms, self.done_bytes);
+        let threads = node.config.load().thread_count().min(THREADS_MAX);
+        let progress = &mut *self.progress;
+        let shares = thread::scope(|scope| {
+            let others: Vec<_> = (1..threads)
+                .map(|_| scope.spawn(|| store_share(node, &snapshot, now_ms, &mut |_| {})))
+                .collect();
+            let mut tell = |bytes| progress(done_bytes + bytes);
+            let mut shares = vec![store_share(node, &snapshot, now_ms, &mut tell)];
+            shares.extend(others.into_iter().map(joined));
+            shares
+        });
+        for share in shares {
+            let (report, libraries) = share?;
+            self.report.add(report);
+            libraries.iter().for_each(|code| self.library(code));
+        }
+        Ok(snapshot.offset())
+    }
+
+    fn library(&mut self, code: &[u8]) {
+        let request = OwnedRequest::new(&[&b"FUNCTION"[..], b"LOAD", b"REPLACE", code]);
+        let loading = self.replay.run(DatabaseId::DEFAULT, request.request());
+        if let Err(error) = self.runtime.block_on(loading) {
+            let heading = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
+            let example = || format!("\"{}\" ({})", shown(heading), shown(error.as_bytes()));
+            self.report.leave_out("libraries".to_owned(), 1, example);
+        }
+    }
+
+    fn commands(
+        &mut self,
+        path: &Path,
+        from: u64,
+        is_last: bool,
+        accepted: Accepted,
+    ) -> Result<(), ImportError> {
+        let mut told = 0;
+        let cut = append_only::read(path, from, |logged| {
+            let (database, offset) = (database_of(self.node, logged.database)?, logged.offset);
+            self.report.commands += 1;
+            let running = self.replay.run(database, logged.request);
+            if let Err(error) = self.runtime.block_on(running) {
+                // A full disk is no property of the command, and must not be skipped.
+                if let Err(error @ NoRoom::Failed(_)) = self.node.engine.log().room(0) {
+                    return Err(ImportError::storage(error));
+                }
+                let name = shown(logged.request.name()).to_uppercase();
+                let error = shown(error.split(", with args").next().unwrap_or("").as_bytes());
+                let example = || format!("at byte {offset} of {} ({error})", path.display());
+                (self.report).leave_out(format!("commands {name}"), 1, example);
+            }
+            if offset >= told + (1 << 20) {
+                told = offset;
+                free_disk_space(self.node)?;
+                (self.progress)(self.done_bytes + offset);
+            }
+            Ok(())
+        })?;
+        let Some(offset) = cut else { return Ok(()) };
+        let path = path.to_owned();
+        if !(is_last && accepted.cut_off) {
+            return Err(ImportError::CutOff {
+                path,
+                offset,
+                is_last,
+            });
+        }
+        self.report.cut_off = Some((path, offset));
+        Ok(())
+    }
+}
+
+/// Makes a checkpoint if one is due. With the disk tier, the log would otherwise become a second copy of all data.
+fn free_disk_space(node: &Node) -> Result<(), ImportError> {
+    let engine = &node.engine;
+    if engine.tiering().is_on()
+        && is_checkpoint_due(node)
+        && let Ok(claim) = engine.checkpoints().claim()
+    {
+        node.checkpoint_scheduled.store(false, Relaxed);
+        engine
+            .checkpoint_with(claim, &mut || {})
+            .map_err(ImportError::storage)?;
+    }
+    Ok(())
+}
+
+/// Returns the result of a thread, or passes its panic on.
+pub fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+    let result = thread.join();
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Stores the keys of the batches that this thread gets. Returns what else they have, and their libraries.
+fn store_share(
+    node: &Node,
+    snapshot: &Snapshot,
+    now_ms: u64,
+    progress: Progress<'_>,
+) -> Result<(Report, Vec<Vec<u8>>), ImportError> {
+    let mut loader = KeyLoader::new(node, now_ms);
+    let (mut report, mut libraries) = (Report::default(), Vec::new());
+    let failed = |error| match error {
+        NotLoaded::Damaged(error) => snapshot.damaged(error),
+        NotLoaded::Databases { used, configured } => ImportError::Databases { used, configured },
+        other => ImportError::storage(other),
+    };
+    snapshot.read(|items| {
+        let keys = loader.sort(items).map_err(failed)?;
+        let stored = keys.groups().try_for_each(|group| loader.put_all(group));
+        stored.map_err(failed)?;
+        for item in items {
+            match item {
+                Item::Key(_) => {}
+                Item::Library(code) => libraries.push(code.to_vec()),
+                other => report.note(other),
+            }
+        }
+        if let Some(Item::Key(key)) = items.last() {
+            progress(key.offset);
+        }
+        free_disk_space(node)
+    })?;
+    report.expired = loader.expired;
+    Ok((report, libraries))
+}
+
+fn database_of(node: &Node, used: u64) -> Result<DatabaseId, ImportError> {
+    let configured = node.engine.store().databases();
+    match u16::try_from(used) {
+        Ok(number) if u32::from(number) < configured => Ok(DatabaseId(number)),
+        _ => Err(ImportError::Databases { used, configured }),
+    }
+}

@@ -1,0 +1,68 @@
+//! Loads the RDB and append-only files of Redis and Valkey: at a node's first start, or for `coterie-ctl import`.
+
+mod append_only;
+mod error;
+mod first_start;
+mod load;
+mod replay;
+mod report;
+mod snapshot;
+mod source;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::clock::Clock;
+use crate::commands::known_commands;
+use crate::config::{Config, Durability};
+use crate::engine::tiering::TierOptions;
+use crate::engine::{Engine, EngineOptions};
+use crate::node::{Node, tiering};
+
+pub use error::ImportError;
+pub use first_start::FirstStart;
+pub use first_start::NotStarted;
+pub use load::{Accepted, Progress};
+pub use report::Report;
+pub use snapshot::Snapshot;
+pub use source::{Source, begins_with_snapshot};
+
+/// Loads files into a node that serves nobody, so that its keys can be copied. Its log goes into `scratch`, an empty
+/// directory. Call outside a runtime.
+///
+/// # Errors
+/// The files are damaged, or more would be lost than is accepted.
+pub fn load_aside(
+    source: &Source,
+    (scratch, databases): (&Path, u32),
+    accepted: Accepted,
+    progress: Progress<'_>,
+) -> Result<(Arc<Node>, Report), ImportError> {
+    load_aside_within(source, (scratch, databases), 0, accepted, progress)
+}
+
+/// As [`load_aside`], but values beyond `memory_bytes` go to disk, unless that is 0. They can be read while `scratch` exists.
+///
+/// # Errors
+/// As for [`load_aside`].
+pub fn load_aside_within(
+    source: &Source,
+    (scratch, databases): (&Path, u32),
+    memory_bytes: u64,
+    accepted: Accepted,
+    progress: Progress<'_>,
+) -> Result<(Arc<Node>, Report), ImportError> {
+    let mut config = Config::default();
+    (config.dir, config.databases) = (scratch.to_owned(), databases);
+    (config.disk_tier, config.maxmemory) = (memory_bytes > 0, memory_bytes);
+    config.durability = Durability::Os;
+    config.log_segment_size = 8 << 20;
+    let options = EngineOptions::of(&config).expect("the default number of partitions");
+    let (engine, _) = Engine::open_tiered(options, None, TierOptions::of(&config))
+        .map_err(ImportError::storage)?;
+    let node = Node::new(engine, config, Clock::System, known_commands());
+    tiering::start(&node).map_err(ImportError::storage)?;
+    let report = load::load(&node, source, accepted, progress);
+    node.engine.close().map_err(ImportError::storage)?;
+    Ok((node, report?))
+}

@@ -1,0 +1,57 @@
+//! Neighbours in a pipeline that are executed under one lock.
+
+use std::sync::Arc;
+
+use coterie_protocol::OwnedRequest;
+
+use super::{durable_node, session};
+use crate::executor::Haste;
+use crate::executor::batch::Batch;
+use crate::executor::local::pipelined::execute_series;
+use crate::executor::prefetch::prepare;
+use crate::executor::session::Session;
+use crate::node::Node;
+use crate::store::Prefetch;
+
+/// Returns the number of executed requests, and their session.
+fn run(node: &Arc<Node>, lines: &[&str]) -> (usize, Session) {
+    let owned = |line: &&str| OwnedRequest::new(&Vec::from_iter(line.split(' ')));
+    let owned = Vec::from_iter(lines.iter().map(owned));
+    let (mut session, mut keys) = (session(1), Prefetch::new(node.engine.store()));
+    session.haste = Haste::Shared;
+    let database = session.origin.database;
+    let requests =
+        (owned.iter()).map(|it| (it.request(), prepare(&mut keys, database, it.request())));
+    let (out, batch) = ((&mut Vec::new(), usize::MAX), &mut Batch::begin(node));
+    (
+        execute_series(node, &mut session, requests, out, batch),
+        session,
+    )
+}
+
+#[test]
+fn with_always_replies_wait_for_all_that_they_have_changed_or_seen() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = durable_node(directory.path());
+    for lines in [
+        ["INCR a", "INCR a", "GET a"],
+        ["GET a", "INCR b", "LPOP b"],
+        ["GET a"; 3],
+    ] {
+        let (executed, session) = run(&node, &lines);
+        let awaited = session.outstanding.barrier.local().synced;
+        assert_eq!((executed, awaited), (3, Some(node.engine.log().appended())));
+    }
+    node.engine.close().unwrap();
+}
+
+#[test]
+fn it_ends_behind_the_neighbour_that_exceeds_the_memory_limit() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = durable_node(directory.path());
+    let mut config = (**node.config.load()).clone();
+    config.maxmemory = node.engine.store().allocated_bytes() as u64 + 1;
+    node.config.store(config.into());
+    assert_eq!(run(&node, &["INCR a"; 3]).0, 1);
+    node.engine.close().unwrap();
+}

@@ -1,0 +1,149 @@
+//! Rules for the descriptions of commands, so that a new command can't leak a secret, skip a check or run twice by
+//! mistake.
+
+use coterie_protocol::OwnedRequest;
+
+use crate::commands::table::register;
+use crate::executor::spec::{
+    Argument, Channels, CommandSpec, Flags, Handler, KeyFlags, Keys, Parts, Plain, Secrets,
+};
+use crate::executor::table;
+
+fn all() -> impl Iterator<Item = &'static CommandSpec> {
+    register();
+    table::all().iter().map(|command| command.spec)
+}
+
+/// Returns whether the documentation of arguments has a name that contains this word.
+fn names(arguments: &[Argument], word: &str) -> bool {
+    arguments
+        .iter()
+        .any(|it| it.name.contains(word) || names(it.arguments, word))
+}
+
+fn takes_arguments(spec: &CommandSpec) -> bool {
+    let is_container = matches!(spec.handler, Handler::Container);
+    !is_container && spec.arity != spec.first_argument() as i32
+}
+
+#[test]
+fn what_may_carry_a_secret_says_which() {
+    for spec in all().filter(|spec| takes_arguments(spec)) {
+        let may_carry_some = spec.flags.intersects(Flags::ADMIN | Flags::NO_AUTH);
+        let is_said = spec.secrets != Secrets::Unsaid;
+        assert!(is_said || !may_carry_some, "{}", spec.name);
+        let is_password = ["password", "secret"].map(|word| names(spec.docs.arguments, word));
+        let has_some = !matches!(spec.secrets, Secrets::Unsaid | Secrets::None);
+        assert!(has_some || is_password == [false; 2], "{}", spec.name);
+    }
+}
+
+#[test]
+fn what_names_channels_says_which_need_a_right() {
+    for spec in all().filter(|spec| takes_arguments(spec)) {
+        let is_about_some =
+            spec.flags.contains(Flags::PUBSUB) || names(spec.docs.arguments, "channel");
+        let is_said = spec.channels != Channels::Unsaid;
+        assert_eq!(is_said, is_about_some, "{}", spec.name);
+    }
+}
+
+#[test]
+fn a_row_that_says_nothing_hides_and_forbids() {
+    let words = OwnedRequest::new(&["new|command", "word", "a", "b"]);
+    let new = CommandSpec {
+        name: "new|command",
+        flags: Flags::ADMIN.union(Flags::PUBSUB),
+        ..CommandSpec::NEW
+    };
+    assert_eq!(new.secret_arguments(), Secrets::From(2));
+    assert_eq!(new.channels_of(words.request()), (2..4, true));
+    assert!(!new.is_plain(words.request()) && new.parts == Parts::Refused);
+    let plain = CommandSpec {
+        flags: Flags::READONLY,
+        ..new
+    };
+    assert_eq!(plain.secret_arguments(), Secrets::None);
+    assert_eq!(plain.channels_of(words.request()).0, 0..0);
+}
+
+#[test]
+fn only_writes_are_plain_and_only_keys_are_taken_apart() {
+    for spec in all() {
+        let is_plain = !matches!(spec.plain, Plain::Never);
+        assert!(
+            !is_plain || spec.flags.contains(Flags::WRITE),
+            "{}",
+            spec.name
+        );
+        let is_range = matches!(
+            spec.keys,
+            Keys::Range {
+                first: 1,
+                last: -1,
+                ..
+            }
+        );
+        match spec.parts {
+            Parts::Refused => {}
+            Parts::Cleared { .. } => assert!(spec.locks.is_all(), "{}", spec.name),
+            _ => assert!(is_range, "{}", spec.name),
+        }
+    }
+}
+
+#[test]
+fn what_is_plain_depends_on_options() {
+    register();
+    let is_plain = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let request = OwnedRequest::new(&words);
+        let command = table::find(request.request()).expect("a command");
+        command.spec.is_plain(request.request())
+    };
+    for line in [
+        "SET k v",
+        "SET k v px 9",
+        "SETEX k 9 v",
+        "HSET k f v g w",
+        "ZADD k 1 m 2 n",
+        "GEOADD k 1 2 m",
+        "DEL k l",
+    ] {
+        assert!(is_plain(line), "{line}");
+    }
+    for line in [
+        "SET k v NX",
+        "SET k v EX 9 GET",
+        "SET k v KEEPTTL",
+        "SET k v IFEQ w",
+        "DELEX k IFEQ w",
+        "SETNX k v",
+        "HSETNX k f v",
+        "ZADD k INCR 1 m",
+        "GEOADD k NX 1 2 m",
+        "INCR k",
+        "GET k",
+    ] {
+        assert!(!is_plain(line), "{line}");
+    }
+}
+
+#[test]
+fn keys_used_in_various_ways_are_looked_at_with_each_request() {
+    for spec in all() {
+        for key_spec in spec.key_specs {
+            let varies = key_spec.flags.contains(KeyFlags::VARIABLE_FLAGS);
+            assert_eq!(varies, key_spec.flags_of.is_some(), "{}", spec.name);
+        }
+    }
+}
+
+#[test]
+fn only_the_steps_of_distributed_transactions_are_staging() {
+    let staging = all().filter(|spec| spec.flags.is_staging());
+    assert_eq!(
+        Vec::from_iter(staging.map(|spec| spec.name)),
+        ["coterie.stage"]
+    );
+}

@@ -1,0 +1,108 @@
+//! Settings in YAML.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::config::file::Form;
+
+const FILE: &str = "\
+---
+# Grüße
+bind:
+  - 127.0.0.1
+  - '::1'
+# In seconds.
+timeout: 5 # short
+masterauth:
+zone: 'a' # rack
+sentinel-master-name: [a, b] # two
+requirepass: 0123
+user: |
+  alice on nopass
+protected-mode: false
+appendfsync: no
+unixsocketperm: 0o700
+";
+
+fn rewritten(config: &Config, old: &str) -> Result<String, RewriteError> {
+    yaml_file::rewritten(config, Path::new("coterie.yaml"), old)
+}
+
+#[test]
+fn yaml_means_the_same_as_a_redis_conf() {
+    let expected = from_file(
+        "bind 127.0.0.1 ::1\ntimeout 5\nzone a\nsentinel-master-name a b\nrequirepass 0123\nuser alice on nopass\n\
+         protected-mode no\nappendfsync no\nunixsocketperm 700",
+    )
+    .unwrap();
+    let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
+    for text in [FILE, &FILE[4..], &windows] {
+        assert_eq!(from_file(text).unwrap().changed(&expected), [""; 0]);
+    }
+    assert_eq!(from_file("{\"port\": 1}").unwrap().port, 1);
+    assert_eq!(from_file("---\n"), Ok(Config::default()));
+}
+
+#[test]
+fn the_file_s_name_decides_what_a_lone_colon_means() {
+    let form = |name: &str| Form::of(Path::new(name), "bind :\n  - 127.0.0.1\n");
+    assert!(matches!(form("coterie.yml"), Form::Yaml));
+    assert!(matches!(form("redis.conf"), Form::RedisConf));
+}
+
+#[test]
+fn the_manual_s_example_loads() {
+    let page = include_str!("../../../../../docs/reference/configuration.md");
+    let example = page.split("```").find_map(|it| it.strip_prefix("yaml"));
+    assert_eq!(from_file(example.unwrap()).unwrap().maxmemory, 2 << 30);
+}
+
+#[test]
+fn errors_name_the_line_and_the_cause() {
+    for (line, cause) in [
+        ("maxmemroy: 1", "maxmemory"),
+        ("port: 2", "port"),
+        ("timeout: soon", "integer"),
+        ("timeout: [1]", "list"),
+        ("bind: [[a]]", "nested"),
+        ("bind: {a: b}", "nested"),
+        ("requirepass: &secret", "quotes"),
+        ("requirepass: !secret", "quotes"),
+        ("zone: a: b", "not allowed"),
+    ] {
+        let error = from_file(format!("port: 1\n{line}\n")).unwrap_err();
+        assert!(error.contains(":2:") && error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn a_rewrite_keeps_comments_and_unchanged_values() {
+    let mut config = from_file(FILE).unwrap();
+    assert_eq!(rewritten(&config, FILE).unwrap(), FILE);
+    (config.bind, config.timeout, config.hz) = (vec!["*".into()], 7, 20);
+    (config.zone, config.masterauth) = ("b # c".into(), Secret::new("null"));
+    (config.user, config.sentinel_master_name) = (vec![], vec!["c".into()]);
+    let expected = FILE
+        .replace("\n  - 127.0.0.1\n  - '::1'", r#" ["*"]"#)
+        .replace(": 5", ": 7")
+        .replace("masterauth:", r#"masterauth: "null""#)
+        .replace("'a'", r#""b # c""#)
+        .replace("[a, b]", r#"["c"]"#)
+        .replace("|\n  alice on nopass", "[]");
+    assert_eq!(
+        rewritten(&config, FILE).unwrap(),
+        expected + "# Written by CONFIG REWRITE\nhz: 20\n"
+    );
+}
+
+proptest! {
+    #[test]
+    fn fuzz_a_rewritten_file_reads_back(value in "[-0-9a-c.'\"\\[\\],{}:?&*!|>~#é\r\n ]{0,12}", zone in "\\PC{0,8}") {
+        let config = Config { zone, ..Config::default() };
+        for old in [format!("zone: {value}"), format!("hz: 1\nbind: {value}\nport: 1")] {
+            if let Ok(new) = rewritten(&config, &old) {
+                prop_assert_eq!(from_file(new).unwrap().changed(&config), [""; 0]);
+            }
+        }
+    }
+}

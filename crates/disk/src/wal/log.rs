@@ -1,0 +1,584 @@
+//! Public interface of the log, and the state that its threads share.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::{Arc, Weak};
+#[cfg(not(feature = "testing"))]
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use super::waiting::Heralds;
+use crate::lock::{Condvar, Mutex, MutexGuard, place};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::catalog::Catalog;
+use super::directory::DirectoryLock;
+use super::error::NoRoom;
+use super::files::Files;
+use super::flusher::Flusher;
+use super::loss::Loss;
+use super::marks::Marks;
+use super::offset::LogOffset;
+use super::options::{Durability, SyncFailureHook};
+use super::pace::Pace;
+use super::preparer::{Preparer, capacity_for};
+use super::reached::Reached;
+use super::record::{Class, Draft, MAX_PAYLOAD, RecordHeader};
+use super::retention::Retention;
+#[cfg(feature = "testing")]
+use super::scheduled::{JoinHandle, vital_thread};
+use super::segment::LARGE_BYTES;
+use super::space::KeptFree;
+use super::status::SyncStatistics;
+use super::tail::Tail;
+#[cfg(not(feature = "testing"))]
+use crate::lasting::vital_thread;
+use crate::seams::{self, watch};
+
+/// State that the log's threads share.
+pub(crate) struct Shared {
+    pub(crate) directory: PathBuf,
+    pub(crate) files: Arc<dyn Files>,
+    pub(crate) log_id: u128,
+    pub(crate) seed: u32,
+    pub(crate) segment_bytes: u32,
+    pub(crate) margin: u32,
+    /// Whether overwriting a prepared segment may take new disk space.
+    pub(crate) takes_space: bool,
+    /// Start of the records that were verified when the log was opened, or appended since.
+    pub(crate) checked_from: LogOffset,
+    /// End of the log when it was opened.
+    pub(crate) started_at: LogOffset,
+    /// See [`Log::loss`].
+    pub(crate) loss: Option<Loss>,
+    /// See [`Log::settle_loss`].
+    pub(crate) loss_settled_at: Mutex<Option<LogOffset>>,
+    pub(crate) reached: Arc<Reached>,
+    pub(crate) marks: Marks,
+    pub(crate) tail: Mutex<Tail>,
+    /// Wakes the flusher when there is something to write or sync.
+    pub(crate) flush: Condvar,
+    /// Wakes the preparer when a segment is needed.
+    pub(crate) prepare: Condvar,
+    pub(crate) durability: AtomicU8,
+    pub(crate) catalog: Mutex<Catalog>,
+    /// Held while old segments are removed.
+    pub(super) removal: Mutex<(), { place::TABLE }>,
+    pub(crate) retention: Mutex<Retention>,
+    /// See [`Log::keep_free`].
+    pub(crate) kept_free: Mutex<KeptFree, { place::ENTRY }>,
+    /// Signals that the disk has no space for another segment.
+    pub(crate) short: Notify,
+    /// Wakes tasks in `Log::wait_for_growth`.
+    pub(crate) growth: Notify,
+    /// Set when `growth` has woken only one task, which then has to wake the others.
+    pub(crate) growth_is_news: AtomicBool,
+    pub(super) heralds: Heralds,
+    pub(crate) on_sync_failure: Mutex<SyncFailureHook>,
+    pub(super) statistics: Mutex<SyncStatistics>,
+    pub(crate) pace: Mutex<Pace>,
+    /// See [`Log::can_grow`].
+    pub(crate) can_grow: AtomicBool,
+    /// See [`Files::has_direct_io`].
+    suits_direct_io: bool,
+    /// See [`Log::has_direct_io`].
+    pub(super) has_direct_io: AtomicBool,
+    durable: watch::Sender<LogOffset>,
+    progress: watch::Sender<u64>,
+    /// Wakes threads in [`Log::wait_until_durable`] and [`Log::block_for_room`].
+    pub(super) advanced: Condvar,
+    room: watch::Sender<u64>,
+}
+
+/// The parts of [`Shared`] that are determined by opening a log.
+pub(crate) struct Parts {
+    pub(crate) directory: PathBuf,
+    pub(crate) files: Arc<dyn Files>,
+    pub(crate) log_id: u128,
+    pub(crate) seed: u32,
+    pub(crate) segment_bytes: u32,
+    pub(crate) margin: u32,
+    pub(crate) takes_space: bool,
+    pub(crate) checked_from: LogOffset,
+    pub(crate) tail: Tail,
+    pub(crate) reached: Arc<Reached>,
+    pub(crate) loss: Option<Loss>,
+    pub(crate) durability: Durability,
+    pub(crate) catalog: Catalog,
+    pub(crate) on_sync_failure: SyncFailureHook,
+}
+
+impl Shared {
+    pub(crate) fn new(parts: Parts) -> Self {
+        let end = parts.tail.end();
+        let marks = Marks::new(end);
+        let mut tail = parts.tail;
+        if parts.durability != Durability::Always {
+            tail.start_mapping(&marks);
+        }
+        tail.publish_room(&marks);
+        let oldest = parts.catalog.segments.keys().next().copied();
+        let retention = Retention::new(oldest.unwrap_or_else(|| end.segment()));
+        Self {
+            suits_direct_io: parts.files.has_direct_io(&parts.directory),
+            directory: parts.directory,
+            files: parts.files,
+            log_id: parts.log_id,
+            seed: parts.seed,
+            segment_bytes: parts.segment_bytes,
+            margin: parts.margin,
+            takes_space: parts.takes_space,
+            checked_from: parts.checked_from,
+            started_at: end,
+            loss: parts.loss,
+            loss_settled_at: Mutex::default(),
+            reached: parts.reached,
+            marks,
+            tail: Mutex::new(tail),
+            flush: Condvar::default(),
+            prepare: Condvar::default(),
+            durability: AtomicU8::new(parts.durability as u8),
+            catalog: Mutex::new(parts.catalog),
+            removal: Mutex::new(()),
+            retention: Mutex::new(retention),
+            kept_free: Mutex::new(Box::new(|| 0)),
+            short: Notify::new(),
+            growth: Notify::new(),
+            growth_is_news: AtomicBool::new(false),
+            heralds: Heralds::default(),
+            on_sync_failure: Mutex::new(parts.on_sync_failure),
+            statistics: Mutex::default(),
+            pace: Mutex::default(),
+            can_grow: AtomicBool::new(true),
+            has_direct_io: AtomicBool::new(false),
+            durable: watch::Sender::new(end),
+            progress: watch::Sender::new(0),
+            advanced: Condvar::default(),
+            room: watch::Sender::new(0),
+        }
+    }
+
+    pub(crate) fn durability(&self) -> Durability {
+        Durability::from_u8(self.durability.load(Ordering::Acquire))
+    }
+
+    /// Adds a prepared segment to the catalog.
+    pub(crate) fn enter(&self, number: u32, bytes: u32) {
+        self.catalog.lock().segments.insert(number, bytes);
+    }
+
+    /// Takes an old segment to recycle, if there is one.
+    pub(crate) fn take_free(&self) -> Option<PathBuf> {
+        let mut catalog = self.catalog.lock();
+        catalog.hot.pop().or_else(|| catalog.free.pop())
+    }
+
+    /// Returns whether records may go to the disk without staying in the page cache, where readers would look for them.
+    pub(super) fn may_bypass_cache(&self) -> bool {
+        self.has_direct_io.load(Ordering::Relaxed)
+            && !self.takes_space
+            && self.retention.lock().first_needed().is_none()
+    }
+
+    /// Returns the number of completed syncs.
+    pub(super) fn syncs(&self) -> u64 {
+        self.statistics.lock().syncs
+    }
+
+    pub(crate) fn note_sync(&self, duration: Duration) {
+        let mut statistics = self.statistics.lock();
+        statistics.syncs += 1;
+        statistics.last = Some(duration);
+    }
+
+    /// Wakes everything that waits for the marks to move.
+    pub(crate) fn publish_progress(&self) {
+        let durable = self.marks.durable();
+        // Usually there is no receiver, and one that comes now reads the new value.
+        self.durable.send_if_modified(|last| {
+            std::mem::replace(last, durable) != durable && self.durable.receiver_count() > 0
+        });
+        self.progress.send_modify(|count| *count += 1);
+        self.advanced.notify_all();
+    }
+
+    pub(crate) fn room_changed(&self) {
+        self.room.send_modify(|count| *count += 1);
+        self.advanced.notify_all();
+    }
+
+    /// Stops the log after a failed write or sync: nothing is accepted or acknowledged any more.
+    pub(crate) fn stop(&self, error: &io::Error) {
+        let mut tail = self.tail.lock();
+        tail.stop_mapping(&self.marks);
+        tail.stopped = Some(format!(
+            "the write-ahead log can't be synced to disk: {error}"
+        ));
+        tail.publish_room(&self.marks);
+        drop(tail);
+        self.prepare.notify_one();
+        self.growth.notify_waiters();
+        self.publish_progress();
+        self.room_changed();
+    }
+}
+
+/// The write-ahead log of a node, opened by [`Log::open`]. Shared by `Arc`. All methods may be called from any thread;
+/// those that do I/O say so.
+pub struct Log {
+    shared: Arc<Shared>,
+    /// Alive as long as a `Recovery` of this log exists.
+    pub(super) readers: Weak<()>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+    /// Each append of a large record holds a clone.
+    large_appends: Arc<()>,
+    /// Held until the log is closed.
+    lock: Mutex<Option<DirectoryLock>>,
+}
+
+impl Log {
+    /// Starts the threads of a log.
+    pub(crate) fn start(parts: Parts, readers: Weak<()>, lock: DirectoryLock) -> io::Result<Self> {
+        let shared = Arc::new(Shared::new(parts));
+        let log = Self {
+            shared: shared.clone(),
+            readers,
+            threads: Mutex::default(),
+            large_appends: Arc::default(),
+            lock: Mutex::new(Some(lock)),
+        };
+        if !seams::has_threads() {
+            return Ok(log);
+        }
+        let spawn = |name: &'static str, work: Box<dyn FnOnce() + Send>| {
+            let thread = vital_thread(name, work)?;
+            log.threads.lock().push(thread);
+            io::Result::Ok(())
+        };
+        let flusher = Flusher::new(shared.clone());
+        spawn("wal-flush", Box::new(|| flusher.run()))?;
+        let preparer = Preparer::new(shared);
+        spawn("wal-prepare", Box::new(|| preparer.run()))?;
+        Ok(log)
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
+    /// The data directory.
+    pub fn directory(&self) -> &std::path::Path {
+        &self.shared.directory
+    }
+
+    /// The random id that the log got when its directory was created.
+    pub fn id(&self) -> u128 {
+        self.shared.log_id
+    }
+
+    /// Appends a record and returns its end: it is durable when [`Log::durable`] has reached that.
+    ///
+    /// Takes a short lock and never waits for I/O. It can't fail if [`Log::room`] has approved a payload of this size
+    /// before: if other threads have used up the prepared room meanwhile, the record waits in memory, and is not
+    /// acknowledged before it is stored. Records of one thread keep their order.
+    ///
+    /// # Panics
+    ///
+    /// If the payload is larger than [`MAX_PAYLOAD`], which `room` refuses.
+    #[inline]
+    pub fn append(&self, header: RecordHeader, payload: &[u8]) -> LogOffset {
+        self.append_parts(header, [payload, &[]])
+    }
+
+    /// The same for a payload in two parts, which spares a copy of a large one.
+    pub fn append_parts(&self, header: RecordHeader, payload: [&[u8]; 2]) -> LogOffset {
+        let shared = &*self.shared;
+        let large = payload
+            .iter()
+            .any(|part| part.len() >= LARGE_BYTES)
+            .then(|| self.large_appends.clone());
+        let draft = Draft::of_parts(shared.seed, Class::Caller, header, payload);
+        let mut tail = shared.tail.lock();
+        let end = tail.append(draft, &shared.marks);
+        // Under the lock, so that no wakeup is left to this append that comes after it.
+        let was_large = large.is_some();
+        drop(large);
+        shared.appended(tail);
+        if was_large {
+            shared.growth.notify_waiters();
+        }
+        end
+    }
+
+    /// Returns whether an append would have to wait for a large one.
+    pub fn is_appending_large(&self) -> bool {
+        Arc::strong_count(&self.large_appends) > 1
+    }
+
+    /// Locks the tail; `None` if that may take as long as a large append, whose end notifies [`Shared::growth`].
+    pub(super) fn lock_unless_large(&self) -> Option<MutexGuard<'_, Tail>> {
+        match self.is_appending_large() {
+            true => self.shared.tail.try_lock(),
+            false => Some(self.shared.tail.lock()),
+        }
+    }
+
+    /// Returns whether the log fails to make room. Does not wait for a large append, which has found some.
+    pub fn has_room_failure(&self) -> bool {
+        self.lock_unless_large()
+            .is_some_and(|tail| tail.shortage.is_some() || tail.failure.is_some())
+    }
+
+    /// Blocks until the append that holds the log's lock has ended.
+    pub fn block_for_append(&self) {
+        drop(self.shared.tail.lock());
+    }
+
+    /// Checks that a record with a payload of `bytes` can be appended, together with what other threads may append at
+    /// the same time (1 MiB, less for small segments). Costs one atomic load if so.
+    #[inline]
+    pub fn room(&self, bytes: usize) -> Result<(), NoRoom> {
+        match self.has_room(bytes) {
+            true => Ok(()),
+            false => self.look_for_room(bytes),
+        }
+    }
+
+    /// Returns `true` only if [`Log::room`] would approve. Never locks.
+    #[inline]
+    pub fn has_room(&self, bytes: usize) -> bool {
+        (bytes as u64) < self.shared.marks.room()
+    }
+
+    #[cold]
+    fn look_for_room(&self, bytes: usize) -> Result<(), NoRoom> {
+        if bytes > MAX_PAYLOAD {
+            return Err(NoRoom::TooLarge { bytes });
+        }
+        let mut tail = self.shared.tail.lock();
+        tail.publish_room(&self.shared.marks);
+        if (bytes as u64) < self.shared.marks.room() {
+            return Ok(());
+        }
+        tail.is_room_awaited = true;
+        match tail.refusal(bytes) {
+            Some(reason) => {
+                let refused = Err(NoRoom::Failed(reason));
+                // A larger spare segment is not retried by itself: each refusal requests it for the next caller.
+                let wanted = capacity_for(bytes, self.shared.margin);
+                if wanted > self.shared.segment_bytes {
+                    tail.wanted = tail.wanted.max(wanted);
+                    drop(tail);
+                    self.shared.prepare.notify_one();
+                }
+                refused
+            }
+            None if tail.stopping => {
+                Err(NoRoom::Failed("the write-ahead log is closed".to_owned()))
+            }
+            None => Err(NoRoom::Preparing),
+        }
+    }
+
+    /// Requests room for a payload of `bytes` and returns immediately. Needed only if [`Log::room`] has refused: a
+    /// spare segment of normal size is always prepared without a request. If preparing fails, `room` returns the reason
+    /// until the next request.
+    pub fn make_room(&self, bytes: usize) {
+        let wanted = capacity_for(bytes.min(MAX_PAYLOAD), self.shared.margin);
+        let mut tail = self.shared.tail.lock();
+        if let Some(spare) = &tail.spare
+            && spare.capacity < wanted
+        {
+            tail.failure = None;
+        }
+        if wanted > self.shared.segment_bytes {
+            tail.wanted = tail.wanted.max(wanted);
+        }
+        drop(tail);
+        self.shared.prepare.notify_one();
+    }
+
+    /// Changes whenever there may be new room, or preparing it has failed. Check [`Log::room`] then.
+    pub fn room_watch(&self) -> watch::Receiver<u64> {
+        self.shared.room.subscribe()
+    }
+
+    /// Returns the end of the log when it was opened. Offsets after it belong to this run: an earlier run may have had
+    /// other records there, which a reader saw and a crash lost before they were durable. So an offset remembered from
+    /// an earlier run must count as no higher than this one.
+    pub fn started_at(&self) -> LogOffset {
+        self.shared.started_at
+    }
+
+    /// Returns the end of the last appended record.
+    pub fn appended(&self) -> LogOffset {
+        self.shared.marks.appended()
+    }
+
+    /// Returns the durable mark: records that end there or before survive a power loss.
+    pub fn durable(&self) -> LogOffset {
+        self.shared.marks.durable()
+    }
+
+    /// Follows [`Log::durable`].
+    pub fn durable_watch(&self) -> watch::Receiver<LogOffset> {
+        self.shared.durable.subscribe()
+    }
+
+    /// Returns the stored mark: records that end there or before are in the page cache, so that they survive `kill -9`.
+    /// [`LogOffset::MAX`] while appending itself copies records there.
+    pub fn stored(&self) -> LogOffset {
+        self.shared.marks.stored()
+    }
+
+    /// Whether the record that ends at `offset` may be acknowledged: with `Always` when it is
+    /// durable, else when it is in the page cache, which it usually is as soon as it is appended.
+    #[inline]
+    pub fn acknowledged_when(&self, offset: LogOffset) -> bool {
+        match self.durability() {
+            Durability::Always => self.durable() >= offset,
+            Durability::Everysec | Durability::Os => {
+                self.stored() >= offset || self.durable() >= offset
+            }
+        }
+    }
+
+    /// Changes whenever [`Log::acknowledged_when`] may have become true for more records.
+    pub fn progress_watch(&self) -> watch::Receiver<u64> {
+        self.shared.progress.subscribe()
+    }
+
+    /// Changes the durability, also for records that already wait for their acknowledgement.
+    pub fn set_durability(&self, durability: Durability) {
+        let mut tail = self.shared.tail.lock();
+        self.shared
+            .durability
+            .store(durability as u8, Ordering::Release);
+        if durability == Durability::Always {
+            tail.stop_mapping(&self.shared.marks);
+        }
+        drop(tail);
+        self.shared.flush.notify_one();
+        self.shared.publish_progress();
+    }
+
+    /// When writes are acknowledged.
+    pub fn durability(&self) -> Durability {
+        self.shared.durability()
+    }
+
+    /// Sets whether direct I/O may be used, where the file system is known to do that well. At first it may not.
+    pub fn allow_direct_io(&self, is_allowed: bool) {
+        let has_it = is_allowed && self.shared.suits_direct_io;
+        self.shared.has_direct_io.store(has_it, Ordering::Relaxed);
+    }
+
+    /// Returns whether direct I/O is allowed, and worth it in the log's directory.
+    pub fn has_direct_io(&self) -> bool {
+        self.shared.has_direct_io.load(Ordering::Relaxed)
+    }
+
+    /// Requests a sync of everything appended so far, at any durability, and returns immediately;
+    /// [`Log::durable_watch`] signals when it is done.
+    pub fn request_sync(&self) {
+        self.shared.tail.lock().sync_requested = true;
+        self.shared.flush.notify_one();
+    }
+
+    /// Requests a sync and blocks the thread until everything that ends at `offset` or before is durable. A checkpoint
+    /// needs this before it is finished.
+    ///
+    /// # Errors
+    ///
+    /// If the log stops or is closed before that.
+    pub fn wait_until_durable(&self, offset: LogOffset) -> io::Result<()> {
+        let shared = &self.shared;
+        let mut tail = shared.tail.lock();
+        while shared.marks.durable() < offset {
+            if let Some(reason) = &tail.stopped {
+                return Err(io::Error::other(reason.clone()));
+            }
+            assert!(seams::has_threads(), "no thread syncs a simulated log");
+            tail.sync_requested = true;
+            shared.flush.notify_one();
+            shared.advanced.wait(&mut tail);
+        }
+        Ok(())
+    }
+
+    /// Returns the end of the log, its own records included.
+    #[cfg(test)]
+    pub(crate) fn tail_end(&self) -> LogOffset {
+        self.shared.tail.lock().end()
+    }
+
+    /// Returns whether the next segment could be prepared. If not, the room that is left runs out.
+    pub fn can_grow(&self) -> bool {
+        self.shared.can_grow.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a write or a sync takes unusually long, or did so lately.
+    pub fn is_slow(&self) -> bool {
+        self.shared.pace.lock().is_slow(Instant::now())
+    }
+
+    /// Allows each write and sync this much more time before the log [is slow](Self::is_slow).
+    pub fn set_tolerance(&self, time: std::time::Duration) {
+        self.shared.pace.lock().tolerance = time;
+    }
+
+    /// Syncs everything, ends the log's threads and releases the directory. Idempotent, and also done on drop. Nothing
+    /// may be appended afterwards. Does I/O.
+    ///
+    /// # Errors
+    ///
+    /// If some records could not be made durable. None of them was acknowledged with `Always`.
+    pub fn close(&self) -> io::Result<()> {
+        {
+            let mut tail = self.shared.tail.lock();
+            tail.stopping = true;
+            tail.publish_room(&self.shared.marks);
+        }
+        self.shared.flush.notify_one();
+        self.shared.prepare.notify_one();
+        let threads = std::mem::take(&mut *self.threads.lock());
+        for thread in threads {
+            thread
+                .join()
+                .map_err(|_| io::Error::other("a write-ahead log thread panicked"))?;
+        }
+        self.shared.remove_hot_files();
+        self.lock.lock().take();
+        let mut tail = self.shared.tail.lock();
+        let reason = tail.refusal(0);
+        tail.stopped
+            .get_or_insert("the write-ahead log is closed".to_owned());
+        drop(tail);
+        self.shared.growth.notify_waiters();
+        self.shared.publish_progress();
+        self.shared.room_changed();
+        if self.durable() < self.appended() {
+            let reason = reason.unwrap_or_else(|| "records were appended after close".to_owned());
+            return Err(io::Error::other(reason));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        if let Err(error) = self.close() {
+            tracing::error!(%error, "the write-ahead log was closed with unsynced records");
+        }
+    }
+}
+
+impl std::fmt::Debug for Log {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Log")
+            .field("status", &self.status())
+            .finish_non_exhaustive()
+    }
+}

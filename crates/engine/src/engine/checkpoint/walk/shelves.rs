@@ -1,0 +1,81 @@
+//! Writes a list or stream that is partly on disk, from a snapshot and without a lock.
+
+use coterie_protocol::{DatabaseId, Version};
+
+use super::{BLOCK_BYTES, Interruption, Walk};
+use crate::engine::checkpoint::blocks::{begin_plain, begin_shelves, encode_entry};
+use crate::store::cold::UnreadableKey;
+use crate::store::{ColdShelf, Entry, Shelves};
+
+pub(super) struct Snapshot {
+    /// Version and access bits.
+    about: (Version, u32),
+    shelves: Shelves,
+    /// The effects for attributes and expiry.
+    rest: Vec<u8>,
+}
+
+impl Snapshot {
+    /// Returns `None` unless the entry has cold shelves.
+    pub fn of(entry: &Entry) -> Option<Self> {
+        let shelves = entry.has_cold_shelves().then(|| entry.shelves())??;
+        let (about, mut rest) = ((entry.version(), entry.access()), Vec::new());
+        entry.encode_attributes_and_expiry(entry.key(), &mut rest);
+        Some(Snapshot {
+            about,
+            shelves,
+            rest,
+        })
+    }
+}
+
+impl Walk<'_, '_> {
+    /// Writes the shelves in their order. A checkpoint gets the addresses of cold ones, and a backup their elements.
+    pub(super) fn write_shelves(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        snapshot: Snapshot,
+    ) -> Result<(), Interruption> {
+        let Snapshot {
+            about,
+            mut shelves,
+            rest,
+        } = snapshot;
+        self.write_block()?;
+        let mut has_more = true;
+        while has_more {
+            match (&mut self.stubs.manifest, shelves.next_cold().is_some()) {
+                (Some(manifest), true) => {
+                    begin_shelves(database, &mut self.block);
+                    while self.block.len() <= BLOCK_BYTES.get()
+                        && let Some(cold) = shelves.next_cold()
+                    {
+                        if cold.address() != ColdShelf::LOST {
+                            manifest.add(cold.address());
+                        }
+                        encode_entry(about, &mut self.block, |block| cold.encode_stub(block));
+                        has_more = shelves.skip();
+                    }
+                }
+                _ => {
+                    begin_plain(database, &mut self.block);
+                    let read = encode_entry(about, &mut self.block, |block| {
+                        shelves.encode_next(key, true, block)
+                    });
+                    has_more = read.map_err(|error| {
+                        self.stubs
+                            .unreadable(UnreadableKey::new(database, key, error))
+                    })?;
+                }
+            }
+            self.write_block()?;
+            self.pause()?;
+        }
+        begin_plain(database, &mut self.block);
+        encode_entry(about, &mut self.block, |block| {
+            block.extend_from_slice(&rest)
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,135 @@
+//! Copies keys as plain effects, a few at a time, for the snapshots of the change feed.
+
+use coterie_protocol::{DatabaseId, PartitionId, Version};
+
+use super::checkpoint::{begin_plain, into_effects};
+use super::deferred::{Deferred, OnDamage};
+use super::filling::{SLICE_BYTES, is_large, put_entry};
+use super::long_commands::Needs;
+use super::{Engine, Piece};
+use crate::order::Position;
+use crate::seams::batch_limit;
+use crate::store::cold::UnreadableKey;
+use crate::store::effect::{Effect, Effects};
+use crate::store::{Entry, Partition, PartitionGuard};
+use crate::wal::LogOffset;
+
+/// A chunk is handed out in parts of about this size.
+const PART_BYTES: usize = 256 << 10;
+
+/// Keys of one database, as they were at one point of the log. Cold values and long lists are read only as they are needed.
+pub struct Chunk {
+    piece: Piece,
+    deferred: Deferred,
+    large: Vec<Vec<u8>>,
+    effects: Vec<u8>,
+    /// Number of bytes of `effects` that were handed out.
+    taken: usize,
+}
+
+impl Engine {
+    /// Returns the keys that `choose` adds while the partition is locked. Blocks.
+    pub fn chunk(
+        &self,
+        partition: PartitionId,
+        database: DatabaseId,
+        choose: &mut dyn FnMut(&mut PartitionGuard<'_>, &mut Chunk),
+    ) -> Chunk {
+        let mut guard = self.store.lock_for(partition, database);
+        let mut chunk = Chunk {
+            piece: Piece {
+                database,
+                from: 0,
+                to: None,
+                block: Vec::new(),
+                at: self.log.appended(),
+                position: Position::ZERO,
+                version: guard.version(),
+                operations: None,
+            },
+            deferred: Deferred::new(database),
+            large: Vec::new(),
+            effects: Vec::new(),
+            taken: 0,
+        };
+        begin_plain(database, &mut chunk.piece.block);
+        choose(&mut guard, &mut chunk);
+        if !chunk.large.is_empty() {
+            guard.show(guard.half_of(database));
+            let running = self.long_commands.begin(Needs::Some(vec![partition]));
+            running.enter();
+            self.add_large(
+                &mut guard,
+                &chunk.large,
+                &mut chunk.piece,
+                &mut chunk.deferred,
+            );
+            drop(guard);
+        }
+        chunk
+    }
+}
+
+impl Chunk {
+    /// Returns the end of the log when it was taken.
+    pub fn offset(&self) -> LogOffset {
+        self.piece.at
+    }
+
+    pub fn version(&self) -> Version {
+        self.piece.version
+    }
+
+    pub fn database(&self) -> DatabaseId {
+        self.piece.database
+    }
+
+    pub fn add(&mut self, partition: &Partition, entry: &Entry) {
+        if is_large(entry) {
+            self.large.push(entry.key().to_vec());
+        } else if !self.deferred.add(partition, entry) {
+            put_entry(entry, &mut self.piece.block);
+        }
+    }
+
+    /// Adds the deletion of a key, which comes before all values.
+    pub fn delete(&mut self, key: &[u8]) {
+        Effect::Delete { key }.encode(&mut self.effects);
+    }
+
+    /// Returns the size of the effects that it holds in memory.
+    pub fn bytes(&self) -> usize {
+        self.piece.block.len() + self.effects.len()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.bytes() > batch_limit(SLICE_BYTES) || !self.large.is_empty() || self.deferred.is_full()
+    }
+
+    /// Returns its next effects, and whether they are the last. Blocks.
+    pub fn next_part(
+        &mut self,
+        engine: &Engine,
+        on_damage: OnDamage,
+    ) -> Result<(&[u8], bool), UnreadableKey> {
+        if self.taken == self.effects.len() {
+            self.effects.clear();
+            self.taken = 0;
+        }
+        if self.taken == 0 {
+            let mut block = std::mem::take(&mut self.piece.block);
+            self.deferred.encode_next(engine, on_damage, &mut block)?;
+            let deletions = std::mem::replace(&mut self.effects, into_effects(block));
+            self.effects.splice(..0, deletions);
+        }
+        let (start, mut end) = (self.taken, self.effects.len());
+        if end - start > 2 * PART_BYTES {
+            let mut effects = Effects::new(self.piece.database, &self.effects[start..]);
+            while effects.consumed() < PART_BYTES && effects.next().is_some() {}
+            end = start + effects.consumed();
+        }
+        self.taken = end;
+        let is_last = end == self.effects.len() && self.deferred.is_empty();
+        Ok((&self.effects[start..end], is_last))
+    }
+}

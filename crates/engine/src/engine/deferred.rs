@@ -1,0 +1,195 @@
+//! Snapshots of keys for another node, which are encoded after their partition is unlocked: cold values, and long lists and
+//! streams. The values stay where they are, and no address is encoded.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::{DatabaseId, Version};
+
+use super::Engine;
+use super::checkpoint::{DAMAGED, begin_plain, encode_entry};
+use super::filling::put_entry;
+use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
+use crate::store::effect::Effect;
+use crate::store::{Entry, Kind, Partition, Shelves};
+
+/// Number of shelves of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
+const VERIFIED_SHELVES_MAX: usize = 2048;
+/// Size of the values that are read together, in bytes.
+const BYTES_MAX: usize = 256 << 10;
+
+/// The treatment of a damaged value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OnDamage {
+    Fail,
+    /// The receiver gets a damaged key too, which it repairs by itself.
+    PassOn,
+    /// The receiver gets a deletion of the key.
+    Delete,
+}
+
+/// The parts of an entry that need no read.
+struct Header {
+    key: Box<[u8]>,
+    kind: Kind,
+    expire_at: Option<u64>,
+    version: Version,
+    access: u32,
+}
+
+impl Header {
+    fn of(entry: &Entry) -> Self {
+        Header {
+            key: entry.key().into(),
+            kind: entry.kind(),
+            expire_at: entry.expire_at(),
+            version: entry.version(),
+            access: entry.access(),
+        }
+    }
+
+    fn give_up(
+        self,
+        error: UnreadableKey,
+        on_damage: OnDamage,
+        block: &mut Vec<u8>,
+    ) -> Result<(), UnreadableKey> {
+        if !error.is_damaged() || on_damage == OnDamage::Fail {
+            return Err(error);
+        }
+        if on_damage == OnDamage::Delete {
+            let deletion = Effect::Delete { key: &self.key };
+            encode_entry((self.version, self.access), block, |block| {
+                deletion.encode(block)
+            });
+            return Ok(());
+        }
+        encode_entry((self.version, DAMAGED), block, |block| {
+            encode_damaged(&self.key, self.kind, self.expire_at, block)
+        });
+        Ok(())
+    }
+}
+
+struct LongKey {
+    header: Header,
+    shelves: Shelves,
+    /// Effects for its attributes and expiry.
+    tail: Vec<u8>,
+}
+
+/// Keys of one database, as they were at one moment.
+pub struct Deferred {
+    database: DatabaseId,
+    whole: PinnedQueue,
+    /// One for each of those.
+    headers: Vec<Header>,
+    whole_bytes: usize,
+    long: VecDeque<LongKey>,
+    is_begun: bool,
+}
+
+impl Deferred {
+    pub(super) fn new(database: DatabaseId) -> Self {
+        Deferred {
+            database,
+            whole: PinnedQueue::default(),
+            headers: Vec::new(),
+            whole_bytes: 0,
+            long: VecDeque::new(),
+            is_begun: false,
+        }
+    }
+
+    /// Takes a snapshot of an entry if it must not be encoded under its lock. Returns whether it did.
+    pub(super) fn add(&mut self, partition: &Partition, entry: &Entry) -> bool {
+        if entry.is_stub() {
+            self.add_whole(partition, entry);
+        } else if entry.goes_by_shelf()
+            && let Some(shelves) = entry.shelves()
+        {
+            let (header, mut tail) = (Header::of(entry), Vec::new());
+            entry.encode_attributes_and_expiry(entry.key(), &mut tail);
+            self.long.push_back(LongKey {
+                header,
+                shelves,
+                tail,
+            });
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Adds a copy of any entry.
+    pub(super) fn add_whole(&mut self, partition: &Partition, entry: &Entry) {
+        self.whole_bytes += entry.key().len() + entry.value_bytes();
+        self.whole.push(partition.pin(self.database, entry));
+        self.headers.push(Header::of(entry));
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.whole_bytes >= BYTES_MAX || !self.long.is_empty()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.whole.is_empty() && self.long.is_empty()
+    }
+
+    /// Appends the long keys that are damaged. The first block replaces the receiver's keys, so later ones would be too late
+    /// for it to salvage them.
+    fn pass_on_damaged_shelves(&mut self, block: &mut Vec<u8>) -> Result<(), UnreadableKey> {
+        for long in std::mem::take(&mut self.long) {
+            match long.shelves.verify(VERIFIED_SHELVES_MAX) {
+                Ok(()) => self.long.push_back(long),
+                Err(error) => {
+                    let error = UnreadableKey::new(self.database, &long.header.key, error);
+                    long.header.give_up(error, OnDamage::PassOn, block)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the cold values and one shelf to a block, which is begun if it is empty. Blocks.
+    pub fn encode_next(
+        &mut self,
+        engine: &Engine,
+        on_damage: OnDamage,
+        block: &mut Vec<u8>,
+    ) -> Result<(), UnreadableKey> {
+        if block.is_empty() {
+            begin_plain(self.database, block);
+        }
+        if !std::mem::replace(&mut self.is_begun, true) && on_damage == OnDamage::PassOn {
+            self.pass_on_damaged_shelves(block)?;
+        }
+        let mut whole = std::mem::take(&mut self.whole);
+        for header in self.headers.drain(..) {
+            match whole.read(&engine.store) {
+                Ok(read) => put_entry(&read.expect("each header has an entry").1, block),
+                Err(error) => header.give_up(error, on_damage, block)?,
+            }
+        }
+        let Some(mut long) = self.long.pop_front() else {
+            return Ok(());
+        };
+        let in_bulk = engine.peers_read_bulk.load(Relaxed);
+        let has_more = encode_entry((long.header.version, long.header.access), block, |block| {
+            let has_more = long.shelves.encode_next(&long.header.key, in_bulk, block);
+            if has_more == Ok(false) {
+                block.append(&mut long.tail);
+            }
+            has_more
+        });
+        match has_more {
+            Ok(true) => self.long.push_front(long),
+            Ok(false) => {}
+            Err(error) => {
+                let error = UnreadableKey::new(self.database, &long.header.key, error);
+                long.header.give_up(error, on_damage, block)?;
+            }
+        }
+        Ok(())
+    }
+}

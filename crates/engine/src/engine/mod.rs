@@ -1,0 +1,408 @@
+//! Executes transactions: locks partitions, applies effects, appends their record to the log. Also maintains state and
+//! log: recovery, checkpoints, expiry, eviction, the disk tier.
+
+mod backlog;
+pub mod backup;
+pub mod changes;
+mod checkpoint;
+pub mod chunks;
+pub mod compression;
+pub mod deferred;
+mod eviction;
+mod expiry;
+pub mod explain;
+mod filling;
+mod followed;
+mod group;
+#[cfg(test)]
+mod group_tests;
+pub mod history;
+pub mod loads;
+pub mod long_commands;
+mod modes;
+#[cfg(test)]
+mod modes_tests;
+mod ordered;
+mod past;
+pub mod preloading;
+mod reclaimer;
+mod recovery;
+#[cfg(test)]
+mod recovery_tests;
+pub mod repair;
+mod replicated;
+#[cfg(test)]
+mod replicated_tests;
+#[cfg(test)]
+mod replicated_world;
+mod report;
+pub mod resync;
+pub mod salvage;
+pub mod sections;
+#[cfg(test)]
+mod siblings_tests;
+mod space;
+pub mod tiering;
+mod transaction;
+pub mod value_files;
+mod waited_keys;
+mod watch;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use crate::config::{Config, log_durability};
+use crate::lock::{Mutex, place};
+use crate::order::group::PriorVotes;
+use arc_swap::ArcSwap;
+use coterie_protocol::{DatabaseId, PartitionId, Partitions};
+
+use crate::store::access::LfuSettings;
+use crate::store::{AccessClock, Databases, Store, View};
+use crate::wal::{self, Log, LogOffset};
+use tiering::{TierOptions, Tiering};
+
+pub use backlog::TakesLong;
+pub use checkpoint::{CheckpointClaim, CheckpointError, CheckpointStatus, Checkpoints};
+pub use eviction::{EvictionPolicy, EvictionSettings, OutOfMemory};
+pub use expiry::ExpiryCycle;
+pub use filling::LONG_PIECE_BYTES;
+pub use filling::Piece;
+pub use followed::Change;
+pub use group::Takeover;
+pub use modes::{CHANGED_OVER, Modes};
+pub use ordered::{FOLLOWED, START, StartBody};
+pub use past::{JOINED, NotJoined};
+pub use recovery::check_databases;
+pub use recovery::{RecoveryError, RecoverySummary};
+pub use replicated::{COORDINATED, FORGET, RECEIVED, effects_of};
+pub use report::{Basis, Report, Role};
+pub use transaction::{Beside, Locked, Replacement};
+pub use transaction::{Scope, Transaction};
+pub use waited_keys::{PlaceId, Serving, WaitedKeys};
+pub use watch::{Notice, Wanted, Watch, Watcher};
+
+/// Kind of a log record whose payload is a sequence of effects.
+pub const EFFECTS: u8 = 1;
+
+/// Kind of the first record of a log: its payload is the number of partitions and [`FORMAT`], little-endian `u16`s.
+/// Later ones add the state of the retained history.
+pub const LAYOUT: u8 = 2;
+
+/// Format of records and checkpoints. Other formats are refused. Additions that leave older data readable raise
+/// [`wal::FORMAT_VERSION`] instead.
+pub const FORMAT: u16 = 4;
+
+/// Partition number in records whose effects belong to several partitions.
+pub const MANY: PartitionId = PartitionId(u16::MAX);
+
+/// The time at which a batch of commands executes, read once for all of them.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment {
+    /// Unix milliseconds.
+    pub now_ms: u64,
+    /// LRU or LFU bits to store on access.
+    pub access: AccessClock,
+    /// Whether reading counts as use (not for clients with `NO-TOUCH`).
+    pub touch: bool,
+    /// Id of the client that sent the commands; 0 for none.
+    pub client: u64,
+    /// Database of the commands. In a cluster, all that they change is kept like this one.
+    pub database: DatabaseId,
+}
+
+/// Settings of an engine.
+pub struct EngineOptions {
+    /// Directory of log and checkpoints.
+    pub directory: PathBuf,
+    /// Number of databases.
+    pub databases: u32,
+    /// How slots map to partitions; fixed when a data directory is created.
+    pub partitions: Partitions,
+    /// Seed of the keys' hashes; `None` for one that belongs to the directory. It determines the order of `SCAN`, so it
+    /// must not change once there are keys, and must be the same on all nodes of a cluster.
+    pub seed: Option<u64>,
+    /// Number of threads for recovery.
+    pub threads: usize,
+    /// Settings of the log.
+    pub log: wal::Options,
+}
+
+impl EngineOptions {
+    /// Returns the options that the settings ask for, unless their number of partitions is invalid.
+    pub fn of(config: &Config) -> Option<EngineOptions> {
+        let mut log = wal::Options::new(&config.dir);
+        log.segment_bytes =
+            u32::try_from(config.log_segment_size).unwrap_or(wal::MAX_SEGMENT_BYTES);
+        log.durability = log_durability(config.durability);
+        // The segments that a checkpoint frees are recycled for the log up to the next checkpoint, without zero-filling.
+        let between = config
+            .checkpoint_log_size
+            .div_ceil(config.log_segment_size.max(1));
+        log.recycled_segments = usize::try_from(between)
+            .unwrap_or(usize::MAX)
+            .saturating_add(2);
+        Some(EngineOptions {
+            directory: config.dir.clone(),
+            databases: config.databases,
+            partitions: Partitions::new(config.partitions)?,
+            seed: None,
+            threads: config.thread_count(),
+            log,
+        })
+    }
+
+    /// Returns options with the smallest log segments, for the tests of this crate and those above it.
+    pub fn for_tests(
+        directory: &std::path::Path,
+        databases: u32,
+        partitions: u16,
+    ) -> EngineOptions {
+        let mut log = crate::wal::Options::new(directory);
+        log.segment_bytes = crate::wal::MIN_SEGMENT_BYTES;
+        EngineOptions {
+            directory: directory.to_owned(),
+            databases,
+            partitions: Partitions::new(partitions).expect("a power of two"),
+            seed: None,
+            threads: 1,
+            log,
+        }
+    }
+}
+
+/// State in memory and its log.
+pub struct Engine {
+    store: Store,
+    log: Arc<Log>,
+    reclaimer: reclaimer::Reclaimer,
+    eviction: eviction::Pool,
+    tiering: Arc<Tiering>,
+    checkpoints: Checkpoints,
+    marks: replicated::Marks,
+    retention: Mutex<changes::Retention, { place::ENTRY }>,
+    waited_keys: Arc<WaitedKeys>,
+    long_commands: Arc<long_commands::LongCommands>,
+    backlogs: backlog::Backlogs,
+    /// See [`Engine::before_group_start`].
+    prior_votes: Mutex<PriorVotes>,
+    /// See [`Engine::set_everywhere`].
+    everywhere: AtomicU64,
+    /// See [`Engine::set_peers_read_bulk`].
+    peers_read_bulk: AtomicBool,
+    /// See [`Engine::track_written_keys`].
+    tracks_written_keys: AtomicBool,
+    /// See [`Engine::set_peers_copy_keys`].
+    peers_copy_keys: AtomicBool,
+    /// See [`Engine::set_sibling_databases`].
+    sibling_databases: ArcSwap<Databases>,
+    /// Whether there are any, which is cheaper for each write to ask.
+    has_sibling_databases: AtomicBool,
+    /// See [`Engine::hold_time`].
+    time_limit_ms: AtomicU64,
+    watch: Watch,
+    /// Settings of LFU counters for changes from other nodes; `None` if the eviction policy does not use them.
+    lfu: Mutex<Option<LfuSettings>>,
+    segment_bytes: u32,
+}
+
+impl Engine {
+    /// Opens a data directory, recovering what it holds.
+    pub fn open(options: EngineOptions) -> Result<(Engine, RecoverySummary), RecoveryError> {
+        Self::open_counting(options, None)
+    }
+
+    /// As [`Engine::open`], with the initial settings of [`Engine::count_uses`].
+    pub fn open_counting(
+        options: EngineOptions,
+        lfu: Option<LfuSettings>,
+    ) -> Result<(Engine, RecoverySummary), RecoveryError> {
+        Self::open_tiered(options, lfu, TierOptions::default())
+    }
+
+    /// As [`Engine::open_counting`], with a disk tier.
+    pub fn open_tiered(
+        options: EngineOptions,
+        lfu: Option<LfuSettings>,
+        tier: TierOptions,
+    ) -> Result<(Engine, RecoverySummary), RecoveryError> {
+        recovery::open(options, lfu, tier)
+    }
+
+    /// Sets how uses are counted for keys that other nodes write, so that they match those written here.
+    pub fn count_uses(&self, lfu: Option<LfuSettings>) {
+        *self.lfu.lock() = lfu;
+    }
+
+    /// Sets whether a leader notes the keys of its changes. That pays only where a commit takes long.
+    pub fn track_written_keys(&self, is_on: bool) {
+        self.tracks_written_keys.store(is_on, Ordering::Relaxed);
+    }
+
+    #[inline(always)]
+    pub fn tracks_written_keys(&self) -> bool {
+        self.tracks_written_keys.load(Ordering::Relaxed)
+    }
+
+    /// Notes whether all other nodes are known to read the effects of [`Transaction::takes_bulk`].
+    pub fn set_peers_read_bulk(&self, all_do: bool) {
+        self.peers_read_bulk.store(all_do, Ordering::Relaxed);
+    }
+
+    /// The same for the effect of [`Transaction::can_copy`].
+    pub fn set_peers_copy_keys(&self, all_do: bool) {
+        self.peers_copy_keys.store(all_do, Ordering::Relaxed);
+    }
+
+    /// Sets the databases that keep concurrent values of a string as siblings.
+    pub fn set_sibling_databases(&self, databases: Databases) {
+        let has_any = databases.iter().next().is_some();
+        self.sibling_databases.store(Arc::new(databases));
+        self.has_sibling_databases.store(has_any, Ordering::Release);
+    }
+
+    /// Returns whether a database is one of those.
+    pub fn keeps_siblings(&self, database: DatabaseId) -> bool {
+        self.has_sibling_databases.load(Ordering::Acquire)
+            && self.sibling_databases.load().contains(database)
+    }
+
+    /// Keeps the time of transactions and of expiry from passing a limit, in Unix milliseconds; `None` frees it.
+    pub fn hold_time(&self, limit_ms: Option<u64>) {
+        let limit_ms = limit_ms.unwrap_or(u64::MAX);
+        self.time_limit_ms.store(limit_ms, Ordering::Relaxed);
+    }
+
+    /// Raises the limit of [`Engine::hold_time`].
+    pub fn let_time_pass(&self, until_ms: u64) {
+        self.time_limit_ms.fetch_max(until_ms, Ordering::Relaxed);
+    }
+
+    #[inline]
+    fn held(&self, now_ms: u64) -> u64 {
+        now_ms.min(self.time_limit_ms.load(Ordering::Relaxed))
+    }
+
+    fn access_at(&self, now_ms: u64) -> AccessClock {
+        AccessClock::new(now_ms, *self.lfu.lock())
+    }
+
+    /// Begins a transaction, and locks the partitions in its scope. `payload` is scratch space that the caller keeps to
+    /// spare allocations.
+    #[inline]
+    pub fn begin<'a>(
+        &'a self,
+        scope: Scope<'_, '_>,
+        moment: Moment,
+        payload: &'a mut Vec<u8>,
+    ) -> Transaction<'a> {
+        self.begin_beside(scope, None, moment, payload)
+    }
+
+    /// The same without a call, for the path of all data commands.
+    #[inline(always)]
+    pub fn begin_inline<'a>(
+        &'a self,
+        scope: Scope<'_, '_>,
+        moment: Moment,
+        payload: &'a mut Vec<u8>,
+    ) -> Transaction<'a> {
+        Transaction::begin(self, scope, None, moment, payload)
+    }
+
+    /// The same with the locks of [`Engine::lock_beside`], if there are any.
+    #[inline(never)]
+    pub fn begin_beside<'a>(
+        &'a self,
+        scope: Scope<'_, '_>,
+        beside: Option<Beside<'a>>,
+        moment: Moment,
+        payload: &'a mut Vec<u8>,
+    ) -> Transaction<'a> {
+        Transaction::begin(self, scope, beside, moment, payload)
+    }
+
+    /// Syncs and closes the log. Nothing may change afterwards.
+    pub fn close(&self) -> std::io::Result<()> {
+        self.tiering.close();
+        self.log.close()
+    }
+
+    /// The disk tier.
+    #[inline]
+    pub fn tiering(&self) -> &Arc<Tiering> {
+        &self.tiering
+    }
+
+    /// The data.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Returns the databases that have keys.
+    pub fn used_databases(&self) -> Databases {
+        let mut used = BTreeSet::new();
+        for id in self.store.ids() {
+            self.store.look_at_all(id, &mut |half| {
+                let databases = half.databases();
+                let has_keys =
+                    |id: &DatabaseId| half.keyspace(*id).is_some_and(|it| !it.is_empty());
+                used.extend(databases.filter(has_keys));
+            });
+        }
+        used.into_iter().collect()
+    }
+
+    /// Keys that clients wait for.
+    pub fn waited_keys(&self) -> &Arc<WaitedKeys> {
+        &self.waited_keys
+    }
+
+    /// Commands and backlogs that hold partitions for long.
+    pub fn long_commands(&self) -> &Arc<long_commands::LongCommands> {
+        &self.long_commands
+    }
+
+    /// Returns how many large values and databases wait to be freed, and how many were freed since the start.
+    pub fn reclaimed(&self) -> (u64, u64) {
+        self.reclaimer.counts()
+    }
+
+    /// Returns the memory that will be freed soon, in bytes: records queued for the log, and garbage.
+    pub fn leaving_bytes(&self) -> usize {
+        self.log.status().pending_bytes + self.reclaimer.waiting_bytes()
+    }
+
+    /// The log.
+    pub fn log(&self) -> &Arc<Log> {
+        &self.log
+    }
+
+    /// Returns about how many bytes the log has grown since the last checkpoint began. A restart would replay them.
+    pub fn log_growth(&self) -> u64 {
+        self.log_bytes_since(self.checkpoints.status().log_start)
+    }
+
+    /// Returns about how many bytes the log has grown since it ended at `then`.
+    pub fn log_bytes_since(&self, then: LogOffset) -> u64 {
+        let now = self.log.appended();
+        let segments = u64::from(now.segment().saturating_sub(then.segment().max(1)));
+        (segments * u64::from(self.segment_bytes) + u64::from(now.position()))
+            .saturating_sub(u64::from(then.position()))
+    }
+
+    /// Returns about where the log ended this many bytes ago.
+    pub fn log_back(&self, bytes: u64) -> LogOffset {
+        let now = self.log.appended();
+        let segments = bytes.div_ceil(u64::from(self.segment_bytes));
+        let segments = u32::try_from(segments).unwrap_or(u32::MAX);
+        LogOffset::new(now.segment().saturating_sub(segments), now.position())
+    }
+
+    /// Returns the status of checkpoints, and the means to start one.
+    pub fn checkpoints(&self) -> &Checkpoints {
+        &self.checkpoints
+    }
+}

@@ -1,0 +1,227 @@
+//! Divides recovery among threads, which pause for spilling so that it stays within the memory limit.
+
+use std::collections::BTreeSet;
+use std::iter::Peekable;
+
+use coterie_protocol::{PartitionId, Stamp, Version};
+
+use super::{Loader, Loading, RecoveryError};
+use crate::engine::changes::Retention;
+use crate::engine::checkpoint::{has_shelves, restore_block};
+use crate::engine::followed::split_followed;
+use crate::engine::sections::{self, Section};
+use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, LAYOUT, MANY, RECEIVED, effects_of};
+use crate::lock::{RwLock, place};
+use crate::seams::Limit;
+use crate::store::effect::Stamped;
+use crate::store::{AccessClock, Half};
+use crate::tier::{Address, FileId};
+use crate::wal::checkpoint::Checkpoint;
+use crate::wal::{LogOffset, Record, Recovery};
+
+/// Size of the records and cold values after which a thread looks at the memory limit again.
+const BATCH_BYTES: Limit = Limit::new(512 << 10).in_unit_tests(1 << 10);
+
+/// The state that the threads of a recovery share.
+pub(super) struct Load<'a> {
+    pub engine: &'a Engine,
+    /// The number of the first value file that recovery writes.
+    pub first_file: FileId,
+    pub access: AccessClock,
+    pub checkpoint: Option<&'a Checkpoint>,
+    pub log: &'a Recovery,
+    pub threads: usize,
+    /// Shared while a thread holds partitions, and exclusive for spilling, which passes over locked ones.
+    pub gate: RwLock<(), { place::SETTINGS }>,
+}
+
+impl Load<'_> {
+    /// Loads all data, and returns the number of entries in the checkpoint. Each thread loads every n-th partition.
+    pub fn run(&self) -> Result<u64, RecoveryError> {
+        // Nothing measures the process yet, so this stands for its code, its buffers and fragmentation.
+        let memory = self.engine.tiering.settings().memory_bytes;
+        self.engine
+            .tiering
+            .set_overhead((memory / 8 + (16 << 20)).min(memory / 4));
+        let entries = std::thread::scope(|scope| {
+            let spawn = |turn| scope.spawn(move || self.load_share(turn));
+            let mut entries = 0;
+            for worker in Vec::from_iter((0..self.threads).map(spawn)) {
+                entries += worker
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            }
+            Ok(entries)
+        });
+        self.engine.tiering.set_overhead(0);
+        entries
+    }
+
+    fn load_share(&self, turn: usize) -> Result<u64, RecoveryError> {
+        crate::allocator::arena::join();
+        let mut entries = 0;
+        if let Some(checkpoint) = self.checkpoint {
+            for id in self.engine.store.ids().skip(turn).step_by(self.threads) {
+                entries += self.restore(checkpoint, id)?;
+            }
+        }
+        let records = self.log.records().inspect(|record| {
+            if record.kind == LAYOUT && turn == 0 {
+                *self.engine.retention.lock() = Retention::of(record);
+            }
+        });
+        let (mut records, mut indexed) = (records.peekable(), LogOffset::ZERO);
+        loop {
+            self.step(|| self.replay_some(turn, &mut records, &mut indexed))?;
+            if records.peek().is_none() {
+                return Ok(entries);
+            }
+        }
+    }
+
+    /// Does work that locks partitions, and then makes room for more.
+    fn step<R>(&self, work: impl FnOnce() -> R) -> R {
+        let shared = self.gate.read();
+        let result = work();
+        drop(shared);
+        if self.engine.tiering.must_wait() {
+            let _alone = self.gate.write();
+            self.engine.make_room_in_recovery(self.first_file);
+        }
+        result
+    }
+
+    fn restore(&self, checkpoint: &Checkpoint, id: PartitionId) -> Result<u64, RecoveryError> {
+        let mut entries = 0;
+        checkpoint.visit(id, |block| {
+            if has_shelves(block) {
+                // Lost shelves outlast the tier and its files.
+                self.engine.tiering.attach(&self.engine.store);
+            }
+            let count = self.step(|| {
+                restore_block(
+                    &mut Loading::new(&self.engine.store, id).partition,
+                    block,
+                    &self.access,
+                )
+            });
+            entries += count.map_err(|problem| RecoveryError::Block {
+                partition: id,
+                problem,
+            })?;
+            Ok::<(), RecoveryError>(())
+        })?;
+        self.step(|| Loading::new(&self.engine.store, id).restored(self.start(id)));
+        Ok(entries)
+    }
+
+    fn start(&self, id: PartitionId) -> Version {
+        self.checkpoint
+            .and_then(|it| it.start(id))
+            .unwrap_or_default()
+    }
+
+    /// Replays a batch of records, or all of them on a node without the disk tier.
+    fn replay_some<'r>(
+        &self,
+        turn: usize,
+        records: &mut Peekable<impl Iterator<Item = Record<'r>>>,
+        indexed: &mut LogOffset,
+    ) -> Result<(), RecoveryError> {
+        let mut loader = Loader::new(
+            (&self.engine.store, self.access),
+            &self.engine.marks,
+            turn,
+            self.threads,
+        );
+        for loading in loader.partitions.iter_mut().flatten() {
+            loading.start = self.start(loading.partition.id());
+        }
+        if self.engine.store.may_have_stubs() {
+            let (batch, addresses) = loader.take_batch(records);
+            let _loaded = self.engine.tiering.preload_blocking(&addresses);
+            batch
+                .iter()
+                .try_for_each(|record| loader.replay_indexed(record, indexed))?;
+        } else {
+            records.try_for_each(|record| loader.replay_indexed(&record, indexed))?;
+        }
+        if records.peek().is_none() {
+            for loading in loader.partitions.iter_mut().flatten() {
+                loading.partition.drop_unmerged();
+                drop(loading.partition.take_garbage());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The cold values that a batch of records will change.
+#[derive(Default)]
+struct Needed {
+    addresses: BTreeSet<Address>,
+    /// Size of these values and of the records.
+    bytes: usize,
+}
+
+impl Loader<'_> {
+    fn replay_indexed(
+        &mut self,
+        record: &Record<'_>,
+        indexed: &mut LogOffset,
+    ) -> Result<(), RecoveryError> {
+        self.index_before(record, indexed);
+        self.replay(record)?;
+        self.index_after(record);
+        Ok(())
+    }
+
+    /// Returns the next records, and the addresses to preload for them. Replay reads any others one by one.
+    fn take_batch<'r>(
+        &mut self,
+        records: &mut impl Iterator<Item = Record<'r>>,
+    ) -> (Vec<Record<'r>>, Vec<Address>) {
+        let (mut batch, mut needed) = (Vec::new(), Needed::default());
+        while needed.bytes < BATCH_BYTES.get()
+            && let Some(record) = records.next()
+        {
+            for section in sections::of(&record).map_while(Result::ok) {
+                self.note_needed(&section, &mut needed);
+            }
+            needed.bytes += size_of::<Record<'_>>() + record.payload.len();
+            batch.push(record);
+        }
+        (batch, Vec::from_iter(needed.addresses))
+    }
+
+    fn note_needed(&mut self, record: &Section<'_>, needed: &mut Needed) {
+        let own = || effects_of(record.kind, record.payload).map(|it| it.1);
+        let (half, effects) = match record.kind {
+            _ if record.partition != MANY && self.loading(record.partition).is_none() => return,
+            EFFECTS => (Half::Ordered, own()),
+            FOLLOWED => (Half::Ordered, split_followed(record.payload).map(|it| it.2)),
+            COORDINATED | RECEIVED => (Half::Merging, own()),
+            _ => return,
+        };
+        let stamp = Stamp {
+            version: record.version,
+            ..Stamp::ZERO
+        };
+        let effects = Stamped::new(record.database, stamp, effects.unwrap_or_default()).of(half);
+        for (database, effect, stamp) in effects.map_while(Result::ok) {
+            if let Some(key) = effect.key().filter(|_| effect.needs_value())
+                && let Some(Loading { partition, .. }) = self.loading(self.store.partition_of(key))
+            {
+                partition.show(half);
+                if let Some(address) = partition.missing_for(database, &effect)
+                    && let Some(entry) = partition.find(database, key, 0)
+                    && (half == Half::Merging || entry.version() < stamp.version)
+                    && needed.addresses.insert(address)
+                {
+                    needed.bytes += entry.value_bytes();
+                }
+                partition.show(Half::Ordered);
+            }
+        }
+    }
+}

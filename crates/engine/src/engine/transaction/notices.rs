@@ -1,0 +1,220 @@
+//! Notices of events and changes, for subscribers and for clients that cache keys.
+
+use coterie_protocol::{DatabaseId, Version};
+
+use super::Transaction;
+use crate::engine::watch::{Notice, Wanted};
+use crate::engine::{Basis, Report};
+use crate::store::events::EventClasses;
+use crate::store::{Entry, Kind};
+
+/// Memory of the messages that a transaction holds back besides the last, in bytes. A script may publish without end.
+const KEPT_BYTES_MAX: usize = 8 << 20;
+
+impl Transaction<'_> {
+    /// Returns whether any notices are wanted.
+    #[inline]
+    pub fn tells_events(&self) -> bool {
+        !self.wanted.is_nothing()
+    }
+
+    /// Returns the filter of the notices to record.
+    #[inline]
+    pub fn wanted(&self) -> Wanted {
+        self.wanted
+    }
+
+    /// Returns the notices so far.
+    #[inline]
+    pub fn notices(&self) -> &[Notice] {
+        &self.notices
+    }
+
+    /// Records an event, which is published once the changes are committed.
+    #[inline]
+    pub fn notify(
+        &mut self,
+        database: DatabaseId,
+        class: EventClasses,
+        name: &'static str,
+        key: &[u8],
+    ) {
+        if self.wanted.wants(class) {
+            self.notices.push(Notice::Event {
+                class,
+                name,
+                database,
+                key: key.into(),
+            });
+        }
+    }
+
+    /// Returns the type of a value that is about to be replaced, for [`Transaction::notify_overwritten`]. `None` if there
+    /// is none, or nobody wants to know.
+    #[inline]
+    pub fn overwritten_kind(&self, database: DatabaseId, key: &[u8]) -> Option<Kind> {
+        if !self
+            .wanted
+            .wants(EventClasses::OVERWRITTEN | EventClasses::TYPE_CHANGED)
+        {
+            return None;
+        }
+        self.find(database, key).map(Entry::visible_kind)
+    }
+
+    /// Records the events for a value of the type `old` that was replaced by another one.
+    #[inline]
+    pub fn notify_overwritten(&mut self, database: DatabaseId, key: &[u8], old: Option<Kind>) {
+        if let Some(old) = old
+            && let Some(new) = self.find(database, key).map(Entry::visible_kind)
+        {
+            self.notify(database, EventClasses::OVERWRITTEN, "overwritten", key);
+            if new != old {
+                self.notify(database, EventClasses::TYPE_CHANGED, "type_changed", key);
+            }
+        }
+    }
+
+    /// Records that a key is about to change, for commands that must report changes in another order than they make
+    /// them.
+    pub fn note_change(&mut self, key: &[u8]) {
+        if self.wanted.wants_changes() {
+            self.notices.push(Notice::Changed { key: key.into() });
+        }
+    }
+
+    /// Records that databases are cleared, even if they are empty.
+    pub fn note_cleared(&mut self) {
+        if self.wanted.wants_changes() && self.notices.last() != Some(&Notice::Cleared) {
+            self.notices.push(Notice::Cleared);
+        }
+    }
+
+    /// Records a message, which is published once the changes are committed, and not at all if they are rolled back.
+    /// Too many messages are not held back but published early, unless the transaction may have to start over.
+    pub fn publish(&mut self, shard: bool, channel: &[u8], message: &[u8]) {
+        let notice = Notice::Published {
+            shard,
+            channel: channel.into(),
+            message: message.into(),
+        };
+        self.published_bytes += notice.memory();
+        self.notices.push(notice);
+        if self.has_many_notices() && !self.may_lock_more() {
+            self.tell_now();
+        }
+    }
+
+    fn has_many_notices(&self) -> bool {
+        self.published_bytes > KEPT_BYTES_MAX + self.notices.last().map_or(0, Notice::memory)
+    }
+
+    /// Returns whether a script may turn out to need more partitions, which makes it start over.
+    fn may_lock_more(&self) -> bool {
+        !self.is_confined() && !self.covers_everything()
+    }
+
+    /// Returns whether there are too many notices to hold back, so that the transaction has to start over with all
+    /// partitions locked to deliver them. That is so only right after a message was published: other notices are held
+    /// until the end in any case.
+    pub fn is_stuck(&self) -> bool {
+        matches!(self.notices.last(), Some(Notice::Published { .. }))
+            && self.may_lock_more()
+            && self.has_many_notices()
+    }
+
+    /// Reports the notices so far, while the partitions are still locked. Invalidations of expired keys must be sent
+    /// before the client's reads in the same transaction are remembered for client-side caching.
+    pub fn tell_now(&mut self) {
+        self.note_departed();
+        if self.notices.is_empty() {
+            return;
+        }
+        self.published_bytes = 0;
+        let is_logged = self.version != Version::ZERO && !self.has_changes();
+        let database = if is_logged {
+            self.record_database
+        } else {
+            self.moment.database
+        };
+        self.engine.watch.report(Report {
+            deadlines: std::mem::take(&mut self.deadlines),
+            basis: Basis::of(&self.guards, (!self.mixed).then_some(database), is_logged),
+            ..Report::new(self.moment.client, std::mem::take(&mut self.notices))
+        });
+    }
+
+    /// Records that a key has expired, or that a missing key was looked up.
+    pub(super) fn note_lookup(
+        &mut self,
+        index: usize,
+        database: DatabaseId,
+        key: &[u8],
+        tells_miss: bool,
+    ) {
+        let now_ms = self.moment.now_ms;
+        let is_there = self.guards[index]
+            .get(database, key, now_ms, None)
+            .is_some();
+        self.note_departed();
+        if !is_there && tells_miss {
+            self.notify(database, EventClasses::MISS, "keymiss", key);
+        }
+    }
+
+    /// Records which keys have expired.
+    pub(super) fn note_departed(&mut self) {
+        for guard in self.guards.iter_mut().filter(|guard| guard.has_departed()) {
+            let id = guard.id();
+            for departed in guard.take_expiries() {
+                let (notice, deadline) = self.engine.expired(id, departed);
+                self.notices.push(notice);
+                self.deadlines.push(deadline);
+            }
+        }
+    }
+
+    /// Records that a key is about to change. Returns whether a `new` event is due if the change creates the key.
+    pub(super) fn note_effects(&mut self, index: usize, database: DatabaseId, key: &[u8]) -> bool {
+        let now_ms = self.moment.now_ms;
+        let wants_new = self.wanted.wants(EventClasses::NEW);
+        let is_there = wants_new
+            && self.guards[index]
+                .get(database, key, now_ms, None)
+                .is_some();
+        self.note_departed();
+        self.note_change(key);
+        wants_new && !is_there
+    }
+
+    /// Records a `new` event if the key exists now.
+    pub(super) fn note_new(&mut self, index: usize, database: DatabaseId, key: &[u8]) {
+        let now_ms = self.moment.now_ms;
+        let guard = &mut self.guards[index];
+        if guard.get(database, key, now_ms, None).is_some() {
+            self.notify(database, EventClasses::NEW, "new", key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::Scope;
+    use crate::engine::recovery_tests::{moment, open};
+
+    #[test]
+    fn only_a_published_message_makes_a_transaction_stuck() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let engine = open(directory.path());
+        engine.set_wanted(Wanted::new(EventClasses::empty(), true));
+        let mut payload = Vec::new();
+        let mut transaction = engine.begin(Scope::Key(b"key"), moment(1000), &mut payload);
+        transaction.publish(false, b"news", &vec![0; KEPT_BYTES_MAX]);
+        assert!(!transaction.is_stuck());
+        transaction.note_change(b"key");
+        assert!(transaction.has_many_notices() && !transaction.is_stuck());
+        transaction.publish(false, b"news", b"text");
+        assert!(transaction.is_stuck());
+    }
+}

@@ -1,0 +1,258 @@
+//! Executes part of a distributed transaction in one partition tentatively, and applies its staged changes later.
+
+use std::collections::BTreeSet;
+
+use coterie_protocol::{DatabaseId, Version};
+
+use super::Transaction;
+use super::record::Undo;
+use crate::engine::{Engine, Moment, Notice, Scope};
+use crate::lock::Mutex;
+use crate::store::effect::{Effect, Effects, MalformedEffect};
+use crate::store::events::EventClasses;
+use crate::store::intents::{Changes, Event, Intent, Phase, Staged};
+use crate::store::{Entry, Half};
+
+/// A point in a transaction's effects and notices.
+pub struct Mark {
+    bytes: usize,
+    database: Option<DatabaseId>,
+    notices: usize,
+}
+
+impl Transaction<'_> {
+    /// Lets its one partition hold keys of others, until [`Transaction::roll_back`]. It must not be committed before.
+    pub fn begin_tentatively(&mut self) {
+        debug_assert!(self.guards.len() == 1 && self.undo.is_some());
+        self.is_tentative = true;
+    }
+
+    /// Returns whether the changes are only staged, and will be applied with other versions.
+    pub fn is_tentative(&self) -> bool {
+        self.is_tentative
+    }
+
+    /// Undoes all changes, and stays usable.
+    pub fn roll_back(&mut self) {
+        self.undo_all();
+        (self.undo, self.version) = (Some(Vec::new()), Version::ZERO);
+        (self.mixed, self.is_tentative) = (false, false);
+    }
+
+    /// Lets a working copy stand in for a key that is still unchanged, until the rollback. Returns whether it could.
+    pub fn attach(&mut self, database: DatabaseId, key: &[u8], copy: Option<Entry>) -> bool {
+        debug_assert!(self.is_tentative);
+        let Some(before) = self.guards[0].substitute(database, key, copy) else {
+            return false;
+        };
+        self.undo.get_or_insert_default().push(Undo::Key {
+            guard: 0,
+            database,
+            key: key.into(),
+            before,
+        });
+        true
+    }
+
+    /// Takes that copy back with its changes. The rollback then only restores the original.
+    pub fn detach(&mut self, database: DatabaseId, key: &[u8]) -> Option<Entry> {
+        let mut is_first = true;
+        self.undo.as_mut()?.retain(|undo| match undo {
+            Undo::Key {
+                database: within,
+                key: changed,
+                ..
+            } if *within == database && changed[..] == *key => std::mem::take(&mut is_first),
+            _ => true,
+        });
+        self.guards[0].detach(database, key)
+    }
+
+    pub fn mark(&self) -> Mark {
+        Mark {
+            bytes: self.payload.len(),
+            database: self.has_changes().then_some(self.last_database),
+            notices: self.notices.len(),
+        }
+    }
+
+    /// Adds the changes since a mark to the staged ones.
+    pub fn stage_since(&self, mark: &Mark, changes: &mut Changes) {
+        let database = mark.database.unwrap_or(self.record_database);
+        let effects: Vec<_> = Effects::new(database, &self.payload[mark.bytes..])
+            .flatten()
+            .collect();
+        for run in effects.chunk_by(|one, next| (one.0, one.1.key()) == (next.0, next.1.key())) {
+            let (database, key) = (run[0].0, run[0].1.key().unwrap_or_default());
+            let staged = changes
+                .entry(key.to_vec())
+                .or_default()
+                .entry(database)
+                .or_default();
+            run.iter().for_each(|(_, effect)| stage(staged, *effect));
+            self.note_result(database, key, staged);
+        }
+    }
+
+    /// Notes the expiry that a key has now, or that it is gone.
+    pub fn note_result(&self, database: DatabaseId, key: &[u8], staged: &mut Staged) {
+        let entry = self.find(database, key);
+        if entry.is_none() {
+            stage(staged, Effect::Delete { key });
+        }
+        staged.expire_at = entry.and_then(Entry::expire_at);
+    }
+
+    /// Returns the events since a mark, except those that don't wait for the commit or that it finds by itself.
+    pub fn events_since(&self, mark: &Mark) -> Vec<Event> {
+        let events = self.notices[mark.notices..]
+            .iter()
+            .filter_map(|notice| match notice {
+                Notice::Event {
+                    class,
+                    name,
+                    database,
+                    key,
+                } if !class.intersects(EventClasses::MISS | EventClasses::NEW) => Some(Event {
+                    class: class.bits(),
+                    name: (*name).to_owned(),
+                    database: *database,
+                    key: key.to_vec(),
+                }),
+                _ => None,
+            });
+        events.collect()
+    }
+
+    /// Applies the staged changes of a key.
+    pub fn replay(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        staged: &Staged,
+    ) -> Result<(), MalformedEffect> {
+        let effects = Effects::new(database, &staged.effects)
+            .of(Half::Ordered)
+            .map(|read| match read? {
+                (_, effect) if effect.key() == Some(key) => Ok(effect),
+                _ => Err(MalformedEffect { at: 0 }),
+            });
+        let effects = effects.collect::<Result<Vec<_>, _>>()?;
+        if !effects.is_empty() {
+            self.apply_all(database, &effects);
+        }
+        // If the key has expired meanwhile, the effects may have created it anew. This ends it again.
+        let at = staged.expire_at;
+        if self
+            .find(database, key)
+            .is_some_and(|it| it.expire_at() != at || effects.is_empty())
+        {
+            self.apply(database, &Effect::ExpireAt { key, at });
+        }
+        Ok(())
+    }
+
+    /// Returns the entries of a key in all databases.
+    pub fn find_everywhere(&self, key: &[u8]) -> impl Iterator<Item = (DatabaseId, &Entry)> {
+        let databases = self.guards[self.guard(key)].databases();
+        databases.filter_map(move |database| Some((database, self.find(database, key)?)))
+    }
+
+    /// Keeps keys from expiring before the commit that would prolong their lives (X7).
+    pub fn postpone_expiries(&mut self, intent: &mut Intent) {
+        crate::seams::plant!(ExpiresWhilePrepared, return);
+        for (key, databases) in &mut intent.changes {
+            for (&database, staged) in databases.iter_mut().filter(|(_, it)| !it.replaces) {
+                let (before, at) = (
+                    self.find(database, key).and_then(Entry::expire_at),
+                    staged.expire_at,
+                );
+                staged.postponed_from = before.filter(|before| at.is_none_or(|at| at > *before));
+                if staged.postponed_from.is_some() {
+                    self.apply(database, &Effect::ExpireAt { key, at });
+                }
+            }
+        }
+    }
+
+    /// Applies what a transaction has staged if it `commits`, or else takes back what preparing it has changed.
+    pub fn conclude(&mut self, intent: &Intent, commits: bool) -> Result<(), MalformedEffect> {
+        for (key, databases) in &intent.changes {
+            for (&database, staged) in databases {
+                if commits {
+                    self.replay(database, key, staged)?;
+                } else if let at @ Some(_) = staged.postponed_from {
+                    self.apply(database, &Effect::ExpireAt { key, at });
+                }
+            }
+        }
+        for event in intent.events.iter().filter(|_| commits) {
+            if let Some(name) = interned(&event.name) {
+                self.notify(
+                    event.database,
+                    EventClasses::from_bits_truncate(event.class),
+                    name,
+                    &event.key,
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Engine {
+    /// Ends the intents of all partitions on the last node of a cluster, which has their decisions too.
+    pub(in crate::engine) fn conclude_alone(&self, intents: &[Intent]) {
+        for intent in intents {
+            let commits = intents.iter().any(|it| {
+                it.owner.id == intent.owner.id && matches!(it.phase, Phase::Committed { .. })
+            });
+            let now_ms = self
+                .store
+                .lock(self.store.partition_of(&intent.anchor))
+                .time();
+            let moment = Moment {
+                now_ms,
+                access: self.access_at(now_ms),
+                touch: false,
+                client: 0,
+                database: intent.database,
+            };
+            let mut payload = Vec::new();
+            let mut transaction = self
+                .begin(Scope::Key(&intent.anchor), moment, &mut payload)
+                .of_several();
+            match transaction.conclude(intent, commits) {
+                Ok(()) => _ = transaction.commit(),
+                Err(error) => tracing::error!(%error, "dropped part of a distributed transaction"),
+            }
+        }
+    }
+}
+
+/// Appends an effect without its expiry, and drops the earlier ones that it overwrites.
+fn stage(staged: &mut Staged, mut effect: Effect<'_>) {
+    match &mut effect {
+        Effect::ExpireAt { .. } => return,
+        Effect::Put { expire_at, .. } => *expire_at = None,
+        _ => {}
+    }
+    if let Effect::Put { .. } | Effect::PutPadded { .. } | Effect::Delete { .. } = effect {
+        staged.effects.clear();
+        staged.replaces = true;
+    }
+    effect.encode(&mut staged.effects);
+}
+
+/// Returns the name of an event with the lifetime that notices need. Other nodes send it, so the table is bounded.
+fn interned(name: &str) -> Option<&'static str> {
+    const NAMES_MAX: usize = 1024;
+    const NAME_BYTES_MAX: usize = 64;
+    static NAMES: std::sync::LazyLock<Mutex<BTreeSet<&'static str>>> =
+        std::sync::LazyLock::new(Mutex::default);
+    let mut names = NAMES.lock();
+    if !names.contains(name) && names.len() < NAMES_MAX && name.len() <= NAME_BYTES_MAX {
+        names.insert(name.to_owned().leak());
+    }
+    names.get(name).copied()
+}

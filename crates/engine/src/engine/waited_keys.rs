@@ -1,0 +1,265 @@
+//! Keys that clients wait for (`BLPOP` and the like), and which of them have changed.
+//!
+//! A client enters the queue of a key while the key's partition is locked, right after it found nothing there. Changes
+//! are recorded under the same lock. So no change is missed, although a transaction only checks whether any client
+//! waits at all.
+
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+use coterie_protocol::DatabaseId;
+use tokio::sync::Notify;
+
+use crate::lock::{Mutex, MutexGuard, place};
+use crate::store::Attribute;
+use crate::store::effect::{Effect, Effects, Kind};
+use crate::wakeups::is_held_back;
+
+/// Place of a waiting client in queues, numbered by arrival.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct PlaceId(pub u64);
+
+/// A key that clients wait for.
+struct Key {
+    /// Stands for its name in [`Tables::places`].
+    number: u64,
+    places: usize,
+}
+
+#[derive(Default)]
+struct Tables {
+    keys: HashMap<DatabaseId, HashMap<Box<[u8]>, Key>>,
+    last_number: u64,
+    /// A queue for each key and kind of value. They share one tree, since most have a single place.
+    places: BTreeSet<(u64, Kind, PlaceId)>,
+    changed: VecDeque<(DatabaseId, Vec<u8>)>,
+    changed_set: HashSet<(DatabaseId, Vec<u8>)>,
+}
+
+/// Queues of waiting clients, by key.
+#[derive(Default)]
+pub struct WaitedKeys {
+    last_id: AtomicU64,
+    /// Number of places, which every transaction checks.
+    count: AtomicUsize,
+    /// Whether keys have changed. Reset once all of them were taken to be served.
+    any_changed: AtomicBool,
+    serving: Mutex<(), { place::TURN }>,
+    tables: Mutex<Tables, { place::TABLE }>,
+    work: Notify,
+}
+
+impl WaitedKeys {
+    /// Returns a new place, which is in no queue yet.
+    pub fn new_place(&self) -> PlaceId {
+        PlaceId(self.last_id.fetch_add(1, Ordering::Relaxed) + 1)
+    }
+
+    /// Adds a place to the queues of keys. Their partitions must be locked.
+    pub fn add(&self, place: PlaceId, database: DatabaseId, kind: Kind, keys: &[Vec<u8>]) {
+        if keys.is_empty() {
+            return;
+        }
+        let tables = &mut *self.tables.lock();
+        self.count.fetch_add(1, Ordering::Relaxed);
+        let known = tables.keys.entry(database).or_default();
+        for name in keys {
+            tables.last_number += 1;
+            let key = known.entry(name[..].into()).or_insert(Key {
+                number: tables.last_number,
+                places: 0,
+            });
+            // A request may name a key twice.
+            key.places += usize::from(tables.places.insert((key.number, kind, place)));
+        }
+    }
+
+    /// Removes a place from the queues that it was added to. Must be called once.
+    pub fn remove(&self, place: PlaceId, database: DatabaseId, kind: Kind, keys: &[Vec<u8>]) {
+        if keys.is_empty() {
+            return;
+        }
+        let tables = &mut *self.tables.lock();
+        self.count.fetch_sub(1, Ordering::Relaxed);
+        let Some(known) = tables.keys.get_mut(&database) else {
+            return;
+        };
+        for name in keys {
+            let Some(key) = known.get_mut(&name[..]) else {
+                continue;
+            };
+            key.places -= usize::from(tables.places.remove(&(key.number, kind, place)));
+            if key.places == 0 {
+                known.remove(&name[..]);
+            }
+        }
+        if known.is_empty() {
+            tables.keys.remove(&database);
+        }
+    }
+
+    /// Returns the number of different keys that clients wait for.
+    pub fn key_count(&self) -> usize {
+        self.tables.lock().keys.values().map(HashMap::len).sum()
+    }
+
+    /// Returns whether no client waits for any key.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Relaxed) == 0
+    }
+
+    /// Records the keys that a transaction has changed, if clients wait for them. Their partitions must be locked.
+    #[inline]
+    pub fn changed(&self, database: DatabaseId, effects: &[u8]) {
+        if !self.is_empty() {
+            self.note_effects(database, effects);
+        }
+    }
+
+    #[cold]
+    fn note_effects(&self, database: DatabaseId, effects: &[u8]) {
+        let mut tables = self.tables.lock();
+        for (database, effect) in Effects::new(database, effects).flatten() {
+            match (effect.key(), &effect) {
+                // Otherwise every poll of a consumer would have all the others look for entries.
+                (_, Effect::AttributeSet { name, .. })
+                    if matches!(Attribute::decode(name), Some(Attribute::Consumer(..))) => {}
+                (Some(key), _) => self.note(&mut tables, database, key),
+                (None, Effect::Swap { with }) => {
+                    self.note_all(&mut tables, database);
+                    self.note_all(&mut tables, *with);
+                }
+                (None, _) => self.note_all(&mut tables, database),
+            }
+        }
+    }
+
+    fn note_all(&self, tables: &mut Tables, database: DatabaseId) {
+        let keys: Vec<_> = match tables.keys.get(&database) {
+            Some(known) => known.keys().cloned().collect(),
+            None => return,
+        };
+        for key in keys {
+            self.note(tables, database, &key);
+        }
+    }
+
+    fn note(&self, tables: &mut Tables, database: DatabaseId, key: &[u8]) {
+        let known = tables.keys.get(&database);
+        if !known.is_some_and(|known| known.contains_key(key)) {
+            return;
+        }
+        let name = (database, key.to_vec());
+        if tables.changed_set.insert(name.clone()) {
+            tables.changed.push_back(name);
+        }
+        // A worker serves the clients itself. A thread that it woke would only get in its way.
+        if !self.any_changed.swap(true, Ordering::AcqRel) && !is_held_back() {
+            self.work.notify_one();
+        }
+    }
+
+    /// Makes up for a wakeup that was held back, if clients are still to be served.
+    pub fn wake(&self) {
+        if self.has_work() {
+            self.work.notify_one();
+        }
+    }
+
+    /// Marks keys as changed that may still have something for later clients.
+    pub fn note_again(&self, database: DatabaseId, keys: &[Vec<u8>]) {
+        let mut tables = self.tables.lock();
+        for key in keys {
+            self.note(&mut tables, database, key);
+        }
+    }
+
+    /// Returns whether a changed key may still have clients to serve.
+    #[inline]
+    pub fn has_work(&self) -> bool {
+        self.any_changed.load(Ordering::Acquire)
+    }
+
+    /// Waits until there may be work.
+    pub async fn work(&self) {
+        self.work.notified().await;
+    }
+
+    /// Acquires the right to serve clients. Waits for its current holder, so that the caller's own changes are served
+    /// afterwards. No partition may be locked.
+    pub fn begin_to_serve(&self) -> Serving<'_> {
+        Serving {
+            keys: self,
+            _right: self.serving.lock(),
+        }
+    }
+
+    /// Returns whether a client waits for this key in any database.
+    pub fn is_waited_for(&self, key: &[u8]) -> bool {
+        let tables = self.tables.lock();
+        tables.keys.values().any(|keys| keys.contains_key(key))
+    }
+
+    /// Returns the next place after `after` in the queue of a key and a kind of value.
+    pub fn next(
+        &self,
+        database: DatabaseId,
+        key: &[u8],
+        kind: Kind,
+        after: PlaceId,
+    ) -> Option<PlaceId> {
+        let tables = self.tables.lock();
+        let number = tables.keys.get(&database)?.get(key)?.number;
+        let later = (number, kind, PlaceId(after.0 + 1))..=(number, kind, PlaceId(u64::MAX));
+        tables.places.range(later).next().map(|&(.., place)| place)
+    }
+}
+
+/// The right to serve waiting clients. One thread has it at a time, which keeps their order.
+pub struct Serving<'k> {
+    keys: &'k WaitedKeys,
+    _right: MutexGuard<'k, ()>,
+}
+
+impl Serving<'_> {
+    /// Takes the next changed key; `None` if there are no more.
+    pub fn next_key(&self) -> Option<(DatabaseId, Vec<u8>)> {
+        let mut tables = self.keys.tables.lock();
+        let Some(name) = tables.changed.pop_front() else {
+            self.keys.any_changed.store(false, Ordering::Release);
+            return None;
+        };
+        tables.changed_set.remove(&name);
+        Some(name)
+    }
+
+    /// Marks a key as changed again, because it has more clients to serve.
+    pub fn put_back(&self, database: DatabaseId, key: &[u8]) {
+        let mut tables = self.keys.tables.lock();
+        self.keys.note(&mut tables, database, key);
+        self.keys.work.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::wakeups::without_wakeups;
+
+    #[test]
+    fn a_worker_wakes_the_serving_task_only_for_what_it_has_left() {
+        let (keys, database, names) = (WaitedKeys::default(), DatabaseId(0), [b"jobs".to_vec()]);
+        keys.add(keys.new_place(), database, Kind::List, &names);
+        let is_woken = || keys.work().now_or_never().is_some();
+        for is_served in [true, false] {
+            let ((), is_owed) = without_wakeups(|| keys.note_again(database, &names));
+            assert!(is_owed && !is_woken());
+            while is_served && keys.begin_to_serve().next_key().is_some() {}
+            keys.wake();
+            assert_eq!(is_woken(), !is_served);
+        }
+    }
+}

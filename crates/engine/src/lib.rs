@@ -1,0 +1,16 @@
+//! One node's durable data: transactions, crash recovery, checkpoints, expiry, eviction and the disk tier.
+//!
+//! It must not know of commands, clients or the network.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod engine;
+
+use coterie_base::{allocator, clock, lasting, lock, seams, wakeups};
+use coterie_config::config;
+use coterie_disk::{tier, wal};
+use coterie_store::{order, rdb, store};
+
+#[cfg(test)]
+coterie_base::unit_tests!();

@@ -1,0 +1,101 @@
+//! Checks that every command must pass before it is executed.
+
+pub mod access;
+pub mod denial;
+pub mod permissions;
+pub mod region;
+mod replica;
+pub mod resources;
+pub(crate) mod seal;
+mod state;
+
+use coterie_protocol::Request;
+
+use super::CommandError;
+use super::batch::Batch;
+use super::delay::Delay;
+use super::session::{Session, multi};
+use super::spec::Flags;
+use super::table::Command;
+use crate::node::Node;
+use crate::wal::NoRoom;
+use resources::{check_resources, surely_fits};
+
+/// How a command comes to be executed.
+#[derive(Clone, Copy)]
+pub enum Source {
+    /// A client or another node has just sent it.
+    Request,
+    /// The same, but it joins a log record of this many bytes. Its partition may be locked, so nothing can be evicted.
+    Pipelined(usize),
+    /// It was blocked, and there may be data for it now.
+    Unblocked,
+    /// `EXEC` executes it, and was admitted with the flags of all queued commands.
+    Queued,
+    /// A script calls it.
+    Script,
+}
+
+impl Source {
+    #[inline(always)]
+    fn is_new(self) -> bool {
+        matches!(self, Source::Request | Source::Pipelined(_))
+    }
+}
+
+/// Checks a command. Returns what it must wait for, which is never anything within a transaction or script.
+///
+/// # Errors
+/// The command is refused.
+#[inline(always)]
+pub fn admit(
+    node: &Node,
+    session: &Session,
+    (command, request): (&Command, Request<'_>),
+    batch: &Batch,
+    source: Source,
+) -> Result<Option<Delay>, CommandError> {
+    let spec = command.spec;
+    match source {
+        Source::Request | Source::Pipelined(_) => {
+            state::check_client(node, session, spec)?;
+            permissions::admit(node, session, command, request)?;
+            state::check_role(node, session, spec)?;
+        }
+        Source::Unblocked => permissions::admit_unblocked(node, session, request)?,
+        Source::Script => permissions::admit_in_script(node, session, command, request)?,
+        Source::Queued => {
+            return permissions::admit_queued(node, session, command, request).map(|()| None);
+        }
+    }
+    let flags = multi::flags(session, spec);
+    replica::check(node, &session.origin, flags, source)?;
+    if flags.contains(Flags::WRITE) && node.region.refuses_writes(batch.moment.now_ms) {
+        region::check_write(node, &session.origin, flags, source).map_err(seal::stopping)?;
+    }
+    if let Source::Script = source {
+        return Ok(None);
+    }
+    // Waiting with key locks would hold up reads, so participants check for a pause of writes themselves.
+    let writes = flags.may_write() && !flags.contains(Flags::TWO_PHASE);
+    // As in Redis, a pause does not hold up the acknowledgements of replicas: a stop waits for them.
+    if let Some(until_ms) = node.pause.holds(writes, batch.moment.now_ms)
+        && (flags.may_write() || !session.handshake.as_ref().is_some_and(|it| it.is_replica()))
+        // A transaction that this node has admitted holds locks on others.
+        && (session.origin.forwarded || !flags.contains(Flags::TWO_PHASE))
+    {
+        return Ok(Some(Delay::Pause(until_ms)));
+    }
+    if node.engine.store().may_have_stubs()
+        && let delay @ Some(_) = resources::delay_for_tier(node, session, spec, flags)
+    {
+        return Ok(delay);
+    }
+    if let Source::Pipelined(bytes) = source {
+        return Ok((!surely_fits(node, request, bytes)).then(|| Delay::Room(bytes)));
+    }
+    match check_resources(node, session, spec, request, batch) {
+        Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => Ok(Some(Delay::Room(bytes))),
+        checked => checked.map(|()| None),
+    }
+}

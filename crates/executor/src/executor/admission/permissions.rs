@@ -1,0 +1,276 @@
+//! Checks commands against the permissions of their user, and logs refusals.
+
+use std::sync::Arc;
+
+use coterie_protocol::Request;
+
+use super::access::{Checked, asks_for_notices};
+use super::denial::{Denial, dialect};
+use crate::acl::log::{Context, LogEntry, Reason};
+use crate::acl::{Account, Denied, Dialect, User};
+use crate::executor::session::Session;
+use crate::executor::session::client_info::describe;
+use crate::executor::table::{self, Command};
+use crate::executor::{CommandError, CommandResult, Control, Handler};
+use crate::node::Node;
+
+/// Error for a script that calls an unknown command.
+pub const UNKNOWN_IN_SCRIPT: &str = "ERR Unknown Redis command called from script";
+
+const WRONG_PASSWORD: CommandError =
+    CommandError::line("WRONGPASS invalid username-password pair or user is disabled.");
+
+/// Returns whether a request is allowed. Does not log a refusal.
+pub fn is_allowed(session: &Session, command: &Command, request: Request<'_>) -> bool {
+    check(session, command, request).is_ok()
+}
+
+/// Checks the request of a client. Requests of other nodes pass, because those nodes have checked their clients'
+/// requests.
+#[inline]
+fn check_client(session: &Session, command: &Command, request: Request<'_>) -> Result<(), Denied> {
+    if session.origin.internal {
+        return Ok(());
+    }
+    check(session, command, request)
+}
+
+/// Checks a request. For users without restrictions, this costs a single load.
+#[inline]
+fn check(session: &Session, command: &Command, request: Request<'_>) -> Result<(), Denied> {
+    match &session.origin.user {
+        Some(account) if !account.is_unrestricted() => account.check(&Checked { command, request }),
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether a command is disabled (`rename-command`). Clients must not be able to tell it from an unknown
+/// command.
+fn is_withheld(session: &Session, command: &Command) -> bool {
+    let account = session.origin.user.as_ref();
+    account.is_some_and(|account| account.withholds(command.index))
+}
+
+/// Returns the error for an invalid request: for a disabled command, the same as for an unknown one.
+pub fn wrong(session: &Session, request: Request<'_>, error: CommandError) -> CommandError {
+    match table::by_name(request.name()) {
+        Some(command) if is_withheld(session, command) => table::unknown(request),
+        _ => error,
+    }
+}
+
+/// Admits a client's request, or returns why it is refused.
+#[inline(always)]
+pub fn admit(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+) -> CommandResult {
+    match &session.origin.user {
+        Some(account) if !account.is_unrestricted() => check_client(session, command, request)
+            .map_err(|denied| refuse(node, session, command, request, denied)),
+        // Before the request is copied anywhere.
+        _ => Ok(()),
+    }
+}
+
+#[cold]
+fn refuse(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    denied: Denied,
+) -> CommandError {
+    if is_withheld(session, command) {
+        return table::unknown(request);
+    }
+    // Redis lacks this command and logs nothing. The permission is of no use until notices are on.
+    if !asks_for_notices(command.spec) || node.config.load().maintenance_notice > 0 {
+        note(node, session, command, request, denied, context(session));
+    }
+    Denial::new(node, user_name(session), command, denied).error()
+}
+
+fn user_name(session: &Session) -> &[u8] {
+    session.origin.user.as_deref().map_or(&[], Account::name)
+}
+
+/// Admits a request that has waited, by the present rules of its user. A deleted user has no permissions.
+pub fn admit_again(node: &Node, account: &Account, request: Request<'_>) -> CommandResult {
+    let command = table::find(request)?;
+    let checked = account.check(&Checked { command, request });
+    checked.map_err(|denied| Denial::new(node, account.name(), command, denied).error())
+}
+
+/// Admits a blocked request when it is executed again, by the present rules of its user. Redis 7.0 does not check them.
+pub fn admit_unblocked(node: &Node, session: &Session, request: Request<'_>) -> CommandResult {
+    let is_restricted = session
+        .origin
+        .user
+        .as_ref()
+        .is_some_and(|it| !it.is_unrestricted());
+    // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
+    if !is_restricted || session.request.operation.is_some() || dialect(node) == Dialect::Redis7 {
+        return Ok(());
+    }
+    admit(node, session, table::find(request)?, request)
+}
+
+/// Admits a queued command, whose user may have lost a permission since it was queued.
+pub(super) fn admit_queued(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+) -> CommandResult {
+    check_client(session, command, request).map_err(|denied| {
+        note(node, session, command, request, denied, Context::Multi);
+        let reason = match denied {
+            Denied::Command => "no permission to execute the command or subcommand",
+            Denied::Key(_) => "no permission to touch the specified keys",
+            Denied::Channel(_) => "no permission to access one of the channels used as arguments",
+        };
+        let line = format!(
+            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. \
+             This command is no longer allowed for the following reason: {reason}"
+        );
+        CommandError::Line(line.into())
+    })
+}
+
+/// Admits a command that a script calls, or returns why it is refused.
+pub(super) fn admit_in_script(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+) -> CommandResult {
+    check(session, command, request).map_err(|denied| {
+        if is_withheld(session, command) {
+            return CommandError::line(UNKNOWN_IN_SCRIPT);
+        }
+        note(node, session, command, request, denied, Context::Lua);
+        let denial = Denial::new(node, user_name(session), command, denied);
+        CommandError::Line(denial.in_script().into())
+    })
+}
+
+/// Returns the permissions that another node must apply to commands of scripts. Empty unless the user is restricted,
+/// and the request is a script or a transaction that may contain one. All other commands are checked on this node
+/// alone.
+pub fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u8> {
+    let is_script =
+        |command: &Command| matches!(command.spec.handler, Handler::Script(_) | Handler::Unit(_));
+    match &session.origin.user {
+        Some(account)
+            if !account.is_unrestricted() && table::lookup(request).is_ok_and(is_script) =>
+        {
+            // The name is for error messages. It has the form of a password, which every version accepts and none uses.
+            [b">", account.name(), b" ", &account.user().permissions()].concat()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns an account for a user of another node, with the permissions that the node has sent.
+///
+/// # Errors
+/// The permissions can't be parsed.
+pub fn account_of_rights(node: &Node, rights: &[u8]) -> Result<Arc<Account>, CommandError> {
+    let unreadable = "NOPERM the permissions of the script's user are malformed";
+    let user = User::of_rules(node.acl.known(), rights).ok_or(CommandError::line(unreadable))?;
+    let first = rights.split(|&byte| byte == b' ').next();
+    let name = first.and_then(|word| word.strip_prefix(b">"));
+    let name = name.unwrap_or(b"(of another node)");
+    Ok(Arc::new(node.acl.account(name, user)))
+}
+
+/// Logs a client in.
+///
+/// # Errors
+/// The name or the password is wrong, or the user is disabled.
+pub fn authenticate(call: &mut Control<'_, '_>, name: &[u8], password: &[u8]) -> CommandResult {
+    log_in(call.node, call.session, call.request, name, password)
+}
+
+/// Logs a session in. `request` is what `ACL LOG` names if that fails.
+///
+/// # Errors
+/// The name or the password is wrong, or the user is disabled.
+pub fn log_in(
+    node: &Node,
+    session: &mut Session,
+    request: Request<'_>,
+    name: &[u8],
+    password: &[u8],
+) -> CommandResult {
+    let account = node.region.authenticate(&node.acl, name, password);
+    if let Some(account) = account.or_else(|| node.acl.authenticate(name, password)) {
+        session.log_in(&account);
+        return Ok(());
+    }
+    let entry = LogEntry {
+        reason: Reason::Authentication,
+        object: request.name().to_vec(),
+        username: name.to_vec(),
+        ..entry(node, session, request, context(session))
+    };
+    keep(node, entry);
+    Err(WRONG_PASSWORD)
+}
+
+/// Returns the context of a client's request, for the log.
+fn context(session: &Session) -> Context {
+    if session.queue.is_some() {
+        Context::Multi
+    } else {
+        Context::TopLevel
+    }
+}
+
+#[cold]
+pub fn note(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    denied: Denied,
+    context: Context,
+) {
+    let (reason, object) = match denied {
+        Denied::Command => (Reason::Command, command.spec.name.as_bytes()),
+        Denied::Key(place) => (Reason::Key, request.arg(place)),
+        Denied::Channel(place) => (Reason::Channel, request.arg(place)),
+    };
+    let entry = LogEntry {
+        reason,
+        object: object.to_vec(),
+        ..entry(node, session, request, context)
+    };
+    keep(node, entry);
+}
+
+fn entry(node: &Node, session: &Session, request: Request<'_>, context: Context) -> LogEntry {
+    let now_ms = node.now_ms();
+    let mut client = describe(session, request, now_ms);
+    client.truncate(client.trim_end().len());
+    LogEntry {
+        count: 1,
+        reason: Reason::Command,
+        context,
+        object: Vec::new(),
+        username: user_name(session).to_vec(),
+        time_ms: now_ms,
+        client,
+    }
+}
+
+fn keep(node: &Node, entry: LogEntry) {
+    let max = node.config.load().acllog_max_len;
+    let max = usize::try_from(max).unwrap_or(usize::MAX);
+    let denied = &node.statistics.denied[entry.reason as usize];
+    denied.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    node.acl.log.lock().add(entry, max);
+}

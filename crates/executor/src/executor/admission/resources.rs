@@ -1,0 +1,122 @@
+//! Checks that memory and the write-ahead log have room for a command.
+
+use coterie_protocol::Request;
+
+use crate::executor::batch::Batch;
+use crate::executor::delay::Delay;
+use crate::executor::routing::router::{MOVING, routing_keys};
+use crate::executor::session::{Session, multi};
+use crate::executor::spec::{Categories, CommandSpec, Flags, Plain};
+use crate::executor::{CommandError, CommandResult};
+use crate::lua::functions::FunctionFlags;
+use crate::node::Node;
+use crate::replication::ordered::ROOM_BYTES;
+use crate::store::effect::Effect;
+use crate::wal::NoRoom;
+
+/// Refusal of a command that needs memory when nothing can be evicted.
+pub const OUT_OF_MEMORY: CommandError =
+    CommandError::line("OOM command not allowed when used memory > 'maxmemory'.");
+
+/// Checks that memory and the log have room for a command, and evicts keys if necessary.
+#[inline(always)]
+pub(crate) fn check_resources(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    batch: &Batch,
+) -> CommandResult {
+    // A pause of writes keeps the data as it is, evictions included.
+    let is_frozen = node.pause.holds(true, batch.moment.now_ms).is_some();
+    if !is_frozen && let Some(settings) = node.eviction(&batch.config) {
+        let evicted = node.evict(&settings, batch.moment);
+        let needs_memory = || {
+            multi::flags(session, spec).contains(Flags::DENYOOM)
+                || calls_for_memory(node, spec, request)
+        };
+        if evicted.is_err() && needs_memory() {
+            return Err(OUT_OF_MEMORY);
+        }
+    }
+    if session.origin.forwarded && is_for_next_leader(node, session, spec, request) {
+        return Err(MOVING);
+    }
+    if spec.flags.contains(Flags::WRITE) && !surely_fits(node, request, 0) {
+        let bytes = record_bytes(request);
+        let room = match only_deletes_keys(spec) {
+            true => node.engine.log().room_for_deletes(bytes),
+            false => node.engine.log().room(bytes),
+        };
+        room.map_err(|error| CommandError::NoRoom(error, bytes))?;
+    }
+    Ok(())
+}
+
+fn only_deletes_keys(write: &CommandSpec) -> bool {
+    write.categories.contains(Categories::KEYSPACE) && matches!(write.plain, Plain::Always)
+}
+
+/// Holds a command behind blocked clients that wait for cold values, or a writer until spilling has caught up.
+#[inline]
+pub(super) fn delay_for_tier(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    flags: Flags,
+) -> Option<Delay> {
+    if session.outstanding.woken.is_some() && !session.origin.forwarded {
+        return Some(Delay::EarlierReplies);
+    }
+    // Even a command that only removes elements brings its value back into memory.
+    (flags.is_write() && node.engine.tiering().must_wait() && !only_deletes_keys(spec))
+        .then(|| Delay::Room(0))
+}
+
+/// Returns whether the log has room for `earlier_bytes` and more than [`record_bytes`], without a look at the arguments.
+#[inline]
+pub(crate) fn surely_fits(node: &Node, request: Request<'_>, earlier_bytes: usize) -> bool {
+    let (all, each) = (request.bytes_max(), Effect::encoded_bytes_max(0, 0));
+    let bytes = Effect::encoded_bytes_max(all, all) + request.len() * each;
+    node.engine.log().has_room(earlier_bytes + bytes)
+}
+
+/// Returns whether another node can soon execute a request for which the log has no room here.
+#[inline(never)]
+fn is_for_next_leader(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> bool {
+    let log = node.engine.log();
+    let is_full = !log.can_grow() || matches!(log.room(ROOM_BYTES), Err(NoRoom::Failed(_)));
+    if !is_full || session.request.operation.is_none() {
+        return false;
+    }
+    let place = node
+        .replication()
+        .zip(routing_keys(node.engine.store(), spec, request).next());
+    place.is_some_and(|(it, key)| it.is_dispensable(node.engine.store().partition_of(key)))
+}
+
+/// Returns an upper bound of a command's log record in bytes, if its effects contain nothing but its arguments.
+pub(crate) fn record_bytes(request: Request<'_>) -> usize {
+    request
+        .iter()
+        .map(|argument| Effect::encoded_bytes_max(argument.len(), argument.len()))
+        .sum()
+}
+
+/// Returns whether a script with this declaration is refused when memory is over its limit. A script without one may
+/// begin, but its commands are refused.
+pub fn script_needs_memory(declared: Option<FunctionFlags>) -> bool {
+    let may_begin = FunctionFlags::ALLOW_OOM | FunctionFlags::NO_WRITES;
+    declared.is_some_and(|flags| !flags.intersects(may_begin))
+}
+
+/// Returns whether a request calls a script or function that is refused when memory is over its limit.
+fn calls_for_memory(node: &Node, spec: &CommandSpec, request: Request<'_>) -> bool {
+    let declares = spec.declares;
+    declares.is_some_and(|declares| script_needs_memory(declares(node, request.arg(1))))
+}

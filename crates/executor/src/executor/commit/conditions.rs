@@ -1,0 +1,197 @@
+//! Notes what a reply has to wait for: a sync of the write-ahead log, a quorum of replicas, or the leader's lease.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use coterie_protocol::{OwnedRequest, PartitionId, Request};
+
+use crate::engine::Transaction;
+use crate::executor::batch::Batch;
+use crate::executor::routing::router::Levels;
+use crate::executor::routing::subject_of;
+use crate::executor::session::Session;
+use crate::executor::spec::{CommandSpec, Flags};
+use crate::node::Node;
+use crate::node::outstanding::{Led, Outstanding, Read, Subject};
+use crate::replication::{Replication, Routes};
+use crate::wal::LogOffset;
+
+/// Returns the end of the last change that the reply of a command at a leader may be based on.
+#[inline(always)]
+pub(crate) fn seen_by(
+    node: &Node,
+    transaction: &Transaction<'_>,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Option<LogOffset> {
+    let last = transaction.last_change()?;
+    match node.engine.tracks_written_keys() {
+        true => seen_of_keys(transaction, spec, request).or(Some(last)),
+        false => Some(last),
+    }
+}
+
+/// Returns the end of the last change of a command's keys; `None` if it may depend on more than these.
+#[inline(never)]
+fn seen_of_keys(
+    transaction: &Transaction<'_>,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Option<LogOffset> {
+    let is_plain_read = spec.flags.contains(Flags::READONLY)
+        && !spec.flags.intersects(Flags::INTERNAL | Flags::TWO_PHASE);
+    if !is_plain_read || spec.locks.covers_everything(request) {
+        return None;
+    }
+    spec.keys
+        .of(request)
+        .filter_map(|key| transaction.last_change_of(key))
+        .max()
+}
+
+/// Makes a reply wait for the record of its transaction. Without a record, the reply waits for the data that was read:
+/// that may be another connection's write that is not on the disk yet, or not on enough replicas. If it were lost,
+/// every reply based on it would be wrong, even an error or a reply that nothing had to be done.
+#[inline(always)]
+pub(crate) fn await_record(
+    node: &Node,
+    outstanding: &mut Outstanding,
+    here: Option<&(PartitionId, Levels)>,
+    synced: bool,
+    (record, seen): (Option<LogOffset>, Option<LogOffset>),
+    batch: &mut Batch,
+) {
+    if let Some(here) = here {
+        await_replicas(node, outstanding, here, synced, (record, seen), batch);
+    } else if let Some(end) = record.or_else(|| synced.then(|| node.engine.log().appended())) {
+        outstanding.barrier.add_local(end, synced);
+    }
+}
+
+#[inline(never)]
+fn await_replicas(
+    node: &Node,
+    outstanding: &mut Outstanding,
+    (partition, levels): &(PartitionId, Levels),
+    synced: bool,
+    (record, seen): (Option<LogOffset>, Option<LogOffset>),
+    batch: &mut Batch,
+) {
+    if levels.term.is_some()
+        && let Some(replication) = node.replication()
+    {
+        // Keeps the leases renewed.
+        replication.transport.activity().note_work();
+        let leaders = &replication.ordered.leaders;
+        if record.is_some()
+            || synced
+            || seen.is_some_and(|end| !leaders.was_committed(*partition, end))
+        {
+            let routes = batch.routes.as_ref().map_or_else(
+                || Cow::Owned(replication.routes()),
+                |(routes, _)| Cow::Borrowed(routes),
+            );
+            await_commit(
+                (replication, &routes),
+                outstanding,
+                (*partition, levels),
+                synced,
+                (record, seen),
+            );
+        }
+        // The request came before the batch began, and no other node had led by then (R8).
+        let is_leased = |term| leaders.has_lease(*partition, term, batch.began_ns);
+        batch.unsure = levels
+            .term
+            .filter(|term| record.is_none() && !is_leased(*term));
+        return;
+    }
+    let barrier = &mut outstanding.barrier;
+    let offset = || record.unwrap_or_else(|| node.engine.log().appended());
+    for quorum in &levels.write {
+        barrier.add(quorum.synced(synced), offset());
+    }
+    if synced && levels.write.is_empty() {
+        barrier.add_local(offset(), true);
+    }
+}
+
+/// Makes a reply wait until what its transaction has changed is committed, or else what it has seen of the partition.
+pub(crate) fn await_commit(
+    (replication, routes): (&Replication, &Routes),
+    outstanding: &mut Outstanding,
+    (partition, levels): (PartitionId, &Levels),
+    synced: bool,
+    (record, seen): (Option<LogOffset>, Option<LogOffset>),
+) {
+    let (Some(term), Some(end)) = (levels.term, record.or(seen)) else {
+        return;
+    };
+    let quorums = match levels.write.is_empty() {
+        true => routes.route(partition).majorities(),
+        false => &levels.write,
+    };
+    let quorums = quorums.iter().map(|quorum| quorum.synced(synced));
+    let leaders = &replication.ordered.leaders;
+    // A replica that follows another leader acknowledges without taking in, but ends this term first.
+    if record.is_none()
+        && quorums
+            .clone()
+            .all(|quorum| replication.is_committed(quorum, end, partition))
+        && leaders.is_settled(partition, term, end)
+    {
+        return leaders.committed(partition, end);
+    }
+    quorums.for_each(|quorum| outstanding.barrier.add_ordered(quorum, end, partition));
+    outstanding.led.push(Led {
+        partition,
+        term,
+        end,
+    });
+}
+
+/// Holds back the reply that was just written, if it depends on other nodes.
+#[inline(always)]
+pub(crate) fn hold_reply(
+    session: &mut Session,
+    batch: &mut Batch,
+    here: Option<&(PartitionId, Levels)>,
+    (spec, request): (&CommandSpec, Request<'_>),
+    reply: Range<usize>,
+) {
+    if let Some((partition, _)) = here
+        && (batch.unsure.is_some()
+            || !batch.seen.is_empty()
+            || !session.outstanding.barrier.is_empty())
+    {
+        let subject = subject_of(spec, request, *partition);
+        note_outstanding(session, batch, subject, request, reply);
+    }
+}
+
+fn note_outstanding(
+    session: &mut Session,
+    batch: &mut Batch,
+    subject: Subject,
+    request: Request<'_>,
+    reply: Range<usize>,
+) {
+    let term = batch.unsure.take();
+    if term.is_some() && !session.outstanding.barrier.conditions().is_empty() {
+        // It may have seen a change that is not committed yet.
+        session.outstanding.writes.push(reply.clone());
+    }
+    if !batch.seen.is_empty() || term.is_some() {
+        session.outstanding.reads.push(Read {
+            reply,
+            subject,
+            request: OwnedRequest::from(request),
+            keys: std::mem::take(&mut batch.seen),
+            term,
+            operation: session.request.operation.clone(),
+        });
+    } else if !session.outstanding.barrier.conditions().is_empty() {
+        session.outstanding.writes.push(reply);
+        session.outstanding.changed.push(subject);
+    }
+}

@@ -1,0 +1,196 @@
+//! Completes replies before they are sent: waits for replicas, compares reads, collects the replies of other nodes.
+//!
+//! Nothing is sent from here: `cluster/replication/ordered/send.rs` streams the log to each replica as it grows.
+
+pub(crate) mod conditions;
+mod forwarded;
+pub mod leader;
+mod read_repair;
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, timeout};
+
+use super::forward::batching;
+use super::forward::time_limit::{request_bytes, time_limit};
+use super::reply::{Edit, Replies, WRITE_UNKNOWN, apply, error};
+use super::reply_limit::{self, Budget};
+use super::session::{Origin, Session};
+use crate::node::Node;
+use crate::node::outstanding::Outstanding;
+use crate::replication::Replication;
+use read_repair::verify;
+
+/// Waits until a connection's replies in `out` may be sent, and corrects them. The usual cases reuse its memory.
+///
+/// If it is cancelled while it waits for other nodes, the replies must not be sent.
+pub async fn settle(node: &Arc<Node>, session: &mut Session, out: &mut Vec<u8>) {
+    let (outstanding, origin) = (&mut session.outstanding, &session.origin);
+    if let Some(local) = outstanding.only_local() {
+        // Cleared only once it is reached: a connection that is killed while it waits flushes once more.
+        let log = node.engine.log();
+        if !local.is_reached(log) {
+            Box::pin(local.reached(log)).await;
+        }
+        outstanding.clear();
+    } else if outstanding.is_empty() {
+        // There are only local reads, which wait for nothing. Their epoch may end.
+        outstanding.release();
+    } else if outstanding.orders_commands() || !outstanding.barrier.local().is_empty() {
+        Box::pin(wait(outstanding.take(), node, origin, out)).await;
+    } else {
+        Box::pin(wait_for_quorum(outstanding, node, origin, out)).await;
+    }
+}
+
+/// Returns whether the replies are final without a wait, and if so forgets their conditions.
+pub(super) fn try_settle(node: &Node, outstanding: &mut Outstanding) -> bool {
+    let is_settled = match outstanding.only_local() {
+        Some(local) => outstanding.led.is_empty() && local.is_reached(node.engine.log()),
+        None => outstanding.is_empty(),
+    };
+    if is_settled {
+        outstanding.clear();
+    }
+    is_settled
+}
+
+/// Waits until the conditions of all replies in `out` are met, and corrects the replies.
+pub async fn wait(outstanding: Outstanding, node: &Arc<Node>, origin: &Origin, out: &mut Vec<u8>) {
+    let edits = corrections(outstanding, node, origin, out.len()).await;
+    apply(edits, out);
+}
+
+/// The same for replies that end at these offsets, which are corrected too.
+pub async fn wait_each(
+    outstanding: Outstanding,
+    node: &Arc<Node>,
+    origin: &Origin,
+    (out, ends): (&mut Vec<u8>, &mut Vec<usize>),
+) {
+    let edits = corrections(outstanding, node, origin, out.len()).await;
+    if !edits.is_empty() {
+        let mut replies = Replies {
+            bytes: std::mem::take(out),
+            ends: std::mem::take(ends).into(),
+        };
+        replies.correct(0, edits);
+        (*out, *ends) = (replies.bytes, replies.ends.into_vec());
+    }
+}
+
+/// Waits in the same way, and returns the corrections for replies of `written_bytes`.
+pub(super) async fn corrections(
+    mut outstanding: Outstanding,
+    node: &Arc<Node>,
+    origin: &Origin,
+    written_bytes: usize,
+) -> Vec<Edit> {
+    batching::send_all(node, &mut outstanding);
+    let local = outstanding.barrier.local();
+    local.reached(node.engine.log()).await;
+    let Some(replication) = node.replication() else {
+        if let Some(mut served) = outstanding.woken.take() {
+            let _ = timeout(time_limit(node, 0), served.changed()).await;
+        }
+        return Vec::new();
+    };
+    let forwards = outstanding.forwards.iter();
+    let forwarded = forwards.map(|forward| request_bytes(forward.request.request()));
+    let batched = outstanding.batches.iter().map(|batch| batch.items.len());
+    let bytes = outstanding.record_bytes + forwarded.chain(batched).sum::<usize>();
+    let deadline = origin.deadline;
+    let mut deadline = deadline.unwrap_or_else(|| Instant::now() + time_limit(node, bytes));
+    let mut edits = Vec::new();
+    if !outstanding.reads.is_empty() {
+        let reads = std::mem::take(&mut outstanding.reads).into_iter();
+        let (led, merged): (Vec<_>, Vec<_>) = reads.partition(|read| read.term.is_some());
+        edits = leader::confirm_reads(node, replication, origin, led, deadline).await;
+        if !merged.is_empty() {
+            Box::pin(verify(
+                node,
+                replication,
+                origin,
+                merged,
+                deadline,
+                &mut edits,
+            ))
+            .await;
+        }
+    }
+    edits.reserve(outstanding.forwarded());
+    let mut replies = Budget::new(match origin.proxied {
+        // The caller gets all replies at once.
+        true => reply_limit::of_server(&node.config.load()).saturating_sub(written_bytes),
+        false => reply_limit::of_clients(&node.config.load()),
+    });
+    let insert = |at, reply| edits.push((at..at, replies.admit(reply)));
+    forwarded::collect(&mut outstanding, node, origin, &mut deadline, insert).await;
+    await_replicas(
+        &mut outstanding,
+        (replication, origin),
+        deadline,
+        &mut edits,
+    )
+    .await;
+    outstanding.messages.complete(node).await;
+    if let Some(mut served) = outstanding.woken.take() {
+        // Their node may be frozen, and this reply must still be in time.
+        let _ = timeout(time_limit(node, 0) / 10, served.changed()).await;
+    }
+    replies.enforce(node, &origin.client);
+    edits
+}
+
+/// Like [`wait`], for the usual replies of a leader, which wait for nothing but replicas.
+pub async fn wait_for_quorum(
+    outstanding: &mut Outstanding,
+    node: &Node,
+    origin: &Origin,
+    out: &mut Vec<u8>,
+) {
+    if let Some(replication) = node.replication()
+        && !leader::is_committed(replication, outstanding)
+    {
+        let (deadline, mut edits) = (
+            Instant::now() + time_limit(node, outstanding.record_bytes),
+            Vec::new(),
+        );
+        await_replicas(outstanding, (replication, origin), deadline, &mut edits).await;
+        apply(edits, out);
+        outstanding.messages.complete(node).await;
+    }
+    outstanding.clear();
+}
+
+/// Replaces the replies of writes with errors unless replicas acknowledge them in time.
+async fn await_replicas(
+    outstanding: &mut Outstanding,
+    (replication, origin): (&Replication, &Origin),
+    mut deadline: Instant,
+    edits: &mut Vec<Edit>,
+) {
+    let wait = |deadline| replication.waiters.wait(&outstanding.barrier, deadline);
+    let mut acknowledged = wait(deadline).await;
+    if acknowledged.is_err()
+        && let overtime = replication.peers.own().overtime()
+        && !overtime.is_zero()
+    {
+        // A large record may be ahead of them that was not under way yet when the deadline was set.
+        deadline += overtime;
+        acknowledged = wait(deadline).await;
+    }
+    let usual = deadline;
+    while acknowledged.is_err() && replication.postponed_commit(usual) > deadline {
+        deadline = replication.postponed_commit(usual);
+        acknowledged = wait(deadline).await;
+    }
+    let is_acknowledged =
+        acknowledged.is_ok() && leader::are_settled(replication, &outstanding.led, deadline).await;
+    if !is_acknowledged {
+        edits.retain(|(at, _)| at.is_empty() || !outstanding.writes.contains(at));
+        for reply in &outstanding.writes {
+            edits.push((reply.clone(), error(origin.resp, WRITE_UNKNOWN)));
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! The messages of distributed transactions.
+//!
+//! Each is the argument of an internal data command, followed by a key of its partition. So it is routed, retried and
+//! committed like any request, and its reply holds only if a leader has given it.
+
+use std::time::Duration;
+
+use coterie_protocol::{DatabaseId, OwnedRequest, Request, RespVersion};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::executor::{CommandError, Wait};
+use crate::node::distributed::Progress;
+use crate::store::intents::{Changes, Event, Owner};
+
+/// The command for messages that log nothing.
+pub const STAGE: &str = "coterie.stage";
+/// The command for those that do, or whose reply must be as durable as their records.
+pub const LOG: &str = "coterie.log";
+/// The same, but refused while memory is over its limit.
+pub const GROW: &str = "coterie.grow";
+/// The command that blocks until a key may have data: key, kind, and the client's request for that key.
+pub const AWAIT: &str = "coterie.await";
+
+/// Reply of a participant that has no active intent with the quoted token. The attempt can never commit.
+pub(super) const ABORTED: &str = "ABORTED The transaction has lost its locks";
+pub(super) const MALFORMED: CommandError =
+    CommandError::line("ERR malformed message of a distributed transaction");
+
+pub(super) const TOO_MUCH: CommandError =
+    CommandError::line("ERR The distributed transaction needs over 1 GiB. Nothing was done.");
+
+/// The token of an attempt's first message to a partition.
+pub(super) const NO_TOKEN: u64 = 0;
+
+/// An active intent, in the state that its coordinator knows.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Handle {
+    pub id: u64,
+    pub token: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Message {
+    /// Reads without taking locks. The reply is a [`Snapshot`].
+    Read(Invocation),
+    /// The reply is a [`Stepped`].
+    Step(Step),
+    /// Ends an active intent. `OK` if it has held its locks until now.
+    Release(Handle),
+    /// Logs an intent.
+    Prepare { handle: Handle, home: Vec<u8> },
+    /// Commits at the home, which answers with `reply`.
+    Decide {
+        handle: Handle,
+        participants: Vec<Vec<u8>>,
+        reply: Vec<u8>,
+    },
+    /// Asks the home whether an attempt has committed, and aborts it if not. The reply is a `bool`.
+    Resolve(u64),
+    /// Ends an intent in any phase.
+    Finish { id: u64, commits: bool },
+    /// Asks a coordinator whether it still works on an attempt. The reply is a `bool`.
+    IsRunning(u64),
+}
+
+/// Locks keys, and works on them tentatively.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Step {
+    pub owner: Owner,
+    pub token: u64,
+    /// Whether the attempt has no other lock, so that it can wait for anyone without a deadlock.
+    pub may_wait: bool,
+    /// Whether the changes are discarded.
+    pub is_dry_run: bool,
+    pub actions: Vec<Action>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Action {
+    /// Executes a command. Keys of other partitions are missing unless they are among the copies.
+    Run(Invocation, Changes),
+    /// Returns the size of a key.
+    Measure(DatabaseId, Vec<u8>),
+    /// Returns the members of a set or sorted set.
+    Members(DatabaseId, Vec<u8>),
+    /// Returns a copy of a key.
+    Export(Vec<u8>, Extent),
+    /// Takes over the changes that a command has made to a copy.
+    Adopt(Changes, Vec<Event>),
+}
+
+/// How much of a key is copied. Databases that it does not name get an outline.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Extent {
+    /// The outline of a set tells whether it has this member.
+    Outline(Vec<u8>),
+    Whole(DatabaseId),
+    /// Those of some members that a set or sorted set has, and enough others to reach a cardinality.
+    Subset {
+        database: DatabaseId,
+        members: Vec<Vec<u8>>,
+        cardinality: usize,
+    },
+}
+
+/// A data command with the settings of its caller.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Invocation {
+    pub database: DatabaseId,
+    pub is_resp3: bool,
+    pub words: Vec<Vec<u8>>,
+}
+
+impl Invocation {
+    pub fn new(database: DatabaseId, resp: RespVersion, request: Request<'_>) -> Self {
+        Invocation {
+            database,
+            is_resp3: resp == RespVersion::Resp3,
+            words: request.iter().map(Vec::from).collect(),
+        }
+    }
+
+    pub fn resp(&self) -> RespVersion {
+        if self.is_resp3 {
+            RespVersion::Resp3
+        } else {
+            RespVersion::Resp2
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Stepped {
+    Done {
+        token: u64,
+        has_changes: bool,
+        /// By how much the staged changes have grown.
+        added_bytes: usize,
+        outputs: Vec<Output>,
+    },
+    /// An older transaction has locked this key. Nothing was done.
+    Conflict(Vec<u8>),
+    /// It would change keys during `CLIENT PAUSE`. Nothing was done.
+    Paused,
+}
+
+/// The result of an action.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Output {
+    pub reply: Vec<u8>,
+    /// What the command would wait for outside a transaction.
+    pub blocked: Option<Blocked>,
+    /// The memory of a key; 0 if it is missing.
+    pub bytes: u64,
+    /// Of a set or sorted set.
+    pub cardinality: usize,
+    pub members: Vec<Vec<u8>>,
+    /// Copies, or the changes that a command has made to copies, with their events.
+    pub changes: Changes,
+    pub events: Vec<Event>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Blocked {
+    pub kind: u8,
+    pub timeout: Option<Duration>,
+    pub anew_after: Option<Duration>,
+    pub keys: Vec<Vec<u8>>,
+    /// The request to execute once there is data.
+    pub words: Vec<Vec<u8>>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Snapshot {
+    pub reply: Vec<u8>,
+    pub progress: Progress,
+    /// No key has changed after this version.
+    pub changed_at: u64,
+    pub fingerprints: Vec<u64>,
+}
+
+impl Message {
+    /// Returns the request for the partition of a key.
+    pub fn to(&self, command: &str, key: &[u8]) -> OwnedRequest {
+        OwnedRequest::new(&[command.as_bytes(), &encode(self), key])
+    }
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("plain data can be encoded")
+}
+
+/// Returns what follows the first line of a reply.
+pub(super) fn body(reply: &[u8]) -> &[u8] {
+    memchr::memchr(b'\n', reply).map_or(&[], |end| &reply[end + 1..])
+}
+
+/// Decodes a participant's reply; `None` if it is an error.
+pub(super) fn decode<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
+    postcard::from_bytes(body(reply.strip_prefix(b"$")?)).ok()
+}
+
+impl Blocked {
+    pub fn of(wait: &Wait, request: Request<'_>) -> Self {
+        let repeated = wait
+            .repeated
+            .as_ref()
+            .map_or(request, OwnedRequest::request);
+        Blocked {
+            kind: wait.kind as u8,
+            timeout: wait.timeout(),
+            anew_after: wait.anew_after,
+            keys: wait
+                .keys
+                .clone()
+                .map(|index| request.arg(index).to_vec())
+                .collect(),
+            words: repeated.iter().map(Vec::from).collect(),
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Resolves the intents whose coordinator is gone, in the partitions that this node leads (X5, X6).
+//!
+//! Taking a live coordinator for gone costs its transaction another attempt, and nothing else.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Quorum};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::coordinator::Courier;
+use super::message::{Message, STAGE, decode, encode};
+use crate::executor::delay::Delay;
+use crate::executor::forward;
+use crate::executor::forward::time_limit::time_limit;
+use crate::executor::session::{Origin, Session};
+use crate::node::Node;
+use crate::order::Term;
+use crate::replication::Replication;
+use crate::store::intents::{Intents, Owner, Phase};
+
+/// Interval of the search. An intent is examined once two searches have found it.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// An intent without its changes.
+struct Suspect {
+    partition: PartitionId,
+    owner: Owner,
+    database: DatabaseId,
+    anchor: Vec<u8>,
+    phase: Phase,
+}
+
+/// Resolves abandoned intents for as long as the node runs.
+pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
+    let mut terms = vec![Term::ZERO; node.distributed.has_intents.len()];
+    let mut tasks = BTreeMap::<_, AbortOnDropHandle<()>>::new();
+    let mut seen = BTreeSet::new();
+    let mut ticks = replication.transport.activity().ticks(INTERVAL);
+    loop {
+        ticks.tick_fast_if(!seen.is_empty()).await;
+        tasks.retain(|_, task| !task.is_finished());
+        node.distributed
+            .queues
+            .lock()
+            .retain(|_, queue| queue.strong_count() > 0);
+        let earlier = std::mem::take(&mut seen);
+        for suspect in search(&node, &mut terms) {
+            let name = (suspect.partition, suspect.owner.id);
+            seen.insert(name);
+            if earlier.contains(&name) {
+                tasks.entry(name).or_insert_with(|| {
+                    AbortOnDropHandle::new(tokio::spawn(resolve(node.clone(), suspect)))
+                });
+            }
+        }
+    }
+}
+
+/// Returns the intents of this leader. Locks only partitions that have had some, or that it has not searched in their term.
+fn search(node: &Node, terms: &mut [Term]) -> Vec<Suspect> {
+    let (store, mut found) = (node.engine.store(), Vec::new());
+    for (partition, searched) in store.ids().zip(terms) {
+        let ((term, leads), has_intents) = (
+            store.promised(partition),
+            &node.distributed.has_intents[partition.index()],
+        );
+        if (has_intents.load(Relaxed) || leads && term != *searched)
+            && let Some(mut guard) = store.try_lock(partition)
+        {
+            *searched = if leads { term } else { Term::ZERO };
+            let is_any = guard.is_led() && guard.has_intents();
+            has_intents.store(is_any, Relaxed);
+            let intents = guard
+                .intents_mut()
+                .filter(|_| is_any)
+                .into_iter()
+                .flat_map(|it| it.all.values());
+            found.extend(intents.map(|it| Suspect {
+                partition,
+                owner: it.owner,
+                database: it.database,
+                anchor: it.anchor.clone(),
+                phase: it.phase.clone(),
+            }));
+        }
+    }
+    found
+}
+
+async fn resolve(node: Arc<Node>, suspect: Suspect) {
+    let mut courier = Courier::new(
+        &node,
+        &Origin {
+            database: suspect.database,
+            ..Origin::of_caller(&node, "recovery")
+        },
+    );
+    courier.origin.consistency.write = Some(Quorum::Majority);
+    if is_running(&courier, suspect.owner).await == Some(true) {
+        return;
+    }
+    let (id, own) = (suspect.owner.id, [suspect.anchor]);
+    match suspect.phase {
+        Phase::Active { .. } => change(&node, suspect.partition, |it| it.abort_if_active(id)).await,
+        Phase::Prepared { home } => {
+            let outcome = courier.resolve(id, &home).await;
+            let is_finished = match outcome {
+                Some(commits) => courier.finish(id, commits, &own).await,
+                None => false,
+            };
+            if !is_finished {
+                change(&node, suspect.partition, |intents| {
+                    intents.all.entry(id).and_modify(|it| it.is_in_doubt = true);
+                    intents.waiters.remove(&id);
+                })
+                .await;
+            }
+        }
+        // The decision in this node's memory may not be committed yet.
+        Phase::Committed { participants } => {
+            if courier.resolve(id, &own[0]).await == Some(true)
+                && courier.finish(id, true, &participants).await
+            {
+                courier.finish(id, true, &own).await;
+            }
+        }
+    }
+}
+
+/// Changes what is not logged of a partition's intents. That needs no quorum.
+async fn change(node: &Node, partition: PartitionId, change: impl Fn(&mut Intents)) {
+    let store = node.engine.store();
+    while store
+        .try_lock(partition)
+        .map(|mut it| it.intents_mut().map(&change))
+        .is_none()
+    {
+        Delay::Leader.over(node).await;
+    }
+}
+
+/// Asks the coordinator of an attempt whether it still works on it; `None` without an answer.
+async fn is_running(courier: &Courier, owner: Owner) -> Option<bool> {
+    let (node, replication) = (&courier.node, courier.node.replication()?);
+    if replication.actor() == Some(owner.coordinator) {
+        return Some(node.distributed.running.lock().contains(&owner.id));
+    }
+    let (peer, session) = (
+        replication.peer_of(owner.coordinator)?,
+        Session::of(courier.origin.clone()),
+    );
+    let request = OwnedRequest::new(&[STAGE.as_bytes(), &encode(&Message::IsRunning(owner.id))]);
+    let answer = forward::send(
+        &peer,
+        &session,
+        replication.routes().epoch,
+        0,
+        &[],
+        None,
+        request.request(),
+    );
+    tokio::select! {
+        biased;
+        answer = tokio::time::timeout(time_limit(node, 0), answer) => decode(&answer.ok()?.ok()?),
+        () = peer.lost() => None,
+    }
+}

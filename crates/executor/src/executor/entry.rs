@@ -1,0 +1,379 @@
+//! The entry point: executes requests in their order, and returns their outcomes once they are committed.
+
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use coterie_protocol::internal::request_id::{NO_ID, RequestId};
+use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
+use tokio::sync::oneshot;
+
+use super::attempt::{Outcome, attempt, is_http};
+use super::batch::Batch;
+use super::cold::ahead;
+use super::delay::Delay;
+use super::forward::batching;
+use super::local::idempotency::records_id;
+use super::offload::{Haste, attempt_offloaded};
+use super::reply::{Refusal, Replies, Reply, Status};
+use super::reply_limit::{self, Budget, Held};
+use super::retry::{Retry, Thread, retry};
+use super::session::Session;
+use super::spec::Flags;
+use super::statistics::Pending;
+use super::{CommandError, CommandResult, commit, table};
+use crate::config::Config;
+use crate::node::Node;
+use crate::node::long_commands::Needs;
+use crate::replication::Operation;
+use crate::topology::BoxFuture;
+
+/// Maximum number of requests that share a batch and one wait for their commit.
+const BATCH_REQUESTS: usize = 256;
+
+const ON_CONNECTION: CommandError =
+    CommandError::line("ERR This command needs a connection, and the caller has none");
+const NOT_REACHED: CommandError =
+    CommandError::line("TRYAGAIN An earlier request of this call was refused");
+
+/// Requests that are executed one after the other, but not atomically.
+pub struct Pipeline<'r> {
+    requests: Cow<'r, [OwnedRequest]>,
+    caller: Caller<'r>,
+    turn: Option<oneshot::Sender<()>>,
+    held: Option<Held>,
+}
+
+/// What kind of caller the requests come from.
+enum Caller<'r> {
+    /// One that keeps its session, or the executor itself for a part of a request.
+    Session,
+    /// One without a connection, which brings its settings each time. Its requests may have ids.
+    Stateless(&'r [Option<RequestId>]),
+    /// A file that is replayed with these settings, at this time in Unix milliseconds.
+    Replay(&'r Arc<Config>, u64),
+}
+
+impl<'r> Pipeline<'r> {
+    /// Takes the requests of a caller without a connection. A borrowed one is copied if it has to be offloaded.
+    pub fn new(requests: impl Into<Cow<'r, [OwnedRequest]>>) -> Self {
+        Pipeline {
+            requests: requests.into(),
+            caller: Caller::Stateless(&[]),
+            turn: None,
+            held: None,
+        }
+    }
+
+    /// Gives the requests ids, by which each takes effect once however often it is sent.
+    pub fn with_ids(self, ids: &'r [Option<RequestId>]) -> Self {
+        Pipeline {
+            caller: Caller::Stateless(ids),
+            ..self
+        }
+    }
+
+    /// Has `turn` dropped once the caller's next pipeline may begin: when this one is executed, or waits for anything
+    /// but a long command.
+    pub fn in_turn(self, turn: oneshot::Sender<()>) -> Self {
+        Pipeline {
+            turn: Some(turn),
+            ..self
+        }
+    }
+
+    /// Has the replies counted while it waits, for a caller that runs many pipelines at a time.
+    pub fn counted_in(self, held: Option<Held>) -> Self {
+        Pipeline { held, ..self }
+    }
+
+    /// Has the requests replayed on a node without clients. None blocks or is offloaded, and the caller makes them durable.
+    pub fn replayed(self, config: &'r Arc<Config>, now_ms: u64) -> Self {
+        Pipeline {
+            caller: Caller::Replay(config, now_ms),
+            ..self
+        }
+    }
+}
+
+/// Executes a pipeline. If the future is dropped, requests may have taken effect, and the session must not be used again.
+pub async fn execute(node: &Arc<Node>, session: &mut Session, pipeline: Pipeline<'_>) -> Replies {
+    let mut replies = Replies::default();
+    if let Some(rest) = begin(node, session, pipeline, &mut replies) {
+        rest.await;
+    }
+    replies
+}
+
+/// Does as much of [`execute`] as needs no wait, overwriting `replies`. Returns the rest, which must be awaited before
+/// they are read. That future is large, and building it would cost a short command much of its time.
+#[must_use]
+pub fn begin<'a>(
+    node: &'a Arc<Node>,
+    session: &'a mut Session,
+    pipeline: Pipeline<'a>,
+    replies: &'a mut Replies,
+) -> Option<BoxFuture<'a, ()>> {
+    let Pipeline {
+        requests,
+        caller,
+        turn,
+        held,
+    } = pipeline;
+    // Forwarded requests are offloaded by their front end, which keeps their order.
+    let haste = match session.origin.forwarded || matches!(caller, Caller::Replay(..)) {
+        true => Haste::None,
+        false => Haste::offloading(),
+    };
+    let earlier = std::mem::replace(&mut session.haste, haste);
+    session.outstanding.awaited_wakeups = 0;
+    replies.bytes.clear();
+    replies.ends.clear();
+    let mut execution = Execution {
+        session,
+        requests,
+        caller,
+        turn,
+        held,
+        replies,
+        committed: 0,
+        first: None,
+    };
+    let outcome = execution.attempt_here(node);
+    if execution.is_done() && commit::try_settle(node, &mut execution.session.outstanding) {
+        execution.session.haste = earlier;
+        return None;
+    }
+    execution.first = Some(outcome);
+    Some(Box::pin(async move {
+        execution.finish(node).await;
+        execution.session.haste = earlier;
+    }))
+}
+
+/// Executes one request, which may change the session (`SELECT`, `MULTI`).
+pub async fn execute_one(node: &Arc<Node>, session: &mut Session, request: &OwnedRequest) -> Reply {
+    let pipeline = Pipeline {
+        requests: std::slice::from_ref(request).into(),
+        caller: Caller::Session,
+        turn: None,
+        held: None,
+    };
+    Reply::new(execute(node, session, pipeline).await.into_bytes())
+}
+
+/// The progress of a pipeline.
+struct Execution<'s, 'r> {
+    session: &'s mut Session,
+    requests: Cow<'r, [OwnedRequest]>,
+    caller: Caller<'r>,
+    turn: Option<oneshot::Sender<()>>,
+    held: Option<Held>,
+    replies: &'s mut Replies,
+    /// Number of replies that are final.
+    committed: usize,
+    /// The outcome of the attempt that [`begin`] has made, until the retry loop takes it.
+    first: Option<Outcome>,
+}
+
+impl Retry for Execution<'_, '_> {
+    type Done = Option<Pending>;
+
+    async fn attempt(&mut self, node: &Arc<Node>, thread: &Thread) -> Result<Self::Done, Delay> {
+        let outcome = match (self.first.take(), thread) {
+            (Some(outcome), _) => outcome,
+            (None, Thread::Current) => self.attempt_here(node),
+            (None, Thread::Offloaded(needs)) => {
+                Box::pin(self.offload_next(node, needs.clone())).await
+            }
+        };
+        batching::send_all(node, &mut self.session.outstanding);
+        outcome.into_result()
+    }
+
+    async fn wait(&mut self, node: &Arc<Node>, mut delay: Delay) -> ControlFlow<Self::Done> {
+        for later in self
+            .requests
+            .iter()
+            .skip(self.next() + 1)
+            .take(ahead::REQUESTS_MAX)
+        {
+            if !ahead::add_request(
+                node,
+                &mut delay,
+                self.session.origin.database,
+                later.request(),
+            ) {
+                break;
+            }
+        }
+        if !delay.is_for_long_command() {
+            self.turn = None;
+        }
+        self.commit(node).await;
+        delay.over(node).await;
+        ControlFlow::Continue(())
+    }
+}
+
+impl Execution<'_, '_> {
+    /// Returns the index of the next request.
+    fn next(&self) -> usize {
+        self.replies.ends.len()
+    }
+
+    fn is_done(&self) -> bool {
+        self.next() == self.requests.len()
+    }
+
+    fn next_id(&self) -> Option<RequestId> {
+        match self.caller {
+            Caller::Stateless(ids) => *ids.get(self.next())?,
+            _ => None,
+        }
+    }
+
+    /// Returns what is left for further replies, since all are in memory together.
+    fn budget(&self, config: &Config) -> Budget {
+        Budget::new(reply_limit::of_server(config).saturating_sub(self.replies.bytes.len()))
+    }
+
+    /// Goes on after the first attempt until all replies are final.
+    async fn finish(&mut self, node: &Arc<Node>) {
+        while self.first.is_some() || !self.is_done() {
+            let deferred = retry(node, &mut *self, Thread::Current).await;
+            if deferred.is_some() || self.is_done() {
+                self.turn = None;
+                self.session.outstanding.loads.unpin();
+            }
+            self.commit(node).await;
+            if let Some(pending) = deferred {
+                self.complete(node, pending).await;
+            }
+        }
+    }
+
+    /// Makes an attempt on this thread, in a new batch.
+    fn attempt_here(&mut self, node: &Arc<Node>) -> Outcome {
+        let Caller::Replay(config, now_ms) = self.caller else {
+            return Batch::with(node, |batch| self.attempt_batch(node, batch));
+        };
+        // Its counters are dropped, since no client has sent it.
+        let mut batch = Batch::begin(node);
+        (batch.config, batch.moment.now_ms) = (config.clone(), now_ms);
+        self.attempt_batch(node, &mut batch)
+    }
+
+    /// Executes requests until one has to wait.
+    fn attempt_batch(&mut self, node: &Arc<Node>, batch: &mut Batch) -> Outcome {
+        let end = self.requests.len().min(self.next() + BATCH_REQUESTS);
+        while self.next() < end {
+            batch.reply_limit = batch.reply_limit.min(self.budget(&batch.config).room());
+            match self.prepare_next(node, batch) {
+                Err(error) => self.refuse(&error),
+                Ok(()) => {
+                    let request = self.requests[self.next()].request();
+                    match attempt(node, self.session, request, &mut self.replies.bytes, batch) {
+                        Outcome::Replied => {}
+                        unanswered => return unanswered,
+                    }
+                }
+            }
+            self.end_reply();
+        }
+        Outcome::Replied
+    }
+
+    /// Checks the next request of a caller without a connection, and gives the session its id.
+    fn prepare_next(&mut self, node: &Node, batch: &Batch) -> CommandResult {
+        let Caller::Stateless(_) = self.caller else {
+            return Ok(());
+        };
+        let (request, id) = (self.requests[self.next()].request(), self.next_id());
+        if u32::from(self.session.origin.database.0) >= node.engine.store().databases() {
+            return Err(CommandError::DatabaseOutOfRange);
+        }
+        if is_about_connection(request) {
+            return Err(ON_CONNECTION);
+        }
+        if id.is_some() && (batch.routes.is_none() || !records_id(request)) {
+            return Err(CommandError::line(NO_ID));
+        }
+        self.session.request.operation = id.map(Operation::of_client);
+        Ok(())
+    }
+
+    async fn offload_next(&mut self, node: &Arc<Node>, needs: Option<Needs>) -> Outcome {
+        let (index, limit) = (self.next(), self.budget(&node.config.load()).room());
+        let request = match &mut self.requests {
+            Cow::Owned(requests) => &mut requests[index],
+            Cow::Borrowed(requests) => &mut requests[index].clone(),
+        };
+        let lent = (&mut *self.session, &mut self.replies.bytes);
+        let outcome = match attempt_offloaded(node, lent, (request, limit), needs).await {
+            Ok(outcome) => outcome,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime shuts down, and drops this task next.
+            Err(_) => std::future::pending().await,
+        };
+        if let Outcome::Replied = outcome {
+            self.end_reply();
+        }
+        outcome
+    }
+
+    fn refuse(&mut self, error: &CommandError) {
+        ReplyWriter::new(&mut self.replies.bytes, self.session.origin.resp).error(error.to_line());
+    }
+
+    /// Ends the reply to the next request.
+    fn end_reply(&mut self) {
+        let reply = &self.replies.bytes[self.replies.start(self.next())..];
+        let is_resent =
+            self.next_id().is_some() && Status::of(reply) == Status::Refused(Refusal::BadId);
+        self.replies.ends.push(self.replies.bytes.len());
+        // The client sends it again, and the later ones must not overtake it.
+        while is_resent && !self.is_done() {
+            self.refuse(&NOT_REACHED);
+            self.replies.ends.push(self.replies.bytes.len());
+        }
+    }
+
+    fn count_replies(&mut self) {
+        if let Some(held) = &mut self.held {
+            held.set(self.replies.bytes.len());
+        }
+    }
+
+    /// Waits until the replies so far are final.
+    async fn commit(&mut self, node: &Arc<Node>) {
+        self.count_replies();
+        let outstanding = self.session.outstanding.take();
+        if !outstanding.is_empty() && !matches!(self.caller, Caller::Replay(..)) {
+            let (origin, written) = (&self.session.origin, self.replies.bytes.len());
+            let edits = commit::corrections(outstanding, node, origin, written).await;
+            self.replies.correct(self.committed, edits);
+            self.count_replies();
+        }
+        self.committed = self.next();
+    }
+
+    /// Waits for the deferred reply to the next request.
+    async fn complete(&mut self, node: &Node, pending: Pending) {
+        // Nobody could end the wait of a replayed command.
+        if !(pending.waits_for_data() && matches!(self.caller, Caller::Replay(..))) {
+            let reply = pending.wait(node).await;
+            let reply = self.budget(&node.config.load()).admit(reply);
+            self.replies.bytes.extend_from_slice(&reply);
+        }
+        self.end_reply();
+        self.committed = self.next();
+    }
+}
+
+/// Returns whether a request changes the state of a connection, or ends it. Callers without a connection send their
+/// settings with each call instead.
+pub fn is_about_connection(request: Request<'_>) -> bool {
+    let command = table::by_name(request.name());
+    is_http(request) || command.is_some_and(|it| it.spec.flags.contains(Flags::ABOUT_CONNECTION))
+}

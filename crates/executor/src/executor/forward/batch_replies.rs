@@ -1,0 +1,193 @@
+//! Takes the replies to a forwarded batch, and retries the requests that have none, in order (R16).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coterie_protocol::OwnedRequest;
+use coterie_protocol::internal::batch::{first_request, read_ends};
+use tokio::time::Instant;
+
+use super::linearizable::{await_answer, renew, retry_unless_final, unanswered};
+use super::{batching, scripts};
+use crate::executor::distributed::needs_other_partitions;
+use crate::executor::reply::{Reply, Status, error};
+use crate::executor::routing::router::MOVING;
+use crate::executor::session::Origin;
+use crate::node::Node;
+use crate::node::forward_batch::{Batched, ForwardBatch};
+use crate::replication::Operation;
+use crate::replication::ordered::Partitions;
+
+/// Number of times that the rest of a batch is sent again after a retry. Otherwise, its bytes could be sent for each request.
+const RESENDS_MAX: u8 = 4;
+
+/// The replies to a batch that was sent.
+pub(crate) struct BatchReplies {
+    batch: ForwardBatch,
+    /// Index of the next request.
+    next: usize,
+    /// The leader's answer, where the next reply begins in it, and where the remaining ones end.
+    answer: Bytes,
+    start: usize,
+    ends: std::vec::IntoIter<usize>,
+    /// Whether a leader has not answered, and may have executed the remaining requests.
+    is_lost: bool,
+    /// Where a request was retried. The leader's replies to later reads are out of date there.
+    retried: Partitions,
+    /// Whether a write of a sequential batch may still take effect. Later ones can't fence it from their partitions.
+    is_in_doubt: bool,
+    resends_left: u8,
+}
+
+impl BatchReplies {
+    pub fn new(batch: ForwardBatch) -> Self {
+        BatchReplies {
+            batch,
+            next: 0,
+            answer: Bytes::new(),
+            start: 0,
+            ends: Default::default(),
+            is_lost: false,
+            retried: Partitions::default(),
+            is_in_doubt: false,
+            resends_left: RESENDS_MAX,
+        }
+    }
+
+    /// Returns the request whose reply comes next.
+    pub fn peek(&self) -> Option<&Batched> {
+        self.batch.requests.get(self.next)
+    }
+
+    /// Returns the arguments of the request whose reply was taken last.
+    pub fn last_request(&self) -> OwnedRequest {
+        let offset = self.batch.requests[self.next - 1].offset;
+        first_request(&self.batch.items[offset..]).expect("this node has encoded it")
+    }
+
+    /// Returns the next reply. Progress renews the `deadline`.
+    pub async fn take(
+        &mut self,
+        node: &Arc<Node>,
+        origin: &Origin,
+        deadline: &mut Instant,
+    ) -> Vec<u8> {
+        if self.ends.as_slice().is_empty() && self.retried.is_empty() {
+            Box::pin(self.receive(node, deadline)).await;
+        }
+        let request = &self.batch.requests[self.next];
+        self.next += 1;
+        let end = self.ends.next().unwrap_or(self.start);
+        let bytes = &self.answer[std::mem::replace(&mut self.start, end)..end];
+        let order = self.batch.head.order_of(request.subject.partition);
+        let is_unexecuted = bytes.is_empty() && !self.is_lost;
+        let is_usable = !bytes.is_empty()
+            // An error may have no record, and the lost copy may succeed.
+            && (!self.is_lost || !request.writes || Status::of(bytes) == Status::Applied)
+            && (request.writes || !self.retried.may_contain(order))
+            && !self.needs_script_text(node, bytes);
+        let reply = Reply::new(match (is_usable, self.is_lost) {
+            (true, _) => bytes.to_vec(),
+            (false, true) => unanswered(origin, request.writes),
+            (false, false) => error(origin.resp, &MOVING.to_line()),
+        });
+        if !reply.status.needs_leader() && !needs_other_partitions(&reply.bytes) {
+            return reply.bytes;
+        }
+        self.retried.add(order);
+        // The leader may refuse the old id by now. A write without an id gets a new one.
+        let operation = (self.last_operation()).filter(|it| !is_unexecuted || it.is_of_client());
+        let reply = Box::pin(self.retry(node, origin, (operation, reply), deadline)).await;
+        self.resume_batching(node, Status::of(&reply));
+        reply
+    }
+
+    /// Has the remaining requests sent together again after a retry, if none of them has a reply.
+    fn resume_batching(&mut self, node: &Node, retried: Status) {
+        if retried != Status::Applied {
+            // They may have to fence that request.
+            self.resends_left = 0;
+        }
+        if self.resends_left > 0
+            && self
+                .ends
+                .as_slice()
+                .last()
+                .is_none_or(|end| *end == self.start)
+            && batching::readdress(node, &mut self.batch, self.next).is_some()
+        {
+            self.resends_left -= 1;
+            self.ends = Default::default();
+            self.retried = Partitions::default();
+        }
+    }
+
+    /// Returns whether the leader lacks a script that this node has. A batch carries only digests, and a retry the text.
+    fn needs_script_text(&self, node: &Node, reply: &[u8]) -> bool {
+        reply.starts_with(b"-NOSCRIPT")
+            && scripts::spelled_out(node, self.last_request().request()).is_some()
+    }
+
+    /// Waits for the leader's answer. If the last one covered only part of the batch, sends the rest first.
+    async fn receive(&mut self, node: &Node, deadline: &mut Instant) {
+        if self.is_lost {
+            batching::send_again(node, &mut self.batch, self.next);
+        } else if self.next > 0 {
+            batching::send_new(node, &mut self.batch, self.next);
+        }
+        let (answer, sent_at) = self.batch.call.take().expect("the batch was sent");
+        let waiting = &self.batch.requests[self.next..];
+        let has_new_term = |request: &Batched| {
+            let leaders = node.replication().map(|it| &it.ordered.leaders);
+            leaders.is_some_and(|it| it.term(request.subject.partition) != request.term)
+        };
+        let is_replaced = || waiting.iter().any(has_new_term);
+        let answer = await_answer(answer, (&self.batch.peer, sent_at), is_replaced, deadline).await;
+        let Some((ends, answer)) = answer.and_then(|it| Some((read_ends(&it)?, it))) else {
+            self.is_lost = true;
+            return;
+        };
+        if ends
+            .first()
+            .is_some_and(|end| Reply::new(&answer[..*end]).is_final())
+        {
+            renew(node, deadline);
+        }
+        (self.answer, self.start, self.ends) = (answer, 0, ends.into_iter());
+    }
+
+    /// Retries the request whose reply was taken last.
+    async fn retry(
+        &mut self,
+        node: &Arc<Node>,
+        origin: &Origin,
+        (operation, reply): (Option<Operation>, Reply),
+        deadline: &mut Instant,
+    ) -> Vec<u8> {
+        let writes = self.batch.requests[self.next - 1].writes;
+        if reply.status == Status::Unknown {
+            operation.iter().for_each(Operation::give_up);
+        }
+        if writes && self.is_in_doubt {
+            return unanswered(origin, writes);
+        }
+        let request = self.last_request();
+        let reply =
+            retry_unless_final(node, origin, (&request, operation, writes), reply, deadline).await;
+        let is_open = writes && reply.status == Status::Unknown && !reply.is_final();
+        self.is_in_doubt |= is_open && self.batch.head.is_sequential;
+        reply.bytes
+    }
+
+    /// Returns the id with which that request was sent.
+    fn last_operation(&mut self) -> Option<Operation> {
+        let (batch, index) = (&mut self.batch, self.next - 1);
+        let request = &batch.requests[index];
+        if request.operation.is_some() || !request.writes {
+            return request.operation.as_deref().cloned();
+        }
+        let number = batch.head.execute.operation.as_ref()?.number + index as u64;
+        batch.ids = batch.ids.as_ref()?.later(number, request.subject.partition);
+        batch.ids.clone()
+    }
+}

@@ -1,0 +1,152 @@
+//! Executes a request on an ordered partition exactly once, also if it is sent again because its reply was lost.
+
+use coterie_protocol::internal::request_id::NO_ID;
+use coterie_protocol::{DatabaseId, Request};
+use smallvec::SmallVec;
+
+use crate::engine::Transaction;
+use crate::executor::reply::REPLY_LOST;
+use crate::executor::routing::router::Levels;
+use crate::executor::session::Session;
+use crate::executor::spec::{Flags, Handler};
+use crate::executor::{CommandError, table};
+use crate::replication::Operation;
+use crate::store::Known;
+use crate::store::effect::{Effect, OperationId, OperationKind};
+
+/// Maximum size of a reply that is recorded, in bytes. A larger one is lost with its executor.
+const REPLY_BYTES_MAX: usize = 256 * 1024;
+const UNKNOWN: CommandError = CommandError::line(REPLY_LOST);
+
+/// Refusal of a pipelined write. Its node sends it again by itself.
+const OUT_OF_ORDER: CommandError =
+    CommandError::line("TRYAGAIN The leader has changed during the pipeline");
+
+/// Returns the refusal of a request whose id can't be recorded, or has expired.
+fn refusal(operation: &Operation) -> CommandError {
+    match operation.is_of_client() && operation.all_given_up().is_empty() {
+        true => CommandError::line(NO_ID),
+        false => UNKNOWN,
+    }
+}
+
+/// Checks that a request may be executed without a record of its id.
+///
+/// # Errors
+/// It comes from a native client, which would send it again if the reply were lost.
+#[inline]
+pub(crate) fn allow_unrecorded(session: &Session) -> Result<(), CommandError> {
+    match &session.request.operation {
+        Some(operation) if operation.is_of_client() => Err(refusal(operation)),
+        _ => Ok(()),
+    }
+}
+
+/// Identity of a request, and one of its keys.
+pub(crate) struct Once {
+    operation: Operation,
+    /// Requests that may still arrive, and must not be executed then. This one is among them if it was sent before.
+    given_up: Vec<u64>,
+    key: SmallVec<[u8; 48]>,
+}
+
+impl Once {
+    /// Returns the identity of a request; `None` if it has none, or if this node does not execute it as a leader.
+    pub fn of<'k>(
+        session: &Session,
+        levels: &Levels,
+        mut keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Option<Self> {
+        levels.term?;
+        let operation = session.request.operation.clone()?;
+        Some(Once {
+            given_up: operation.all_given_up(),
+            operation,
+            key: SmallVec::from_slice(keys.next()?),
+        })
+    }
+
+    /// Returns the recorded reply if the request was executed before.
+    ///
+    /// # Errors
+    /// It is unknown whether it was, or what the reply was.
+    pub fn reply(&self, transaction: &Transaction<'_>) -> Result<Option<Box<[u8]>>, CommandError> {
+        if self.operation.is_over() {
+            return Err(UNKNOWN);
+        }
+        match transaction.operation(&self.key, self.operation.id) {
+            Known::Done(Some(recorded)) => Ok(Some(recorded)),
+            Known::Done(None) => Err(UNKNOWN),
+            Known::Forgotten => Err(refusal(&self.operation)),
+            Known::Unknown if self.would_overtake(transaction) => Err(OUT_OF_ORDER),
+            Known::Unknown => Ok(None),
+        }
+    }
+
+    /// Returns whether earlier writes of its batch may have been lost in an election (R16).
+    fn would_overtake(&self, transaction: &Transaction<'_>) -> bool {
+        self.operation.in_batch.is_some_and(|batch| {
+            let guard = transaction
+                .partitions()
+                .find(|it| it.id() == batch.partition);
+            (guard.and_then(|it| it.copy())).is_some_and(|copy| copy.promised() != batch.term)
+        })
+    }
+
+    /// Records with the changes of a transaction that the request has made them, and its reply. A request that was sent before
+    /// is recorded without changes, too: if the first one comes later, it might find something to change. So is
+    /// one that has a successor in its batch.
+    pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
+        crate::seams::plant!(ForgetsOperation, return);
+        if !transaction.has_changes()
+            && self.given_up.is_empty()
+            && !self.operation.in_batch.is_some_and(|it| it.has_successor)
+        {
+            return;
+        }
+        let OperationId { origin, number } = self.operation.id;
+        for &other in self.given_up.iter().filter(|other| **other != number) {
+            let id = OperationId {
+                origin,
+                number: other,
+            };
+            if transaction.operation(&self.key, id) == Known::Unknown {
+                self.note_one(transaction, database, (other, &[]));
+            }
+        }
+        let is_kept = reply.len() <= REPLY_BYTES_MAX;
+        let reply = if is_kept { reply } else { &[] };
+        self.note_one(transaction, database, (number, reply));
+    }
+
+    /// Without a reply, replicas refuse the request if it comes again.
+    fn note_one(
+        &self,
+        transaction: &mut Transaction<'_>,
+        database: DatabaseId,
+        (number, reply): (u64, &[u8]),
+    ) {
+        let origin = self.operation.id.origin;
+        let effect = Effect::Operation {
+            key: &self.key,
+            id: OperationId { origin, number },
+            settled: self.operation.settled,
+            kind: OperationKind::default(),
+            reply,
+        };
+        transaction.note_operation(database, &effect);
+    }
+}
+
+/// Returns whether the leader that executes a request records the id that a client gives it.
+pub(crate) fn records_id(request: Request<'_>) -> bool {
+    let Ok(command) = table::find(request) else {
+        return false;
+    };
+    let spec = command.spec;
+    matches!(spec.handler, Handler::Data(_) | Handler::Script(_))
+        && spec.flags.is_write()
+        && !spec.flags.contains(Flags::BLOCKING)
+        && !spec.locks.is_all()
+        && spec.keys.of(request).len() > 0
+}

@@ -1,0 +1,432 @@
+//! Executes a command on this node: its locks, its handler, its log record, and the conditions of its reply.
+
+pub(super) mod handler;
+pub(crate) mod idempotency;
+pub mod pipelined;
+pub mod transaction;
+
+use std::cell::OnceCell;
+use std::hint::cold_path;
+use std::time::Duration;
+
+use coterie_protocol::{DatabaseId, PartitionId, Request};
+
+use super::batch::Batch;
+use super::blocking::{self, Patience, Wait};
+use super::commit::conditions::{await_record, seen_by};
+use super::offload::narrowing::{self, Named};
+use super::routing::router::{Levels, NO_KEY, may_execute, may_lock_any, not_led};
+use super::session::{Origin, Session, track_read};
+use super::spec::{CommandSpec, Flags, Handler, Locks, ScriptHandler};
+use super::statistics::show_script;
+use super::{Call, CommandError, CommandResult, Deferred, distributed, reply};
+use crate::engine::{Moment, Scope, Transaction};
+use crate::node::Node;
+use crate::node::blocked::Waiting;
+use crate::replication::{Quorum, ReadKey};
+use crate::wal::LogOffset;
+use handler::{call_control, call_data};
+use idempotency::Once;
+use transaction::{Opening, Reach, Unit};
+
+/// Executes a command with its handler. Returns its reply if that is deferred.
+#[inline(always)]
+pub fn run(
+    opening: Opening<'_>,
+    spec: &'static CommandSpec,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Deferred>, CommandError> {
+    let Handler::Data(handler) = spec.handler else {
+        return run_other(opening, spec, request, out);
+    };
+    let data = Data {
+        spec,
+        request,
+        handler,
+        here: opening.here,
+        patience: Patience::Allowed,
+    };
+    let (node, session) = (opening.node, opening.session);
+    Ok(match run_data(node, session, &data, out, opening.batch)? {
+        Ran::Parked(waiting, timeout) => {
+            cold_path();
+            Some(blocking::park_here(node.clone(), waiting, timeout))
+        }
+        Ran::Replied | Ran::Nothing => None,
+    })
+}
+
+#[inline(never)]
+fn run_other(
+    mut opening: Opening<'_>,
+    spec: &'static CommandSpec,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Deferred>, CommandError> {
+    track_read(opening.session.tracking.as_deref(), spec, request);
+    match spec.handler {
+        Handler::Unit(handler) => handler(opening, request, out),
+        Handler::Script(handler) => run_script(opening, spec, handler, request, out),
+        _ => {
+            let output = (out, opening.batch.reply_limit);
+            let (deferred, written) =
+                call_control(opening.reborrow(), (spec, request), None, output)?;
+            written.enforce(opening.node, &opening.session.origin);
+            Ok(deferred)
+        }
+    }
+}
+
+/// Executes a script in a unit of its own. If it can't lock an undeclared key on the way, it runs again with that key
+/// locked, and then with everything.
+fn run_script(
+    mut opening: Opening<'_>,
+    spec: &'static CommandSpec,
+    handler: ScriptHandler,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Deferred>, CommandError> {
+    if opening.session.outstanding.loads.request.misses == 0 {
+        show_script(opening.node, opening.session, spec, request);
+    }
+    let start = out.len();
+    let began = opening.batch.ticks;
+    let added = OnceCell::new();
+    let mut reach = Reach {
+        keys: spec.keys.of(request).collect(),
+        is_open: true,
+        ..Reach::default()
+    };
+    if reach.keys.is_empty()
+        && opening
+            .here
+            .is_some_and(|(_, it)| it.term.is_some() || !it.write.is_empty())
+    {
+        reach.keys.push(NO_KEY);
+    }
+    let database = opening.session.origin.database;
+    let compared = opening
+        .here
+        .and_then(|(id, levels)| Some((*id, levels.read?)));
+    loop {
+        let mut payload = std::mem::take(&mut opening.session.payload);
+        let (mut missed_key, mut seen) = (None, Vec::new());
+        let done = Unit::begin(opening.reborrow(), &reach, &mut payload).and_then(|mut unit| {
+            if let Some((partition, quorum)) = compared {
+                seen = digests(
+                    unit.transaction(),
+                    (spec, request),
+                    (partition, database),
+                    quorum,
+                );
+            }
+            if !unit.was_executed(out)? {
+                unit.preload(&mut std::iter::once((spec, request)))?;
+                handler(&mut unit, request, out)
+                    .inspect_err(|_| missed_key = unit.missed_key.take())?;
+                unit.replies().charge(out, start);
+            }
+            let later = unit.commit(&out[start..]);
+            debug_assert!(later.is_empty());
+            Ok(())
+        });
+        opening.session.payload = payload;
+        // The script's time includes that of all its commands, even if they are undone.
+        opening.batch.ticks = began;
+        match done {
+            Err(CommandError::NotLocked)
+                if !reach.everything && may_lock_any(opening.batch, opening.here) =>
+            {
+                out.truncate(start);
+                match missed_key.filter(|_| added.get().is_none()) {
+                    Some(key) => reach.keys.push(added.get_or_init(|| key)),
+                    None => reach.everything = true,
+                }
+            }
+            done => {
+                // Other errors don't depend on the data, or lead to another attempt.
+                if matches!(done, Ok(()) | Err(CommandError::Bytes(_))) {
+                    opening.batch.seen = seen;
+                }
+                return done.map(|()| None);
+            }
+        }
+    }
+}
+
+/// A data command to execute on this node.
+pub(crate) struct Data<'r> {
+    /// The command.
+    pub spec: &'static CommandSpec,
+    /// Its arguments.
+    pub request: Request<'r>,
+    /// Its handler.
+    pub handler: fn(&mut Call<'_, '_>) -> CommandResult,
+    /// In a cluster, its partition and the quorums that it must reach.
+    pub here: Option<&'r (PartitionId, Levels)>,
+    /// Whether it may block for data, or already has.
+    pub patience: Patience<'r>,
+}
+
+/// Result of executing a data command.
+pub(crate) enum Ran {
+    /// The reply is written.
+    Replied,
+    /// There was no data. The command waits for some now, at most for this long.
+    Parked(Waiting, Option<Duration>),
+    /// There was still no data for a command that has waited.
+    Nothing,
+}
+
+/// Executes a data command, and notes what its reply has to wait for.
+#[inline(always)]
+pub(crate) fn run_data(
+    node: &Node,
+    session: &mut Session,
+    data: &Data<'_>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Result<Ran, CommandError> {
+    match run_locked(node, session, data, out, batch)? {
+        Unlocked::Done(ran) => Ok(ran),
+        Unlocked::Logged { end, synced } => {
+            let (outstanding, record) = (&mut session.outstanding, (Some(end), None));
+            await_record(node, outstanding, data.here, synced, record, batch);
+            Ok(Ran::Replied)
+        }
+    }
+}
+
+/// Returns the batch's moment, as the commands of a session see it.
+#[inline(always)]
+pub(crate) fn moment_of(session: &Session, batch: &Batch) -> Moment {
+    let mut moment = batch.moment;
+    moment.touch = !session.origin.no_touch;
+    moment.client = session.origin.client.id;
+    moment.database = session.origin.database;
+    moment
+}
+
+/// State of a data command once its locks are released.
+enum Unlocked {
+    Done(Ran),
+    /// The reply is written, and has yet to be held back until the log has reached `end`.
+    Logged {
+        end: LogOffset,
+        synced: bool,
+    },
+}
+
+/// Executes a data command under its locks. The transaction is never moved: that would cost as much as a lookup.
+#[inline(always)]
+fn run_locked(
+    node: &Node,
+    session: &mut Session,
+    data: &Data<'_>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Result<Unlocked, CommandError> {
+    let Data { spec, request, .. } = *data;
+    let mut keys;
+    let levels = data.here.map(|(_, levels)| levels);
+    let once = levels
+        .filter(|_| session.request.operation.is_some())
+        .and_then(|levels| Once::of(session, levels, spec.keys.of(request).chain([NO_KEY])));
+    let scope = match (spec.locks, batch.partition.take()) {
+        (Locks::Keys, Some(partition)) => Scope::Partition(partition),
+        // Without a group, keys whose names depend on data are in the partition of the others.
+        (Locks::Asked(asks), _)
+            if data.here.is_some() && asks(request) && !may_lock_any(batch, data.here) =>
+        {
+            keys = spec.keys.of(request);
+            Scope::Keys(&mut keys)
+        }
+        (locks, _) if locks.covers_everything(request) => Scope::All,
+        (locks, _) => {
+            keys = spec.keys.of(request);
+            match locks {
+                Locks::Keys | Locks::Asked(_) if keys.len() == 1 => {
+                    Scope::Key(keys.next().unwrap_or_default())
+                }
+                _ => Scope::Keys(&mut keys),
+            }
+        }
+    };
+    let database = session.origin.database;
+    let start = out.len();
+    let moment = moment_of(session, batch);
+    let named = || Named {
+        keys: (!spec.locks.covers_everything(request) && !spec.flags.contains(Flags::TWO_PHASE))
+            .then(|| spec.keys.of(request).collect()),
+        writes: !spec.flags.contains(Flags::READONLY)
+            || spec.flags.contains(Flags::MAY_REPLICATE)
+            || once.is_some(),
+        narrows: true,
+    };
+    let reads_under_locks = session.reads_under_locks();
+    let (way, payload) = ((&mut *batch, &session.haste), &mut session.payload);
+    let mut transaction = match narrowing::is_usual(way.0, way.1) {
+        true => node.engine.begin_inline(scope, moment, payload),
+        false => narrowing::begin(node, way, (scope, named), moment, payload)?,
+    };
+    if !may_execute(
+        &transaction,
+        data.here,
+        !spec.flags.contains(Flags::READONLY),
+    ) && !may_execute_as_leader(&mut transaction, data)
+    {
+        return Err(not_led(&session.origin));
+    }
+    if let Some(once) = &once
+        && let Some(reply) = once.reply(&transaction)?
+    {
+        cold_path();
+        out.extend_from_slice(&reply);
+        return Ok(Unlocked::Logged {
+            end: node.engine.log().appended(),
+            synced: node.is_synced(&batch.config, database),
+        });
+    }
+    if levels.is_some_and(|it| it.term.is_some()) && transaction.has_intents() {
+        distributed::check_locks(&mut transaction, spec, request)?;
+    }
+    if reads_under_locks {
+        transaction.read_under_locks();
+    }
+    let (caller, output) = (
+        (&session.origin, &session.haste),
+        (&mut *out, batch.reply_limit),
+    );
+    let handled = call_data(
+        node,
+        caller,
+        data,
+        &mut transaction,
+        output,
+        &mut batch.tally,
+    )
+    .map(|written| written.enforce(node, &session.origin));
+    if let Err(CommandError::TakesLong) = handled {
+        return Err(CommandError::TakesLong);
+    }
+    if let Err(CommandError::Blocked(wait)) = &handled
+        && spec.flags.contains(Flags::BLOCKING)
+        && wait.missing.is_none()
+    {
+        cold_path();
+        if transaction.may_have_stubs() {
+            // With the value on disk, nobody could tell whether this client has anything to read.
+            spec.keys
+                .of(request)
+                .for_each(|key| _ = transaction.promote(database, key));
+        }
+        // A consumer of a stream is registered before it waits.
+        transaction.commit_in_place();
+        return Ok(Unlocked::Done(block(node, &session.origin, data, wait)));
+    }
+    if let Err(locked @ CommandError::Blocked(_)) = handled {
+        return Err(locked);
+    }
+    if let Some((partition, quorum)) = data.here.and_then(|(id, levels)| Some((id, levels.read?))) {
+        batch.seen = digests(
+            &mut transaction,
+            (spec, request),
+            (*partition, database),
+            quorum,
+        );
+    }
+    let outstanding = &mut session.outstanding;
+    // A change of several databases is as durable as the strictest of them requires.
+    let is_wide = spec.locks.is_all()
+        || spec.flags.contains(Flags::TWO_PHASE | Flags::WRITE)
+        || !transaction.changes_only(database);
+    let synced = if is_wide {
+        node.has_synced(&batch.config)
+    } else {
+        node.is_synced(&batch.config, database)
+    };
+    if !transaction.has_changes() {
+        let seen = seen_by(node, &transaction, spec, request);
+        await_record(node, outstanding, data.here, synced, (None, seen), batch);
+    }
+    if session.tracking.is_some() && spec.flags.contains(Flags::READONLY) {
+        transaction.tell_now();
+        track_read(session.tracking.as_deref(), spec, request);
+    }
+    if let Some(once) = &once {
+        match &handled {
+            Ok(()) => once.note(&mut transaction, database, &out[start..]),
+            // It is executed again soon.
+            Err(CommandError::NoRoom(..)) => {}
+            // The next attempt of its transaction may have the same id.
+            Err(_) if spec.flags.contains(Flags::TWO_PHASE) => {}
+            // Its changes are rolled back, which a note can't be.
+            Err(_) if transaction.is_of_several() && transaction.has_changes() => {}
+            Err(failure) => {
+                let reply = reply::error(session.origin.resp, &failure.to_line());
+                once.note(&mut transaction, database, &reply);
+                if let record @ Some(_) = transaction.commit_in_place() {
+                    session.last_write = record;
+                    await_record(node, outstanding, data.here, synced, (record, None), batch);
+                }
+            }
+        }
+    }
+    handled?;
+    if levels.is_some() {
+        outstanding.record_bytes += transaction.changed_bytes();
+        outstanding
+            .messages
+            .note(node, &session.origin, &transaction);
+    }
+    // The command's own record comes after everything that it has read.
+    let Some(end) = transaction.commit_in_place() else {
+        return Ok(Unlocked::Done(Ran::Replied));
+    };
+    batch.tally.changes += 1;
+    session.last_write = Some(end);
+    Ok(Unlocked::Logged { end, synced })
+}
+
+/// Returns whether a command can go on in the linearizable half of its partition, although its database is in the other.
+#[cold]
+fn may_execute_as_leader(transaction: &mut Transaction<'_>, data: &Data<'_>) -> bool {
+    if !data.spec.flags.is_for_leader() {
+        return false;
+    }
+    transaction.show_ordered();
+    may_execute(transaction, data.here, true)
+}
+
+/// Lets a command wait that has found no data. Its keys must still be locked, so that no change is missed.
+#[cold]
+fn block(node: &Node, origin: &Origin, data: &Data<'_>, wait: &Wait) -> Ran {
+    match data.patience {
+        Patience::Used(..) => Ran::Nothing,
+        Patience::Allowed => {
+            let interest = wait.interest(data.request, origin.clone());
+            let waiting = node.blocked.add(interest).until(wait.anew_at());
+            Ran::Parked(waiting, wait.timeout())
+        }
+    }
+}
+
+/// Returns the state of the keys that a command has read, to compare it with a quorum of replicas.
+#[cold]
+fn digests(
+    transaction: &mut Transaction<'_>,
+    (spec, request): (&CommandSpec, Request<'_>),
+    (partition, database): (PartitionId, DatabaseId),
+    quorum: Quorum,
+) -> Vec<ReadKey> {
+    let keys = spec.keys.of(request);
+    keys.map(|key| ReadKey {
+        partition,
+        database,
+        key: key.to_vec(),
+        digest: transaction.digest(database, key),
+        quorum,
+    })
+    .collect()
+}

@@ -1,0 +1,53 @@
+//! Executes requests, whichever front end they come from. `docs/internals/requests.md` explains the stages.
+//!
+//! [`execute`] is the entry point. It makes [attempts](attempt) until one succeeds ([`retry`]), and then waits for the
+//! [`commit`]. Front ends that stream requests call these steps themselves, so that they can go on reading and sending in
+//! between: a RESP request begins at [`attempt::attempt_prepared`].
+//!
+//! An attempt never waits, and has these stages:
+//!
+//! 1. [`admission`] checks the client, its permissions and the node's resources.
+//! 2. [`routing`] chooses the node. If that is another one, [`forward`] sends the request there. A request
+//!    with keys of several leaders becomes a [`distributed`] transaction.
+//! 3. [`offload`] moves a long command to another thread.
+//! 4. [`local`] locks the keys, loads [`cold`] values, calls the command's handler and appends the changes to the
+//!    write-ahead log.
+//! 5. [`statistics`] counts the command.
+
+pub mod admission;
+pub mod attempt;
+pub mod batch;
+pub mod blocking;
+pub mod call;
+pub mod cold;
+pub mod commit;
+pub mod consensus;
+pub mod delay;
+pub mod digest;
+pub mod distributed;
+pub mod entry;
+pub(crate) mod error;
+pub mod forward;
+pub mod local;
+pub mod offload;
+pub mod prefetch;
+pub mod readiness;
+pub mod reply;
+pub mod reply_limit;
+pub mod retry;
+pub mod routing;
+pub mod session;
+pub mod spec;
+pub mod statistics;
+pub mod table;
+
+pub use entry::{Pipeline, begin, execute, execute_one};
+
+// What handlers of commands work with.
+pub use blocking::{Patience, Wait};
+pub use call::{Call, Control, Deferred};
+pub use error::{CommandError, CommandResult};
+pub use offload::Haste;
+pub use spec::{
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
+};

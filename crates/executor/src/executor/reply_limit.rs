@@ -1,0 +1,159 @@
+//! Bounds the memory of replies while they are built.
+//!
+//! Handlers write through a [`ReplyWriter`] that discards what exceeds the limit. The command runs to its end all the
+//! same, so that no write is left half done, and its reply is then replaced by an error.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock};
+
+use coterie_protocol::{ReplyWriter, RespVersion};
+use rustix::process::{Resource, getrlimit};
+
+use crate::config::Config;
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::node::usable_memory;
+
+/// The encoded error that replaces a reply.
+pub const TOO_LARGE: &[u8] =
+    b"-ERR The command was executed, but its reply exceeds max-reply-size or client-output-buffer-limit\r\n";
+/// Smallest limit, so that a wrong setting can still be inspected and corrected.
+const LIMIT_MIN: u64 = 1 << 20;
+/// Largest default limit, unless strings may be larger than half of it.
+const DEFAULT_MAX: u64 = 1 << 30;
+/// Size up to which a reply is never replaced, since the error would save next to nothing.
+const SMALL_BYTES: usize = 256;
+
+/// Memory that the process can get, in bytes.
+static MEMORY_BYTES: LazyLock<u64> = LazyLock::new(|| {
+    let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
+    let memory = usable_memory();
+    memory.min(address_space)
+});
+
+/// Returns the limit of every reply, also of one that no client gets, in bytes.
+#[inline]
+pub fn of_server(config: &Config) -> usize {
+    let bytes = match config.max_reply_size {
+        // A reply from another node is in memory up to three times.
+        0 => DEFAULT_MAX
+            .max(config.proto_max_bulk_len.saturating_mul(2))
+            .min(*MEMORY_BYTES / 4),
+        bytes => bytes,
+    };
+    bytes.max(LIMIT_MIN) as usize
+}
+
+/// Returns the limit of a reply to a client, in bytes.
+#[inline]
+pub fn of_clients(config: &Config) -> usize {
+    match config.client_output_buffer_limit.normal.hard {
+        0 => of_server(config),
+        hard => of_server(config).min(hard.max(LIMIT_MIN) as usize),
+    }
+}
+
+/// Returns the reply that `write` makes, or the error.
+pub fn build(resp: RespVersion, limit: usize, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Vec<u8> {
+    let mut out = Vec::new();
+    let mut reply = ReplyWriter::with_limit(&mut out, resp, limit);
+    write(&mut reply);
+    match reply.has_overflowed() {
+        true => TOO_LARGE.to_vec(),
+        false => out,
+    }
+}
+
+/// Replaces the reply that begins at `start` by the error.
+#[cold]
+pub fn replace(out: &mut Vec<u8>, start: usize) {
+    out.truncate(start);
+    out.extend_from_slice(TOO_LARGE);
+    out.shrink_to(4 * out.len());
+}
+
+/// Disconnects a client whose reply was replaced, if the reason is `client-output-buffer-limit`, as Redis does.
+#[cold]
+pub(crate) fn enforce(node: &Node, client: &Client) {
+    let config = node.config.load();
+    let hard = config.client_output_buffer_limit.normal.hard;
+    let has_connection = client.descriptor >= 0;
+    if has_connection
+        && (1..=of_server(&config) as u64).contains(&hard)
+        && !client.is_too_slow.swap(true, Relaxed)
+    {
+        tracing::warn!(
+            client = client.id,
+            address = client.address,
+            "disconnected: a reply exceeds client-output-buffer-limit"
+        );
+        node.clients.kill(client);
+    }
+}
+
+/// A limit that several replies share because they are in memory together, such as those of a transaction.
+pub struct Budget {
+    left: usize,
+    is_exceeded: bool,
+}
+
+impl Budget {
+    pub fn new(limit: usize) -> Self {
+        Budget {
+            left: limit,
+            is_exceeded: false,
+        }
+    }
+
+    /// Returns the limit of the next reply.
+    pub fn room(&self) -> usize {
+        match self.is_exceeded {
+            // Otherwise each later command might fill the rest again, only to be discarded.
+            true => SMALL_BYTES,
+            false => self.left.max(SMALL_BYTES),
+        }
+    }
+
+    /// Counts the reply that begins at `start`, and replaces it if earlier ones have used the budget up.
+    pub fn charge(&mut self, out: &mut Vec<u8>, start: usize) {
+        if self.left == 0 && out.len() - start > SMALL_BYTES {
+            replace(out, start);
+        }
+        self.left = self.left.saturating_sub(out.len() - start);
+        self.is_exceeded |= out[start..] == *TOO_LARGE;
+    }
+
+    /// The same for a reply in a buffer of its own.
+    pub fn admit(&mut self, mut reply: Vec<u8>) -> Vec<u8> {
+        self.charge(&mut reply, 0);
+        reply
+    }
+
+    /// Calls [`enforce`] if any reply was replaced.
+    pub fn enforce(&self, node: &Node, client: &Client) {
+        if self.is_exceeded {
+            enforce(node, client);
+        }
+    }
+}
+
+/// Adds to a shared count of bytes until it is dropped.
+pub struct Held(Arc<AtomicUsize>, usize);
+
+impl Held {
+    pub fn new(count: &Arc<AtomicUsize>, bytes: usize) -> Self {
+        count.fetch_add(bytes, Relaxed);
+        Held(count.clone(), bytes)
+    }
+
+    pub fn set(&mut self, bytes: usize) {
+        *self = Held::new(&self.0, bytes);
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
+    }
+}

@@ -1,0 +1,182 @@
+//! State of a connection's transaction: queued commands, watched keys.
+
+use std::sync::{Arc, OnceLock};
+
+use coterie_protocol::text::parse_u64;
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
+
+use super::Session;
+use crate::executor::batch::Batch;
+use crate::executor::routing::router::check_queued;
+use crate::executor::spec::{CommandSpec, Flags, Handler};
+use crate::executor::table::Command;
+use crate::executor::{CommandError, CommandResult};
+use crate::node::Node;
+
+/// Commands that were queued since `MULTI`.
+#[derive(Default)]
+pub struct Queue {
+    /// The commands, all of which are valid.
+    pub commands: Vec<Queued>,
+    /// Whether a command was refused, so that `EXEC` will be refused, too.
+    pub failed: bool,
+    /// Partition of the commands' keys in a cluster; `None` if they have none so far.
+    pub partition: Option<PartitionId>,
+    flags: Option<Flags>,
+    bytes: usize,
+}
+
+/// A command that waits for `EXEC`.
+pub struct Queued {
+    /// The command's entry in the table.
+    pub command: &'static Command,
+    request: OwnedRequest,
+}
+
+impl Queued {
+    /// Returns the description of the command.
+    pub fn spec(&self) -> &'static CommandSpec {
+        self.command.spec
+    }
+
+    /// Returns the arguments.
+    pub fn request(&self) -> Request<'_> {
+        self.request.request()
+    }
+}
+
+impl Queue {
+    /// Queues a command.
+    pub fn push(&mut self, command: &'static Command, request: Request<'_>) {
+        self.flags = Some(self.flags().union(command.spec.flags));
+        if self.failed {
+            // They will not be executed.
+            return;
+        }
+        let request = OwnedRequest::from(request);
+        self.bytes += size_of::<Queued>() + request.allocated_bytes();
+        self.commands.push(Queued { command, request });
+    }
+
+    /// Returns the union of all commands' flags.
+    pub fn flags(&self) -> Flags {
+        self.flags.unwrap_or(Flags::empty())
+    }
+
+    /// Returns the memory of the queue, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+/// A key that was watched for the next `EXEC`.
+pub struct Watched {
+    /// Its database.
+    pub database: DatabaseId,
+    /// Its name.
+    pub key: Vec<u8>,
+    /// Fingerprint at the time of `WATCH`.
+    pub seen: Seen,
+}
+
+/// A key's fingerprint; see [`crate::engine::Transaction::fingerprint`].
+pub enum Seen {
+    /// Fingerprint on this node.
+    Here(u64),
+    /// Fingerprint on the node that executes the transaction; empty until that node has answered.
+    There(Arc<OnceLock<u64>>),
+}
+
+impl Seen {
+    /// Returns the fingerprint; `None` if it is unknown.
+    pub fn fingerprint(&self) -> Option<u64> {
+        match self {
+            Seen::Here(fingerprint) => Some(*fingerprint),
+            Seen::There(answered) => answered.get().copied(),
+        }
+    }
+}
+
+/// Returns whether a command is queued instead of executed.
+pub fn is_queued(session: &Session, spec: &CommandSpec) -> bool {
+    let at_once = Flags::ENDS_MULTI | Flags::REFUSES_MULTI;
+    session.queue.is_some() && !spec.flags.intersects(at_once)
+}
+
+/// Returns whether a command executes the queued ones.
+pub(crate) fn is_exec(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flags::ENDS_MULTI) && matches!(spec.handler, Handler::Unit(_))
+}
+
+/// Returns the flags of everything that a command executes: for `EXEC`, including those of the queued commands.
+pub fn flags(session: &Session, spec: &CommandSpec) -> Flags {
+    match &session.queue {
+        Some(queue) if is_exec(spec) => spec.flags.union(queue.flags()),
+        _ => spec.flags,
+    }
+}
+
+/// Queues a command, and replies with `QUEUED`.
+///
+/// # Errors
+/// The command can't be part of this transaction.
+pub fn enqueue(
+    node: &Node,
+    session: &mut Session,
+    command: &'static Command,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+    batch: &Batch,
+) -> CommandResult {
+    let resp = session.origin.resp;
+    // The queue is shared only while it is executed.
+    if batch.routes.is_some()
+        && let Some(queue) = &session.queue
+    {
+        let partition = check_queued(node, session, queue, command.spec, request)?;
+        if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
+            queue.partition = partition;
+        }
+    }
+    if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
+        queue.push(command, request);
+    }
+    ReplyWriter::new(out, resp).simple("QUEUED");
+    Ok(())
+}
+
+/// Handles the refusal of a command: `EXEC` will fail. Returns the error to send instead of `error`, if there is one.
+pub fn refused(
+    session: &mut Session,
+    spec: Option<&CommandSpec>,
+    error: &CommandError,
+) -> Option<CommandError> {
+    if spec.is_some_and(is_exec) {
+        session.end_transaction();
+        let line = error.to_line();
+        let line = line.strip_prefix(b"ERR ").unwrap_or(&line);
+        let before = b"EXECABORT Transaction discarded because of: ";
+        return Some(CommandError::Bytes([before.as_slice(), line].concat()));
+    }
+    if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
+        queue.failed = true;
+    }
+    None
+}
+
+/// Begins a request within a unit that stands for a watched key of another database: number, key and fingerprint follow.
+pub const WATCHED: &[u8] = b"\0WATCHED";
+
+/// Reads a request that begins with [`WATCHED`].
+pub fn watched_state<'r>(
+    node: &Node,
+    request: Request<'r>,
+) -> Option<(DatabaseId, &'r [u8], Option<u64>)> {
+    let database =
+        parse_u64(request.get(1)?).filter(|it| *it < u64::from(node.engine.store().databases()))?;
+    Some((
+        DatabaseId(database as u16),
+        request.get(2)?,
+        parse_u64(request.get(3)?),
+    ))
+}

@@ -1,0 +1,321 @@
+//! Records executed commands: counters, latency histograms, slow log, latency monitor, `MONITOR`.
+
+pub(crate) mod load;
+mod redaction;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+
+use coterie_protocol::{OwnedRequest, Request};
+
+use super::batch::Batch;
+use super::reply::error_line;
+use super::session::{Origin, Session};
+use super::spec::{CommandSpec, Flags};
+use super::table::{self, Command};
+use super::{Deferred, reply_limit};
+use crate::config::Config;
+use crate::node::clients::Client;
+use crate::node::slowlog::{PackedArguments, shorten};
+use crate::node::{Node, latency};
+pub use redaction::redacted;
+
+/// Address that `MONITOR` shows for commands called by scripts.
+const SCRIPT: &str = "lua";
+
+/// Records a command that this node has just executed.
+#[inline(always)]
+pub fn finish(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+    reply_bytes: usize,
+) {
+    let nanoseconds = keep(node, session, command, request, batch);
+    let (server, call) = ((node, &*batch.config), (command.spec, request));
+    load::note_sizes(server, &session.origin, call, Some(reply_bytes));
+    if load::is_load_counted(node, &batch.config) {
+        load::count_load(server, call, nanoseconds, reply_bytes);
+    }
+    let address = &session.origin.client.address;
+    show_to_monitors(node, session, address, command.spec, request);
+}
+
+/// Records a command that was just sent to another node, which counts its load.
+pub(crate) fn finish_forwarded(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+) {
+    keep(node, session, command, request, batch);
+    let call = (command.spec, request);
+    load::note_sizes((node, &batch.config), &session.origin, call, None);
+    let address = &session.origin.client.address;
+    show_to_monitors(node, session, address, command.spec, request);
+}
+
+/// Counts the error with which another node has answered a forwarded request.
+#[cold]
+pub(crate) fn count_forwarded_error(
+    node: &Node,
+    origin: &Origin,
+    request: Request<'_>,
+    line: &[u8],
+) {
+    // Parts and retries count as the client's request, once that has its reply.
+    if origin.internal || origin.tries > 0 {
+        return;
+    }
+    node.statistics.count_error_bytes(line);
+    if let Ok(command) = table::find(request) {
+        node.statistics
+            .command(command.index)
+            .failed
+            .fetch_add(1, Relaxed);
+    }
+}
+
+/// Records a command that a script has called. Its load counts as that of the script.
+pub(crate) fn finish_in_script(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+) {
+    keep(node, session, command, request, batch);
+    show_to_monitors(node, session, SCRIPT, command.spec, request);
+}
+
+/// Returns the duration of the command in nanoseconds.
+#[inline(always)]
+fn keep(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+) -> u64 {
+    let now = node.ticks.raw();
+    let nanoseconds = node.ticks.delta_as_nanos(batch.ticks, now);
+    batch.ticks = now;
+    batch
+        .tally
+        .call(&node.statistics, command.index, nanoseconds);
+    if batch.config.latency_tracking {
+        batch.tally.took(&node.statistics, nanoseconds);
+    }
+    if is_slow(&batch.config, command.spec, nanoseconds / 1000) {
+        let arguments = || shorten(redacted(command.spec, request));
+        let now_ms = batch.moment.now_ms;
+        note_slow(
+            node,
+            command.spec,
+            nanoseconds / 1000,
+            now_ms,
+            &session.origin.client,
+            arguments,
+        );
+    }
+    nanoseconds
+}
+
+/// Returns whether a command belongs in the slow log or the latency monitor.
+#[inline]
+fn is_slow(config: &Config, spec: &CommandSpec, microseconds: u64) -> bool {
+    is_for_slow_log(config, spec, microseconds) || is_spike(config, microseconds)
+}
+
+#[inline]
+fn is_for_slow_log(config: &Config, spec: &CommandSpec, microseconds: u64) -> bool {
+    let limit = config.slowlog_log_slower_than;
+    limit >= 0 && microseconds >= limit as u64 && !spec.flags.contains(Flags::SKIP_SLOWLOG)
+}
+
+#[inline]
+fn is_spike(config: &Config, microseconds: u64) -> bool {
+    let limit_ms = config.latency_monitor_threshold;
+    limit_ms > 0 && microseconds / 1000 >= limit_ms
+}
+
+#[cold]
+fn note_slow(
+    node: &Node,
+    spec: &CommandSpec,
+    microseconds: u64,
+    now_ms: u64,
+    client: &Client,
+    arguments: impl FnOnce() -> Vec<Vec<u8>>,
+) {
+    let config = node.config.load();
+    if is_for_slow_log(&config, spec, microseconds) {
+        node.statistics.slow_commands.add(microseconds);
+        let max = config.slowlog_max_len as usize;
+        node.slow_log
+            .push(arguments(), microseconds, now_ms, client, max);
+    }
+    if is_spike(&config, microseconds) {
+        let event = if spec.flags.contains(Flags::FAST) {
+            latency::FAST_COMMAND
+        } else {
+            latency::COMMAND
+        };
+        node.latency.note(event, now_ms, microseconds / 1000);
+    }
+}
+
+/// Shows a command to monitoring clients, after its execution as in Redis.
+#[inline]
+fn show_to_monitors(
+    node: &Node,
+    session: &Session,
+    address: &str,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) {
+    if node.monitors.any() && !spec.flags.intersects(Flags::SKIP_MONITOR | Flags::ADMIN) {
+        show(node, session, address, spec, request);
+    }
+}
+
+/// Shows a script to monitoring clients, before the commands that it calls.
+pub(crate) fn show_script(
+    node: &Node,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) {
+    if node.monitors.any() {
+        show(node, session, &session.origin.client.address, spec, request);
+    }
+}
+
+#[cold]
+fn show(node: &Node, session: &Session, address: &str, spec: &CommandSpec, request: Request<'_>) {
+    let arguments = redacted(spec, request);
+    node.monitors.show(
+        node.now_micros(),
+        session.origin.database,
+        address,
+        arguments,
+    );
+}
+
+/// A command whose reply is deferred.
+pub struct Pending {
+    reply: Deferred,
+    command: &'static Command,
+    arguments: PackedArguments,
+    client: Arc<Client>,
+    began: u64,
+    /// Execution time until the command began to wait for data, in nanoseconds: the waiting does not count. `None` for
+    /// commands that never wait for data.
+    worked: Option<u64>,
+    withheld: bool,
+    /// Whether a large reply enters `COMMANDLOG`.
+    is_logged: bool,
+    /// The request, if the load of its keys is to be counted.
+    counted: Option<Box<OwnedRequest>>,
+}
+
+impl Pending {
+    /// `withheld` means that the client does not want the reply.
+    pub fn new(
+        node: &Node,
+        reply: Deferred,
+        command: &'static Command,
+        request: Request<'_>,
+        session: &Session,
+        began: u64,
+        withheld: bool,
+    ) -> Self {
+        let address = &session.origin.client.address;
+        show_to_monitors(node, session, address, command.spec, request);
+        let call = (command.spec, request);
+        load::note_sizes((node, &node.config.load()), &session.origin, call, None);
+        let waits = command.spec.flags.contains(Flags::BLOCKING);
+        let worked = waits.then(|| node.ticks.delta_as_nanos(began, node.ticks.raw()));
+        Pending {
+            reply,
+            command,
+            arguments: PackedArguments::of(redacted(command.spec, request)),
+            client: session.origin.client.clone(),
+            began,
+            worked,
+            withheld,
+            is_logged: load::is_logged(&session.origin, command.spec),
+            counted: None,
+        }
+    }
+
+    /// Notes that this node executes the command, and so counts its load.
+    pub(crate) fn executed_here(
+        mut self,
+        node: &Node,
+        request: Request<'_>,
+        batch: &Batch,
+    ) -> Self {
+        if load::is_load_counted(node, &batch.config) {
+            self.counted = Some(Box::new(request.into()));
+        }
+        self
+    }
+
+    /// Returns whether the command waits for data. It must not be served if its client disconnects meanwhile.
+    pub fn waits_for_data(&self) -> bool {
+        self.worked.is_some()
+    }
+
+    /// Becomes ready when [`Pending::wait`] would return at once.
+    pub fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let polled = self.reply.as_mut().poll(context);
+        polled.map(|reply| self.reply = Box::pin(std::future::ready(reply)))
+    }
+
+    /// Waits for the encoded reply, and records the command. Returns nothing if the reply is withheld.
+    pub async fn wait(self, node: &Node) -> Vec<u8> {
+        let reply = self.reply.await;
+        let since_begin = || node.ticks.delta_as_nanos(self.began, node.ticks.raw());
+        let nanoseconds = self.worked.unwrap_or_else(since_begin);
+        let counters = node.statistics.command(self.command.index);
+        counters.calls.fetch_add(1, Relaxed);
+        counters.nanoseconds.fetch_add(nanoseconds, Relaxed);
+        node.statistics.commands_processed.fetch_add(1, Relaxed);
+        if let Some(line) = error_line(&reply) {
+            counters.failed.fetch_add(1, Relaxed);
+            node.statistics.count_error(&String::from_utf8_lossy(line));
+            if reply == reply_limit::TOO_LARGE {
+                reply_limit::enforce(node, &self.client);
+            }
+        }
+        let config = node.config.load_full();
+        if config.latency_tracking {
+            counters.durations.record(nanoseconds);
+        }
+        let (spec, microseconds) = (self.command.spec, nanoseconds / 1000);
+        if self.is_logged && load::is_large_reply(&config, reply.len()) {
+            load::note_large_reply(node, &self.client, self.arguments.unpack(), reply.len());
+        }
+        if let Some(request) = &self.counted {
+            let (call, worked) = ((spec, request.request()), self.worked.unwrap_or(0));
+            load::count_load((node, &config), call, worked, reply.len());
+        }
+        if is_slow(&config, spec, microseconds) {
+            let arguments = || self.arguments.unpack();
+            note_slow(
+                node,
+                spec,
+                microseconds,
+                node.now_ms(),
+                &self.client,
+                arguments,
+            );
+        }
+        if self.withheld { Vec::new() } else { reply }
+    }
+}

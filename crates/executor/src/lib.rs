@@ -1,0 +1,22 @@
+//! The state that a node's connections share, and the execution of requests for all front ends.
+//!
+//! It must not know of sockets of clients, or of any command but through its `CommandSpec`.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod executor;
+#[doc(hidden)]
+pub mod node;
+
+use coterie_base::{allocator, clock, histogram, lasting, lock, seams, wakeups};
+use coterie_cluster::{topology, transport};
+use coterie_config::{acl, config, tls};
+use coterie_disk::{tier, wal};
+use coterie_engine::engine;
+use coterie_lua::lua;
+use coterie_replication::replication;
+use coterie_store::{order, rdb, store};
+
+#[cfg(test)]
+coterie_base::unit_tests!();

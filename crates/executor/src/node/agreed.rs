@@ -1,0 +1,78 @@
+//! The state of a node in its cluster's agreement on users, libraries and settings.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::{Semaphore, watch};
+
+use crate::acl::{Acl, User};
+use crate::config::Config;
+use crate::topology::Common;
+
+/// The users and settings that a node's own files and flags gave it at the start.
+pub struct Own {
+    /// The users, by name.
+    pub users: BTreeMap<Vec<u8>, Arc<User>>,
+    /// The settings.
+    pub config: Arc<Config>,
+}
+
+/// The agreed entries that a node has in force.
+pub struct Agreed {
+    in_force: watch::Sender<Arc<Common>>,
+    own: OnceLock<Own>,
+    /// Lets one client of this node amend at a time: all drafts from one revision but the first would be in vain.
+    pub turn: Semaphore,
+    /// Id of the client that has the turn. If it deletes its own user, it gets its reply before it is disconnected.
+    pub amending: AtomicU64,
+}
+
+impl Default for Agreed {
+    fn default() -> Self {
+        Agreed {
+            in_force: watch::Sender::default(),
+            own: OnceLock::new(),
+            turn: Semaphore::new(1),
+            amending: AtomicU64::new(Agreed::NOBODY),
+        }
+    }
+}
+
+impl Agreed {
+    /// The value of `amending` between turns.
+    pub const NOBODY: u64 = u64::MAX;
+
+    /// Whether commands change users, libraries and settings through the consensus, and not on this node alone.
+    pub fn is_begun(&self) -> bool {
+        self.in_force.borrow().is_begun()
+    }
+
+    /// Returns the entries in force.
+    pub fn in_force(&self) -> Arc<Common> {
+        self.in_force.borrow().clone()
+    }
+
+    /// Notes that these entries are in force now.
+    pub fn set_in_force(&self, common: Arc<Common>) {
+        self.in_force.send_replace(common);
+    }
+
+    /// Waits until this revision or a later one is in force.
+    pub async fn reached(&self, revision: u64) {
+        let mut in_force = self.in_force.subscribe();
+        // The sender lives as long as `self`.
+        let _ = in_force.wait_for(|it| it.revision >= revision).await;
+    }
+
+    /// Notes the users and settings of the start, before anything else changes them.
+    pub fn note_own(&self, acl: &Acl, config: Arc<Config>) {
+        let users = acl.users();
+        self.own.get_or_init(|| Own { users, config });
+    }
+
+    /// Returns the users and settings of the start.
+    pub fn own(&self) -> Option<&Own> {
+        self.own.get()
+    }
+}

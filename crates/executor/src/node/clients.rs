@@ -1,0 +1,478 @@
+//! The shared state of connections, and the registry of all of them. No I/O.
+
+use std::any::Any;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+use crate::lock::{Mutex, place};
+use bytes::Bytes;
+use coterie_protocol::{DatabaseId, RespVersion};
+use tokio::sync::Notify;
+
+use crate::acl::Account;
+use crate::config::OutputBufferLimit;
+use crate::node::ports::PortKind;
+use crate::node::pubsub::{Outbox, TooSlow};
+use crate::node::tracking::Mode;
+
+/// The part of a connection's state that other connections can see, and the means to end it.
+pub struct Client {
+    /// Unique for the life of the process.
+    pub id: u64,
+    /// Peer address as `ip:port`, or the socket's path with `:0`.
+    pub address: String,
+    /// Address of the server's side of the connection.
+    pub local_address: String,
+    /// Whether it connected from this machine.
+    pub is_local: bool,
+    /// The kind of port that it connected to.
+    pub port_kind: PortKind,
+    /// File descriptor, as `CLIENT LIST` shows it.
+    pub descriptor: i32,
+    /// When it connected, Unix milliseconds.
+    pub connected_ms: u64,
+    /// When it last sent something, Unix milliseconds.
+    pub active_ms: AtomicU64,
+    /// Sizes of its buffers.
+    pub buffers: Buffers,
+    /// Counts of the bytes and commands that it has sent and received.
+    pub traffic: Traffic,
+    /// Whether a message that it has published may still be on its way to subscribers.
+    pub(crate) has_published: AtomicBool,
+    /// Whether it has left RESP for the native protocol (`COTERIE.NATIVE`).
+    pub is_native: AtomicBool,
+    /// Messages to the client besides replies (pub/sub, invalidations).
+    pub outbox: Outbox,
+    /// Mode of client-side caching; `None` if it is off.
+    pub tracking: Mutex<Option<Mode>, { place::ENTRY }>,
+    /// State that its commands change.
+    pub details: Mutex<ClientDetails>,
+    /// Whether it is disconnected because of `client-output-buffer-limit`.
+    pub is_too_slow: AtomicBool,
+    /// The watcher of its last `COTERIE.WATCH`, whose type belongs to a higher layer.
+    pub watcher: Mutex<Option<Box<dyn Any + Send>>>,
+    silent: AtomicBool,
+    killed: AtomicBool,
+    wake: Notify,
+}
+
+/// State of a client that its commands change; refreshed once per batch.
+#[derive(Clone, Debug)]
+pub struct ClientDetails {
+    /// `CLIENT SETNAME`; empty for none.
+    pub name: Vec<u8>,
+    /// `CLIENT SETINFO LIB-NAME`.
+    pub library_name: Vec<u8>,
+    /// `CLIENT SETINFO LIB-VER`.
+    pub library_version: Vec<u8>,
+    /// Selected database.
+    pub database: DatabaseId,
+    /// Account that it is logged in as.
+    pub user: Option<Arc<Account>>,
+    /// Protocol version.
+    pub resp: RespVersion,
+    /// Full name of the last command (`client|list`).
+    pub last_command: &'static str,
+    /// Whether `MONITOR` is on.
+    pub monitor: bool,
+    /// Whether it has sent `PSYNC` or `SYNC`.
+    pub is_replica: bool,
+    /// `CLIENT NO-EVICT on`.
+    pub no_evict: bool,
+    /// `CLIENT NO-TOUCH on`.
+    pub no_touch: bool,
+    /// `CLIENT CAPA redirect`.
+    pub follows_redirects: bool,
+    /// `CLIENT MAINT_NOTIFICATIONS on`, until the notice is sent.
+    pub awaits_notice: Option<Destination>,
+    /// Number of commands queued since `MULTI`; `None` outside a transaction.
+    pub queued: Option<usize>,
+    /// Number of watched keys.
+    pub watched: usize,
+    /// Whether it waits, because of `CLIENT PAUSE` or for any other reason.
+    pub blocked: bool,
+    /// Whether a long command of it runs on another thread.
+    pub is_busy: bool,
+    /// Number of channels, patterns and shard channels that it is subscribed to, in the order of
+    /// [`crate::node::pubsub::Topic::ALL`].
+    pub listens_to: [usize; 3],
+}
+
+/// How a notice of maintenance names the node that a client is to move to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Destination {
+    /// By its address.
+    Ip,
+    /// By its host name.
+    Hostname,
+    /// Not at all: the client connects again as it did at first.
+    Unnamed,
+}
+
+/// Totals of a connection since it was opened.
+#[derive(Default)]
+pub struct Traffic {
+    /// Bytes read from the client.
+    pub input_bytes: Total,
+    /// Bytes sent to the client.
+    pub output_bytes: Total,
+    /// Commands of the client.
+    pub commands: Total,
+}
+
+/// A count that only its connection adds to, and so needs no atomic addition.
+#[derive(Default)]
+pub struct Total(AtomicU64);
+
+impl Total {
+    /// Adds to the count.
+    #[inline]
+    pub fn add(&self, more: usize) {
+        self.0.store(self.get() + more as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the count.
+    #[inline]
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Sizes of a connection's buffers in bytes, updated by its task whenever they change.
+#[derive(Default)]
+pub struct Buffers {
+    query_bytes: AtomicUsize,
+    query_capacity: AtomicUsize,
+    output_bytes: AtomicUsize,
+    output_capacity: AtomicUsize,
+    output_peak: AtomicUsize,
+    queued_bytes: AtomicUsize,
+}
+
+/// A reading of [`Buffers`], in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BufferSizes {
+    /// Unprocessed input.
+    pub query_bytes: usize,
+    /// Input buffer, its free space included.
+    pub query_capacity: usize,
+    /// Replies not yet sent.
+    pub output_bytes: usize,
+    /// Output buffer, its free space included.
+    pub output_capacity: usize,
+    /// Highest number of bytes in the output buffer since it was last released.
+    pub output_peak: usize,
+    /// Commands queued since `MULTI`.
+    pub queued_bytes: usize,
+}
+
+impl Buffers {
+    /// Updates the sizes of the input buffer.
+    pub fn set_query(&self, bytes: usize, capacity: usize) {
+        self.query_bytes.store(bytes, Ordering::Relaxed);
+        self.query_capacity.store(capacity, Ordering::Relaxed);
+    }
+
+    /// Updates the sizes of the output buffer.
+    pub fn set_output(&self, bytes: usize, capacity: usize) {
+        self.output_bytes.store(bytes, Ordering::Relaxed);
+        self.output_capacity.store(capacity, Ordering::Relaxed);
+        let peak = self.output_peak.load(Ordering::Relaxed).max(bytes);
+        self.output_peak
+            .store(peak.min(capacity), Ordering::Relaxed);
+    }
+
+    /// Updates the size of the commands queued since `MULTI`.
+    pub fn set_queued(&self, bytes: usize) {
+        self.queued_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Updates the used bytes of the output buffer, in the middle of a batch.
+    pub fn set_output_bytes(&self, bytes: usize) {
+        self.output_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the latest sizes.
+    pub fn sizes(&self) -> BufferSizes {
+        BufferSizes {
+            query_bytes: self.query_bytes.load(Ordering::Relaxed),
+            query_capacity: self.query_capacity.load(Ordering::Relaxed),
+            output_bytes: self.output_bytes.load(Ordering::Relaxed),
+            output_capacity: self.output_capacity.load(Ordering::Relaxed),
+            output_peak: self.output_peak.load(Ordering::Relaxed),
+            queued_bytes: self.queued_bytes.load(Ordering::Relaxed),
+        }
+    }
+}
+
+impl BufferSizes {
+    /// Returns the memory of all buffers together.
+    pub fn total(&self) -> usize {
+        self.query_capacity + self.output_capacity + self.queued_bytes
+    }
+}
+
+impl Client {
+    /// Creates the state of a client that has just connected.
+    pub fn new(
+        id: u64,
+        address: String,
+        local_address: String,
+        is_local: bool,
+        descriptor: i32,
+        now_ms: u64,
+    ) -> Self {
+        Client {
+            id,
+            address,
+            local_address,
+            is_local,
+            port_kind: PortKind::PLAIN,
+            descriptor,
+            connected_ms: now_ms,
+            active_ms: AtomicU64::new(now_ms),
+            buffers: Buffers::default(),
+            traffic: Traffic::default(),
+            has_published: AtomicBool::new(false),
+            is_native: AtomicBool::new(false),
+            outbox: Outbox::default(),
+            tracking: Mutex::new(None),
+            details: Mutex::new(ClientDetails {
+                name: Vec::new(),
+                library_name: Vec::new(),
+                library_version: Vec::new(),
+                database: DatabaseId(0),
+                user: None,
+                resp: RespVersion::Resp2,
+                last_command: "NULL",
+                monitor: false,
+                is_replica: false,
+                no_evict: false,
+                no_touch: false,
+                follows_redirects: false,
+                awaits_notice: None,
+                queued: None,
+                watched: 0,
+                blocked: false,
+                is_busy: false,
+                listens_to: [0; 3],
+            }),
+            is_too_slow: AtomicBool::new(false),
+            watcher: Mutex::new(None),
+            silent: AtomicBool::new(false),
+            killed: AtomicBool::new(false),
+            wake: Notify::new(),
+        }
+    }
+
+    /// Returns whether it is connected through the Unix socket.
+    pub fn is_unix_socket(&self) -> bool {
+        // TCP peers never have port 0.
+        self.address.ends_with(":0")
+    }
+
+    /// Ends the connection soon.
+    fn kill(&self) {
+        self.killed.store(true, Ordering::Release);
+        self.wake.notify_one();
+        self.outbox.wake();
+    }
+
+    /// Returns whether no request is expected soon, so that the connection should give up memory.
+    #[inline]
+    pub fn is_silent(&self) -> bool {
+        self.silent.load(Ordering::Relaxed)
+    }
+
+    /// Marks the client as silent or not. Wakes nobody, so it is for the connection's own task.
+    #[inline]
+    pub fn set_silent(&self, is_silent: bool) {
+        self.silent.store(is_silent, Ordering::Relaxed);
+    }
+
+    /// Marks the client as silent, and wakes its task if it was not before.
+    pub fn report_silence(&self) {
+        if !self.silent.swap(true, Ordering::Relaxed) {
+            self.outbox.wake();
+        }
+    }
+
+    /// Sends a message that is not a reply, encoded for the protocol version of the outbox. Disconnects the client if
+    /// it does not read fast enough.
+    pub fn deliver(&self, message: &Bytes, limit: &OutputBufferLimit) {
+        let unsent = self.buffers.sizes().output_bytes;
+        if self.outbox.push(message, limit, unsent) == Err(TooSlow) {
+            self.give_up();
+        }
+    }
+
+    /// Disconnects the client if its messages have exceeded the limit for too long.
+    pub fn check_outbox(&self, limit: &OutputBufferLimit) {
+        let unsent = self.buffers.sizes().output_bytes;
+        // A request moves all messages to the replies. The hard limit was checked when they came.
+        let checked = match !self.outbox.is_busy() && self.is_subscriber() {
+            true => {
+                (self.outbox).check_even_if_empty(&OutputBufferLimit { hard: 0, ..*limit }, unsent)
+            }
+            false => self.outbox.check(limit, unsent),
+        };
+        if checked == Err(TooSlow) {
+            self.give_up();
+        }
+    }
+
+    fn give_up(&self) {
+        self.is_too_slow.store(true, Ordering::Relaxed);
+        tracing::warn!(
+            client = self.id,
+            address = self.address,
+            "disconnected a client whose pending messages exceed client-output-buffer-limit"
+        );
+        self.kill();
+    }
+
+    /// Returns whether it had any subscription after its last batch of commands.
+    pub fn is_subscriber(&self) -> bool {
+        self.details.lock().listens_to != [0; 3]
+    }
+
+    /// Returns the memory of its buffers and messages, in bytes.
+    pub fn buffer_bytes(&self) -> usize {
+        self.buffers.sizes().total() + self.outbox.bytes()
+    }
+
+    /// Returns whether it is logged in as this account.
+    pub fn is_user(&self, account: &Arc<Account>) -> bool {
+        let details = self.details.lock();
+        details
+            .user
+            .as_ref()
+            .is_some_and(|user| Arc::ptr_eq(user, account))
+    }
+
+    /// Returns whether the connection is to be closed.
+    pub fn is_killed(&self) -> bool {
+        self.killed.load(Ordering::Acquire)
+    }
+
+    /// Waits until the connection is to be closed.
+    pub async fn killed(&self) {
+        while !self.is_killed() {
+            self.wake.notified().await;
+        }
+        // Wakes the next of the tasks that a connection to the API port may have.
+        self.wake.notify_one();
+    }
+}
+
+/// All connections, by id.
+#[derive(Default)]
+pub struct Registry {
+    clients: Mutex<BTreeMap<u64, Arc<Client>>>,
+    next_id: AtomicU64,
+}
+
+impl Registry {
+    /// Returns an id for a new connection, from 1 on.
+    pub fn next_id(&self) -> u64 {
+        self.next_id.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// Adds a connection. Returns `false` if there are `max` already.
+    pub fn add(&self, client: Arc<Client>, max: usize) -> bool {
+        let mut clients = self.clients.lock();
+        if clients.len() >= max {
+            return false;
+        }
+        clients.insert(client.id, client);
+        true
+    }
+
+    /// Removes a connection.
+    pub fn remove(&self, id: u64) {
+        self.clients.lock().remove(&id);
+    }
+
+    /// Ends a connection. It leaves the registry at once, and executes nothing after its current command.
+    pub fn kill(&self, client: &Client) {
+        self.remove(client.id);
+        client.kill();
+    }
+
+    /// Returns the connections to end so that the buffers of the rest stay within the limit, largest first. Clients
+    /// with `CLIENT NO-EVICT` are spared, although their buffers count.
+    pub fn above_memory_limit(&self, limit_bytes: u64) -> Vec<Arc<Client>> {
+        let sized = |client: Arc<Client>| (client.buffer_bytes() as u64, client);
+        let mut clients: Vec<_> = self.all().into_iter().map(sized).collect();
+        let mut used: u64 = clients.iter().map(|(bytes, _)| bytes).sum();
+        if used <= limit_bytes {
+            return Vec::new();
+        }
+        clients.retain(|(_, client)| !client.details.lock().no_evict);
+        clients.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        let mut above = Vec::new();
+        for (bytes, client) in clients {
+            if used <= limit_bytes {
+                break;
+            }
+            used -= bytes;
+            above.push(client);
+        }
+        above
+    }
+
+    /// Returns a connection by its id.
+    pub fn get(&self, id: u64) -> Option<Arc<Client>> {
+        self.clients.lock().get(&id).cloned()
+    }
+
+    /// Returns the number of connections.
+    pub fn len(&self) -> usize {
+        self.clients.lock().len()
+    }
+
+    /// Returns whether there are no connections.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns all connections, by ascending id.
+    pub fn all(&self) -> Vec<Arc<Client>> {
+        self.clients.lock().values().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(id: u64, query_capacity: usize, output_capacity: usize) -> Arc<Client> {
+        let client = Client::new(id, format!("127.0.0.1:{id}"), String::new(), true, 0, 0);
+        client.buffers.set_query(0, query_capacity);
+        client.buffers.set_output(0, output_capacity);
+        Arc::new(client)
+    }
+
+    fn ids(clients: &[Arc<Client>]) -> Vec<u64> {
+        clients.iter().map(|client| client.id).collect()
+    }
+
+    #[test]
+    fn the_largest_clients_go_until_the_rest_fits() {
+        let registry = Registry::default();
+        for (id, query, output) in [(1, 10, 10), (2, 500, 0), (3, 0, 300), (4, 100, 100)] {
+            assert!(registry.add(client(id, query, output), 10));
+        }
+        assert!(registry.above_memory_limit(1020).is_empty());
+        assert_eq!(ids(&registry.above_memory_limit(1019)), [2]);
+        assert_eq!(ids(&registry.above_memory_limit(519)), [2, 3]);
+        let largest = registry.get(2).expect("added");
+        largest.details.lock().no_evict = true;
+        assert_eq!(ids(&registry.above_memory_limit(519)), [3, 4, 1]);
+        registry.kill(&largest);
+        assert!(largest.is_killed() && registry.get(2).is_none());
+        assert_eq!(ids(&registry.above_memory_limit(519)), [3]);
+    }
+}

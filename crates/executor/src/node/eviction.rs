@@ -1,0 +1,113 @@
+//! Keeps a node's data within its share of `maxmemory`.
+
+use std::sync::atomic::Ordering;
+
+use super::Node;
+use crate::config::{Config, MaxmemoryPolicy};
+use crate::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
+
+impl Node {
+    /// Returns the memory limit of the data and the eviction policy; `None` without `maxmemory`, and while the disk tier
+    /// keeps it. The limit is `maxmemory` minus the latest measurement of memory that is not data.
+    pub fn eviction(&self, config: &Config) -> Option<EvictionSettings> {
+        let overhead = self.overhead_bytes.load(Ordering::Relaxed);
+        (config.maxmemory > 0 && !self.engine.tiering().keeps_limit()).then(|| EvictionSettings {
+            limit_bytes: config.maxmemory.saturating_sub(overhead),
+            // The source decides which keys there are.
+            policy: EvictionPolicy::of(
+                match self.following.is_on() || self.region.is_read_only() {
+                    true => MaxmemoryPolicy::Noeviction,
+                    false => config.maxmemory_policy,
+                },
+            ),
+            samples: config.maxmemory_samples as usize,
+        })
+    }
+
+    /// Returns the size of the data from which keys are evicted. In a cluster, the smallest limit of all nodes applies.
+    #[inline]
+    pub(crate) fn eviction_limit(&self, settings: &EvictionSettings) -> u64 {
+        (settings.limit_bytes).min(self.shared_limit_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Evicts keys until memory is below its limit, at most a fixed number of them. Returns how many.
+    #[inline]
+    pub fn evict(&self, settings: &EvictionSettings, moment: Moment) -> Result<usize, OutOfMemory> {
+        let limit_bytes = self.eviction_limit(settings);
+        if self.engine.store().allocated_bytes() as u64 <= limit_bytes {
+            return Ok(0);
+        }
+        // Asked first, since this node may begin to lead just after it has found nothing to evict.
+        let is_up_to_leaders = self
+            .replication()
+            .is_some_and(|it| it.leaves_eviction_to_leaders(settings.policy));
+        let evicted = match self.engine.evict(
+            &EvictionSettings {
+                limit_bytes,
+                ..*settings
+            },
+            moment,
+        ) {
+            Err(OutOfMemory)
+                if is_up_to_leaders
+                    || self.engine.store().allocated_bytes() as u64 <= settings.limit_bytes =>
+            {
+                0
+            }
+            evicted => evicted?,
+        };
+        if evicted > 0 {
+            (self.statistics.evicted_keys).fetch_add(evicted as u64, Ordering::Relaxed);
+        }
+        Ok(evicted)
+    }
+
+    /// Agrees with the other nodes on when this one evicts. To be called now and then.
+    pub fn share_eviction(&self, config: &Config) {
+        if let Some(replication) = self.replication().filter(|it| it.is_clustered()) {
+            let settings = self
+                .eviction(config)
+                .filter(|_| config.maxmemory_policy != MaxmemoryPolicy::Noeviction);
+            let limit = replication.share_eviction(settings.map(|it| it.limit_bytes));
+            self.shared_limit_bytes.store(limit, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether memory is above its limit.
+    pub fn is_out_of_memory(&self, config: &Config) -> bool {
+        !self.has_memory_for(config, 0)
+    }
+
+    /// Returns whether this many more bytes of data would keep memory within its limit.
+    pub fn has_memory_for(&self, config: &Config, bytes: usize) -> bool {
+        let total = || (self.engine.store().allocated_bytes() + bytes) as u64;
+        self.eviction(config)
+            .is_none_or(|it| total() <= it.limit_bytes)
+    }
+
+    /// Returns the allocated bytes that are neither data nor about to be freed.
+    pub fn overhead(&self, allocated_bytes: usize) -> u64 {
+        let data = self.engine.store().allocated_bytes();
+        allocated_bytes.saturating_sub(data + self.leaving_bytes()) as u64
+    }
+
+    /// Returns how many bytes of `maxmemory` are not available for data.
+    pub fn lasting_overhead(&self) -> u64 {
+        self.overhead_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Sets how many bytes of `maxmemory` are not available for data.
+    pub fn set_overhead(&self, bytes: u64) {
+        self.overhead_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the bytes that will be freed soon: data queued for the log or for other nodes, and garbage. Eviction
+    /// must not remove keys to make up for them.
+    pub fn leaving_bytes(&self) -> usize {
+        let peers = self.replication().map(|it| it.peers.all());
+        let links = peers.iter().flat_map(|peers| peers.iter());
+        let links = links.filter_map(|peer| peer.link());
+        let unsent: usize = links.map(|link| link.status().bytes_waiting).sum();
+        self.engine.leaving_bytes() + unsent + self.feeds.backlog_bytes() as usize
+    }
+}

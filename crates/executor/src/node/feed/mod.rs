@@ -1,0 +1,319 @@
+//! State of a node as the master of Redis replicas: the stream of commands that they share, and how far each has come.
+
+mod backlog;
+pub mod source;
+mod walk;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use bytes::Bytes;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::Node;
+use super::clients::Client;
+use super::cluster_view::ClusterView;
+use crate::lock::{Mutex, place};
+use crate::rdb::export::Format;
+use backlog::Backlog;
+pub use backlog::{Chunk, Writer};
+use source::{CopyPlan, Sources};
+
+/// Number of requests that may wait for the task of a feed.
+const WISHES_MAX: usize = 64;
+/// Position of a replica that has none in the stream.
+const NOWHERE: u64 = u64::MAX;
+
+/// A client that has asked for a copy or for the stream.
+pub struct Replica {
+    pub client: Arc<Client>,
+    /// The address that it listens at.
+    pub host: String,
+    pub port: u16,
+    pub format: Format,
+    /// Whether it wants the stream, and not only a copy.
+    pub follows: bool,
+    /// Whether it tells how far it has come. A tool that has sent `SYNC` knows no offsets.
+    pub acknowledges: bool,
+    /// Whether it has its copy.
+    pub is_online: AtomicBool,
+    /// Whether it has to be heard from: it has been sent its copy, and is of a kind that acknowledges.
+    pub is_owing: AtomicBool,
+    /// Offset before which the stream has the keys that its copy has left out.
+    pub complete_at: AtomicU64,
+    /// Offset up to which it has been handed the stream.
+    position: AtomicU64,
+    /// The offset that it has applied, and when it said so in Unix milliseconds; `None` before it first does.
+    pub acknowledged: Mutex<Option<(u64, u64)>>,
+}
+
+impl Replica {
+    pub fn new(
+        client: Arc<Client>,
+        (host, port): (String, u16),
+        format: Format,
+        follows: bool,
+    ) -> Self {
+        Replica {
+            client,
+            host,
+            port,
+            format,
+            follows,
+            acknowledges: follows,
+            is_online: AtomicBool::new(false),
+            is_owing: AtomicBool::new(false),
+            complete_at: AtomicU64::new(0),
+            position: AtomicU64::new(NOWHERE),
+            acknowledged: Mutex::new(None),
+        }
+    }
+
+    /// Returns whether it has confirmed all keys, and all changes before an offset.
+    pub fn has_reached(&self, offset: u64) -> bool {
+        self.offset() >= Some(offset.max(self.complete_at.load(Relaxed)))
+    }
+
+    /// Returns the offset that it has applied, as far as is known.
+    pub fn offset(&self) -> Option<u64> {
+        self.acknowledged.lock().map(|(offset, _)| offset)
+    }
+}
+
+/// A request to the task that fills a feed. Each is answered when the stream has all writes that were acknowledged before.
+pub enum Wish {
+    /// Begins a copy at the end of the stream. It is dropped if a source can't vouch for the copy.
+    Copy(Arc<Replica>, CopyPlan, oneshot::Sender<Begun>),
+    /// Asks the replicas how far they are. The answer is the end of the stream.
+    Acknowledgements(oneshot::Sender<u64>),
+}
+
+/// A copy that has begun.
+pub struct Begun {
+    /// The offset from which the stream has the changes that the copy lacks.
+    pub offset: u64,
+    /// The nodes that have its keys; `None` for this one.
+    pub leaders: Vec<Option<Arc<crate::replication::Peer>>>,
+    pub libraries: Arc<crate::lua::functions::Libraries>,
+}
+
+#[derive(Default)]
+struct State {
+    backlog: Backlog,
+    replicas: Vec<Arc<Replica>>,
+    /// When the last replica that follows has left, in Unix milliseconds, and the offset then.
+    left: Option<(u64, u64)>,
+    ended: Option<String>,
+}
+
+/// One history of changes, with a replication id of its own. It ends when it can't go on without a gap.
+pub struct Feed {
+    pub id: String,
+    /// Names the feed at the nodes that it takes changes from.
+    pub number: u64,
+    pub wishes: mpsc::Sender<Wish>,
+    /// Changes when the stream grows or ends.
+    pub grown: watch::Sender<()>,
+    state: Mutex<State, { place::ENTRY }>,
+}
+
+impl Feed {
+    /// Returns the offsets between which the stream is kept.
+    pub fn extent(&self) -> (u64, u64) {
+        self.state.lock().backlog.extent()
+    }
+
+    pub fn replicas(&self) -> Vec<Arc<Replica>> {
+        self.state.lock().replicas.clone()
+    }
+
+    /// Returns why the feed has ended; `None` while it goes on.
+    pub fn ended(&self) -> Option<String> {
+        self.state.lock().ended.clone()
+    }
+
+    /// Has a replica go on from the present end of the stream, which is returned.
+    pub fn place(&self, replica: &Replica) -> u64 {
+        let (_, end) = self.extent();
+        if replica.follows {
+            replica.position.store(end, Relaxed);
+        }
+        end
+    }
+
+    /// Has the stream take in all changes so far, and asks the replicas how far they are. Returns its end; `None` if the
+    /// feed has ended.
+    pub async fn catch_up(&self) -> Option<u64> {
+        let (answer, answered) = oneshot::channel();
+        self.wishes
+            .send(Wish::Acknowledgements(answer))
+            .await
+            .ok()?;
+        answered.await.ok()
+    }
+
+    /// Takes the next bytes for a replica; `None` if it has all.
+    pub fn next_for(&self, replica: &Replica) -> Option<Bytes> {
+        let state = self.state.lock();
+        let bytes = (state.backlog).read(replica.position.load(Relaxed), replica.format)?;
+        replica.position.fetch_add(bytes.len() as u64, Relaxed);
+        Some(bytes)
+    }
+
+    /// Appends to the stream, and keeps `kept_bytes` of it beyond what replicas need. Drops and returns those that are more
+    /// than `lag_bytes` behind.
+    pub fn append(&self, chunk: Chunk, kept_bytes: u64, lag_bytes: u64) -> Vec<Arc<Replica>> {
+        let mut state = self.state.lock();
+        let (_, end) = state.backlog.extent();
+        let is_slow = |replica: &mut Arc<Replica>| {
+            end.saturating_sub(replica.position.load(Relaxed)) > lag_bytes.max(kept_bytes)
+        };
+        let slow = state.replicas.extract_if(.., is_slow).collect();
+        state.backlog.push(chunk);
+        let positions = state.replicas.iter().map(|it| it.position.load(Relaxed));
+        let needed = positions.min().unwrap_or(NOWHERE);
+        state.backlog.trim(needed, kept_bytes);
+        drop(state);
+        self.grown.send_replace(());
+        slow
+    }
+
+    pub fn detach(&self, replica: &Arc<Replica>, now_ms: u64) {
+        let mut state = self.state.lock();
+        state.replicas.retain(|other| !Arc::ptr_eq(other, replica));
+        if replica.is_online.load(Relaxed) {
+            state.left = Some((now_ms, state.backlog.extent().1));
+        }
+    }
+
+    /// Ends the feed if it has no replica, and none that has left since a time could go on. Returns whether it did.
+    pub fn end_if_unused(&self, since_ms: u64) -> bool {
+        let mut state = self.state.lock();
+        let (first, _) = state.backlog.extent();
+        let is_awaited =
+            (state.left).is_some_and(|(at_ms, offset)| at_ms >= since_ms && offset >= first);
+        let is_unused = state.replicas.is_empty() && !is_awaited;
+        if is_unused {
+            state.ended = Some("it has no replicas".to_owned());
+        }
+        is_unused
+    }
+
+    /// Ends the feed. Returns the replicas that have begun to follow it.
+    pub fn end(&self, reason: String) -> Vec<Arc<Replica>> {
+        let mut state = self.state.lock();
+        state.ended.get_or_insert(reason);
+        state.backlog = Backlog::default();
+        let mut replicas = std::mem::take(&mut state.replicas);
+        drop(state);
+        self.grown.send_replace(());
+        replicas.retain(|replica| replica.position.load(Relaxed) != NOWHERE);
+        replicas
+    }
+}
+
+/// The feed of a node, and its part in those of all nodes.
+pub struct Feeds {
+    current: Mutex<Option<Arc<Feed>>, { place::TABLE }>,
+    /// Random; the end of the present feed's id, or of the next one's.
+    unique: Mutex<u128>,
+    pub sources: Sources,
+    /// Changes when a replica acknowledges an offset, or leaves.
+    pub acknowledged: watch::Sender<()>,
+    /// Numbers of full copies, of replicas that went on from the backlog, and of those that wanted to and could not.
+    pub syncs: [AtomicU64; 3],
+}
+
+impl Default for Feeds {
+    fn default() -> Self {
+        Feeds {
+            current: Mutex::new(None),
+            unique: Mutex::new(rand::random()),
+            sources: Sources::default(),
+            acknowledged: watch::Sender::default(),
+            syncs: Default::default(),
+        }
+    }
+}
+
+impl Feeds {
+    /// Returns the feed, unless there is none or it has ended.
+    pub fn current(&self) -> Option<Arc<Feed>> {
+        self.current
+            .lock()
+            .clone()
+            .filter(|it| it.ended().is_none())
+    }
+
+    /// Returns the replicas that follow the feed.
+    pub fn followers(&self) -> Vec<Arc<Replica>> {
+        let mut replicas = self.current().map(|it| it.replicas()).unwrap_or_default();
+        replicas.retain(|replica| replica.follows);
+        replicas
+    }
+
+    pub fn reset_counters(&self) {
+        self.syncs.iter().for_each(|count| count.store(0, Relaxed));
+    }
+
+    /// Returns the memory of the backlog, in bytes.
+    pub fn backlog_bytes(&self) -> u64 {
+        let (first, end) = self.current().map(|it| it.extent()).unwrap_or_default();
+        end - first
+    }
+
+    /// Returns the replication id that the next feed will have. It begins like the id of the cluster, or of a node without one.
+    pub fn next_id(&self, node: &Node) -> String {
+        let view = ClusterView::of(node);
+        let own = match view.topology.cluster {
+            cluster if cluster.0 != 0 => cluster.to_string(),
+            _ => view.own.to_string(),
+        };
+        format!("{own:.16}{:024x}", *self.unique.lock() >> 32)
+    }
+
+    /// Adds a replica that goes on from an offset of the feed with an id; `None` if the backlog does not allow that.
+    pub fn resume(&self, replica: &Arc<Replica>, id: &[u8], offset: u64) -> Option<Arc<Feed>> {
+        let feed = self.current().filter(|feed| feed.id.as_bytes() == id)?;
+        let mut state = feed.state.lock();
+        let (first, end) = state.backlog.extent();
+        if state.ended.is_some() || !(first..=end).contains(&offset) {
+            return None;
+        }
+        replica.position.store(offset, Relaxed);
+        state.replicas.push(replica.clone());
+        drop(state);
+        Some(feed)
+    }
+
+    /// Adds a replica that needs a copy. If that begins a feed, the caller has to fill it and to answer the returned wishes.
+    pub fn attach(
+        &self,
+        node: &Node,
+        replica: &Arc<Replica>,
+    ) -> (Arc<Feed>, Option<mpsc::Receiver<Wish>>) {
+        let id = self.next_id(node);
+        let mut current = self.current.lock();
+        if let Some(feed) = current.as_ref() {
+            let mut state = feed.state.lock();
+            if state.ended.is_none() {
+                state.replicas.push(replica.clone());
+                return (feed.clone(), None);
+            }
+        }
+        *self.unique.lock() = rand::random();
+        let (wishes, received) = mpsc::channel(WISHES_MAX);
+        let feed = Arc::new(Feed {
+            id,
+            number: rand::random(),
+            wishes,
+            grown: watch::Sender::default(),
+            state: Mutex::new(State {
+                replicas: vec![replica.clone()],
+                ..State::default()
+            }),
+        });
+        (current.insert(feed).clone(), Some(received))
+    }
+}

@@ -1,0 +1,91 @@
+//! Memory of the process, as the allocator and the operating system report it.
+
+use std::io;
+
+use super::Node;
+use crate::allocator::{Controls, Statistics, controls};
+
+/// Memory of the process, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ProcessMemory {
+    /// Bytes that the program has allocated.
+    pub allocated: usize,
+    /// Pages that contain these allocations.
+    pub active: usize,
+    /// Physical memory that the allocator holds.
+    pub resident: usize,
+    /// Physical memory of the process, including the pages of mapped files (mostly the log's).
+    pub rss: usize,
+    /// The same without mapped files, whose pages the system can reclaim.
+    pub anonymous: usize,
+}
+
+impl ProcessMemory {
+    /// Reads the current figures. A figure that the system does not report is 0.
+    pub fn read() -> Self {
+        let (rss, shared) = resident_set().unwrap_or_default();
+        let Statistics {
+            allocated,
+            active,
+            resident,
+        } = statistics().unwrap_or_default();
+        ProcessMemory {
+            allocated,
+            active,
+            resident,
+            rss,
+            anonymous: rss.saturating_sub(shared),
+        }
+    }
+}
+
+impl Node {
+    /// Returns the bytes that the process has allocated, or those of the dataset if the allocator has no statistics.
+    pub fn used_memory(&self) -> usize {
+        statistics().map_or_else(|| self.engine.store().allocated_bytes(), |it| it.allocated)
+    }
+
+    /// Returns the bytes besides the dataset that count towards `maxmemory`.
+    pub fn measure_overhead(&self) -> u64 {
+        statistics().map_or(0, |it| self.overhead(it.allocated))
+    }
+}
+
+fn statistics() -> Option<Statistics> {
+    controls()?.statistics()
+}
+
+/// Returns whether the allocator reports the memory of the process.
+pub fn has_statistics() -> bool {
+    controls().is_some()
+}
+
+/// Returns the allocator's name and version.
+pub fn allocator_name() -> String {
+    controls().map_or_else(|| "external".to_owned(), Controls::name)
+}
+
+/// Returns unused pages to the operating system. May take long.
+pub fn purge() -> io::Result<()> {
+    controls().ok_or(io::ErrorKind::Unsupported)?.purge()
+}
+
+/// Returns the allocator's own report.
+pub fn allocator_report() -> io::Result<Vec<u8>> {
+    controls().ok_or(io::ErrorKind::Unsupported)?.report()
+}
+
+/// Returns the size of the resident set and of its file-backed part, in bytes: the second and third number of
+/// `/proc/self/statm`, which are in pages (proc_pid_statm(5)).
+fn resident_set() -> Option<(usize, usize)> {
+    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
+    let mut pages = text.split_ascii_whitespace().skip(1);
+    let mut bytes = || Some(pages.next()?.parse::<usize>().ok()? * rustix::param::page_size());
+    Some((bytes()?, bytes()?))
+}
+
+/// Returns the physical memory of the machine, in bytes.
+pub fn total_system_bytes() -> u64 {
+    let system = rustix::system::sysinfo();
+    system.totalram * u64::from(system.mem_unit)
+}

@@ -1,0 +1,251 @@
+//! Conditions that the replies of a connection still wait for. `executor::commit` waits until they are met.
+//!
+//! Commands of a pipeline are executed one after the other. Round trips to other nodes (a replica's acknowledgement,
+//! the comparison of a read, the reply to a forwarded request) are awaited once for all of them, before the replies are
+//! sent.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coterie_protocol::{OwnedRequest, PartitionId};
+use smallvec::SmallVec;
+use tokio::time::Instant;
+
+use super::forward_batch::ForwardBatch;
+use super::turns::Served;
+use crate::engine::loads::Loads;
+use crate::node::messages::PendingMessages;
+use crate::order::Term;
+use crate::replication::{Barrier, EpochGuard, Local, Operation, Peer, ReadKey};
+use crate::store::Half;
+use crate::topology::BoxFuture;
+use crate::transport::CallError;
+use crate::wal::LogOffset;
+
+/// Writes, reads and forwarded requests whose replies can't be sent yet. Positions are in the connection's output.
+#[derive(Default)]
+pub struct Outstanding {
+    /// Log offsets that this node and its replicas must reach.
+    pub barrier: Barrier,
+    /// Size of the writes' records in bytes, which takes time to send.
+    pub record_bytes: usize,
+    /// Replies of the writes that wait for the barrier.
+    pub writes: Vec<Range<usize>>,
+    /// Subjects of these writes. Other nodes may not have the changes yet.
+    pub changed: Vec<Subject>,
+    /// Reads to compare with other replicas.
+    pub reads: Vec<Read>,
+    /// Requests that other nodes execute, and that were sent by themselves.
+    pub forwards: Vec<Forward>,
+    /// Those that are sent together.
+    pub(crate) batches: Vec<ForwardBatch>,
+    /// Changes of partitions that this node leads.
+    pub led: Vec<Led>,
+    /// Messages that wait for these requests, or that their replies wait for.
+    pub(crate) messages: PendingMessages,
+    /// Blocked clients that the last write has woken, but that are on other nodes or need cold values.
+    pub(crate) woken: Option<Served>,
+    /// Number of writes of the current pipeline that have waited for such clients.
+    pub awaited_wakeups: u8,
+    /// A hash of the script among the forwarded requests that may yet become a distributed transaction, and the partition of
+    /// its calls if they have only one.
+    pub(crate) script: Option<(u64, Option<PartitionId>)>,
+    /// The cold values that the next requests need.
+    pub loads: Loads,
+    guards: SmallVec<[Arc<EpochGuard>; 1]>,
+}
+
+/// A change of an ordered partition, or the latest one that a reply is based on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Led {
+    /// The partition.
+    pub partition: PartitionId,
+    /// Term in which this node led it.
+    pub term: Term,
+    /// End of the change's record.
+    pub end: LogOffset,
+}
+
+/// Keys that a command concerns.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Subject {
+    /// Partition of the keys.
+    pub partition: PartitionId,
+    /// Hash of the key; `None` if there are several.
+    pub key: Option<u64>,
+}
+
+impl Subject {
+    pub(super) fn overlaps(&self, other: &Subject) -> bool {
+        self.partition == other.partition
+            && (self.key.is_none() || other.key.is_none() || self.key == other.key)
+    }
+}
+
+/// A read that was answered from this node's data and has to be compared with other replicas.
+pub struct Read {
+    /// Position of the reply.
+    pub reply: Range<usize>,
+    /// Keys that it concerns.
+    pub subject: Subject,
+    /// The request, to execute it again if replicas differ.
+    pub request: OwnedRequest,
+    /// State of the keys that the reply is based on.
+    pub keys: Vec<ReadKey>,
+    /// The term in which this node led when it read; `None` if the partition has no leaders.
+    pub term: Option<Term>,
+    /// By which the request is known, if it could have changed something.
+    pub operation: Option<Operation>,
+}
+
+/// A request that another node executes.
+pub struct Forward {
+    /// Position where its reply belongs.
+    pub at: usize,
+    /// Whether the client does not want the reply (`CLIENT REPLY`).
+    pub withheld: bool,
+    /// Keys that it concerns.
+    pub subject: Subject,
+    /// How the database is kept there.
+    pub half: Half,
+    /// Whether it may write.
+    pub writes: bool,
+    /// Node that executes it.
+    pub peer: Arc<Peer>,
+    /// When it was sent.
+    pub sent_at: Instant,
+    /// The latest term of the partition at the time; `None` if the node has no cluster.
+    pub sent_in: Option<Term>,
+    /// The request, to send it again.
+    pub request: OwnedRequest,
+    /// Whether it is safe to execute it twice.
+    pub repeatable: bool,
+    /// Identity of the request if it must be executed exactly once.
+    pub operation: Option<Operation>,
+    /// The pending reply.
+    pub answer: BoxFuture<'static, Result<Bytes, CallError>>,
+}
+
+/// Next command of a pipeline, as far as its order among the others matters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Step {
+    /// Whether it may write.
+    pub writes: bool,
+    /// Index of the node that executes it; 0 for this one.
+    pub node: usize,
+}
+
+/// How a command is ordered behind the earlier ones of its pipeline.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Order {
+    /// Whether it is forwarded in a batch.
+    pub is_batched: bool,
+    /// Whether it comes after all of them, and not only after those on its keys.
+    pub is_sequential: bool,
+}
+
+impl Outstanding {
+    /// Returns whether the replies can be sent at once.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.barrier.is_empty() && !self.orders_commands() && !self.messages.are_awaited
+    }
+
+    /// Returns the position that this node's log must reach, if nothing else has to be awaited.
+    pub fn only_local(&self) -> Option<Local> {
+        let others = !self.barrier.conditions().is_empty()
+            || self.orders_commands()
+            || self.messages.are_awaited;
+        let local = self.barrier.local();
+        (!others && !local.is_empty()).then_some(local)
+    }
+
+    /// Returns whether later commands may have to wait for any of this.
+    #[inline]
+    pub fn orders_commands(&self) -> bool {
+        !self.reads.is_empty()
+            || !self.forwards.is_empty()
+            || !self.batches.is_empty()
+            || self.woken.is_some()
+    }
+
+    /// Returns the number of requests that other nodes execute.
+    pub(crate) fn forwarded(&self) -> usize {
+        let batched = self.batches.iter().map(|it| it.requests.len());
+        self.forwards.len() + batched.sum::<usize>()
+    }
+
+    /// Returns whether other nodes may have yet to execute writes.
+    pub(crate) fn has_forwarded_writes(&self) -> bool {
+        self.forwards.iter().rev().any(|forward| forward.writes)
+            || self.batches.iter().any(|it| !it.written.is_empty())
+    }
+
+    /// Keeps the epoch of a request from ending.
+    pub fn hold(&mut self, guard: &Arc<EpochGuard>) {
+        if !self.guards.iter().any(|held| Arc::ptr_eq(held, guard)) {
+            self.guards.push(guard.clone());
+        }
+    }
+
+    /// Takes the conditions, in a pipeline that may go on.
+    pub fn take(&mut self) -> Self {
+        let mut taken = std::mem::take(self);
+        self.loads = std::mem::take(&mut taken.loads);
+        self.awaited_wakeups = taken.awaited_wakeups;
+        taken
+    }
+
+    /// Forgets conditions that are met. Keeps enough memory for a few requests.
+    pub fn clear(&mut self) {
+        const KEPT: usize = 4;
+        debug_assert!(!self.orders_commands());
+        if self.writes.capacity().max(self.led.capacity()) > KEPT {
+            return drop(self.take());
+        }
+        (self.barrier, self.record_bytes) = (Barrier::default(), 0);
+        self.writes.clear();
+        self.changed.clear();
+        self.led.clear();
+        self.script = None;
+        self.release();
+    }
+
+    /// Lets the epochs of the requests end.
+    #[inline]
+    pub fn release(&mut self) {
+        self.guards.clear();
+        self.messages.release();
+    }
+
+    /// Discards the replies that this node has written from a position on, which the client does not want.
+    pub fn withhold_from(&mut self, start: usize) {
+        self.reads.retain(|read| read.reply.start < start);
+        self.writes.retain(|reply| reply.start < start);
+    }
+
+    /// Returns whether earlier commands must complete first, so that commands on one key keep their order. A read may
+    /// have to be executed again. A change made here must reach the node that executes the next command. A forwarded
+    /// request is executed elsewhere, and possibly again: then a later one must not have been executed in between.
+    pub fn conflicts(&self, subject: &Subject, step: Step) -> bool {
+        self.must_wait(subject, step, Order::default())
+    }
+
+    /// The same for any kind of order.
+    pub(crate) fn must_wait(&self, subject: &Subject, step: Step, order: Order) -> bool {
+        let overlaps = |earlier: &Subject| order.is_sequential || earlier.overlaps(subject);
+        let joins = |batch: &ForwardBatch| order.is_batched && batch.is_open_for(step.node);
+        step.writes && self.reads.iter().any(|read| overlaps(&read.subject))
+            || step.node != 0 && self.changed.iter().any(overlaps)
+            || (self.batches.iter()).any(|it| it.conflicts(subject, step.writes, joins(it)))
+            || self.forwards.iter().any(|forward| {
+                overlaps(&forward.subject)
+                    && (step.writes || forward.writes)
+                    && (forward.repeatable
+                        || forward.operation.is_some()
+                        || order.is_batched
+                        || step.node != forward.peer.index)
+            })
+    }
+}

@@ -1,0 +1,81 @@
+//! Changes the settings of a running node, and writes them to its file.
+
+use std::sync::Arc;
+
+use super::{Node, uses_counted};
+use crate::config::logging::LogControl;
+use crate::config::{Config, RewriteError};
+use crate::engine::tiering::TierSettings;
+
+impl Node {
+    /// Sets the control by which `CONFIG SET loglevel` changes the log level.
+    pub fn set_log_control(&self, control: LogControl) {
+        // A second call could only pass the same control.
+        let _ = self.log_control.set(control);
+    }
+
+    /// Changes settings. Concurrent changes are applied one after the other, so that none is lost.
+    pub fn change_config<E>(
+        &self,
+        change: impl FnOnce(&Config) -> Result<Config, E>,
+    ) -> Result<(), E> {
+        let _changing = self.config_change.lock();
+        self.set_config(change(&self.config.load())?);
+        Ok(())
+    }
+
+    /// Writes the current settings to the file that they were loaded from. Blocks on the disk.
+    pub fn rewrite_config(&self) -> Result<(), RewriteError> {
+        // Under the lock, the last writer writes the newest settings.
+        let _rewriting = self.config_rewrite.lock();
+        let mut config = Config::clone(&self.config.load());
+        if config.aclfile.is_none() {
+            let password = config.requirepass.expose().as_bytes();
+            let lines = self.acl.lines_beside(password);
+            config.user = lines.map_err(|_| RewriteError::Structure("user"))?;
+        }
+        config.rewrite()
+    }
+
+    /// Replaces the `change-log-size` of the last run with the present one.
+    pub fn settle_change_log(&self) {
+        let _changing = self.config_change.lock();
+        self.engine
+            .set_change_log_size(self.config.load().change_log_size);
+    }
+
+    /// Applies new settings.
+    fn set_config(&self, config: Config) {
+        if let Some(control) = self.log_control.get() {
+            control.set_level(config.loglevel);
+        }
+        match self.replication() {
+            Some(replication) => replication.configure(&config),
+            None => {
+                (self.engine.log()).set_durability(crate::config::log_durability(config.durability))
+            }
+        }
+        config.redis_version.show_to_scripts();
+        self.engine.log().keep_room_for_deletes(config.disk_tier);
+        self.engine.log().allow_direct_io(config.direct_io);
+        if config.change_log_size != self.config.load().change_log_size {
+            self.engine.set_change_log_size(config.change_log_size);
+        }
+        self.engine.count_uses(uses_counted(&config));
+        self.region.set_max_lag(config.region_max_lag_ms.into());
+        self.set_overhead(self.measure_overhead());
+        // In a cluster, the new password comes with the agreed default user.
+        if config.requirepass != self.config.load().requirepass && !self.agreed.is_begun() {
+            let password = config.requirepass.expose().as_bytes();
+            self.acl.set_default_password(password);
+        }
+        // In this order, no key is evicted because of a limit that is meant for the tier.
+        let (tiering, settings) = (self.engine.tiering(), TierSettings::of(&config));
+        if settings.is_on {
+            tiering.configure(settings);
+        }
+        self.config.store(Arc::new(config));
+        tiering.configure(settings);
+        self.refresh_watch();
+    }
+}

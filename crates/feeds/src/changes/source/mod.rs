@@ -1,0 +1,186 @@
+//! Answers the requests of subscriptions, on this node or others. A *source* reads some partitions for one of them.
+
+mod leadership;
+mod reader;
+mod snapshot;
+mod task;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coterie_protocol::PartitionId;
+use tokio::sync::{mpsc, oneshot};
+
+use super::ChangesError::{self, Malformed, Unavailable};
+use super::message::{Answer, Delivery, Plan, Request, encode_answer};
+use super::{Feed, Progress, client, runtime_of};
+use crate::clock::now_ns;
+use crate::engine::Engine;
+use crate::lock::Mutex;
+use crate::node::Node;
+use crate::order::{Position, Term};
+use crate::replication::aside::aside;
+use crate::transport::{CallId, Inbound};
+use leadership::Leadership;
+
+/// The sources of a node. One ends when it is removed.
+#[derive(Default)]
+pub(super) struct Sources(Mutex<BTreeMap<u64, mpsc::Sender<task::Asker>>>);
+
+impl Sources {
+    pub fn close(&self, id: u64) {
+        let closed = self.0.lock().remove(&id);
+        drop(closed);
+    }
+}
+
+/// Answers another node's call that begins with [`FEED_REQUEST`](super::FEED_REQUEST).
+pub fn answer_peer(node: Arc<Node>, from: Arc<Inbound>, call: CallId, body: Bytes) {
+    tokio::spawn(async move {
+        // A plan may name many keys.
+        let request = match body.len() > 64 << 10 {
+            true => aside(move || Request::decode(&body)).await,
+            false => Request::decode(&body),
+        };
+        let answer = async { answer(&node, request?).await }.await;
+        from.reply_when_writable(call, &encode_answer(&answer))
+            .await;
+    });
+}
+
+pub(super) async fn answer(node: &Arc<Node>, request: Request) -> Answer {
+    let sources = &Feed::of(node).sources;
+    let id = match request {
+        Request::Open(id, plan) => open(node, id, *plan).map(|()| id)?,
+        Request::Next(id) => id,
+        Request::Close(id) => {
+            sources.close(id);
+            return Ok(Delivery::default());
+        }
+        Request::Ends(partitions) => {
+            let found = runtime_of(node).spawn(ends(node.clone(), partitions));
+            return found.await.map_err(|_| Unavailable)?;
+        }
+        Request::Relay(to, request) => return client::call(node, to, &request).await,
+        Request::Locate(partitions, bound) => return locate(node, partitions, bound).await,
+    };
+    let (asker, answer) = oneshot::channel();
+    let source = sources.0.lock().get(&id).cloned();
+    source
+        .ok_or(Unavailable)?
+        .try_send(asker)
+        .map_err(|_| Unavailable)?;
+    answer.await.map_err(|_| Unavailable)?
+}
+
+fn check(node: &Node, partitions: &[PartitionId]) -> Result<(), ChangesError> {
+    let count = node.engine.store().layout().count();
+    if !partitions.is_sorted_by(|a, b| a < b) || partitions.last().is_none_or(|it| it.0 >= count) {
+        return Err(Malformed);
+    }
+    node.engine
+        .keeps_changes()
+        .then_some(())
+        .ok_or(ChangesError::Disabled)
+}
+
+fn open(node: &Arc<Node>, id: u64, plan: Plan) -> Result<(), ChangesError> {
+    check(node, &plan.partitions)?;
+    if plan.cursor.partitions() != node.engine.store().layout().count() {
+        return Err(Malformed);
+    }
+    let leadership = plan
+        .until
+        .is_none()
+        .then(|| Leadership::of(node, &plan.partitions))
+        .transpose()?;
+    // The asker has yet to learn that this node leads the other partitions too.
+    if !plan.is_whole
+        && leadership
+            .as_ref()
+            .is_some_and(|it| it.grouped_term().is_some())
+    {
+        return Err(Unavailable);
+    }
+    let (sender, askers) = mpsc::channel(1);
+    // If it panics, its consumer opens another.
+    runtime_of(node).spawn(task::run(node.clone(), plan, leadership, askers));
+    let mut sources = Feed::of(node).sources.0.lock();
+    sources.retain(|_, it| !it.is_closed());
+    sources.insert(id, sender);
+    Ok(())
+}
+
+async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
+    check(&node, &partitions)?;
+    let (leadership, began_ns) = (Leadership::of(&node, &partitions)?, now_ns());
+    let engine = node.engine.clone();
+    let group = leadership.grouped_term();
+    let found = aside(move || present_ends(&engine, partitions, group)).await;
+    let mut positions = vec![Position::ZERO; node.engine.store().layout().count().into()];
+    for (partition, progress) in &found {
+        positions[partition.index()] = progress.position;
+    }
+    crate::seams::select! {
+        committed = leadership.commit(&positions, node.engine.log().appended()) => committed?,
+        () = leadership.ended() => return Err(Unavailable),
+    }
+    leadership.renew_leases(began_ns).await?;
+    Ok(Delivery {
+        found,
+        ..Delivery::default()
+    })
+}
+
+/// Returns the ends of partitions. They are locked in turn, so those with a common order go back to one point of it, which
+/// splits no transaction. Blocks.
+fn present_ends(
+    engine: &Engine,
+    partitions: Vec<PartitionId>,
+    group: Option<Term>,
+) -> Vec<(PartitionId, Progress)> {
+    let began = engine.log().appended();
+    let end_of = |id| {
+        let mut guard = engine.store().lock(id);
+        let mut progress = reader::present(engine, &mut guard);
+        if guard.copy().is_none() {
+            progress.position = engine.standalone_position(began);
+        }
+        (id, progress)
+    };
+    let mut found: Vec<_> = partitions.into_iter().map(end_of).collect();
+    if let Some(bound) = group.map(|term| Position::new(term, began)) {
+        let later = Vec::from_iter(found.iter_mut().filter(|it| it.1.position > bound));
+        let ids = Vec::from_iter(later.iter().map(|it| it.0));
+        for ((_, progress), earlier) in later.into_iter().zip(engine.positions_before(&ids, bound))
+        {
+            progress.position = earlier.unwrap_or(progress.position);
+        }
+    }
+    found
+}
+
+async fn locate(node: &Node, partitions: Vec<PartitionId>, bound: Position) -> Answer {
+    check(node, &partitions)?;
+    let engine = node.engine.clone();
+    let found = aside(move || {
+        let positions = engine.positions_before(&partitions, bound);
+        let found = partitions.into_iter().zip(positions);
+        found
+            .filter_map(|(id, position)| {
+                Some((
+                    id,
+                    Progress {
+                        position: position?,
+                        ..Progress::default()
+                    },
+                ))
+            })
+            .collect()
+    });
+    Ok(Delivery {
+        found: found.await,
+        ..Delivery::default()
+    })
+}

@@ -1,0 +1,25 @@
+//! Streams of changes that enter or leave a cluster: the change feed, standby clusters, and replication from and to Redis.
+//!
+//! It must not know of the handlers of commands, or of the ports of clients.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod changes;
+#[doc(hidden)]
+pub mod redis_replication;
+#[doc(hidden)]
+pub mod regions;
+
+use coterie_base::{clock, lock, seams};
+use coterie_cluster::{topology, transport};
+use coterie_config::{acl, config, tls};
+use coterie_disk::{tier, wal};
+use coterie_engine::engine;
+use coterie_executor::{executor, node};
+use coterie_lua::lua;
+use coterie_replication::replication;
+use coterie_store::{order, rdb, store};
+
+#[cfg(test)]
+coterie_base::unit_tests!();

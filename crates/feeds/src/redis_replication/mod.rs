@@ -1,0 +1,9 @@
+//! Redis' replication protocol: a node as the replica of a Redis server, and as the master of Redis replicas.
+//!
+//! The commands that start them are in `commands/replicaof/` and `commands/psync/`.
+
+pub mod inbound;
+mod normalize;
+pub mod outbound;
+
+pub use normalize::normalize;

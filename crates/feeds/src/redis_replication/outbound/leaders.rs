@@ -1,0 +1,191 @@
+//! Brings the requests of a feed to the nodes that lead partitions, and their answers back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::{OwnedRequest, ReplyWriter};
+
+use super::FeedError;
+use crate::executor::session::{Origin, Session};
+use crate::executor::{CommandError, Control, Deferred, forward};
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::node::feed::source::{self, Answer, Ask};
+use crate::rdb::export::Tally;
+use crate::replication::Peer;
+
+/// The command between nodes. Its argument is the number of a feed with an [`Ask`], and its reply an [`Answer`] or a reason.
+pub const FEED: &str = "coterie.feed";
+/// Time limit for the answer of a node that is not lost.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(40);
+
+/// Another node; `None` for this one.
+pub type Leader = Option<Arc<Peer>>;
+
+/// Answers another node.
+pub fn answer(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let (feed, ask) = decode_ask(call.request.arg(1)).map_err(|_| CommandError::Syntax)?;
+    let (node, resp) = (call.node.clone(), call.session.origin.resp);
+    Ok(Box::pin(async move {
+        let answer = source::answer(node, feed, ask).await;
+        let encoded = encode(answer.map_err(|error| error.to_string()));
+        let mut out = Vec::new();
+        ReplyWriter::new(&mut out, resp).bulk(&encoded);
+        out
+    }))
+}
+
+/// Sends a request of the feed with a number.
+pub async fn ask(
+    node: &Arc<Node>,
+    leader: &Leader,
+    feed: u64,
+    ask: Ask,
+) -> Result<Answer, FeedError> {
+    let Some((peer, replication)) = leader.as_ref().zip(node.replication()) else {
+        let answer = source::answer(node.clone(), feed, ask).await;
+        return answer.map_err(|error| FeedError::Source(error.to_string()));
+    };
+    let reply = {
+        let encoded = encode_ask(feed, ask).map_err(|_| FeedError::Malformed)?;
+        let request = OwnedRequest::new(&[FEED.as_bytes(), &encoded]);
+        let nobody = Client::new(0, String::new(), String::new(), true, -1, 0);
+        let session = Session::of(Origin::new(nobody.into()));
+        let epoch = replication.routes().epoch;
+        forward::send(peer, &session, epoch, 0, &[], None, request.request())
+    };
+    let reply = tokio::select! {
+        biased;
+        reply = reply => reply.ok(),
+        () = peer.lost() => None,
+        () = tokio::time::sleep(ANSWERED_WITHIN) => None,
+    };
+    let reply = reply.ok_or(FeedError::Silent)?;
+    let bulk = reply.strip_prefix(b"$").ok_or(FeedError::Malformed)?;
+    let body = bulk.splitn(2, |byte| *byte == b'\n').nth(1);
+    decode(body.unwrap_or_default())
+}
+
+fn encode_ask(feed: u64, ask: Ask) -> postcard::Result<Vec<u8>> {
+    match ask {
+        Ask::Piece(copy) => postcard::to_stdvec(&(feed, Ask::Keys(copy), true)),
+        Ask::Cut(Some(copy)) => postcard::to_stdvec(&(feed, ask, copy.streams)),
+        _ => postcard::to_stdvec(&(feed, ask)),
+    }
+}
+
+fn decode_ask(bytes: &[u8]) -> postcard::Result<(u64, Ask)> {
+    Ok(match postcard::take_from_bytes(bytes)? {
+        ((feed, Ask::Keys(copy)), [1, ..]) => (feed, Ask::Piece(copy)),
+        ((feed, Ask::Cut(Some(mut copy))), rest @ [_, ..]) => {
+            copy.streams = postcard::from_bytes(rest)?;
+            (feed, Ask::Cut(Some(copy)))
+        }
+        (asked, _) => asked,
+    })
+}
+
+fn encode(answer: Result<Answer, String>) -> Vec<u8> {
+    let is_copy_refused = answer.as_ref().is_ok_and(|it| it.is_copy_refused);
+    let is_split = answer.as_ref().is_ok_and(|it| it.is_split);
+    let is_ambiguous = answer.as_ref().is_ok_and(|it| it.has_ambiguous_streams);
+    postcard::to_stdvec(&(answer, is_copy_refused, is_split, is_ambiguous)).unwrap_or_default()
+}
+
+fn decode(bytes: &[u8]) -> Result<Answer, FeedError> {
+    let (answer, rest): (Result<Answer, String>, _) =
+        postcard::take_from_bytes(bytes).map_err(|_| FeedError::Malformed)?;
+    Ok(Answer {
+        is_copy_refused: rest.first() == Some(&1),
+        is_split: rest.get(1) == Some(&1),
+        has_ambiguous_streams: rest.get(2) == Some(&1),
+        ..answer.map_err(FeedError::Source)?
+    })
+}
+
+/// Has every node that leads partitions begin to collect changes, and adds it to `leaders`.
+pub async fn open(node: &Arc<Node>, feed: u64, leaders: &mut Vec<Leader>) -> Result<(), FeedError> {
+    ask_all(node, feed, Ask::Open, leaders).await.map(drop)
+}
+
+/// Has all leaders vouch for their next cut. Returns for how many partitions a replica is away that may have more writes.
+pub async fn vouch(node: &Arc<Node>, feed: u64) -> Result<u64, FeedError> {
+    let mut leaders = Vec::new();
+    let tally = ask_all(node, feed, Ask::Vouch, &mut leaders).await?;
+    Ok(tally.unheard)
+}
+
+/// Asks all nodes, and adds those to `leaders` that answer for partitions. Fails unless each partition has exactly one.
+async fn ask_all(
+    node: &Arc<Node>,
+    feed: u64,
+    asked: Ask,
+    leaders: &mut Vec<Leader>,
+) -> Result<Tally, FeedError> {
+    let peers = node.replication().map(|it| it.peers.all().to_vec());
+    let others = peers.into_iter().flatten().skip(1);
+    let mut nodes = vec![None];
+    nodes.extend(others.filter(|peer| peer.is_connected()).map(Some));
+    let (mut led, mut failure) = (Vec::new(), FeedError::Leaderless);
+    let mut tally = Tally::default();
+    for leader in nodes {
+        match ask(node, &leader, feed, asked).await {
+            Ok(answer) if answer.led.is_empty() => {}
+            Ok(answer) => {
+                led.extend(answer.led);
+                tally.add(answer.tally);
+                leaders.push(leader);
+            }
+            // That matters only if it leads.
+            Err(error) => failure = error,
+        }
+    }
+    led.sort_unstable();
+    let all = node.engine.store().ids().map(|id| id.0);
+    all.eq(led).then_some(tally).ok_or(failure)
+}
+
+/// Sends a request to all leaders whose answers do not matter: a source that nobody asks ends by itself.
+pub async fn tell(node: &Arc<Node>, leaders: &[Leader], feed: u64, told: Ask) {
+    for leader in leaders {
+        let _ = ask(node, leader, feed, told).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_are_understood_with_and_without_the_refusal_of_a_copy() {
+        for is_copy_refused in [false, true] {
+            let encoded = encode(Ok(Answer {
+                is_copy_refused,
+                ..Answer::default()
+            }));
+            assert_eq!(decode(&encoded).unwrap().is_copy_refused, is_copy_refused);
+            let earlier = [&encoded[..encoded.len() - 3], b"\r\n"].concat();
+            assert!(!decode(&earlier).unwrap().is_copy_refused);
+        }
+    }
+
+    #[test]
+    fn keys_are_split_only_between_nodes_that_both_know_of_it() {
+        let asked = encode_ask(7, Ask::Piece(9)).unwrap();
+        assert!(matches!(decode_ask(&asked), Ok((7, Ask::Piece(9)))));
+        // Earlier versions decode and encode a request like this.
+        let understood: (u64, Ask) = postcard::from_bytes(&asked).unwrap();
+        let earlier = postcard::to_stdvec(&understood).unwrap();
+        assert!(matches!(decode_ask(&earlier), Ok((7, Ask::Keys(9)))));
+
+        let encoded = encode(Ok(Answer {
+            is_split: true,
+            ..Answer::default()
+        }));
+        assert!(decode(&encoded).unwrap().is_split);
+        for flags in [2, 3] {
+            let earlier = [&encoded[..encoded.len() - flags], b"\r\n"].concat();
+            assert!(!decode(&earlier).unwrap().is_split);
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! A node as the master of Redis replicas: it sends them a snapshot, and then the changes of all leaders. See `docs/internals/feeds.md`.
+
+mod barrier;
+mod copy;
+pub mod leaders;
+pub mod link;
+mod pump;
+
+pub use barrier::wait;
+pub use barrier::wait_before_stop;
+
+/// Why a feed or a copy can't go on.
+#[derive(Debug, thiserror::Error)]
+pub enum FeedError {
+    #[error("{0}")]
+    Source(String),
+    #[error("another node does not answer")]
+    Silent,
+    #[error("another node is too old to serve Redis replicas, or sent a malformed message")]
+    Malformed,
+    #[error("some partitions have no reachable leader")]
+    Leaderless,
+    #[error("other nodes did not confirm in time that the snapshot would contain all writes")]
+    Unvouched,
+    #[error("can't write the RDB snapshot to the data directory: {0}")]
+    Spool(#[from] std::io::Error),
+    #[error(
+        "the encoding of a stream depends on the server that will load the file: use coterie-ctl export --for, \
+         or set redis-version 7.0.15 if that server is older than Redis 8.8 and Valkey 9.1"
+    )]
+    AmbiguousStream,
+    #[error("the replica disconnected")]
+    Left,
+}

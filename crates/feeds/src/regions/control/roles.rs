@@ -1,0 +1,118 @@
+//! The work on partitions and settings that goes with a change of roles. Any node may do it, also twice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::internal::REGIONS_VERSION;
+use tokio::time::timeout;
+
+use super::message::{Sender, encode};
+use super::storage::{change_log_size, current, latest};
+use super::{ControlError, Refusal, Step, change, run};
+use crate::node::Node;
+use crate::node::region::{Fork, Role};
+use crate::redis_replication::inbound::trouble::shown;
+use crate::regions::apply::{self, ApplyError};
+use crate::regions::link;
+
+/// Time that a standby is given to catch up.
+const REACHED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Checks that this side can be linked.
+pub(super) fn check_fit(node: &Node) -> Result<(), Refusal> {
+    if node.following.is_on() {
+        return Err(Refusal::FollowsRedis);
+    }
+    let older = node
+        .others()
+        .and_then(|it| it.older_than(REGIONS_VERSION, &it.routes().topology));
+    // A linked cluster admits no older node, so one that is offline does not matter.
+    match older.filter(|_| node.region.state().is_none()) {
+        Some(member) => Err(Refusal::Outdated(member)),
+        None => Ok(()),
+    }
+}
+
+/// Turns the change log on, on all nodes.
+pub(super) async fn keep_changes(node: &Arc<Node>) -> Result<(), ControlError> {
+    let bytes = change_log_size(&node.config.load()).to_string();
+    run(
+        node,
+        &[b"CONFIG", b"SET", b"change-log-size", bytes.as_bytes()],
+    )
+    .await
+}
+
+/// Waits until this standby has all that its primary committed before the call.
+pub async fn catch_up(node: &Arc<Node>) -> Result<(), ControlError> {
+    let reached = timeout(REACHED_WITHIN, link::reached(node)).await;
+    Ok(reached.map_err(|_| Refusal::Behind)?)
+}
+
+/// Takes in the other side's state, and acts on it.
+pub(super) async fn hear(node: &Arc<Node>, other: &Sender) -> Result<(), ControlError> {
+    let (before, step) = (current(node), Step::Hear(other.report.clone()));
+    let next = before.after(&step)?;
+    node.region.update_contact(|contact| {
+        contact.heard_ms = node.now_ms();
+        contact.peer_error = shown(other.error.as_bytes());
+        if let Some(until_ms) = other
+            .report
+            .applied_until_ms
+            .filter(|_| next.is_followed_by(&other.report))
+        {
+            contact.applied_until_ms = contact.applied_until_ms.max(until_ms);
+            contact.complete_ms = contact.heard_ms;
+        }
+    });
+    if next != *before && change(node, step).await?.role != before.role {
+        settle(node).await?;
+    }
+    Ok(())
+}
+
+/// Finishes the change of roles that is under way, if there is one.
+pub(super) async fn settle(node: &Arc<Node>) -> Result<(), ControlError> {
+    loop {
+        let region = current(node);
+        let epoch = region.epoch;
+        let step = match region.role {
+            Role::Promoting => stop(node, epoch)
+                .await
+                .map(|fork| Step::Stopped { epoch, fork }),
+            Role::Opening => apply::open(node, epoch)
+                .await
+                .map(|()| Step::Opened { epoch }),
+            Role::Fenced => match apply::seal(node, epoch).await {
+                Ok(()) => return Ok(()),
+                Err(error) => Err(error),
+            },
+            Role::Primary | Role::Sealed | Role::Standby => return Ok(()),
+        };
+        match step {
+            Ok(step) => drop(change(node, step).await?),
+            Err(error) => {
+                // Otherwise another node was faster.
+                if latest(node).await?.epoch == epoch {
+                    return Err(error.into());
+                }
+            }
+        }
+    }
+}
+
+/// Stops applying changes (S4). Returns how far they were applied, unless the copy is incomplete.
+async fn stop(node: &Arc<Node>, epoch: u64) -> Result<Option<Fork>, ApplyError> {
+    let applied_until_ms = apply::progress(node).await?.applied_until_ms;
+    match apply::fence(node, epoch).await {
+        Ok((applied, origin)) => Ok(Some(Fork {
+            applied: encode(&applied),
+            origin: encode(&origin),
+            applied_until_ms,
+            promoted_ms: node.now_ms(),
+            ..Fork::default()
+        })),
+        Err(ApplyError::Incomplete) => Ok(None),
+        Err(error) => Err(error),
+    }
+}

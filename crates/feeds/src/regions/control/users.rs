@@ -1,0 +1,72 @@
+//! The file in which a standalone server keeps the users of its primary, until it saves them as its own.
+//!
+//! All functions block on the disk.
+
+use std::{fs, io};
+
+use super::storage::remove;
+use crate::acl::file::{Users, parse};
+use crate::acl::{DEFAULT_USER, User};
+use crate::config::replace_file;
+use crate::node::Node;
+use crate::node::region::Role;
+
+pub(super) const FILE: &str = "region-users";
+
+/// A primary that relies on its network for protection must not open a standby that does not.
+pub fn keep_own_password(node: &Node, users: &mut Users) {
+    let own = node.acl.default_account().user();
+    let default = users
+        .entry(DEFAULT_USER.to_vec())
+        .or_insert_with(|| User::clone(&own));
+    if default.no_password {
+        default.copy_passwords(&own);
+    }
+}
+
+/// Replaces the configured users of a starting server, if it has the file.
+pub fn load(node: &Node) -> io::Result<()> {
+    let path = node.config.load().dir.join(FILE);
+    if !path.exists() {
+        return Ok(());
+    }
+    let users = parse(node.acl.known(), FILE, &fs::read(&path)?, false);
+    let mut users = users.map_err(io::Error::other)?;
+    keep_own_password(node, &mut users);
+    node.acl.replace(users);
+    if !node.region.is_read_only() {
+        tracing::warn!(
+            "the former primary's users in {} override the configured ones, until ACL SAVE, ACL LOAD or CONFIG REWRITE",
+            path.display()
+        );
+    }
+    Ok(())
+}
+
+pub fn save(node: &Node) -> io::Result<()> {
+    replace_file(&node.config.load().dir.join(FILE), &node.acl.text())
+}
+
+/// Writes or removes the file before a role is recorded.
+pub(super) fn prepare_for(node: &Node, role: Role) -> io::Result<()> {
+    match role {
+        Role::Standby => save(node),
+        Role::Primary if are_as_configured(node) => remove(&node.config.load().dir.join(FILE)),
+        _ => Ok(()),
+    }
+}
+
+fn are_as_configured(node: &Node) -> bool {
+    node.agreed
+        .own()
+        .is_some_and(|own| own.users == node.acl.users())
+}
+
+/// Notes that the configuration has the present users, so that a primary needs the file no more.
+pub fn note_configured(node: &Node) {
+    if !node.region.is_read_only()
+        && let Err(error) = remove(&node.config.load().dir.join(FILE))
+    {
+        tracing::warn!(%error, "could not remove the file '{FILE}', which overrides the configured users");
+    }
+}

@@ -1,0 +1,48 @@
+//! The connection over which a primary pushes its change feed to a standby.
+//!
+//! The standby's [`runner`] connects to any node of the primary, whose [`sender`] answers with the frames of [`wire`].
+//! Neither the sender nor the [`receiver`] knows sockets.
+
+pub mod news;
+pub(crate) mod receiver;
+mod runner;
+pub mod sender;
+pub mod wire;
+
+pub use news::reached;
+pub use runner::run;
+
+use super::apply::ApplyError;
+use super::rewind::SaveError;
+use crate::changes::ChangesError;
+use crate::node::region::Region;
+use crate::redis_replication::inbound::trouble::Trouble;
+
+/// Returns the link and the generation of a side.
+fn pairing(region: &Region) -> Option<(u64, u64)> {
+    Some((region.link.as_ref()?.id, region.generation))
+}
+
+/// Why a link has ended. Another one can go on from the stored positions.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum LinkError {
+    #[error(transparent)]
+    Connection(#[from] Trouble),
+    /// With the primary's reason.
+    #[error("the primary has ended the link: {0}")]
+    Refused(String),
+    #[error("the other side sent a malformed message")]
+    Malformed,
+    #[error("it is not the primary of this standby's link and generation")]
+    NotPrimary,
+    #[error("both sides need the same number of partitions")]
+    Partitions,
+    #[error("its clock has jumped")]
+    Clock,
+    #[error(transparent)]
+    Changes(#[from] ChangesError),
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+    #[error("nothing is copied until the unsent writes are saved: {0}")]
+    Save(#[from] SaveError),
+}

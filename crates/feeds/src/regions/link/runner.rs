@@ -1,0 +1,180 @@
+//! Keeps a link to some node of the primary, on the standby's node that leads partition 0. Two runners are harmless (S9).
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::PartitionId;
+use coterie_protocol::remote::Reply;
+use tokio::time::{Instant, sleep};
+
+use super::receiver::{Transport, follow};
+use super::wire::{Ack, COMMAND, Frame, Hello, encode};
+use super::{LinkError, news, pairing};
+use crate::changes::Cursor;
+use crate::executor::forward::time_limit::tolerance;
+use crate::node::Node;
+use crate::node::region::{Region, Role};
+use crate::redis_replication::inbound::connection::{Connection, Patience};
+use crate::redis_replication::inbound::trouble::shown;
+use crate::regions::apply::Applier;
+use crate::regions::rewind::{self, SaveError};
+use crate::replication::ordered::Leader;
+
+/// Interval at which a node looks whether it is the runner.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Silence after which another node of the primary is tried.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// Bounds of the pause between two links, which doubles while they fail.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Follows the primary whenever that is this node's job.
+pub async fn run(node: Arc<Node>) {
+    let mut states = node.region.watch();
+    loop {
+        let region = node.region.state().unwrap_or_default();
+        node.region_link.begin(pairing(&region));
+        let is_other = |state: &Option<Arc<Region>>| {
+            state
+                .as_ref()
+                .is_some_and(|it| it.epoch != region.epoch || pairing(it) != pairing(&region))
+        };
+        tokio::select! {
+            biased;
+            _ = async { states.wait_for(is_other).await.is_ok() } => {}
+            () = run_while_leading(&node, region.epoch), if region.role == Role::Standby => {}
+        }
+        node.region_link.set_running(false);
+    }
+}
+
+async fn run_while_leading(node: &Arc<Node>, epoch: u64) {
+    wait_for_lead(node, true).await;
+    tokio::select! {
+        biased;
+        () = wait_for_lead(node, false) => {}
+        () = news::tell(node) => {}
+        () = Box::pin(keep_link(node, epoch)) => {}
+    }
+}
+
+async fn wait_for_lead(node: &Node, wanted: bool) {
+    let leads = || {
+        !node.is_removed()
+            && node
+                .others()
+                .is_none_or(|it| matches!(it.leader(PartitionId(0)), Leader::Own(_)))
+    };
+    while leads() != wanted {
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn keep_link(node: &Arc<Node>, epoch: u64) {
+    let (mut turn, mut pause, mut unused) = (0, PAUSE_MIN, None);
+    loop {
+        let (before, began) = (node.region_link.status(), Instant::now());
+        let Err(error) = link(node, epoch, turn, &mut unused).await;
+        node.region_link.set_running(false);
+        tracing::debug!(%error, "a link has ended");
+        turn += usize::from(!matches!(error, LinkError::Apply(_)));
+        let has_advanced = node.region_link.status().applied_until_ms > before.applied_until_ms;
+        pause = if has_advanced {
+            PAUSE_MIN
+        } else {
+            PAUSE_MAX.min(pause * 2)
+        };
+        if has_advanced || before.error.is_none() {
+            tracing::warn!(%error, "the link to the primary region is down; reconnecting");
+        }
+        node.region_link
+            .update(|it| (it.is_up, it.error) = (false, Some(error.to_string())));
+        if matches!(error, LinkError::Save(SaveError::File { .. })) {
+            // Each attempt may fill the disk again.
+            pause = pause.max(4 * began.elapsed());
+        }
+        sleep(pause).await;
+    }
+}
+
+/// Runs one link. A claim logs a record in each partition, so it stays `unused` while the primary can't be reached.
+async fn link(
+    node: &Arc<Node>,
+    epoch: u64,
+    turn: usize,
+    unused: &mut Option<Applier>,
+) -> Result<Infallible, LinkError> {
+    let applier = match unused.take() {
+        Some(applier) => applier,
+        // This precedes connecting, so that a batch is completed even if the primary is gone.
+        None => claim(node, epoch).await?,
+    };
+    match connect(node, turn, applier.cursor()).await {
+        Ok(mut connection) => {
+            node.region_link.set_running(true);
+            follow(node, applier, &mut connection).await
+        }
+        Err(error) => {
+            *unused = Some(applier);
+            Err(error)
+        }
+    }
+}
+
+async fn claim(node: &Arc<Node>, epoch: u64) -> Result<Applier, LinkError> {
+    rewind::save(node, epoch).await?;
+    let applier = Applier::claim(node, epoch).await?;
+    node.region_link.update(|it| {
+        (it.is_complete, it.copied_partitions) = (applier.is_complete, applier.copied_partitions());
+        it.applied_until_ms = it.applied_until_ms.max(applier.applied_until_ms);
+    });
+    Ok(applier)
+}
+
+/// Asks the node of the primary whose turn it is for the changes after a cursor.
+async fn connect(node: &Arc<Node>, turn: usize, cursor: &Cursor) -> Result<Connection, LinkError> {
+    let region = node.region.state().unwrap_or_default();
+    let link = region
+        .link
+        .as_ref()
+        .filter(|it| !it.peer.is_empty())
+        .ok_or(LinkError::NotPrimary)?;
+    let address = &link.peer[turn % link.peer.len()];
+    let mut connection =
+        Connection::open_as(node.config.load_full(), address, link.credentials()).await?;
+    let hello = Hello {
+        link: link.id,
+        generation: region.generation,
+        cursor: cursor.clone(),
+        rewind: rewind::request(node, cursor).await?,
+    };
+    if hello.rewind.is_some() {
+        connection.patience = Patience::Configured(node.clone());
+    }
+    if let Reply::Error(line) = connection
+        .call(&[COMMAND.as_bytes(), b"HELLO", &encode(&hello)])
+        .await?
+    {
+        return Err(LinkError::Refused(shown(line.as_bytes())));
+    }
+    connection.patience = Patience::Fixed(SILENCE_MAX + tolerance(node));
+    Ok(connection)
+}
+
+impl Transport for Connection {
+    async fn receive(&mut self) -> Result<Frame, LinkError> {
+        loop {
+            if let Some(frame) = Frame::decode(&mut self.input)? {
+                return Ok(frame);
+            }
+            self.fill().await?;
+        }
+    }
+
+    async fn acknowledge(&mut self, ack: Ack) -> Result<(), LinkError> {
+        Ok(self
+            .send_bytes(&[COMMAND.as_bytes(), b"ACK", &encode(&ack)])
+            .await?)
+    }
+}

@@ -1,0 +1,6 @@
+//! A standby cluster follows a primary in another region. `docs/internals/regions.md` has the rules.
+
+pub mod apply;
+pub mod control;
+pub mod link;
+pub(crate) mod rewind;

@@ -1,0 +1,14 @@
+//! Lua 5.1 as in Redis, for scripts and functions.
+//!
+//! It must not know how a command is executed: a `Host` does that for it.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod lua;
+
+use coterie_base::{lock, redis_version};
+use coterie_store::rdb;
+
+#[cfg(test)]
+coterie_base::unit_tests!();

@@ -1,0 +1,18 @@
+//! Brings writes to all replicas of a partition: elections, log shipping, resynchronization and repair.
+//!
+//! It ships effects, and must not know of commands or clients.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod replication;
+
+use coterie_base::{allocator, clock, lasting, lock, seams};
+use coterie_cluster::{topology, transport};
+use coterie_config::config;
+use coterie_disk::{tier, wal};
+use coterie_engine::engine;
+use coterie_store::{order, store};
+
+#[cfg(test)]
+coterie_base::unit_tests!();

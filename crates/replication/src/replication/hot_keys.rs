@@ -1,0 +1,83 @@
+//! Tells followers which keys are hot, so that the next leader has their values in memory. Only leaders see reads.
+//!
+//! A message is [`HOT_KEYS`], then for each key its database `u16` and its name as `u32` and bytes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::DatabaseId;
+use coterie_protocol::internal::TIER_VERSION;
+
+use super::Replication;
+use super::aside::aside;
+use super::wire::{Reader, put_bytes};
+use crate::engine::tiering::HotKeys;
+use crate::transport::{CallId, Inbound, Service};
+
+/// First byte of a message. No `Ask` begins with it.
+pub(super) const HOT_KEYS: u8 = 0x64;
+const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+
+/// Sends samples for as long as the process lives.
+pub async fn run(replication: Arc<Replication>) {
+    replication.joined().await;
+    let (tiering, mut sampler) = (replication.engine.tiering(), HotKeys::default());
+    let mut ticks = crate::clock::ticks(SAMPLE_EVERY);
+    loop {
+        ticks.tick().await;
+        if !tiering.is_on()
+            || tiering.spills_always()
+            || !replication.transport.activity().is_busy()
+        {
+            continue;
+        }
+        let keys;
+        let (engine, now_ms) = (replication.engine.clone(), replication.clock.now_ms());
+        (keys, sampler) = aside(move || (sampler.next_sample(&engine, now_ms), sampler)).await;
+        // Waiting for the answers keeps samples from piling up at a slow disk.
+        for answer in replication.send_sample(&keys) {
+            let _ = answer.await;
+        }
+    }
+}
+
+impl Replication {
+    fn send_sample(
+        &self,
+        keys: &[(DatabaseId, Vec<u8>)],
+    ) -> Vec<impl Future<Output: Send> + Send + use<>> {
+        let (routes, mut answers) = (self.routes(), Vec::new());
+        for peer in self.peers.all().iter().skip(1).filter(|it| it.is_live()) {
+            let mut body = vec![HOT_KEYS];
+            for (database, key) in keys {
+                if routes
+                    .route(self.engine.store().partition_of(key))
+                    .all_holders()
+                    & peer.bit()
+                    != 0
+                {
+                    body.extend(database.0.to_le_bytes());
+                    put_bytes(&mut body, key);
+                }
+            }
+            let link = peer
+                .link()
+                .filter(|it| body.len() > 1 && it.status().version >= TIER_VERSION);
+            answers.extend(link.map(|it| it.call_in_background(Service::Order, &body)));
+        }
+        answers
+    }
+
+    /// Loads the values of a sample, given without its first byte.
+    pub(super) fn take_sample(&self, from: &Arc<Inbound>, call: CallId, body: &[u8]) {
+        let (engine, now_ms) = (self.engine.clone(), self.clock.now_ms());
+        let (from, body) = (from.clone(), body.to_vec());
+        tokio::spawn(aside(move || {
+            let mut reader = Reader::new(&body);
+            let keys =
+                std::iter::from_fn(|| Some((DatabaseId(reader.u16().ok()?), reader.bytes().ok()?)));
+            engine.warm(&Vec::from_iter(keys.take(HotKeys::KEYS_MAX)), now_ms);
+            from.reply(call, &[]);
+        }));
+    }
+}

@@ -1,0 +1,163 @@
+//! Reads what concerns a peer from this node's log into batches.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coterie_protocol::{Actor, PartitionId};
+
+use super::wire::{self, About, Item};
+use crate::engine::sections::{self, SECTIONS, Section};
+use crate::engine::{CHANGED_OVER, EFFECTS, MANY, START};
+use crate::order::Term;
+use crate::replication::aside::aside;
+use crate::replication::outflow::BATCH_BYTES;
+use crate::replication::peers::NodeSet;
+use crate::replication::{Replication, Routes};
+use crate::wal::{Durability, LogOffset, Record, TailError, TailReader};
+
+/// Distance to the log's end from which the next record may be so large that another thread reads it.
+const FAR_BYTES: u32 = 4 << 20;
+
+/// A batch whose head is not complete yet.
+pub(super) struct Unsent {
+    pub body: Vec<u8>,
+    pub end: LogOffset,
+    pub about: About,
+}
+
+/// The log, as one peer follows it.
+pub(super) struct Batches {
+    pub replication: Arc<Replication>,
+    /// This node's actor.
+    pub actor: Actor,
+    /// The peer's bit.
+    pub peer: NodeSet,
+    pub reader: TailReader,
+    /// Partitions whose changes a partial resynchronization brings instead, for as long as these terms last.
+    pub replayed: BTreeMap<PartitionId, Term>,
+}
+
+impl Batches {
+    /// Reads the next batch, at most up to a limit; `None` if nothing in that part concerns the peer.
+    pub async fn next(
+        mut self: Box<Self>,
+        limit: LogOffset,
+    ) -> Result<(Box<Self>, Option<Unsent>), TailError> {
+        let from = self.reader.position();
+        let is_near = limit.segment() == from.segment()
+            && limit.position().saturating_sub(from.position()) < FAR_BYTES;
+        let read = move || self.read(limit).map(|batch| (self, batch));
+        if is_near { read() } else { aside(read).await }
+    }
+
+    fn read(&mut self, limit: LogOffset) -> Result<Option<Unsent>, TailError> {
+        // Loaded after the limit: see `merging::send`.
+        let routes = self.replication.routes();
+        let mut body = Vec::with_capacity(4096);
+        wire::begin_batch(routes.epoch, self.actor, &mut body);
+        let (head, mut about) = (body.len(), About::default());
+        let is_sent = |kind: u8, partition: PartitionId| {
+            let lasts =
+                |term: &Term| self.replication.engine.store().promised(partition).0 == *term;
+            let is_replayed = kind == EFFECTS && self.replayed.get(&partition).is_some_and(lasts);
+            routes.route(partition).all_holders() & self.peer != 0 && !is_replayed
+        };
+        let end = self.reader.read_up_to(limit, |record| {
+            if record.kind == SECTIONS {
+                about.synced |=
+                    put_sections(&self.replication, &routes, is_sent, record, &mut body);
+                return body.len() < BATCH_BYTES;
+            }
+            let is_concerned = matches!(record.kind, EFFECTS | START | CHANGED_OVER)
+                && record.partition != MANY
+                && is_sent(record.kind, record.partition);
+            if !is_concerned {
+                return true;
+            }
+            self.replication.announce(record.payload.len());
+            let (end, version, partition) = (record.end(), record.version, record.partition);
+            let item = match record.kind {
+                START => {
+                    // It may bring changes of a database that is only acknowledged when it is on the disk.
+                    about.synced |= routes.has_durabilities();
+                    Item::Start {
+                        end,
+                        partition,
+                        body: record.payload,
+                    }
+                }
+                CHANGED_OVER => Item::Modes {
+                    end,
+                    version,
+                    partition,
+                    body: record.payload,
+                },
+                _ => {
+                    about.synced |=
+                        routes.wants_sync(Durability::Os, record.database, record.payload);
+                    Item::Change {
+                        end,
+                        version,
+                        partition,
+                        database: record.database,
+                        effects: record.payload,
+                    }
+                }
+            };
+            item.put(&mut body);
+            body.len() < BATCH_BYTES
+        })?;
+        Ok((body.len() > head).then_some(Unsent { body, end, about }))
+    }
+}
+
+/// Appends the sections of a record that concern a peer, as one item. Returns whether the peer must sync them.
+fn put_sections(
+    replication: &Replication,
+    routes: &Routes,
+    is_sent: impl Fn(u8, PartitionId) -> bool,
+    record: &Record<'_>,
+    body: &mut Vec<u8>,
+) -> bool {
+    let is_own = |it: &Section<'_>| matches!(it.kind, EFFECTS | START);
+    let mut sent = sections::of(record)
+        .flatten()
+        .take_while(is_own)
+        .filter(|it| is_sent(it.kind, it.partition))
+        .peekable();
+    let Some(&Section {
+        kind,
+        end,
+        version,
+        database,
+        ..
+    }) = sent.peek()
+    else {
+        return false;
+    };
+    replication.announce(record.payload.len());
+    let (mut payload, mut synced) = (Vec::with_capacity(record.payload.len()), false);
+    for section in sent {
+        section.encode(&mut payload);
+        synced |= match kind {
+            START => routes.has_durabilities(),
+            _ => routes.wants_sync(Durability::Os, section.database, section.payload),
+        };
+    }
+    let item = match kind {
+        START => Item::Start {
+            end,
+            partition: MANY,
+            body: &payload,
+        },
+        _ => Item::Change {
+            end,
+            version,
+            partition: MANY,
+            database,
+            effects: &payload,
+        },
+    };
+    item.put(body);
+    synced
+}

@@ -1,0 +1,164 @@
+//! Takes in the keys with which a leader fills a copy, and its changes meanwhile.
+
+use bytes::Bytes;
+use coterie_protocol::{DatabaseId, Epoch, PartitionId};
+
+use super::{Follower, news_of};
+use crate::engine::preloading::edits;
+use crate::engine::salvage::Salvage;
+use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
+use crate::order::{Position, Term};
+use crate::replication::aside::aside;
+use crate::replication::ordered::wire::News;
+use crate::replication::wire::Malformed;
+use crate::store::effect::Effects;
+use crate::wal::LogOffset;
+
+impl Follower {
+    /// Empties a copy that the leader of a term is about to fill.
+    pub(super) fn begin_filling(
+        &mut self,
+        sent @ (_, partition): (Epoch, PartitionId),
+        term: Term,
+        news: &mut Vec<News>,
+    ) {
+        let replication = &self.source.replication;
+        if self.is_outdated(sent) || !replication.holds(partition) {
+            self.filled.remove(&partition);
+            return;
+        }
+        replication.give_way_to(partition, term);
+        match replication.engine.begin_filling(partition, term) {
+            // The new move has begun just now.
+            Ok(()) if self.is_outdated(sent) => self.source.disconnect(),
+            Ok(()) => _ = self.filled.insert(partition, (term, (DatabaseId(0), 0))),
+            Err(_) => news.push(news_of(partition, &replication.engine.copy_of(partition))),
+        }
+    }
+
+    /// Takes in which databases of the partition merge. Returns the end of the record in the own log.
+    pub(super) fn copy_modes(
+        &self,
+        partition: PartitionId,
+        body: &[u8],
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let replication = &self.source.replication;
+        let is_filled = self.filled.contains_key(&partition);
+        let logged = is_filled.then(|| replication.engine.copy_modes(partition, body));
+        replication.modes_changed();
+        logged.transpose().map_err(|_| Malformed)
+    }
+
+    /// Takes in a change of a copy that is being filled, as far as that has its keys.
+    pub(super) async fn take_while_filled(
+        &mut self,
+        change: Change,
+        effects: Bytes,
+        (term, filled): (Term, (DatabaseId, u64)),
+        news: &mut Vec<News>,
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let (partition, bytes) = (change.partition, effects.len());
+        let store = self.source.replication.engine.store();
+        let has = |database: DatabaseId, key: &[u8]| (database, store.place_of(key)) < filled;
+        if Effects::new(change.database, &effects)
+            .any(|it| it.is_ok_and(|(database, effect)| effect.needs_missing_key(database, has)))
+        {
+            // Keys that are here would get values that are not: the leader begins again.
+            self.filled.remove(&partition);
+            self.source.disconnect();
+            return Ok(None);
+        }
+        let may_read = store.may_have_stubs() && edits(change.database, &effects).next().is_some();
+        let logged = self.fill(partition, bytes, may_read, move |engine| {
+            let (end, is_there) = ((change.end, change.everywhere), |place| place < filled);
+            let about = (change.version, partition, change.database);
+            engine.follow(change.from, end, about, &effects, Some((term, &is_there)))
+        });
+        let logged = logged.await.map_err(|_| Malformed)?;
+        if logged.is_none() {
+            // Another leader fills it by now.
+            self.filled.remove(&partition);
+            let copy = self.source.replication.engine.copy_of(partition);
+            news.push(news_of(partition, &copy));
+        }
+        Ok(logged)
+    }
+
+    /// Puts this many bytes into a copy that is being filled, on another thread if they are many or may meet a cold value.
+    async fn fill<R: Send + 'static>(
+        &mut self,
+        partition: PartitionId,
+        bytes: usize,
+        may_read: bool,
+        work: impl FnOnce(&Engine) -> R + Send + 'static,
+    ) -> R {
+        self.await_backlog(partition).await;
+        let engine = self.source.replication.engine.clone();
+        if bytes > LONG_PIECE_BYTES {
+            self.source.acknowledge().await;
+        } else if !may_read {
+            return work(&engine);
+        }
+        aside(move || {
+            crate::allocator::arena::join();
+            work(&engine)
+        })
+        .await
+    }
+
+    /// Takes in the keys of a database from one position up to another, for a copy that is being filled.
+    pub(super) async fn take_piece(
+        &mut self,
+        partition: PartitionId,
+        term: Term,
+        (database, range, block): (DatabaseId, (u64, u64), Bytes),
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let filling = self.filled.remove(&partition);
+        if filling.is_none_or(|(filling, _)| filling != term) {
+            return Ok(None);
+        }
+        // In a piece without a range, the own value would be a part of the leader's.
+        if range.0 != range.1
+            && let Some(salvage) = Salvage::of(&block)
+        {
+            self.source.acknowledge().await;
+            let engine = self.source.replication.engine.clone();
+            aside(move || salvage.save(&engine, partition)).await;
+        }
+        let bytes = block.len();
+        let may_read = self.source.replication.engine.store().may_have_stubs();
+        let take = move |engine: &Engine| engine.take_piece(partition, term, range, &block);
+        let logged = self
+            .fill(partition, bytes, may_read, take)
+            .await
+            .map_err(|_| Malformed)?;
+        if logged.is_some() {
+            let next = match range.1 {
+                u64::MAX => (DatabaseId(database.0 + 1), 0),
+                to => (database, to),
+            };
+            self.filled.insert(partition, (term, next));
+        }
+        Ok(logged)
+    }
+
+    /// Takes in that a copy is whole at a position. Returns the end of the own log.
+    pub(super) fn end_filling(
+        &mut self,
+        partition: PartitionId,
+        position: Position,
+        news: &mut Vec<News>,
+    ) -> LogOffset {
+        let engine = &self.source.replication.engine;
+        engine.caught_up(partition, position.term);
+        if self.filled.remove(&partition).is_some()
+            && !engine.end_filling(partition, position)
+            && engine.copy_of(partition).promised() == position.term
+        {
+            // It was emptied meanwhile. The leader finds that out when it connects again.
+            self.source.disconnect();
+        }
+        news.push(news_of(partition, &engine.copy_of(partition)));
+        engine.log().appended()
+    }
+}

@@ -1,0 +1,98 @@
+//! Applies the changes of a busy leader on another thread than the one that renews leases.
+//!
+//! The stream waits meanwhile, so its records are logged in order. Votes and the starts of other leaders go on, and fence a
+//! replica under its lock. The thread stops at the first change that is not taken, so it leaves no gap behind a fence.
+
+use bytes::Bytes;
+
+use super::Follower;
+use crate::engine::preloading::Window;
+use crate::engine::{Change, Engine, MANY};
+use crate::replication::aside::aside;
+use crate::replication::ordered::wire::{Batch, Item};
+use crate::store::PREFETCH_KEYS;
+use crate::wal::LogOffset;
+
+/// Size of a batch from which applying it costs much more than two switches of threads.
+pub(super) const BYTES_MIN: usize = 8 * 1024;
+
+impl Follower {
+    /// Takes in the changes at the start of a batch, as far as they need no wait and no news for the leader. Returns their
+    /// number, and the end of their records in the own log.
+    pub(super) async fn apply_offloaded(&self, body: &Bytes) -> (usize, Option<LogOffset>) {
+        if body.len() < BYTES_MIN || !self.filled.is_empty() || self.must_pause() {
+            return (0, None);
+        }
+        let (engine, body) = (self.source.replication.engine.clone(), body.clone());
+        aside(move || apply_leading(&engine, &body)).await
+    }
+}
+
+fn apply_leading(engine: &Engine, body: &[u8]) -> (usize, Option<LogOffset>) {
+    crate::allocator::arena::join();
+    let (changes, log) = (leading_changes(body), engine.log());
+    let exists = |change: &Change| change.partition.0 < engine.store().layout().count();
+    let mut logged: Option<LogOffset> = None;
+    let mut window = Window::default();
+    for (index, &(change, effects)) in changes.iter().enumerate() {
+        if window.advance() {
+            let next = engine.next_window(changes[index..].iter(), |missing, (it, effects)| {
+                engine.find_missing(missing, it.partition, it.database, effects)
+            });
+            window.load_blocking(engine, next);
+        }
+        if index % PREFETCH_KEYS == 0 {
+            let ahead = changes[index..].iter().take(PREFETCH_KEYS);
+            engine.prefetch_all(
+                ahead
+                    .filter(|it| exists(&it.0))
+                    .map(|it| (it.0.database, it.1)),
+            );
+        }
+        let (end, is_taken) = match change.partition {
+            _ if log.room(body.len()).is_err() => (None, false),
+            MANY => match engine.follow_short_sections(change, effects) {
+                // The caller takes the record in again, which skips the sections that are here by then.
+                Ok(Ok(followed)) => (followed.logged, followed.skipped.is_empty()),
+                _ => (None, false),
+            },
+            _ => match exists(&change).then(|| engine.follow_short(change, effects)) {
+                Some(Ok(Ok(end))) => (end, end.is_some()),
+                _ => (None, false),
+            },
+        };
+        logged = logged.max(end);
+        if !is_taken {
+            return (index, logged);
+        }
+    }
+    (changes.len(), logged)
+}
+
+/// Returns the changes before the first other item of a batch, with their effects.
+fn leading_changes(body: &[u8]) -> Vec<(Change, &[u8])> {
+    let Ok(batch) = Batch::new(body) else {
+        return Vec::new();
+    };
+    let (from, everywhere) = (batch.actor, batch.about.everywhere);
+    Vec::from_iter(batch.map_while(|item| match item {
+        Ok(Item::Change {
+            end,
+            version,
+            partition,
+            database,
+            effects,
+        }) => Some((
+            Change {
+                from,
+                end,
+                everywhere,
+                version,
+                partition,
+                database,
+            },
+            effects,
+        )),
+        _ => None,
+    }))
+}

@@ -1,0 +1,312 @@
+//! Ordered partitions on several nodes: who leads, how changes reach the other replicas, and when they are committed.
+//!
+//! `order/` has the rules. Here they meet logs, links and clocks:
+//!
+//! | module | its one job |
+//! | --- | --- |
+//! | `leaders` | who leads each partition, as far as this node knows |
+//! | `votes` | answers candidates and leaders, and gives promises |
+//! | `leases` | asks for leases, gives them, and counts them |
+//! | `lease_limit` | stores how long the leases are that this node gives |
+//! | `health` | which nodes are fit to lead |
+//! | `elections` | finds a leader for partitions without one |
+//! | `prepare` | syncs logs and lets followers catch up ahead of an election |
+//! | `starts` | begins the terms that this node has won |
+//! | `group` | one leader for all partitions |
+//! | `lacking` | in which partitions a peer does not count |
+//! | `apart` | tells leaders of copies that stay apart |
+//! | `memory` | shares eviction among the leaders |
+//! | `modes` | databases that change over between one order and merging |
+//! | `moves` | partitions that get other replicas, and other leaders |
+//! | `batches` | reads what concerns a peer from the own log |
+//! | `parts` | cuts large batches, and joins them |
+//! | `send` | sends the own log to a peer, and fills copies that differ |
+//! | `resync` | brings copies that differ in sync from the log |
+//! | `flow_control` | bounds the lag of the slower follower |
+//! | `follow` | takes in the logs of others |
+//! | `wire` | bodies of frames |
+
+mod apart;
+mod batches;
+mod elections;
+mod flow_control;
+mod follow;
+mod group;
+mod health;
+mod lacking;
+mod leaders;
+mod lease_limit;
+mod leases;
+mod memory;
+mod modes;
+mod moves;
+mod parts;
+mod prepare;
+mod resync;
+mod send;
+mod starts;
+mod votes;
+pub mod wire;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use coterie_protocol::{Actor, PartitionId};
+use tokio::time::Instant;
+
+use elections::Elections;
+pub use elections::run as run_elections;
+pub use health::{Fitness, Health, ROOM_BYTES};
+pub use lacking::{Lacking, Partitions};
+pub use leaders::{Leader, Leaders};
+pub use lease_limit::run as store_lease_limit;
+pub use leases::{Lease, renew as renew_leases};
+pub use modes::run as run_modes;
+pub use resync::index_log;
+pub use send::run as send_log;
+
+use super::Replication;
+use super::barrier::{Barrier, Condition, Quorum};
+use super::intake::Intakes;
+use super::peers::Peer;
+pub use crate::clock::now_ns;
+use crate::order::Term;
+use crate::topology::Topology;
+use crate::transport::{CallId, Inbound};
+use crate::wal::LogOffset;
+pub(super) use follow::Follower;
+use health::Symptoms;
+use leases::Leases;
+
+/// State of a node's ordered partitions, besides their copies.
+pub struct Ordered {
+    /// The leader of each partition.
+    pub leaders: Leaders,
+    elections: Elections,
+    /// The last grouped term that this node has dissolved.
+    dissolved: AtomicU64,
+    leases: Leases,
+    symptoms: Symptoms,
+    pub(super) followers: Intakes,
+    pub resyncs: resync::Counters,
+}
+
+impl Ordered {
+    pub(super) fn new(partitions: usize, directory: &Path) -> Self {
+        Ordered {
+            leaders: Leaders::new(partitions),
+            elections: Elections::default(),
+            dissolved: AtomicU64::new(0),
+            leases: Leases::new(lease_limit::recover(directory)),
+            symptoms: Symptoms::default(),
+            followers: Intakes::default(),
+            resyncs: resync::Counters::default(),
+        }
+    }
+}
+
+impl Ordered {
+    /// Notes that `cluster-round-trip-ms` may have changed.
+    pub(super) fn configured(&self) {
+        self.leases.configured.notify_one();
+    }
+
+    /// Has it looked at once whether a partition has no leader.
+    pub(super) fn look(&self) {
+        self.elections.look();
+    }
+}
+
+impl Replication {
+    /// Returns the peer with an actor, which may be this node.
+    pub fn peer_of(&self, actor: Actor) -> Option<Arc<Peer>> {
+        let peers = self.peers.load();
+        peers.iter().find(|peer| peer.actor() == actor).cloned()
+    }
+
+    /// Returns whether a connected peer uses an earlier version of the internal protocol.
+    pub fn has_peer_before(&self, version: u16) -> bool {
+        let peers = self.peers.all();
+        let mut links = peers.iter().filter_map(|peer| peer.link());
+        links.any(|link| (1..version).contains(&link.status().version))
+    }
+
+    /// Returns who leads a partition.
+    #[inline]
+    pub fn leader(&self, partition: PartitionId) -> Leader {
+        let term = self.ordered.leaders.term(partition);
+        if term == Term::ZERO {
+            return Leader::Nobody;
+        }
+        if Some(term.leader()) == self.actor() {
+            return match self.ordered.leaders.is_ready(partition) {
+                true => Leader::Own(term),
+                false => Leader::Nobody,
+            };
+        }
+        crate::seams::plant!(FollowerWrites, return Leader::Own(term));
+        match self.peer_of(term.leader()) {
+            Some(peer) if self.peers.were_live(peer.bit()) => Leader::Peer(peer),
+            Some(peer) if peer.is_out_of_reach() => self
+                .relay(partition, &peer)
+                .map_or(Leader::Nobody, Leader::Peer),
+            Some(peer) if peer.is_connected() => Leader::Peer(peer),
+            _ => Leader::Nobody,
+        }
+    }
+
+    /// Returns a node that may reach the leader of a partition, which this one can't: first another replica (R15). `None` if
+    /// so few replicas can be reached that there may be no leader.
+    fn relay(&self, partition: PartitionId, leader: &Peer) -> Option<Arc<Peer>> {
+        crate::seams::plant!(NoRelay, return None);
+        let routes = self.routes();
+        let (sets, replicas) = (
+            routes.route(partition).sets(),
+            routes.route(partition).all_holders(),
+        );
+        let peers = self.peers.all();
+        let live = peers.iter().filter(|peer| peer.is_live());
+        if !sets.have_majority(live.fold(0, |live, peer| live | peer.bit())) {
+            return None;
+        }
+        let others = peers
+            .iter()
+            .skip(1)
+            .filter(|peer| peer.index != leader.index && peer.is_live());
+        others
+            .min_by_key(|peer| peer.bit() & replicas == 0)
+            .cloned()
+    }
+
+    /// Returns the node that leads all data, if there is one and it is connected.
+    pub fn sole_leader(&self) -> Option<Arc<Peer>> {
+        self.connected_leader(PartitionId(0))
+            .filter(|_| self.routes().has_one_leader())
+    }
+
+    /// Returns the leader of a partition, if there is one and it is connected.
+    pub fn connected_leader(&self, partition: PartitionId) -> Option<Arc<Peer>> {
+        let term = self.ordered.leaders.term(partition);
+        self.peer_of(term.leader())
+            .filter(|peer| term != Term::ZERO && peer.is_connected())
+    }
+
+    /// Returns the topology for clients, which take the first replica of a partition for its leader.
+    pub fn topology_for_clients(&self) -> Arc<Topology> {
+        let mut topology = self.routes().topology.clone();
+        if let Some(leader) = self.sole_leader() {
+            for placement in &mut Arc::make_mut(&mut topology).placements {
+                placement.replicas.sort_by_key(|id| *id != leader.id);
+                if let Some(change) = &mut placement.change {
+                    change.to.sort_by_key(|id| *id != leader.id);
+                }
+            }
+        }
+        topology
+    }
+
+    /// Returns whether a node leads a partition, as far as this one knows.
+    pub fn is_leader(&self, partition: PartitionId, peer: &Peer) -> bool {
+        self.ordered.leaders.term(partition).leader() == peer.actor()
+    }
+
+    /// Returns the condition under which a change of this node is committed.
+    fn commit_of(&self, partition: PartitionId, end: LogOffset) -> Barrier {
+        let mut barrier = Barrier::default();
+        for quorum in self.routes().route(partition).majorities() {
+            barrier.add_ordered(*quorum, end, partition);
+        }
+        barrier
+    }
+
+    /// Returns whether a change of this node is committed.
+    #[inline]
+    pub fn is_committed(&self, quorum: Quorum, offset: LogOffset, partition: PartitionId) -> bool {
+        let mut partitions = Partitions::default();
+        partitions.add(partition);
+        self.waiters.is_met(&Condition {
+            quorum,
+            offset,
+            partitions,
+        })
+    }
+
+    /// Returns whether acknowledgements of a change count that this node made as the leader of a term: that term is not over,
+    /// or the change was committed before its end. While the partition is handed over, that is not known yet.
+    pub async fn is_settled(&self, led: (PartitionId, Term, LogOffset), deadline: Instant) -> bool {
+        let (partition, term, end) = led;
+        let leaders = &self.ordered.leaders;
+        loop {
+            let mut changed = leaders.watch();
+            // This node may lead on in a later term: its start also commits what came before.
+            let latest = leaders.term(partition);
+            let is_open = Some(latest.leader()) == self.actor() && !leaders.is_ready(partition);
+            if leaders.is_settled(partition, term, end) {
+                return true;
+            }
+            let is_over = latest > term && !is_open;
+            if is_over
+                || tokio::time::timeout_at(deadline, changed.changed())
+                    .await
+                    .is_err()
+            {
+                return false;
+            }
+        }
+    }
+
+    /// Handles a frame about ordered partitions from a node that connected to this one.
+    pub(super) fn received_order(self: &Arc<Self>, from: &Arc<Inbound>, call: CallId, body: &[u8]) {
+        if let [resync::wire::QUESTION, question @ ..] = body {
+            return resync::answer(self.engine.clone(), from.clone(), call, question);
+        }
+        match postcard::from_bytes(body) {
+            Ok(ask) => self.answer_order(from, call, ask),
+            Err(error) => {
+                tracing::warn!(peer = %from.node(), %error, "malformed leadership request");
+                from.close();
+            }
+        }
+    }
+
+    /// Stops waiting for a peer whose connection has ended to lead anything.
+    pub(super) fn doubt(&self, peer: &Peer) {
+        self.prepare_vote(peer);
+        for partition in self.engine.store().ids() {
+            let is_leader = self.engine.store().promised(partition).0.leader() == peer.actor();
+            self.ordered.leaders.doubt(partition, peer.bit(), is_leader);
+        }
+    }
+
+    /// Has this node lead no partition any more.
+    pub(super) fn give_up_all(&self) {
+        for partition in self.engine.store().ids() {
+            self.give_up(partition, Term::ZERO);
+        }
+    }
+
+    /// Gives a partition up if this node leads it in an earlier term (R6). Must come before its copy follows the later one:
+    /// from then on, what replicas tell of their copies is ignored, and their acknowledgements prove nothing.
+    fn give_way_to(&self, partition: PartitionId, term: Term) {
+        if matches!(self.engine.store().promised(partition), (own, true) if own < term) {
+            self.give_up(partition, term);
+        }
+    }
+
+    /// Has this node lead no partition any more whose leader another node is, or that it can't lead.
+    pub(super) fn give_up(&self, partition: PartitionId, promised: Term) {
+        let (group, leaders) = (self.group_of(partition), &self.ordered.leaders);
+        // Replies on other threads must not take the term for current once the copy has stepped down.
+        for &partition in group.iter().filter(|id| leaders.is_ready(**id)) {
+            leaders.lost(partition);
+        }
+        for partition in group {
+            if let Some(term) = self.engine.step_down(partition) {
+                tracing::debug!(%partition, %term, %promised, "stepped down as leader");
+                leaders.lost(partition);
+                self.waiters.marks_moved();
+            }
+        }
+    }
+}

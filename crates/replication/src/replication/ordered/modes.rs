@@ -1,0 +1,346 @@
+//! Databases that change over between one order and merging, since their policy asks for it.
+//!
+//! To have one order from now on, the leader first has every replica close the database, and merges what all of them have.
+//! Until each of them is there, the database goes on as before. To merge from now on, a database takes writes again when a
+//! majority has the change: any other leader knows of it then.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_protocol::internal::MAJORITY_WRITES_VERSION;
+use coterie_protocol::{DatabaseId, Epoch, PartitionId};
+use tokio::time::Instant;
+
+use super::wire::{Answer, Ask};
+use crate::order::{NodeSet, Term};
+use crate::replication::aside::aside;
+use crate::replication::barrier::Barrier;
+use crate::replication::peers::{OWN, Peer};
+use crate::replication::{Quorum, Replication};
+use crate::store::{Databases, Half};
+use crate::transport::Service;
+
+/// How often it is looked whether a database has to change over.
+const LOOK_EVERY: Duration = Duration::from_millis(40);
+/// Number of these intervals after which replicas are told again which databases take writes.
+const TELL_TICKS: u64 = 20;
+/// How long replicas may take to close databases, and to be compared then: their clients wait.
+const CLOSED_WITHIN: Duration = Duration::from_millis(800);
+/// Round trips that this takes: the peers are compared one after the other, each in several steps.
+const CLOSING_ROUND_TRIPS: u32 = 16;
+/// Pause after replicas could not be brought to the same state.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Pause after collections on disk turned out too large or damaged.
+const POSTPONED_FOR: Duration = Duration::from_secs(5);
+
+/// A partition that this node leads in a term, and the databases that replicas are to merge there.
+#[derive(Clone)]
+struct Due {
+    partition: PartitionId,
+    term: Term,
+    merged: Databases,
+}
+
+/// Has databases change over as long as the process lives.
+pub async fn run(replication: Arc<Replication>) {
+    replication.joined().await;
+    let mut timer = replication.transport.activity().ticks(LOOK_EVERY);
+    let mut postponed_until = Instant::now();
+    for tick in 0u64.. {
+        timer
+            .tick_fast_if(replication.engine.store().is_merging())
+            .await;
+        let (mut at_once, closed_first) = replication.due();
+        if Instant::now() >= postponed_until && !replication.fits_memory(&at_once).await {
+            postponed_until = Instant::now() + POSTPONED_FOR;
+        }
+        if Instant::now() < postponed_until {
+            // Partitions that have switched already must still be opened for writes.
+            at_once.retain(|due| replication.engine.modes_in(due.partition).0 == due.merged);
+        }
+        if !at_once.is_empty() {
+            replication.change_over(at_once).await;
+        }
+        let mut is_done = true;
+        for (holders, due) in closed_first {
+            // Other databases may begin to merge in the same step.
+            if !replication.fits_memory(&due).await {
+                is_done = false;
+                continue;
+            }
+            is_done &= replication.put_in_order(holders, due).await;
+        }
+        if !is_done {
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        if tick.is_multiple_of(TELL_TICKS) && replication.engine.store().is_merging() {
+            replication.tell_closed().await;
+        }
+    }
+}
+
+impl Replication {
+    fn closed_within(&self) -> Duration {
+        CLOSED_WITHIN + self.transport.round_trips(CLOSING_ROUND_TRIPS)
+    }
+
+    /// Returns how a database is kept in a partition: as this node has it, or as its policy says if it has no copy.
+    pub fn half_of(&self, partition: PartitionId, database: DatabaseId) -> Half {
+        if self.holds(partition) {
+            let (half, is_closed) = self.engine.half_of(partition, database);
+            // The leader knows first when it has one order.
+            return if is_closed { Half::Ordered } else { half };
+        }
+        let merges = self.routes().policy(database).merges();
+        match merges || self.ordered.leaders.term(partition) == Term::ZERO {
+            true => Half::Merging,
+            false => Half::Ordered,
+        }
+    }
+
+    /// Which databases merge has changed here.
+    pub(super) fn modes_changed(&self) {
+        for peer in self.peers.all().iter() {
+            peer.notify();
+        }
+        self.waiters.marks_moved();
+    }
+
+    /// Returns whether a peer takes every database with stale reads for one that merges, and routes requests accordingly.
+    fn has_older_peer(&self) -> bool {
+        self.has_peer_before(MAJORITY_WRITES_VERSION)
+    }
+
+    /// Returns where databases have to change over that this node leads: at once; and, by the replicas, after all of those have
+    /// closed them.
+    fn due(&self) -> (Vec<Due>, BTreeMap<NodeSet, Vec<Due>>) {
+        let routes = self.routes();
+        let (mut at_once, mut closed_first) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let all = Databases::first(self.engine.store().databases());
+        let merged = all.iter().filter(|id| {
+            let policy = routes.policy(*id);
+            policy.merges() || !policy.quorums_intersect() && self.has_older_peer()
+        });
+        let merged: Databases = merged.collect();
+        if merged.is_empty() && !self.engine.store().is_merging() {
+            return (at_once, closed_first);
+        }
+        for (partition, route) in routes.partitions() {
+            let leaders = &self.ordered.leaders;
+            let (now, closed) = self.engine.modes_in(partition);
+            if !leaders.is_ready(partition) || now == merged && closed.is_empty() {
+                continue;
+            }
+            let due = Due {
+                partition,
+                term: leaders.term(partition),
+                merged: merged.clone(),
+            };
+            match now.without(&merged).is_empty() {
+                true => at_once.push(due),
+                false => closed_first
+                    .entry(route.all_holders())
+                    .or_default()
+                    .push(due),
+            }
+        }
+        (at_once, closed_first)
+    }
+
+    /// Returns whether the collections of databases that are to merge can be brought into memory, where they have to stay.
+    async fn fits_memory(&self, all: &[Due]) -> bool {
+        let Some(due) = all.first().filter(|_| self.engine.store().may_have_stubs()) else {
+            return true;
+        };
+        let (engine, merged) = (self.engine.clone(), due.merged.clone());
+        let (bytes, is_damaged) = aside(move || {
+            let all = engine
+                .store()
+                .ids()
+                .map(|id| engine.cold_collections(id, &merged));
+            all.fold((0, false), |(bytes, is_damaged), it| {
+                (bytes + it.bytes, is_damaged || it.is_damaged)
+            })
+        })
+        .await;
+        // They grow by the stamps of their elements.
+        let limit = self.engine.tiering().settings().memory_bytes / 4;
+        let fits = !is_damaged && (limit == 0 || bytes <= limit);
+        if !fits {
+            tracing::warn!(
+                bytes,
+                is_damaged,
+                "databases remain linearizable: their collections on disk are damaged or exceed a quarter of maxmemory"
+            );
+        }
+        fits
+    }
+
+    /// Has databases change over in partitions that this node leads. What begins to merge takes writes once that is committed.
+    async fn change_over(self: &Arc<Self>, all: Vec<Due>) {
+        let replication = self.clone();
+        // It walks over all their keys.
+        let changed = tokio::task::spawn_blocking(move || {
+            let engine = &replication.engine;
+            let change = |due: Due| {
+                if engine.modes_in(due.partition).0 == due.merged {
+                    // It waits for a majority.
+                    return Some((due, engine.log().appended()));
+                }
+                let merged = due.merged.clone();
+                let end = engine.change_over(due.partition, due.term, merged)?;
+                tracing::debug!(partition = %due.partition, merged = ?due.merged, "switching the consistency mode of databases");
+                Some((due, end))
+            };
+            all.into_iter().filter_map(change).collect::<Vec<_>>()
+        });
+        let changed = changed.await.unwrap_or_default();
+        self.modes_changed();
+        let deadline = Instant::now() + self.closed_within();
+        for (due, end) in changed {
+            if self.engine.modes_in(due.partition).1.is_empty() {
+                continue;
+            }
+            let barrier = self.commit_of(due.partition, end);
+            // If it is not committed yet, this is tried again.
+            if self.waiters.wait(&barrier, deadline).await.is_ok() {
+                self.engine.change_over(due.partition, due.term, due.merged);
+            }
+        }
+        self.modes_changed();
+    }
+
+    /// Has databases that these replicas have merged until now have one order. Returns whether they do.
+    async fn put_in_order(self: &Arc<Self>, holders: NodeSet, all: Vec<Due>) -> bool {
+        let partitions: Vec<PartitionId> = all.iter().map(|due| due.partition).collect();
+        let peers = self.peers.all();
+        let others = peers.iter().filter(|peer| peer.bit() & holders & !OWN != 0);
+        let peers: Vec<Arc<Peer>> = others.cloned().collect();
+        // Most differences are found before anybody has to wait.
+        let mut is_ready =
+            peers.iter().all(|peer| peer.is_live()) && self.are_equal(&peers, &partitions).await;
+        if is_ready {
+            let closing = all.iter().map(|due| {
+                let (now, _) = self.engine.modes_in(due.partition);
+                (due, now.without(&due.merged))
+            });
+            let closing: Vec<_> = closing.collect();
+            let closed = async {
+                self.close(&peers, &closing).await
+                    // Once to have what each of them has, and once to give it to all.
+                    && self.are_equal(&peers, &partitions).await
+                    && self.are_equal(&peers, &partitions).await
+            };
+            let closed = tokio::time::timeout(2 * self.closed_within(), closed).await;
+            is_ready = closed.unwrap_or(false);
+        }
+        if is_ready {
+            let count = all.len();
+            self.change_over(all).await;
+            tracing::info!(partitions = count, "databases are now linearizable");
+        } else {
+            let open = all.iter().map(|due| (due, Databases::default()));
+            self.close(&peers, &open.collect::<Vec<_>>()).await;
+        }
+        is_ready
+    }
+
+    /// Tells replicas again which databases take writes: they may have missed that some were opened.
+    async fn tell_closed(self: &Arc<Self>) {
+        let routes = self.routes();
+        let mut by_holders = BTreeMap::<NodeSet, Vec<Due>>::new();
+        for (partition, route) in routes.partitions() {
+            if self.ordered.leaders.is_ready(partition)
+                && self.engine.modes_in(partition).1.is_empty()
+            {
+                let due = Due {
+                    partition,
+                    term: self.ordered.leaders.term(partition),
+                    merged: Databases::default(),
+                };
+                by_holders.entry(route.all_holders()).or_default().push(due);
+            }
+        }
+        for (holders, all) in by_holders {
+            let open = all.iter().map(|due| (due, Databases::default()));
+            let open: Vec<_> = open.collect();
+            for peer in self.peers.all().iter().skip(1) {
+                if peer.bit() & holders != 0
+                    && peer.is_live()
+                    && let Some(link) = peer.link()
+                    && let Ok(body) = postcard::to_stdvec(&closing(routes.epoch, &open))
+                {
+                    drop(link.call_in_background(Service::Order, &body));
+                }
+            }
+        }
+    }
+
+    /// Brings partitions to the same state on this node and others. Returns whether all could be compared.
+    async fn are_equal(self: &Arc<Self>, peers: &[Arc<Peer>], partitions: &[PartitionId]) -> bool {
+        for peer in peers {
+            if let Err(error) = self.compare_with(peer, partitions).await {
+                tracing::debug!(peer = %peer.id, %error, "databases remain eventually consistent: their replicas could not be compared");
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Has replicas take no more writes of databases. Returns whether they do, and have told each other all that they wrote.
+    async fn close(self: &Arc<Self>, peers: &[Arc<Peer>], databases: &[(&Due, Databases)]) -> bool {
+        let Ok(body) = postcard::to_stdvec(&closing(self.routes().epoch, databases)) else {
+            return false;
+        };
+        let answers = peers.iter().map(|peer| {
+            let answer = peer.link().map(|link| link.call(Service::Order, &body));
+            tokio::time::timeout(2 * self.closed_within(), async move {
+                let answer = answer?.await.ok()?;
+                postcard::from_bytes::<Answer>(&answer).ok()
+            })
+        });
+        let answers: Vec<_> = answers.collect();
+        let own = databases
+            .iter()
+            .map(|(due, databases)| (due.partition, due.term, databases.clone()));
+        let mut all_closed = self.close_here(own.collect()).await;
+        for answer in answers {
+            all_closed &= matches!(answer.await, Ok(Some(Answer::Closed(true))));
+        }
+        all_closed
+    }
+
+    /// Takes no more writes of databases. Returns whether others have all that were written here.
+    pub(super) async fn close_here(&self, databases: Vec<(PartitionId, Term, Databases)>) -> bool {
+        let (mut holders, mut closes, mut is_led) = (0, false, true);
+        for (partition, term, databases) in databases {
+            closes |= !databases.is_empty();
+            is_led &= self.engine.close_databases(partition, term, databases);
+            holders |= self.routes().route(partition).all_holders();
+        }
+        let end = self.engine.log().appended();
+        if !closes || !is_led {
+            return is_led;
+        }
+        self.engine.log().wait_until_synced(end).await;
+        let mut barrier = Barrier::default();
+        let all = holders | OWN;
+        barrier.add(Quorum::strict(all, all.count_ones() as u8), end);
+        let deadline = Instant::now() + self.closed_within();
+        self.waiters.wait(&barrier, deadline).await.is_ok()
+    }
+}
+
+/// Returns the request to take no writes of databases.
+fn closing(epoch: Epoch, databases: &[(&Due, Databases)]) -> Ask {
+    let databases = databases.iter().map(|(due, databases)| {
+        let mut bytes = Vec::new();
+        databases.encode(&mut bytes);
+        (due.partition, due.term.to_bits(), bytes)
+    });
+    Ask::Close {
+        epoch,
+        databases: databases.collect(),
+    }
+}

@@ -1,0 +1,103 @@
+//! Cuts a large batch into parts and joins them, so that pings and requests on the same link don't wait for all of it.
+//!
+//! A part is [`MARK`], a byte that is 1 for the last one, and a slice of the batch. Each but the last is acknowledged with
+//! an empty body; the last one as the batch.
+
+use bytes::Bytes;
+
+use crate::replication::wire::Malformed;
+use crate::wal::MAX_PAYLOAD;
+
+/// Size of a part's slice. Only batches of several times that are cut.
+const SLICE_BYTES: usize = 256 << 10;
+/// Size from which a batch is cut.
+pub(super) const CUT_FROM_BYTES: usize = 1 << 20;
+/// No batch is larger: it ends with the first record that fills it.
+const BATCH_BYTES_MAX: usize = MAX_PAYLOAD + CUT_FROM_BYTES;
+/// Stands where a batch has its epoch.
+const MARK: [u8; 8] = [0xff; 8];
+
+/// Returns the parts of a batch.
+pub(super) fn cut(batch: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let slices = batch.chunks(SLICE_BYTES);
+    let count = slices.len();
+    let part = move |(index, slice)| [&MARK[..], &[u8::from(index + 1 == count)], slice].concat();
+    slices.enumerate().map(part)
+}
+
+/// The parts of a batch that have come so far.
+#[derive(Default)]
+pub(super) struct Parts {
+    slices: Vec<Bytes>,
+    bytes: usize,
+}
+
+/// Kind of a message of a stream.
+#[derive(PartialEq, Debug)]
+pub(super) enum Added {
+    /// A batch that was not cut.
+    Whole,
+    /// A part that others follow.
+    Part,
+    /// The last part. These are the slices of its batch.
+    Last(Vec<Bytes>),
+}
+
+impl Parts {
+    pub fn is_empty(&self) -> bool {
+        self.slices.is_empty()
+    }
+
+    /// Takes the next message of a stream.
+    pub fn add(&mut self, body: &Bytes) -> Result<Added, Malformed> {
+        let (is_last, slice) = match body.strip_prefix(&MARK) {
+            None if self.is_empty() => return Ok(Added::Whole),
+            Some([1, slice @ ..]) => (true, slice),
+            Some([0, slice @ ..]) if slice.len() == SLICE_BYTES => (false, slice),
+            _ => return Err(Malformed),
+        };
+        self.bytes += slice.len();
+        if self.bytes > BATCH_BYTES_MAX {
+            return Err(Malformed);
+        }
+        self.slices.push(body.slice_ref(slice));
+        Ok(match is_last {
+            true => Added::Last(std::mem::take(self).slices),
+            false => Added::Part,
+        })
+    }
+}
+
+/// Joins slices, and frees each as soon as it is copied.
+pub(super) fn join(slices: Vec<Bytes>) -> Bytes {
+    let mut batch = Vec::with_capacity(slices.iter().map(Bytes::len).sum());
+    for slice in slices {
+        batch.extend_from_slice(&slice);
+    }
+    batch.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_come_together_and_nothing_comes_between_them() {
+        let mut parts = Parts::default();
+        for length in [4 * SLICE_BYTES, 4 * SLICE_BYTES + 1] {
+            let batch: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+            let mut added: Vec<_> = cut(&batch).map(|part| parts.add(&part.into())).collect();
+            let Some(Ok(Added::Last(slices))) = added.pop() else {
+                panic!("no last part");
+            };
+            assert!(added.iter().all(|it| matches!(it, Ok(Added::Part))));
+            assert_eq!(join(slices), batch);
+        }
+        let other = Bytes::from(vec![0; 28]);
+        assert!(matches!(parts.add(&other), Ok(Added::Whole)));
+        let first = cut(&vec![0; CUT_FROM_BYTES]).next().unwrap();
+        assert!(matches!(parts.add(&first.into()), Ok(Added::Part)));
+        assert!(parts.add(&other).is_err());
+        assert!(parts.add(&MARK.to_vec().into()).is_err());
+    }
+}

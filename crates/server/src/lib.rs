@@ -1,0 +1,22 @@
+//! The ports of clients: RESP connections, native clients, forwarded requests, and data over HTTP and gRPC.
+//!
+//! It must not know of the handlers of commands, which it reaches through the executor.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod api;
+#[doc(hidden)]
+pub mod server;
+
+use coterie_base::{allocator, lasting, lock, seams, wakeups};
+use coterie_cluster::{topology, transport};
+use coterie_config::{acl, config, tls};
+use coterie_disk::tier;
+use coterie_executor::{executor, node};
+use coterie_feeds::changes;
+use coterie_replication::replication;
+use coterie_store::{order, store};
+
+#[cfg(test)]
+coterie_base::unit_tests!();

@@ -1,0 +1,386 @@
+//! Executes a batch of one client's requests in order (R16).
+//!
+//! The client's node sends nothing that must come after a batch until it has the reply. So batches need no order among each
+//! other, and one that has to wait holds up no others.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coterie_protocol::internal::batch::Call;
+use coterie_protocol::{PartitionId, Request};
+use smallvec::SmallVec;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use super::replies::Reply;
+use super::request::{Executed, Forwarded, LATE_AFTER, is_too_old, may_take_long, stays_locked};
+use crate::acl::Account;
+use crate::executor::admission::permissions;
+use crate::executor::attempt::{Outcome, attempt_prepared};
+use crate::executor::batch::Batch;
+use crate::executor::cold::ahead;
+use crate::executor::delay::Delay;
+use crate::executor::offload::{Haste, needs};
+use crate::executor::prefetch::{Prepared, prepare};
+use crate::executor::reply::{REPLY_LOST, Status, error_line};
+use crate::executor::session::Session;
+use crate::executor::spec::{CommandSpec, Handler};
+use crate::executor::statistics::Pending;
+use crate::executor::{commit, table};
+use crate::node::Node;
+use crate::node::long_commands::Needs;
+use crate::order::Term;
+use crate::replication::ordered::Partitions;
+use crate::replication::{InBatch, Operation};
+use crate::server::turns::Wakeup;
+use crate::store::{PREFETCH_KEYS, Prefetch};
+use crate::transport::{CallId, Inbound};
+use crate::wakeups::without_wakeups;
+
+/// Size of the replies, and time, from which a batch is answered as far as it is executed. Its node sends the rest again,
+/// with a new time limit.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+const ANSWERED_AFTER: Duration = Duration::from_millis(50);
+/// Time after which no further script begins on another thread. So the one that runs at [`LATE_AFTER`] is the last.
+const SLICE: Duration = Duration::from_millis(2);
+
+/// Why the execution of a batch has stopped.
+pub(super) enum Stop {
+    /// It is to be answered.
+    Done,
+    /// The next request belongs on another thread.
+    Switch,
+    /// The next request has to wait.
+    Later(Delay),
+    Deferred(Pending),
+}
+
+/// A batch, and what has become of it so far.
+pub(super) struct ForwardedBatch {
+    call: Arc<Call<Bytes>>,
+    pub session: Session,
+    to: (Arc<Inbound>, CallId),
+    /// The id of its first request, and the user whose permissions apply to its scripts.
+    first_id: Option<Operation>,
+    user: Option<Arc<Account>>,
+    /// For each request up to the last write, the term of its partition before the batch began.
+    terms: Vec<Term>,
+    /// Where a write was not recorded. Its retry must come before the later requests there, so they are skipped.
+    interrupted: Partitions,
+    /// Number of requests to answer.
+    count: usize,
+    began: Instant,
+    out: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl ForwardedBatch {
+    /// Takes a call of this many bytes, whose partitions exist.
+    pub fn new(
+        node: &Node,
+        (call, bytes): (Call<Bytes>, usize),
+        mut session: Session,
+        to: (Arc<Inbound>, CallId),
+    ) -> Self {
+        let (head, items) = (&call.head.execute, &call.items);
+        let writing = items
+            .iter()
+            .rposition(|it| it.writes)
+            .map_or(0, |last| last + 1);
+        let terms = items[..writing]
+            .iter()
+            .map(|it| node.engine.store().promised(it.partition).0);
+        let user =
+            (!head.rights.is_empty()).then(|| permissions::account_of_rights(node, &head.rights));
+        // Its node then sends each request by itself, and learns the reason if that remains.
+        let is_refused =
+            matches!(user, Some(Err(_))) || writing > 0 && is_too_old(node, head.sent_ms, bytes);
+        ForwardedBatch {
+            first_id: session.request.operation.take(),
+            user: user.and_then(Result::ok),
+            terms: terms.collect(),
+            interrupted: Partitions::default(),
+            count: if is_refused { 0 } else { items.len() },
+            began: Instant::now(),
+            out: Vec::with_capacity(bytes.min(4096)),
+            ends: Vec::with_capacity(items.len()),
+            call: Arc::new(call),
+            session,
+            to,
+        }
+    }
+
+    /// Returns the index of the next request.
+    fn next(&self) -> usize {
+        self.ends.len()
+    }
+
+    fn is_done(&self) -> bool {
+        self.next() == self.count || self.out.len() >= REPLY_BYTES_MAX
+    }
+
+    fn is_due(&self) -> bool {
+        self.is_done() || self.next() > 0 && self.began.elapsed() >= ANSWERED_AFTER
+    }
+
+    /// Executes data commands on this thread.
+    pub fn run_here(&mut self, node: &Arc<Node>) -> Stop {
+        self.session.haste = Haste::offloading();
+        let mut unlocked = None;
+        let check = |_, partition, is_unit| {
+            if is_unit {
+                return Some(Stop::Switch);
+            }
+            let is_locked =
+                unlocked.replace(partition) != Some(partition) && stays_locked(node, partition);
+            is_locked.then_some(Stop::Later(Delay::Aside(None)))
+        };
+        let (stop, owes_wakeup) = without_wakeups(|| self.run(node, check));
+        if owes_wakeup {
+            drop(Wakeup::take_on(node));
+        }
+        stop
+    }
+
+    /// Executes requests until one has to wait. `check` may stop before each: it gets the index, the partition, and whether
+    /// the request [may take long](may_take_long).
+    fn run(
+        &mut self,
+        node: &Arc<Node>,
+        mut check: impl FnMut(usize, PartitionId, bool) -> Option<Stop>,
+    ) -> Stop {
+        let call = self.call.clone();
+        let work = |batch: &mut Batch| {
+            while !self.is_due() {
+                for prepared in self.prefetch(node) {
+                    if self.is_done() {
+                        break;
+                    }
+                    let (index, spec) = (self.next(), prepared.command.map(|it| it.spec));
+                    let partition = call.items[index].partition;
+                    if self.interrupted.may_contain(call.head.order_of(partition)) {
+                        self.ends.push(self.out.len());
+                        continue;
+                    }
+                    self.begin_request(node, spec);
+                    if let Some(stop) = check(index, partition, spec.is_some_and(may_take_long)) {
+                        return stop;
+                    }
+                    let request = (call.request(index), prepared);
+                    match attempt_prepared(node, &mut self.session, request, &mut self.out, batch) {
+                        Outcome::Replied => self.end_request(),
+                        Outcome::Later(delay) => return Stop::Later(delay),
+                        Outcome::Deferred(pending) => return Stop::Deferred(pending),
+                    }
+                }
+            }
+            Stop::Done
+        };
+        Batch::with(node, work)
+    }
+
+    /// Looks the next requests up, and prefetches their data.
+    fn prefetch(&self, node: &Node) -> SmallVec<[Prepared; PREFETCH_KEYS]> {
+        let (mut keys, database) = (
+            Prefetch::new(node.engine.store()),
+            self.session.origin.database,
+        );
+        let indices = (self.next()..self.count).take(PREFETCH_KEYS);
+        let prepared = indices
+            .map(|index| prepare(&mut keys, database, self.call.request(index)))
+            .collect();
+        if self.count > 1 {
+            keys.finish();
+        }
+        prepared
+    }
+
+    /// Gives the session the id and the user of the next request.
+    fn begin_request(&mut self, node: &Node, spec: Option<&CommandSpec>) {
+        let is_data = spec.is_some_and(|it| matches!(it.handler, Handler::Data(_)));
+        self.session.origin.user = self.user.as_ref().filter(|_| !is_data).cloned();
+        self.session.request.operation = self.next_id(node);
+        self.session.last_write = None;
+    }
+
+    fn next_id(&self, node: &Node) -> Option<Operation> {
+        let (index, head) = (self.next(), &self.call.head);
+        let item = Some(&self.call.items[index]).filter(|it| it.writes)?;
+        let mut operation = match &item.operation {
+            Some(own) => node.replication()?.received_operation(own),
+            None => {
+                let mut operation = self.first_id.clone()?;
+                operation.id.number = operation.id.number.wrapping_add(index as u64);
+                let fences = head.fences.iter().filter(|(at, _)| *at == item.partition);
+                operation.given_up.extend(fences.map(|(_, number)| number));
+                operation
+            }
+        };
+        operation.in_batch = Some(InBatch {
+            partition: item.partition,
+            term: self.terms[index],
+            has_successor: index + 1 < self.terms.len(),
+        });
+        Some(operation)
+    }
+
+    /// Ends the reply to the next request.
+    fn end_request(&mut self) {
+        let (index, start) = (self.next(), self.ends.last().copied().unwrap_or(0));
+        let is_recorded =
+            self.session.last_write.is_some() || Status::of(&self.out[start..]) == Status::Applied;
+        if !is_recorded && error_line(&self.out[start..]) == Some(REPLY_LOST.as_bytes()) {
+            // Later ids may have pushed this one out of the table. Only its node knows whether it was sent before.
+            self.out.truncate(start);
+            self.session.outstanding.withhold_from(start);
+        }
+        self.ends.push(self.out.len());
+        crate::seams::plant!(IgnoresPredecessor, return);
+        let item = &self.call.items[index];
+        if item.writes && index + 1 < self.terms.len() && !is_recorded {
+            self.interrupted
+                .add(self.call.head.order_of(item.partition));
+        }
+    }
+
+    /// Goes on from a stop to the end, however long that takes. `None` if a request has panicked, or nobody waits any more.
+    /// Drops `on_time` once it waits for the disk tier.
+    pub async fn finish(
+        mut self: Box<Self>,
+        node: Arc<Node>,
+        mut stop: Stop,
+        mut on_time: Option<oneshot::Sender<()>>,
+    ) -> Option<Box<Self>> {
+        loop {
+            match stop {
+                Stop::Done => return Some(self),
+                Stop::Switch => {
+                    (self, stop) = self.run_units(&node).await?;
+                    if !matches!(stop, Stop::Switch) {
+                        continue;
+                    }
+                }
+                Stop::Later(mut delay) => {
+                    on_time.take_if(|_| delay.is_for_tier(&node));
+                    self.read_ahead(&node, &mut delay);
+                    self.commit(&node).await;
+                    delay.over(&node).await;
+                    self = self.execute_alone(&node).await?;
+                }
+                Stop::Deferred(pending) => self.complete(&node, pending).await,
+            }
+            if !self.to.0.room_for_replies().await || !self.to.0.is_open() {
+                return None;
+            }
+            stop = self.run_here(&node);
+        }
+    }
+
+    /// Adds the cold values of the later requests to a load.
+    fn read_ahead(&self, node: &Node, delay: &mut Delay) {
+        for index in (self.next() + 1..self.count).take(ahead::REQUESTS_MAX) {
+            if !ahead::add_request(
+                node,
+                delay,
+                self.session.origin.database,
+                self.call.request(index),
+            ) {
+                break;
+            }
+        }
+    }
+
+    /// Executes consecutive scripts and transactions on another thread. One that takes long counts as a long command.
+    async fn run_units(mut self: Box<Self>, node: &Arc<Node>) -> Option<(Box<Self>, Stop)> {
+        let _permit = node.long_commands.unit_thread().await;
+        if !self.to.0.is_open() {
+            return None;
+        }
+        let (call, origin) = (self.call.clone(), self.session.origin.clone());
+        let needs_of = move |node: &Node, request: Request<'_>| match table::find(request) {
+            Ok(command) => needs(node, &Session::of(origin.clone()), command.spec, request),
+            Err(_) => Needs::Some(Vec::new()),
+        };
+        if node.long_commands.is_any()
+            && let Some(end) = node
+                .long_commands
+                .holding(&needs_of(node, call.request(self.next())))
+        {
+            return Some((self, Stop::Later(Delay::Behind(end))));
+        }
+        let (first, began) = (self.next(), Instant::now());
+        let current = Arc::new(AtomicUsize::new(first));
+        let shared = (node.clone(), current.clone());
+        let mut task = tokio::task::spawn_blocking(move || {
+            let (node, current) = shared;
+            self.session.haste = Haste::Aside(Bytes::new());
+            let stop = self.run(&node, |index, _, is_unit| {
+                current.store(index, Relaxed);
+                (!is_unit || index > first && began.elapsed() >= SLICE).then_some(Stop::Switch)
+            });
+            (self, stop)
+        });
+        if let Ok(done) = timeout(LATE_AFTER, &mut task).await {
+            return done.ok();
+        }
+        let needs = needs_of(node, call.request(current.load(Relaxed)));
+        let _running = node.long_commands.begin_locked(needs);
+        task.await.ok()
+    }
+
+    /// Executes the next request like one that came by itself.
+    async fn execute_alone(mut self: Box<Self>, node: &Arc<Node>) -> Option<Box<Self>> {
+        let mut alone = Forwarded {
+            request: self.call.request(self.next()).into(),
+            session: self.session,
+            sent_ms: 0,
+            place: None,
+            on_time: None,
+            to: self.to.clone(),
+            out: self.out,
+        };
+        let executed = Box::pin(alone.execute(node)).await;
+        (self.session, self.out) = (alone.session, alone.out);
+        match executed {
+            Executed::Replied => self.end_request(),
+            Executed::Deferred(pending) => self.complete(node, pending).await,
+            Executed::Lost => return None,
+        }
+        Some(self)
+    }
+
+    /// Waits for the deferred reply to the next request.
+    async fn complete(&mut self, node: &Arc<Node>, pending: Pending) {
+        self.commit(node).await;
+        self.out.extend(pending.wait(node).await);
+        self.end_request();
+    }
+
+    /// Waits until the replies so far are final, so that their epoch can end.
+    async fn commit(&mut self, node: &Arc<Node>) {
+        let outstanding = self.session.outstanding.take();
+        if !outstanding.is_empty() {
+            let replies = (&mut self.out, &mut self.ends);
+            Box::pin(commit::wait_each(
+                outstanding,
+                node,
+                &self.session.origin,
+                replies,
+            ))
+            .await;
+        }
+    }
+
+    pub fn into_reply(self) -> Reply {
+        Reply {
+            out: self.out,
+            ends: Some(self.ends),
+            outstanding: self.session.outstanding,
+            origin: self.session.origin,
+            to: self.to,
+        }
+    }
+}

@@ -1,0 +1,499 @@
+//! Executes requests that other nodes forward. A node's [batches](batch) are spread over [threads] by their clients. Its
+//! single requests keep the order in which it sends them, and only [late ones](lanes) are passed.
+
+mod batch;
+mod lanes;
+mod late;
+mod replies;
+mod request;
+mod threads;
+
+use crate::seams::has_threads;
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use coterie_protocol::internal::batch::{Call, queue_of};
+use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+use crate::executor::admission::permissions;
+use crate::executor::blocking::{Answer, Places, Verb};
+use crate::executor::delay::Delay;
+use crate::executor::forward::scatter;
+use crate::executor::reply::{WRITE_UNKNOWN, error};
+use crate::executor::session::{Consistency, Origin, Session};
+use crate::executor::spec::Flags;
+use crate::executor::{CommandResult, table};
+use crate::lock::{Mutex, place};
+use crate::node::Node;
+use crate::node::clients::Client;
+use crate::node::tracking::Writer;
+use crate::replication::wire::{self, ExecuteHead};
+use crate::transport::{CallId, Inbound, Service};
+use batch::{ForwardedBatch, Stop};
+use lanes::Lanes;
+use late::{LateTasks, unless_late};
+use replies::{Replies, Reply};
+use request::{Executed, Forwarded};
+use threads::Threads;
+
+/// Maximum number of calls that wait in one queue. Beyond it, their node is disconnected.
+const QUEUED_REQUESTS_MAX: usize = 65_536;
+/// Number of batched requests after which the other tasks of the thread have a turn.
+const TURN_REQUESTS: usize = 1024;
+
+/// The node that forwards, and which of its queues of batches; `None` for that of its single requests.
+type Queue = (NodeId, Option<usize>);
+
+/// Tasks that execute forwarded requests, one for each queue.
+#[derive(Default)]
+pub struct Executors {
+    queues: Mutex<(HashMap<Queue, mpsc::Sender<Received>>, Threads)>,
+    thread_count: OnceLock<usize>,
+    places: Arc<Places>,
+}
+
+struct Received {
+    from: Arc<Inbound>,
+    call: CallId,
+    body: Bytes,
+}
+
+impl Executors {
+    /// Queues a forwarded request. Returns at once.
+    pub fn received(&self, node: &Arc<Node>, from: &Arc<Inbound>, call: CallId, body: Bytes) {
+        let count = *self.thread_count.get_or_init(|| match has_threads() {
+            true => node.config.load().thread_count().max(1),
+            // A simulation does not depend on its machine.
+            false => 2,
+        });
+        let queue = (
+            from.node(),
+            queue_of(&body).map(|it| usize::from(it) % count),
+        );
+        let (senders, threads) = &mut *self.queues.lock();
+        if (senders.get(&queue)).is_some_and(mpsc::Sender::is_closed) {
+            tracing::error!(peer = %from.node(), "the task that executes a node's requests panicked and is restarted");
+            senders.remove(&queue);
+            // The requests that were queued get no reply.
+            return from.close();
+        }
+        let sender = senders.entry(queue).or_insert_with(|| {
+            let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS_MAX);
+            threads
+                .next(count)
+                .spawn(run(node.clone(), receiver, self.places.clone()));
+            sender
+        });
+        let received = Received {
+            from: from.clone(),
+            call,
+            body,
+        };
+        if sender.try_send(received).is_err() {
+            tracing::warn!(peer = %from.node(), "disconnected a node whose requests arrive faster than they are executed");
+            from.close();
+        }
+    }
+}
+
+async fn run(node: Arc<Node>, requests: mpsc::Receiver<Received>, places: Arc<Places>) {
+    let replies = Mutex::default();
+    let dispatcher = Dispatcher {
+        node: &node,
+        places,
+        replies: &replies,
+        comparing: Comparing::default(),
+        lanes: Lanes::default(),
+        late: LateTasks::new(node.clone()),
+        payload: Vec::new(),
+        batched: 0,
+    };
+    let mut executing = pin!(dispatcher.run(requests));
+    // Replies don't wait for whatever the dispatcher waits for.
+    poll_fn(|context| {
+        let done = executing.as_mut().poll(context);
+        replies.lock().flush(&node);
+        done
+    })
+    .await;
+}
+
+/// Executes the requests of one queue.
+struct Dispatcher<'e> {
+    node: &'e Arc<Node>,
+    places: Arc<Places>,
+    replies: &'e Mutex<Replies, { place::TURN }>,
+    comparing: Comparing,
+    lanes: Lanes,
+    late: LateTasks,
+    /// Scratch space that its sessions take over from each other.
+    payload: Vec<u8>,
+    /// Number of batched requests since it has yielded.
+    batched: usize,
+}
+
+impl Dispatcher<'_> {
+    async fn run(mut self, mut requests: mpsc::Receiver<Received>) {
+        let (node, mut client) = (self.node, None);
+        while let Some(Received { from, call, body }) = requests.recv().await {
+            // Small requests may have large replies, so pausing the reader alone does not bound them.
+            if !from.room_for_replies().await || !from.is_open() {
+                continue;
+            }
+            let client = client
+                .get_or_insert_with(|| Origin::of_caller(node, &from.address().to_string()).client);
+            if queue_of(&body).is_some() {
+                self.execute_batch(client, body, (from, call)).await;
+                continue;
+            }
+            let Ok((head, arguments)) = wire::read_execution(&body) else {
+                disconnect_malformed(&from);
+                continue;
+            };
+            await_routes(node, &head).await;
+            let to = (from, call);
+            let Some((place, request)) = self.unwrap(&head, OwnedRequest::new(&arguments), &to)
+            else {
+                continue;
+            };
+            let mut session = session_of(node, client.clone(), &head);
+            session.request.is_relayed = wire::may_be_passed_on(&body);
+            let mut forwarded = Forwarded {
+                session,
+                request,
+                sent_ms: head.sent_ms,
+                place: place.map(|id| (self.places.clone(), id)),
+                to,
+                out: Vec::new(),
+                on_time: None,
+            };
+            match admit(node, &mut forwarded, &head) {
+                Ok(()) => self.execute(forwarded).await,
+                Err(refusal) => forwarded.refuse(&refusal),
+            }
+        }
+    }
+
+    /// Executes a batch before the next one begins, unless it is late.
+    async fn execute_batch(
+        &mut self,
+        client: &Arc<Client>,
+        body: Bytes,
+        to: (Arc<Inbound>, CallId),
+    ) {
+        let (node, from, bytes) = (self.node, to.0.clone(), body.len());
+        let partitions = node.engine.store().layout().count();
+        let is_valid = |call: &Call<Bytes>| call.items.iter().all(|it| it.partition.0 < partitions);
+        let Some(call) = Call::decode(body).ok().filter(is_valid) else {
+            return disconnect_malformed(&from);
+        };
+        await_routes(node, &call.head.execute).await;
+        self.batched += call.items.len();
+        (node.statistics.forwarded_here).fetch_add(call.items.len() as u64, Relaxed);
+        let client = proxy_of(node, &from, call.head.client).unwrap_or_else(|| client.clone());
+        let mut session = session_of(node, client, &call.head.execute);
+        session.payload = std::mem::take(&mut self.payload);
+        let mut batch = Box::new(ForwardedBatch::new(node, (call, bytes), session, to));
+        let done = match batch.run_here(node) {
+            Stop::Done => Some(batch),
+            stop => Box::pin(self.finish_batch(batch, stop, from)).await,
+        };
+        if let Some(mut batch) = done {
+            self.payload = std::mem::take(&mut batch.session.payload);
+            self.replies.lock().add(node, batch.into_reply());
+        }
+        if self.batched >= TURN_REQUESTS {
+            self.batched = 0;
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Executes the rest of a batch. Returns it to be answered, unless it is late and gets a task of its own.
+    async fn finish_batch(
+        &mut self,
+        batch: Box<ForwardedBatch>,
+        stop: Stop,
+        from: Arc<Inbound>,
+    ) -> Option<Box<ForwardedBatch>> {
+        let (node, may_be_short) = (self.node.clone(), matches!(stop, Stop::Switch));
+        let (on_time, late) = oneshot::channel();
+        let mut finishing = Box::pin(batch.finish(node.clone(), stop, Some(on_time)));
+        if may_be_short && let Some(done) = unless_late(late, &mut finishing).await {
+            return done;
+        }
+        let answer = async move {
+            if let Some(batch) = finishing.await {
+                let reply = batch.into_reply();
+                node.announce(reply.out.len());
+                reply.complete(&node).await;
+            }
+        };
+        self.late.spawn(from, answer).await;
+        // Once it is known as a long command, the next requests don't have to try its lock.
+        tokio::task::yield_now().await;
+        None
+    }
+
+    /// Answers a request about a place in the queues. Returns the client's request instead if there is one to execute, with
+    /// its place if it may block.
+    fn unwrap(
+        &self,
+        head: &ExecuteHead,
+        request: OwnedRequest,
+        to: &(Arc<Inbound>, CallId),
+    ) -> Option<(Option<u64>, OwnedRequest)> {
+        let Some((verb, id, inner)) = Verb::read(&request) else {
+            return Some((None, request));
+        };
+        let (from, call) = to.clone();
+        match verb {
+            Verb::Try => return Some((Some(id), inner)),
+            Verb::Await => {
+                let (places, node) = (self.places.clone(), self.node.clone());
+                tokio::spawn(async move {
+                    let answer = places.wait(id).await;
+                    from.reply(call, &answer.encode());
+                    if answer == Answer::Turn {
+                        places.watch_turn(id, || is_lost(&node, from.node())).await;
+                    }
+                });
+            }
+            Verb::Pass => pass_on(
+                self.node,
+                id,
+                &wire::execution(head, inner.request().iter()),
+                (from, call),
+            ),
+            Verb::Leave => {
+                self.places.leave(id);
+                from.reply(call, &[]);
+            }
+        }
+        None
+    }
+
+    /// Executes a request before the next one begins, unless it is late. While its reply waits for anything, later requests
+    /// go on.
+    async fn execute(&mut self, mut forwarded: Forwarded) {
+        let node = self.node;
+        node.statistics.forwarded_here.fetch_add(1, Relaxed);
+        self.comparing.wait_for(node, &forwarded.request).await;
+        if !self.lanes.are_free() && self.lanes.are_taken(&forwarded.claim(node)) {
+            return Box::pin(self.execute_late(forwarded, None)).await;
+        }
+        forwarded.session.payload = std::mem::take(&mut self.payload);
+        if forwarded.may_take_long() {
+            return Box::pin(self.execute_unit(forwarded)).await;
+        }
+        match forwarded.execute_short(node).await {
+            Ok(executed) => self.reply(forwarded, executed),
+            Err(delay) => Box::pin(self.execute_late(forwarded, Some(delay))).await,
+        }
+    }
+
+    async fn execute_late(&mut self, forwarded: Forwarded, delay: Option<Delay>) {
+        let turn = self.lanes.join(&forwarded.claim(self.node));
+        let from = forwarded.to.0.clone();
+        let is_long = matches!(delay, Some(Delay::Aside(_)));
+        let answer = forwarded.answer_in_turn(self.node.clone(), turn, delay);
+        self.late.spawn(from, answer).await;
+        if is_long {
+            // Once it is known as a long command, the next requests don't have to try its lock.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Executes a script or a transaction, which may turn out to be late.
+    async fn execute_unit(&mut self, mut forwarded: Forwarded) {
+        let (node, from) = (self.node.clone(), forwarded.to.0.clone());
+        let claim = forwarded.claim(&node);
+        let (on_time, late) = oneshot::channel();
+        forwarded.on_time = Some(on_time);
+        let mut executing = Box::pin(async move {
+            let executed = forwarded.execute(&node).await;
+            (forwarded, executed)
+        });
+        if let Some((forwarded, executed)) = unless_late(late, &mut executing).await {
+            return self.reply(forwarded, executed);
+        }
+        let (node, turn) = (self.node.clone(), self.lanes.join(&claim));
+        let answer = async move {
+            let (forwarded, executed) = executing.await;
+            forwarded.answer(&node, executed, turn).await;
+        };
+        self.late.spawn(from, answer).await;
+    }
+
+    fn reply(&mut self, forwarded: Forwarded, executed: Executed) {
+        let Forwarded {
+            mut session,
+            to,
+            out,
+            ..
+        } = forwarded;
+        self.payload = std::mem::take(&mut session.payload);
+        match executed {
+            Executed::Replied => {}
+            Executed::Deferred(pending) => {
+                let node = self.node.clone();
+                tokio::spawn(async move {
+                    let reply = pending.wait(&node).await;
+                    to.0.reply_when_writable(to.1, &reply).await;
+                });
+                return;
+            }
+            Executed::Lost => return,
+        }
+        let outstanding = std::mem::take(&mut session.outstanding);
+        let read = outstanding.reads.first().map(|read| read.subject.partition);
+        let reply = Reply {
+            out,
+            ends: None,
+            outstanding,
+            origin: session.origin.clone(),
+            to,
+        };
+        let task = self.replies.lock().add(self.node, reply);
+        self.comparing.reads.extend(read.zip(task));
+    }
+}
+
+fn disconnect_malformed(from: &Inbound) {
+    tracing::warn!(peer = %from.node(), "disconnected a node that forwarded a malformed request");
+    from.close();
+}
+
+/// Waits for the routes that the sender had. With older ones, its request would be refused. If the new ones arrived right after
+/// that, the client's next request would be executed all the same, out of order.
+async fn await_routes(node: &Node, head: &ExecuteHead) {
+    if let Some(replication) = node.replication()
+        && !replication.has_reached(head.epoch)
+    {
+        replication.await_epoch(head.epoch).await;
+    }
+}
+
+/// Gives a session the rights of its client's user, and checks that its request is not too old.
+fn admit(node: &Node, forwarded: &mut Forwarded, head: &ExecuteHead) -> CommandResult {
+    if !head.rights.is_empty() {
+        forwarded.session.origin.user = Some(permissions::account_of_rights(node, &head.rights)?);
+    }
+    forwarded.check_age(node)
+}
+
+/// Sends a request on to the node with an actor, and the answer back.
+fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, CallId)) {
+    let peer = node
+        .replication()
+        .and_then(|it| it.peer_of(Actor(actor.try_into().ok()?)));
+    let called = peer.and_then(|peer| Some((peer.link()?.call(Service::Execute, body), peer)));
+    let Some((answer, peer)) = called else {
+        return from.reply(call, &Answer::Gone.encode());
+    };
+    tokio::spawn(async move {
+        let answer = tokio::select! {
+            biased;
+            answer = answer => answer.ok(),
+            () = peer.lost() => None,
+        };
+        let unknown = || error(RespVersion::Resp2, WRITE_UNKNOWN).into();
+        let answer = answer.unwrap_or_else(unknown);
+        from.reply_when_writable(call, &answer).await;
+    });
+}
+
+fn is_lost(node: &Node, id: NodeId) -> bool {
+    let peer = node.replication().and_then(|it| it.peers.find(id));
+    peer.is_none_or(|peer| !peer.may_lead())
+}
+
+/// Returns a client whose changes are reported as those of another node's client with this id, unless that is 0.
+fn proxy_of(node: &Node, from: &Inbound, client: u64) -> Option<Arc<Client>> {
+    let peer = node
+        .replication()
+        .filter(|_| client != 0)?
+        .peers
+        .find(from.node())?;
+    let writer = Writer {
+        node: peer.index,
+        client,
+    };
+    let address = from.address().to_string();
+    Some(
+        Client::new(
+            writer.id(),
+            address.clone(),
+            address,
+            true,
+            -1,
+            node.now_ms(),
+        )
+        .into(),
+    )
+}
+
+/// Creates the session of a request from the settings that its origin sent.
+fn session_of(node: &Node, client: Arc<Client>, head: &ExecuteHead) -> Session {
+    let mut session = Session::of(Origin {
+        database: head.database,
+        resp: if head.resp3 {
+            RespVersion::Resp3
+        } else {
+            RespVersion::Resp2
+        },
+        no_touch: !head.touch,
+        forwarded: true,
+        internal: true,
+        consistency: Consistency {
+            read: head.read,
+            write: head.write,
+            local_reads: head.local,
+        },
+        ..Origin::new(client)
+    });
+    let operation = node.replication().zip(head.operation.as_ref());
+    session.request.operation = operation.map(|(it, head)| it.received_operation(head));
+    if !head.partitions.is_empty() {
+        let count = node.engine.store().layout().count();
+        session.request.partitions = Some(scatter::from_bits(&head.partitions, count).into());
+        session.request.spared = scatter::spared_from_bits(&head.partitions, count);
+    }
+    session
+}
+
+/// Reads that are being compared with other replicas, and may have to be executed again. A later write to the same
+/// partition must wait for them.
+#[derive(Default)]
+struct Comparing {
+    reads: Vec<(PartitionId, JoinHandle<()>)>,
+}
+
+impl Comparing {
+    async fn wait_for(&mut self, node: &Node, request: &OwnedRequest) {
+        self.reads.retain(|(_, read)| !read.is_finished());
+        if self.reads.is_empty() {
+            return;
+        }
+        let Ok(command) = table::lookup(request.request()) else {
+            return;
+        };
+        if !command.spec.flags.intersects(Flags::WRITE) {
+            return;
+        }
+        let key = command.spec.keys.of(request.request()).next();
+        let partition = key.map(|key| node.engine.store().partition_of(key));
+        let is_before = |read: &mut (PartitionId, JoinHandle<()>)| {
+            partition.is_none_or(|partition| read.0 == partition)
+        };
+        for (_, read) in self.reads.extract_if(.., is_before) {
+            // A read that panicked has no reply. The write is executed all the same.
+            let _ = read.await;
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The threads that serve connections: one single-threaded runtime each.
+
+use std::future::Future;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use crate::lock::Mutex;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+/// Number of task polls after which a busy worker checks its sockets. Sooner would cut its rounds into pieces.
+const EVENT_INTERVAL: u32 = 127;
+/// Time within which a worker answers, unless a task blocks it.
+const ANSWERS_WITHIN: Duration = Duration::from_millis(20);
+/// Highest number of spare workers. Clients stay on their worker, where a later script may block them.
+const SPARES_MAX: usize = 4;
+
+/// The threads that serve connections. Connections are assigned to them in turn and stay there.
+pub struct Workers {
+    workers: Vec<Worker>,
+    next: AtomicUsize,
+    /// Started when all other workers are blocked, and kept for the next time.
+    spares: Mutex<Vec<Worker>>,
+}
+
+/// A thread with a runtime of its own.
+pub struct Worker {
+    handle: Handle,
+    stop: oneshot::Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Workers {
+    /// Starts this many threads.
+    pub fn start(threads: usize) -> io::Result<Self> {
+        let workers = (0..threads.max(1))
+            .map(|number| Worker::start(format!("worker-{number}")))
+            .collect::<io::Result<_>>()?;
+        Ok(Workers {
+            workers,
+            next: AtomicUsize::new(0),
+            spares: Mutex::default(),
+        })
+    }
+
+    /// Returns the number of threads, without spare ones.
+    pub fn count(&self) -> usize {
+        self.workers.len()
+    }
+
+    /// Runs a task on the next thread in turn; if threads may be blocked, on the first that answers.
+    pub async fn spawn(
+        &self,
+        may_be_held_up: bool,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let free = match may_be_held_up {
+            true => self.free_one().await,
+            false => None,
+        };
+        let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.workers.len();
+        let in_turn = &self.workers[turn].handle;
+        free.as_ref().unwrap_or(in_turn).spawn(task);
+    }
+
+    async fn free_one(&self) -> Option<Handle> {
+        let (answer, mut answers) = mpsc::channel(self.workers.len() + SPARES_MAX);
+        for worker in self.workers.iter().chain(self.spares.lock().iter()) {
+            let (answer, handle) = (answer.clone(), worker.handle.clone());
+            // An answer that comes too late is ignored.
+            worker
+                .handle
+                .spawn(async move { drop(answer.try_send(handle)) });
+        }
+        if let Ok(Some(first)) = timeout(ANSWERS_WITHIN, answers.recv()).await {
+            return Some(first);
+        }
+        let mut spares = self.spares.lock();
+        if spares.len() == SPARES_MAX {
+            return None;
+        }
+        match Worker::start(format!("spare-{}", spares.len())) {
+            Ok(worker) => {
+                let handle = worker.handle.clone();
+                spares.push(worker);
+                Some(handle)
+            }
+            Err(error) => {
+                tracing::warn!(%error, "can't start a spare worker while scripts block the others");
+                None
+            }
+        }
+    }
+
+    /// Ends all tasks at their next await point, and then the threads.
+    pub fn stop(self) {
+        let workers = self.workers.into_iter().chain(self.spares.into_inner());
+        let threads: Vec<_> = workers.map(Worker::end).collect();
+        threads.into_iter().for_each(join);
+    }
+}
+
+impl Worker {
+    /// Starts a thread with this name.
+    pub fn start(name: String) -> io::Result<Worker> {
+        Worker::start_with(name, crate::wakeups::become_worker)
+    }
+
+    /// Starts one for the requests of other nodes. It offloads even short scripts, which therefore keep their priority.
+    pub(super) fn start_for_peers(name: String) -> io::Result<Worker> {
+        Worker::start_with(name, || {})
+    }
+
+    fn start_with(name: String, prepare: fn()) -> io::Result<Worker> {
+        let (stop, stopped) = oneshot::channel();
+        let (started, start) = std::sync::mpsc::sync_channel(1);
+        let thread = thread::Builder::new().name(name).spawn(move || {
+            // Created on the new thread: a runtime can't be dropped within another one, and this function may be called
+            // within one.
+            let runtime = Builder::new_current_thread()
+                .enable_all()
+                .event_interval(EVENT_INTERVAL)
+                .build();
+            let runtime = match runtime {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(started.send(Err(error))),
+            };
+            if started.send(Ok(runtime.handle().clone())).is_ok() {
+                prepare();
+                crate::tier::allow_ring();
+                crate::allocator::arena::join();
+                // Also ends when the sender is dropped.
+                let _ = runtime.block_on(stopped);
+            }
+        })?;
+        let handle = start.recv().map_err(io::Error::other)??;
+        Ok(Worker {
+            handle,
+            stop,
+            thread,
+        })
+    }
+
+    /// Returns the worker's runtime.
+    pub fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    /// Ends all tasks at their next await point, and then the thread.
+    pub fn stop(self) {
+        join(self.end());
+    }
+
+    fn end(self) -> JoinHandle<()> {
+        // Fails if the thread has already ended, which is fine.
+        let _ = self.stop.send(());
+        self.thread
+    }
+}
+
+fn join(thread: JoinHandle<()>) {
+    if thread.join().is_err() {
+        tracing::error!("a worker thread panicked");
+    }
+}

@@ -1,0 +1,18 @@
+//! Keys and values in memory, the rules of leader election and replication, and Redis' formats for values.
+//!
+//! It must not know of commands, settings or connections, and it opens no file or socket.
+//!
+//! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
+
+#[doc(hidden)]
+pub mod order;
+#[doc(hidden)]
+pub mod rdb;
+#[doc(hidden)]
+pub mod store;
+
+use coterie_base::{allocator, lock, seams};
+use coterie_disk::{tier, wal};
+
+#[cfg(test)]
+coterie_base::unit_tests!();

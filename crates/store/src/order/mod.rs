@@ -1,0 +1,38 @@
+//! One order of changes for each partition: terms, promises, takeovers. No I/O, no clock, no tasks.
+//!
+//! Each partition has a *leader* among its replicas, for a *term*. Only the leader changes the partition. Its changes are
+//! records in its own log, which the other replicas follow. A change is committed when a majority has it. When the leader
+//! is gone, another replica collects the promises of a majority for a higher term, and goes on from the best copy among
+//! them. This is Viewstamped Replication (Liskov and Cowling, "Viewstamped Replication Revisited", 2012); what differs is
+//! that all partitions of a node share one log and one stream to each peer, and so one acknowledgement.
+//!
+//! | rule | what must hold | where |
+//! | --- | --- | --- |
+//! | R1 | Only the leader of a term writes under it. | [`PartitionCopy::wrote`] |
+//! | R2 | A replica takes in a change only under the term it has promised, and in order. | [`PartitionCopy::take`] |
+//! | R3 | A takeover needs promises from a majority, and goes on from the best copy among them. | [`choose`] |
+//! | R4 | A term begins with a start. Until a majority has it, no client is answered. | [`PartitionCopy::follow`] |
+//! | R5 | A copy counts for a change only while it is in step. | [`PartitionCopy::is_in_step`] |
+//! | R6 | Who hears of a higher term leads no more. | [`PartitionCopy::promise`], [`PartitionCopy::follow`] |
+//! | R7 | A copy that differs is made equal to the leader's, and does not count until it is whole. | [`PartitionCopy::fill`] |
+//! | R8 | A leader answers reads alone only while a majority gives it a lease. | [`leased_until`] |
+//! | R9 | A node promises nothing to others while its lease lasts. | [`Lender::may_promise`] |
+//! | R11 | A copy that may lack what it acknowledged gives no promise that counts. | [`PartitionCopy::set_short`], [`choose`] |
+//! | R12 | While a partition moves, majorities of both sets of replicas are needed. | [`Sets`] |
+//!
+//! `model` checks all but the leases in every order of events, within bounds, and in long random runs; and that it finds what
+//! goes wrong when one of them is broken.
+
+mod choice;
+mod copy;
+pub mod group;
+mod lease;
+#[cfg(test)]
+mod model;
+mod term;
+
+pub use choice::{Choice, NodeSet, Sets, choose, is_hasty};
+pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
+pub use lease::Bitmap;
+pub use lease::{EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, leased_until};
+pub use term::{Position, Term};

@@ -1,0 +1,227 @@
+//! Writes RDB files: a header with the function libraries, the keys, and an end with a tally and a checksum.
+
+use coterie_protocol::DatabaseId;
+use crc::{Digest, Table};
+use serde::{Deserialize, Serialize};
+
+use super::write::{put_number, put_string, put_value};
+use super::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, kinds};
+pub use crate::store::tap::Tally;
+use crate::store::{AccessClock, Entry};
+
+const LIBRARY: u8 = 245;
+const IDLE: u8 = 248;
+const FREQUENCY: u8 = 249;
+const NOTE: u8 = 250;
+const EXPIRY_MS: u8 = 252;
+const DATABASE: u8 = 254;
+const END: u8 = 255;
+
+/// Name of the note that has the [`Tally`]. Servers skip notes that they don't know.
+const TALLY: &str = "coterie-tally";
+/// Name of the note for [`has_ambiguous_streams`].
+const AMBIGUOUS: &str = "coterie-ambiguous-streams";
+
+/// The servers that a file is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum Format {
+    /// Redis from 7.0 on, and Valkey. Fields of hashes have no expiry.
+    #[default]
+    Redis7,
+    /// Redis from 7.4 on.
+    Redis8,
+    /// Valkey from 9.0 on.
+    Valkey9,
+}
+
+impl Tally {
+    /// Reads the tally from the last bytes of a file; `None` if it has none.
+    pub fn read(end: &[u8]) -> Option<Tally> {
+        let rest = &end[memchr::memmem::rfind(end, TALLY.as_bytes())? + TALLY.len()..];
+        let (&length, rest) = rest.split_first()?;
+        let text = str::from_utf8(rest.get(..length.into())?).ok()?;
+        let mut counts = text.split(' ').map(|count| count.parse::<u64>().ok());
+        Some(Tally {
+            keys: counts.next()??,
+            dropped_expiries: counts.next()??,
+            unheard: counts.next()??,
+        })
+    }
+}
+
+/// Reads from the last bytes of a file whether it has a stream that Redis 8.8 and Valkey 9.1 need in another encoding
+/// than earlier versions.
+pub fn has_ambiguous_streams(end: &[u8]) -> bool {
+    let mut note = Vec::new();
+    put_note(AMBIGUOUS, "yes", &mut note);
+    memchr::memmem::find(end, &note).is_some()
+}
+
+/// How keys are written.
+#[derive(Clone, Copy)]
+pub struct Style {
+    /// The servers that they are for.
+    pub format: Format,
+    /// Reads the hints for eviction.
+    pub access: AccessClock,
+    /// Keys and fields that have expired at this time are left out, Unix milliseconds.
+    pub now_ms: u64,
+}
+
+type Field = (Vec<u8>, Vec<u8>, Option<u64>);
+
+impl Style {
+    /// Appends a key with its expiry, its hint for eviction and its value.
+    pub fn put_key(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) {
+        self.put_key_with(entry, Backlen::Padded, tally, out);
+    }
+
+    /// Appends a key's expiry and its hint for eviction. Returns `false` if the key is left out.
+    pub(super) fn put_head(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool {
+        if entry.is_expired(self.now_ms) || entry.is_lapsed(self.now_ms) {
+            return false;
+        }
+        tally.keys += 1;
+        if let Some(at) = entry.expire_at() {
+            out.push(EXPIRY_MS);
+            out.extend_from_slice(&at.to_le_bytes());
+        }
+        if self.access.counts_uses() {
+            out.extend_from_slice(&[FREQUENCY, self.access.frequency(entry.access()) as u8]);
+        } else {
+            out.push(IDLE);
+            put_number(self.access.idle_seconds(entry.access()).into(), out);
+        }
+        true
+    }
+
+    pub(crate) fn put_key_with(
+        &self,
+        entry: &Entry,
+        backlen: Backlen,
+        tally: &mut Tally,
+        out: &mut Vec<u8>,
+    ) {
+        if !self.put_head(entry, tally, out) {
+            return;
+        }
+        let start = out.len();
+        match entry.next_lapse() {
+            Some(_) => tally.dropped_expiries += put_expiring(entry, self.format, self.now_ms, out),
+            None => put_value(entry, false, backlen, out),
+        }
+        // The name goes between the type and the value.
+        let value_end = out.len();
+        put_string(entry.key(), out);
+        let name_bytes = out.len() - value_end;
+        out[start + 1..].rotate_right(name_bytes);
+    }
+}
+
+/// Appends the type and the value of a hash with fields that expire. Returns how many expiries the format has no room for.
+pub(super) fn put_expiring(entry: &Entry, format: Format, now_ms: u64, out: &mut Vec<u8>) -> u64 {
+    let mut fields: Vec<Field> = Vec::new();
+    entry.for_each_element(|field, value, until| {
+        if until.is_none_or(|at| at >= now_ms) {
+            let until = until.map(|at| at.min(FIELD_EXPIRY_MAX));
+            fields.push((field.to_vec(), value.to_vec(), until));
+        }
+    });
+    let earliest = fields.iter().filter_map(|field| field.2).min();
+    let (format, earliest) = earliest.map_or((Format::Redis7, 0), |at| (format, at));
+    match format {
+        Format::Redis7 => out.push(kinds::HASH),
+        Format::Redis8 => {
+            out.push(kinds::HASH_UNTIL);
+            out.extend_from_slice(&earliest.to_le_bytes());
+        }
+        Format::Valkey9 => out.push(kinds::VALKEY_HASH_UNTIL),
+    }
+    put_number(fields.len() as u64, out);
+    let mut dropped = 0;
+    for (field, value, until) in fields {
+        if format == Format::Redis8 {
+            put_number(until.map_or(0, |at| at - earliest + 1), out);
+        }
+        put_string(&field, out);
+        put_string(&value, out);
+        match format {
+            Format::Redis7 => dropped += u64::from(until.is_some()),
+            Format::Redis8 => {}
+            Format::Valkey9 => out.extend_from_slice(&until.unwrap_or(u64::MAX).to_le_bytes()),
+        }
+    }
+    dropped
+}
+
+/// Appends that the next keys are of this database. A file may come back to a database any number of times.
+pub fn put_database(database: DatabaseId, out: &mut Vec<u8>) {
+    out.push(DATABASE);
+    put_number(database.0.into(), out);
+}
+
+fn put_note(name: &str, text: &str, out: &mut Vec<u8>) {
+    out.push(NOTE);
+    for part in [name, text] {
+        put_number(part.len() as u64, out);
+        out.extend_from_slice(part.as_bytes());
+    }
+}
+
+/// A file that is written piece by piece.
+pub struct Envelope {
+    checksum: Digest<'static, u64, Table<16>>,
+    tally: Tally,
+    /// See [`has_ambiguous_streams`].
+    pub has_ambiguous_streams: bool,
+}
+
+impl Envelope {
+    /// Begins a file with the code of some libraries. Also returns its first bytes.
+    pub fn begin<'c>(
+        format: Format,
+        now_ms: u64,
+        libraries: impl Iterator<Item = &'c [u8]>,
+    ) -> (Envelope, Vec<u8>) {
+        let mut out = match format {
+            Format::Redis7 => b"REDIS0010".to_vec(),
+            Format::Redis8 => b"REDIS0012".to_vec(),
+            Format::Valkey9 => b"VALKEY080".to_vec(),
+        };
+        put_note("ctime", &(now_ms / 1000).to_string(), &mut out);
+        for code in libraries {
+            out.push(LIBRARY);
+            put_string(code, &mut out);
+        }
+        let mut envelope = Envelope {
+            checksum: CHECKSUM.digest(),
+            tally: Tally::default(),
+            has_ambiguous_streams: false,
+        };
+        envelope.add(&out, Tally::default());
+        (envelope, out)
+    }
+
+    /// Notes the next piece of the file.
+    pub fn add(&mut self, piece: &[u8], tally: Tally) {
+        self.checksum.update(piece);
+        self.tally.add(tally);
+    }
+
+    /// Returns the last bytes of the file, and its tally.
+    pub fn end(mut self) -> (Vec<u8>, Tally) {
+        let (mut out, tally) = (Vec::new(), self.tally);
+        let text = format!(
+            "{} {} {}",
+            tally.keys, tally.dropped_expiries, tally.unheard
+        );
+        if self.has_ambiguous_streams {
+            put_note(AMBIGUOUS, "yes", &mut out);
+        }
+        put_note(TALLY, &text, &mut out);
+        out.push(END);
+        self.checksum.update(&out);
+        out.extend_from_slice(&self.checksum.finalize().to_le_bytes());
+        (out, tally)
+    }
+}

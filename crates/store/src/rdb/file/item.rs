@@ -1,0 +1,119 @@
+//! The items of an RDB file.
+
+use std::borrow::Cow;
+
+use super::error::{FileError, Problem};
+use crate::rdb::reader::Reader;
+use crate::rdb::{
+    BYTES_MAX, CHECKSUM, Dialect, FOOTER_BYTES, VALKEY_VERSION, VERSION, Value, collections, kinds,
+};
+
+/// An item. It borrows from the bytes that were read.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Item<'a> {
+    /// A key with its value.
+    Key(Key<'a>),
+    /// The code of a library of functions, as `FUNCTION LOAD` takes it.
+    Library(Cow<'a, [u8]>),
+    /// A fact about the file or its server, such as `redis-ver`, `repl-stream-db`, or `lua` with a script.
+    Aux {
+        /// Name of the field.
+        name: Cow<'a, [u8]>,
+        /// Its value; numbers are text.
+        value: Cow<'a, [u8]>,
+    },
+    /// A key of a type that does not exist here: a module's, or an array of Redis 8.8.
+    Foreign {
+        /// Number of the key's database.
+        database: u64,
+        /// Name of the key.
+        name: Cow<'a, [u8]>,
+        /// The nine characters that name a module's type, such as `ReJSON-RL`, or `array`.
+        kind: String,
+    },
+    /// Data of the named module that is no value: its own state, or what it attaches to the next key.
+    ModuleData(String),
+    /// The end of the file. Its checksum is right, or it has none.
+    End,
+}
+
+/// A key. Its value has been measured, but not yet checked.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Key<'a> {
+    /// Number of its database.
+    pub database: u64,
+    /// Its name.
+    pub name: Cow<'a, [u8]>,
+    /// Its expiry in Unix milliseconds, which may have passed; at least 1.
+    pub expires_at_ms: Option<u64>,
+    /// Time since its last use, from a server that evicts by that.
+    pub idle_seconds: Option<u64>,
+    /// Logarithmic count of its uses, from a server that evicts by that.
+    pub frequency: Option<u8>,
+    /// Offset of its record in the file.
+    pub offset: u64,
+    /// Number of keys that the file announces for its database, rightly or not; 0 if it does not.
+    pub announced: u64,
+    /// If this is a part of a long list or stream, the number of elements in the parts before it.
+    pub preceding: Option<u64>,
+    pub(super) kind: u8,
+    pub(super) dialect: Dialect,
+    pub(super) encoded: Cow<'a, [u8]>,
+}
+
+impl<'a> Key<'a> {
+    /// Returns 0, unless this continues a list or stream that is [read in parts](super::FileReader::in_parts). It then
+    /// has to be appended to that many elements, as by `COTERIE.BACKUP APPEND`.
+    pub fn elements_before(&self) -> u64 {
+        self.preceding.unwrap_or(0)
+    }
+
+    /// Decodes the value.
+    ///
+    /// # Errors
+    /// The value is malformed or too large.
+    pub fn value(&self) -> Result<Value, FileError> {
+        let mut reader = Reader::new(&self.encoded, BYTES_MAX);
+        let value = collections::decode_as(&mut reader, self.kind, self.dialect);
+        value.map_err(|error| self.error(error.into()))
+    }
+
+    /// Returns the value if it is an intact string, without a copy where the file has it as it is.
+    pub fn string(&self) -> Option<Cow<'a, [u8]>> {
+        let Cow::Borrowed(encoded) = self.encoded else {
+            return None;
+        };
+        let mut reader = Reader::new(encoded, BYTES_MAX);
+        (self.kind == kinds::STRING).then(|| reader.string().ok())?
+    }
+
+    /// Returns the value as Coterie's `RESTORE` takes it.
+    pub fn payload(&self) -> Vec<u8> {
+        let version = match self.dialect {
+            Dialect::Redis => VERSION,
+            Dialect::Valkey => VALKEY_VERSION,
+        };
+        let mut payload = Vec::with_capacity(1 + self.encoded.len() + FOOTER_BYTES);
+        payload.push(self.kind);
+        payload.extend_from_slice(&self.encoded);
+        payload.extend_from_slice(&version.to_le_bytes());
+        let checksum = CHECKSUM.checksum(&payload);
+        payload.extend_from_slice(&checksum.to_le_bytes());
+        payload
+    }
+
+    pub(super) fn error(&self, problem: Problem) -> FileError {
+        FileError {
+            offset: self.offset,
+            key: Some((self.database, self.name.to_vec())),
+            problem,
+        }
+    }
+}
+
+/// Spells the name in the upper bits of a module's id, six bits for each character.
+pub(super) fn module_name(id: u64, characters: u32) -> String {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let character = |place| char::from(ALPHABET[(id >> (64 - 6 * place)) as usize & 63]);
+    (1..=characters).map(character).collect()
+}

@@ -1,0 +1,319 @@
+//! Reads an RDB file of Redis or Valkey as a stream of items, from bytes that arrive in pieces of any size.
+//!
+//! A file is a header, records, and a checksum. The caller keeps the bytes of a record until it is whole, so items
+//! borrow from them, and bytes behind the file's end stay the caller's. Each byte is looked at a fixed number of times.
+
+mod error;
+mod item;
+mod layout;
+mod long;
+mod piece;
+mod walk;
+
+use std::borrow::Cow;
+
+use crc::{Digest, Table};
+
+use super::reader::{Read, Reader};
+use super::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, collections, kinds};
+use item::module_name;
+use layout::opcodes;
+use long::Long;
+use walk::{Stop, Walk};
+
+pub use error::{FileError, Problem};
+pub use item::{Item, Key};
+pub use piece::Piece;
+
+const HEADER_BYTES: usize = 9;
+const REDIS_VERSION_MAX: u16 = 14;
+const VALKEY_VERSION_MAX: u16 = 80;
+/// First version whose files end with a checksum.
+const CHECKSUM_VERSION: u16 = 5;
+
+/// Tells whether a file that begins with these bytes claims to be an RDB file.
+pub fn has_signature(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"REDIS") || bytes.starts_with(b"VALKEY")
+}
+
+/// Facts about the next key, which have records of their own.
+#[derive(Default)]
+struct Hints {
+    expires_at_ms: Option<u64>,
+    idle_seconds: Option<u64>,
+    frequency: Option<u8>,
+}
+
+/// Reader of one file.
+pub struct FileReader {
+    /// 0 until the header has been read.
+    version: u16,
+    dialect: Dialect,
+    offset: u64,
+    checksum: Digest<'static, u64, Table<16>>,
+    database: u64,
+    /// Number of keys that the file announces for that database.
+    announced: u64,
+    hints: Hints,
+    walk: Walk,
+    is_in_parts: bool,
+    long: Option<Long>,
+    has_ended: bool,
+}
+
+impl Default for FileReader {
+    fn default() -> Self {
+        FileReader {
+            version: 0,
+            dialect: Dialect::Redis,
+            offset: 0,
+            checksum: CHECKSUM.digest(),
+            database: 0,
+            announced: 0,
+            hints: Hints::default(),
+            walk: Walk::default(),
+            is_in_parts: false,
+            long: None,
+            has_ended: false,
+        }
+    }
+}
+
+impl FileReader {
+    /// Creates a reader that, if `is_in_parts`, returns a long list or stream as consecutive keys with the same name.
+    /// [`Key::elements_before`] tells them apart.
+    pub fn in_parts(is_in_parts: bool) -> Self {
+        FileReader {
+            is_in_parts,
+            ..FileReader::default()
+        }
+    }
+
+    /// Returns the number of bytes that have been used.
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Reads the next item. Returns how many of the bytes are used, with or without an item; the next call has to get
+    /// those behind them. Without an item, it needs more. After [`Item::End`], nothing more is used.
+    ///
+    /// # Errors
+    /// The file is damaged or too new. The reader is of no further use then.
+    pub fn read<'a>(&mut self, bytes: &'a [u8]) -> Result<(usize, Option<Item<'a>>), FileError> {
+        if self.has_ended {
+            return Ok((0, Some(Item::End)));
+        }
+        let mut used = 0;
+        loop {
+            let rest = &bytes[used..];
+            match self.record(rest) {
+                Err(Problem::Truncated) => return Ok((used, None)),
+                Err(problem) => return Err(self.error(rest, problem)),
+                Ok((length, item)) => {
+                    self.checksum.update(&rest[..length]);
+                    self.offset += length as u64;
+                    used += length;
+                    if item.is_some() {
+                        return Ok((used, item));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reads all whole records. Returns the number of their bytes, and their items.
+    pub fn read_all<'a>(&mut self, bytes: &'a [u8]) -> Result<(usize, Vec<Item<'a>>), FileError> {
+        let (mut used, mut items) = (0, Vec::new());
+        while !matches!(items.last(), Some(Item::End)) {
+            let (length, item) = self.read(&bytes[used..])?;
+            used += length;
+            match item {
+                Some(item) => items.push(item),
+                None => break,
+            }
+        }
+        Ok((used, items))
+    }
+
+    /// Returns the error for a file that has no more bytes than the `unused` ones, although its end has not been read.
+    pub fn truncated(&self, unused: &[u8]) -> FileError {
+        self.error(unused, Problem::Truncated)
+    }
+
+    fn error(&self, record: &[u8], problem: Problem) -> FileError {
+        if let Some(long) = &self.long {
+            return long.key.error(problem);
+        }
+        let mut reader = Reader::new(record, BYTES_MAX);
+        let is_key = self.version > 0 && reader.byte().is_ok_and(|first| first <= layout::ARRAY);
+        let name = is_key.then(|| reader.string().ok()).flatten();
+        FileError {
+            offset: self.offset,
+            key: name.map(|name| (self.database, name.into_owned())),
+            problem,
+        }
+    }
+
+    /// Reads the header or one record. Returns its length, and its item if it is one.
+    fn record<'a>(&mut self, bytes: &'a [u8]) -> Result<(usize, Option<Item<'a>>), Problem> {
+        if self.version == 0 {
+            let header = bytes.first_chunk().ok_or(Problem::Truncated)?;
+            (self.dialect, self.version) = version(header)?;
+            return Ok((HEADER_BYTES, None));
+        }
+        let first = *bytes.first().ok_or(Problem::Truncated)?;
+        if !self.walk.is_under_way() {
+            let parts = layout::of_record(first, self.dialect, self.version >= CHECKSUM_VERSION);
+            let nodes_max = long::nodes_per_part(first).filter(|_| self.is_in_parts);
+            self.walk
+                .begin(parts.ok_or(Problem::UnknownType(first))?, nodes_max);
+        }
+        let (length, nodes_left) = self.walk.finish(bytes).map_err(|stop| match stop {
+            Stop::Short => Problem::Truncated,
+            Stop::Malformed => Problem::Malformed,
+            Stop::TooLarge => Problem::TooLarge,
+        })?;
+        if nodes_left > 0 || self.long.is_some() {
+            return Ok((length, self.part(&bytes[..length], nodes_left)?));
+        }
+        let body = &bytes[1..length];
+        let item = match first {
+            opcodes::END => Some(self.end(body)?),
+            _ => self.item(first, Reader::new(body, BYTES_MAX))?,
+        };
+        Ok((length, item))
+    }
+
+    /// Reads a part of a long list or stream.
+    fn part(&mut self, bytes: &[u8], nodes_left: u64) -> Read<Option<Item<'static>>> {
+        let mut body = Reader::new(bytes, BYTES_MAX);
+        let long = match self.long.take() {
+            Some(long) => long,
+            None => {
+                let hints = std::mem::take(&mut self.hints);
+                let key = self.key_of(hints, body.byte()?, body.string()?, &[]);
+                Long::new(key, body.number()?)
+            }
+        };
+        let long = self.long.insert(long);
+        long.key.offset = self.offset;
+        let part = long.part(body.rest(), nodes_left)?;
+        if nodes_left == 0 {
+            self.long = None;
+        }
+        Ok(part.map(Item::Key))
+    }
+
+    fn end(&mut self, stored: &[u8]) -> Result<Item<'static>, Problem> {
+        let stored = stored.try_into().map_or(0, u64::from_le_bytes);
+        let mut checksum = self.checksum.clone();
+        checksum.update(&[opcodes::END]);
+        let computed = checksum.finalize();
+        // `rdbchecksum no` writes 0.
+        if stored != 0 && stored != computed {
+            return Err(Problem::Checksum { stored, computed });
+        }
+        self.has_ended = true;
+        Ok(Item::End)
+    }
+
+    fn item<'a>(&mut self, first: u8, mut body: Reader<'a>) -> Read<Option<Item<'a>>> {
+        let expiry = |ms: i64| Some(ms.max(1) as u64);
+        match first {
+            opcodes::SELECT => (self.database, self.announced) = (body.number()?, 0),
+            opcodes::SIZES => self.announced = body.number()?,
+            opcodes::IDLE => self.hints.idle_seconds = Some(body.number()?),
+            opcodes::FREQUENCY => self.hints.frequency = Some(body.byte()?),
+            opcodes::EXPIRY_MS => {
+                self.hints.expires_at_ms = expiry(i64::from_le_bytes(body.array()?));
+            }
+            opcodes::EXPIRY_SECONDS => {
+                let seconds = i32::from_le_bytes(body.array()?);
+                self.hints.expires_at_ms = expiry(i64::from(seconds) * 1000);
+            }
+            opcodes::LIBRARY => return Ok(Some(Item::Library(body.string()?))),
+            opcodes::AUX => {
+                let (name, value) = (body.string()?, body.string()?);
+                return Ok(Some(Item::Aux { name, value }));
+            }
+            opcodes::MODULE_AUX => {
+                return Ok(Some(Item::ModuleData(module_name(body.number()?, 9))));
+            }
+            opcodes::METADATA_OR_IMPORT if self.dialect == Dialect::Redis => {
+                body.number()?;
+                let class = u64::from(u32::from_le_bytes(body.array()?));
+                return Ok(Some(Item::ModuleData(module_name(class << 32, 4))));
+            }
+            opcodes::METADATA_OR_IMPORT | opcodes::SLOT_INFO => {}
+            kind => return self.key(kind, body),
+        }
+        Ok(None)
+    }
+
+    fn key<'a>(&mut self, kind: u8, mut body: Reader<'a>) -> Read<Option<Item<'a>>> {
+        let hints = std::mem::take(&mut self.hints);
+        let (database, name) = (self.database, body.string()?);
+        if matches!(kind, kinds::MODULE | layout::ARRAY) {
+            let kind = match kind {
+                kinds::MODULE => module_name(body.number()?, 9),
+                _ => "array".to_owned(),
+            };
+            return Ok(Some(Item::Foreign {
+                database,
+                name,
+                kind,
+            }));
+        }
+        // Old servers could save collections without elements, which Redis passes over, too.
+        if kind != kinds::STRING && is_empty(kind, self.dialect, body.rest()) {
+            return Ok(None);
+        }
+        Ok(Some(Item::Key(self.key_of(hints, kind, name, body.rest()))))
+    }
+
+    fn key_of<'a>(
+        &self,
+        hints: Hints,
+        kind: u8,
+        name: Cow<'a, [u8]>,
+        encoded: &'a [u8],
+    ) -> Key<'a> {
+        Key {
+            database: self.database,
+            name,
+            expires_at_ms: hints.expires_at_ms,
+            idle_seconds: hints.idle_seconds,
+            frequency: hints.frequency,
+            offset: self.offset,
+            announced: self.announced,
+            kind,
+            dialect: self.dialect,
+            preceding: None,
+            encoded: Cow::Borrowed(encoded),
+        }
+    }
+}
+
+/// Tells whether a collection has no elements.
+fn is_empty(kind: u8, dialect: Dialect, encoded: &[u8]) -> bool {
+    let decode = || collections::decode_as(&mut Reader::new(encoded, BYTES_MAX), kind, dialect);
+    // Packed encodings then end right behind their count, which spares nearly all others the decoding.
+    encoded == [0] || (encoded.ends_with(&[0, 0xff]) && decode() == Err(DecodeError::Empty))
+}
+
+fn version(header: &[u8; HEADER_BYTES]) -> Result<(Dialect, u16), Problem> {
+    let (dialect, digits, newest) = match header.strip_prefix(b"VALKEY") {
+        Some(digits) => (Dialect::Valkey, Some(digits), VALKEY_VERSION_MAX),
+        None => (
+            Dialect::Redis,
+            header.strip_prefix(b"REDIS"),
+            REDIS_VERSION_MAX,
+        ),
+    };
+    let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+    match version {
+        None | Some(0) => Err(Problem::NotRdb),
+        Some(version) if version > newest => Err(Problem::Version(version)),
+        Some(version) => Ok((dialect, version)),
+    }
+}

@@ -1,0 +1,201 @@
+//! Entries that are copied under a lock, and whose cold values are read after it. No stub is loaded or promoted by that.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+
+use coterie_protocol::{DatabaseId, PartitionId};
+
+use super::{ColdError, Wait};
+use crate::store::{Entry, Partition, PartitionGuard, Store, View};
+use crate::tier::{FilePin, Loaded};
+
+/// Number of values that are read concurrently, and the size at which a batch has no more.
+const BATCH_KEYS: usize = 64;
+const BATCH_BYTES: usize = 1 << 20;
+/// Length to which a key is cut in a message.
+const SHOWN_BYTES: usize = 128;
+
+/// A key whose value can't be read.
+#[derive(Debug, thiserror::Error)]
+#[error("key \"{key}\" of database {database}: {error}")]
+pub struct UnreadableKey {
+    key: String,
+    database: u16,
+    error: ColdError,
+}
+
+impl UnreadableKey {
+    /// Returns whether another read would fail too.
+    pub fn is_damaged(&self) -> bool {
+        self.error == ColdError::Damaged
+    }
+
+    pub fn new(database: DatabaseId, key: &[u8], error: ColdError) -> Self {
+        let key = key[..key.len().min(SHOWN_BYTES)].escape_ascii().to_string();
+        UnreadableKey {
+            key,
+            database: database.0,
+            error,
+        }
+    }
+}
+
+impl Entry {
+    /// Whether some of its value is on disk or compressed, so that a [`Pinned`] copy is cheap.
+    pub(crate) fn has_cold_parts(&self) -> bool {
+        self.is_stub() || self.has_cold_shelves()
+    }
+}
+
+/// A copy of an entry, which keeps the files with its value from being deleted.
+pub struct Pinned {
+    database: DatabaseId,
+    entry: Entry,
+    /// Cold shelves keep their files themselves.
+    file: Option<FilePin>,
+}
+
+impl Clone for Pinned {
+    fn clone(&self) -> Self {
+        Pinned {
+            database: self.database,
+            entry: self.entry.duplicate(),
+            file: self.file.clone(),
+        }
+    }
+}
+
+impl Pinned {
+    /// Its memory in bytes, besides the blocks that it shares with the key.
+    pub fn bytes(&self) -> usize {
+        let stub = Some(&self.entry).filter(|it| it.is_stub());
+        size_of::<Pinned>() + stub.map_or(self.entry.key().len(), Entry::allocated_bytes)
+    }
+}
+
+impl Partition {
+    pub fn pin(&self, database: DatabaseId, entry: &Entry) -> Pinned {
+        let file = entry
+            .cold_address()
+            .and_then(|it| self.source()?.pin(it.file));
+        let mut entry = entry.duplicate();
+        if entry.loaded().is_some() {
+            entry.edit_stub(|stub| stub.loaded = None);
+        }
+        Pinned {
+            database,
+            entry,
+            file,
+        }
+    }
+}
+
+/// Pinned entries that are read in order, a batch at a time.
+#[derive(Default)]
+pub struct PinnedQueue {
+    entries: VecDeque<Pinned>,
+    /// Number of the first entries that belong to the present batch, and their values.
+    batch: (usize, Vec<Loaded>),
+    bytes: usize,
+}
+
+impl PinnedQueue {
+    pub fn push(&mut self, pinned: Pinned) {
+        self.bytes += pinned.bytes();
+        self.entries.push_back(pinned);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Memory of the entries, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the next entry. It is no stub, but may have cold shelves. Blocks.
+    pub fn read(&mut self, store: &Store) -> Result<Option<(DatabaseId, Entry)>, UnreadableKey> {
+        let source = store.cold.source.get().map(|it| &**it);
+        if self.batch.0 == 0 && !self.is_empty() {
+            self.batch.1.clear();
+            let (mut addresses, mut bytes) = (Vec::new(), 0);
+            for Pinned { entry, .. } in self.entries.iter().take(BATCH_KEYS) {
+                self.batch.0 += 1;
+                addresses.extend(entry.missing());
+                bytes += entry.value_bytes();
+                if bytes >= BATCH_BYTES {
+                    break;
+                }
+            }
+            self.batch.1 = source.map_or_else(Vec::new, |it| it.preload(&addresses));
+        }
+        let Some(pinned) = self.entries.pop_front() else {
+            self.batch.1.clear();
+            return Ok(None);
+        };
+        self.batch.0 -= 1;
+        self.bytes -= pinned.bytes();
+        let (database, entry) = (pinned.database, pinned.entry);
+        if !entry.is_stub() {
+            return Ok(Some((database, entry)));
+        }
+        match entry.to_resident(source, store.seed(), Wait::Block) {
+            Ok(resident) => Ok(Some((database, resident))),
+            Err(error) => Err(UnreadableKey::new(database, entry.key(), error)),
+        }
+    }
+}
+
+impl Store {
+    /// Visits the entries of a partition, also expired ones, until `visit` fails. The partition is locked in slices, and not
+    /// while an entry with a cold value is read or visited. Blocks.
+    ///
+    /// # Errors
+    /// A value on disk can't be read.
+    pub fn visit_entries<E>(
+        &self,
+        id: PartitionId,
+        visit: &mut dyn FnMut(DatabaseId, &Entry) -> Result<(), E>,
+    ) -> io::Result<Result<(), E>> {
+        let mut databases = BTreeSet::new();
+        self.look_at_all(id, &mut |half| databases.extend(half.databases()));
+        for database in databases {
+            if let Err(error) =
+                self.visit_database(database, &|| self.lock_for(id, database), visit)?
+            {
+                return Ok(Err(error));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// The same for one database, in the half of a partition that `lock` shows.
+    pub fn visit_database<'s, E>(
+        &'s self,
+        database: DatabaseId,
+        lock: &dyn Fn() -> PartitionGuard<'s>,
+        visit: &mut dyn FnMut(DatabaseId, &Entry) -> Result<(), E>,
+    ) -> io::Result<Result<(), E>> {
+        let (mut position, mut cold, mut outcome) = (Some(0), PinnedQueue::default(), Ok(()));
+        while let Some(from) = position.filter(|_| outcome.is_ok()) {
+            let (partition, mut count) = (lock(), 0);
+            position = partition.scan_entries(database, from, |entry| {
+                if entry.has_cold_parts() {
+                    cold.push(partition.pin(database, entry));
+                } else if outcome.is_ok() {
+                    outcome = visit(database, entry);
+                }
+                count += 1;
+                count >= BATCH_KEYS
+            });
+            drop(partition);
+            while outcome.is_ok()
+                && let Some((_, entry)) = cold.read(self).map_err(io::Error::other)?
+            {
+                outcome = visit(database, &entry);
+            }
+        }
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,235 @@
+//! Index of a stream's consumer groups, derived from its attributes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coterie_protocol::Version;
+
+use super::producers::Producers;
+use super::stream::{Attribute, ConsumerState, GroupState, PendingState, StreamId};
+use crate::allocator::size_class;
+
+/// Approximate overhead of a tree per element, in bytes.
+const NODE_SHARE: usize = 16;
+
+/// All consumer groups of a stream.
+#[derive(Default)]
+pub struct Groups {
+    groups: BTreeMap<Box<[u8]>, Group>,
+    pub(super) producers: Producers,
+    /// Two versions of the stream between which only consumers were seen. Losing them can only abort a transaction.
+    pub(super) only_polled: (Version, Version),
+    bytes: usize,
+}
+
+/// A consumer group.
+#[derive(Default)]
+pub struct Group {
+    /// `None` if only its consumers or pending entries have arrived yet; clients do not see the group then.
+    state: Option<GroupState>,
+    pending: BTreeMap<StreamId, Pending>,
+    consumers: BTreeMap<Box<[u8]>, Consumer>,
+}
+
+/// An entry that was delivered but not acknowledged.
+pub struct Pending {
+    consumer: Box<[u8]>,
+    /// Time of the last delivery, Unix milliseconds.
+    pub delivered_ms: u64,
+    /// Number of deliveries.
+    pub deliveries: u64,
+}
+
+/// A consumer of a group.
+#[derive(Default)]
+pub struct Consumer {
+    /// `None` if only pending entries of the consumer have arrived yet.
+    state: Option<ConsumerState>,
+    pending: BTreeSet<StreamId>,
+}
+
+impl Pending {
+    /// Name of the consumer that the entry was delivered to.
+    pub fn consumer(&self) -> &[u8] {
+        &self.consumer
+    }
+}
+
+impl Consumer {
+    /// When the consumer was last seen and active.
+    pub fn state(&self) -> ConsumerState {
+        self.state.unwrap_or_default()
+    }
+
+    /// IDs of the entries that the consumer has not acknowledged, in order.
+    pub fn pending(&self) -> &BTreeSet<StreamId> {
+        &self.pending
+    }
+
+    fn is_unknown(&self) -> bool {
+        self.state.is_none() && self.pending.is_empty()
+    }
+}
+
+impl Group {
+    /// The group's position in the stream.
+    pub fn state(&self) -> GroupState {
+        self.state.unwrap_or_default()
+    }
+
+    /// All entries that are not acknowledged, in order of their IDs.
+    pub fn pending(&self) -> &BTreeMap<StreamId, Pending> {
+        &self.pending
+    }
+
+    /// The group's consumers, in order of their names.
+    pub fn consumers(&self) -> impl Iterator<Item = (&[u8], &Consumer)> {
+        let all = self.consumers.iter();
+        all.filter(|(_, consumer)| consumer.state.is_some())
+            .map(|(name, consumer)| (&**name, consumer))
+    }
+
+    /// The consumer with a name.
+    pub fn consumer(&self, name: &[u8]) -> Option<&Consumer> {
+        let found = self.consumers.get(name);
+        found.filter(|consumer| consumer.state.is_some())
+    }
+
+    /// Names of all attributes of the group, which are deleted when it is destroyed. `group` is its name.
+    pub fn attributes(&self, group: &[u8]) -> Vec<Vec<u8>> {
+        let consumers = self.consumers.iter();
+        let of_consumers = consumers
+            .filter(|(_, consumer)| consumer.state.is_some())
+            .map(|(name, _)| Attribute::Consumer(group, name).encode());
+        let pending = self.pending.keys();
+        let of_pending = pending.map(|id| Attribute::Pending(group, *id).encode());
+        let own = std::iter::once(Attribute::Group(group).encode());
+        own.chain(of_consumers).chain(of_pending).collect()
+    }
+
+    fn is_unknown(&self) -> bool {
+        self.state.is_none() && self.pending.is_empty() && self.consumers.is_empty()
+    }
+}
+
+fn bytes_of<T>(name: usize) -> usize {
+    size_of::<T>() + NODE_SHARE + size_of::<Box<[u8]>>() + size_class(name)
+}
+
+fn bytes_of_pending(consumer: usize) -> usize {
+    bytes_of::<Pending>(consumer) + 2 * size_of::<StreamId>() + NODE_SHARE
+}
+
+impl Groups {
+    /// The groups that are visible to clients, in order of their names.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &Group)> {
+        let all = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.state.is_some());
+        all.map(|(name, group)| (&**name, group))
+    }
+
+    /// The group with a name, if it is visible to clients.
+    pub fn get(&self, name: &[u8]) -> Option<&Group> {
+        self.groups.get(name).filter(|group| group.state.is_some())
+    }
+
+    /// Updates the index for a new attribute. The old one must have been removed first. Invalid attributes are
+    /// ignored.
+    pub fn set(&mut self, name: &[u8], value: &[u8]) {
+        match Attribute::decode(name) {
+            Some(Attribute::Group(group)) => {
+                self.group(group).state = GroupState::decode(value);
+            }
+            Some(Attribute::Consumer(group, consumer)) => {
+                let state = ConsumerState::decode(value);
+                self.consumer(group, consumer).state = state;
+            }
+            Some(Attribute::Pending(group, id)) => {
+                let Some(state) = PendingState::decode(value) else {
+                    return;
+                };
+                let consumer = state.consumer;
+                self.consumer(group, consumer).pending.insert(id);
+                let pending = Pending {
+                    consumer: consumer.into(),
+                    delivered_ms: state.delivered_ms,
+                    deliveries: state.deliveries,
+                };
+                self.bytes += bytes_of_pending(consumer.len());
+                self.group(group).pending.insert(id, pending);
+            }
+            Some(Attribute::Mark) => {}
+            None => self.producers.set(name, value),
+        }
+        self.forget_unknown(name);
+    }
+
+    /// Updates the index for a removed attribute.
+    pub fn remove(&mut self, name: &[u8]) {
+        match Attribute::decode(name) {
+            Some(Attribute::Group(group)) => self.group(group).state = None,
+            Some(Attribute::Consumer(group, consumer)) => {
+                self.consumer(group, consumer).state = None;
+            }
+            Some(Attribute::Pending(group, id)) => {
+                if let Some(pending) = self.group(group).pending.remove(&id) {
+                    self.bytes -= bytes_of_pending(pending.consumer.len());
+                    let consumer = self.consumer(group, &pending.consumer);
+                    consumer.pending.remove(&id);
+                    if consumer.is_unknown() {
+                        self.forget_consumer(group, &pending.consumer);
+                    }
+                }
+            }
+            Some(Attribute::Mark) => {}
+            None => self.producers.remove(name),
+        }
+        self.forget_unknown(name);
+    }
+
+    fn group(&mut self, name: &[u8]) -> &mut Group {
+        if !self.groups.contains_key(name) {
+            self.bytes += bytes_of::<Group>(name.len());
+            self.groups.insert(name.into(), Group::default());
+        }
+        self.groups.entry(name.into()).or_default()
+    }
+
+    fn consumer(&mut self, group: &[u8], name: &[u8]) -> &mut Consumer {
+        if !self.group(group).consumers.contains_key(name) {
+            self.bytes += bytes_of::<Consumer>(name.len());
+        }
+        let consumers = &mut self.group(group).consumers;
+        consumers.entry(name.into()).or_default()
+    }
+
+    fn forget_consumer(&mut self, group: &[u8], name: &[u8]) {
+        let consumers = &mut self.group(group).consumers;
+        if consumers.get(name).is_some_and(Consumer::is_unknown) {
+            consumers.remove(name);
+            self.bytes -= bytes_of::<Consumer>(name.len());
+        }
+    }
+
+    /// Removes the consumer and the group that an attribute belongs to, if nothing else of them is left.
+    fn forget_unknown(&mut self, name: &[u8]) {
+        let group = match Attribute::decode(name) {
+            Some(Attribute::Consumer(group, consumer)) => {
+                self.forget_consumer(group, consumer);
+                group
+            }
+            Some(Attribute::Group(group) | Attribute::Pending(group, _)) => group,
+            Some(Attribute::Mark) | None => return,
+        };
+        if self.groups.get(group).is_some_and(Group::is_unknown) {
+            self.groups.remove(group);
+            self.bytes -= bytes_of::<Group>(group.len());
+        }
+    }
+
+    /// Approximate memory of the index, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes + self.producers.allocated_bytes()
+    }
+}

@@ -1,0 +1,108 @@
+//! Keys that expired and were removed, until watchers are notified.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use super::Half;
+use crate::lock::Mutex;
+use coterie_protocol::{DatabaseId, PartitionId};
+
+/// A key that expired, or whose fields did.
+pub type DepartedKey = (PartitionId, DatabaseId, Box<[u8]>, Departure);
+
+/// A key that expired, and its deadline in Unix milliseconds; or one whose fields did, and 0.
+pub type Expiry = (DatabaseId, Box<[u8]>, Departure, u64);
+
+/// The expiries in one half of a partition.
+type Expiries = (PartitionId, Half, Discards, Vec<Expiry>);
+
+/// How many times this node's replicas had discarded changes at some moment. An expiry is stamped with it under its partition's
+/// lock, since a resynchronization may undo the expiry before it is reported.
+#[derive(Clone, Copy, Default)]
+pub struct Discards(u64);
+
+/// Which part of a key has expired.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Departure {
+    /// The whole key.
+    Key,
+    /// Some fields of a hash.
+    Fields,
+    /// The last fields of a hash, which removes the key.
+    LastField,
+}
+
+/// Queue of expired keys. Partitions add to it only while notifications are wanted.
+#[derive(Default)]
+pub struct Departed {
+    wanted: AtomicBool,
+    any: AtomicBool,
+    keys: Mutex<Vec<Expiries>>,
+    discards: AtomicU64,
+    /// By partition: the value of `discards` after that partition's latest discard.
+    discarded_at: Box<[AtomicU64]>,
+}
+
+impl Departed {
+    pub(super) fn new(partitions: u16) -> Self {
+        Departed {
+            discarded_at: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
+            ..Departed::default()
+        }
+    }
+
+    /// Returns the stamp for expiries in partitions that are still locked.
+    pub fn discards(&self) -> Discards {
+        Discards(self.discards.load(Ordering::Acquire))
+    }
+
+    /// Notes that a replica discards some or all of its changes: it is rewound, copied in full or emptied. This must
+    /// precede the arrival of new data, whose expiries would otherwise count as discarded too.
+    pub fn note_discarded(&self, partition: PartitionId) {
+        let count = self.discards.fetch_add(1, Ordering::AcqRel) + 1;
+        self.discarded_at[partition.index()].fetch_max(count, Ordering::AcqRel);
+    }
+
+    /// Returns whether a replica has discarded changes after a stamp was taken.
+    pub fn has_discarded_since(&self, partition: PartitionId, since: Discards) -> bool {
+        self.discarded_at[partition.index()].load(Ordering::Acquire) > since.0
+    }
+
+    /// Whether partitions record expired keys.
+    #[inline]
+    pub(super) fn is_wanted(&self) -> bool {
+        self.wanted.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether partitions record expired keys.
+    pub fn set_wanted(&self, wanted: bool) {
+        self.wanted.store(wanted, Ordering::Relaxed);
+    }
+
+    /// Adds the expired keys that a partition recorded. It must still be locked.
+    pub(super) fn add(&self, partition: PartitionId, half: Half, expiries: Vec<Expiry>) {
+        self.keys
+            .lock()
+            .push((partition, half, self.discards(), expiries));
+        self.any.store(true, Ordering::Release);
+    }
+
+    /// Removes and returns all recorded keys.
+    pub fn take(&self) -> Vec<DepartedKey> {
+        let keys = self.take_expiries().into_iter().flat_map(|(id, .., keys)| {
+            keys.into_iter()
+                .map(move |(database, key, what, _)| (id, database, key, what))
+        });
+        keys.collect()
+    }
+
+    /// The same with their deadlines, by partition.
+    #[inline]
+    pub fn take_expiries(&self) -> Vec<Expiries> {
+        if !self.any.load(Ordering::Acquire) {
+            return Vec::new();
+        }
+        let mut keys = self.keys.lock();
+        self.any.store(false, Ordering::Relaxed);
+        std::mem::take(&mut keys)
+    }
+}

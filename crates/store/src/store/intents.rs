@@ -1,0 +1,276 @@
+//! What distributed transactions hold in a partition: key locks, staged changes and commit decisions.
+//!
+//! An active intent exists only in the leader's memory. The others are logged as [`Effect::Operation`]s of a reserved origin,
+//! so they reach followers, checkpoints and new replicas together with the table of requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coterie_protocol::{Actor, DatabaseId};
+use serde::{Deserialize, Serialize};
+
+use super::Entry;
+use super::effect::{Effect, OperationId, OperationKind, encode_database};
+
+/// Origin and kind that no request has.
+const ORIGIN: Actor = Actor(u16::MAX);
+const KIND: OperationKind = OperationKind {
+    again: false,
+    many: true,
+};
+
+/// One attempt at a distributed transaction.
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+pub struct Owner {
+    pub id: u64,
+    pub coordinator: Actor,
+    /// The time of the first attempt, and a number that breaks ties. Lower means older.
+    pub birth: (u64, u64),
+}
+
+/// How far a transaction has come in a partition. Other partitions are named by one of their keys.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Phase {
+    /// It executes commands, and may be aborted at any time.
+    Active {
+        /// What its next message must quote (X2).
+        token: u64,
+        /// When the first of its keys expires, in Unix milliseconds.
+        valid_until: u64,
+    },
+    /// Only its home partition can decide it.
+    Prepared { home: Vec<u8> },
+    /// This is its home, and these participants may not know yet that it has committed.
+    Committed { participants: Vec<Vec<u8>> },
+}
+
+/// The uncommitted changes of a key.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct Staged {
+    /// Effects, none of which sets an expiry: the key must not vanish while they are applied later.
+    pub effects: Vec<u8>,
+    /// Whether they replace the whole value.
+    pub replaces: bool,
+    /// The expiry after them.
+    pub expire_at: Option<u64>,
+    /// The expiry that an abort restores, if preparing has postponed it (X7).
+    pub postponed_from: Option<u64>,
+    /// How many bytes of effects steps have replayed for lack of a working copy.
+    #[serde(skip)]
+    pub replayed_bytes: usize,
+    #[serde(skip)]
+    pub working_copy: WorkingCopy,
+}
+
+impl Staged {
+    /// Returns what the next step starts from: the working copy, or else the effects.
+    pub fn check_out(&mut self) -> Staged {
+        if self.working_copy.0.is_none() {
+            self.replayed_bytes += self.effects.len();
+            return self.clone();
+        }
+        self.replayed_bytes = 0;
+        Staged {
+            working_copy: std::mem::take(&mut self.working_copy),
+            expire_at: self.expire_at,
+            ..Staged::default()
+        }
+    }
+
+    /// Adds the changes of a step. Returns by how many bytes the effects have grown.
+    pub fn append(&mut self, later: Staged) -> usize {
+        let before = self.effects.len();
+        match later.replaces {
+            true => (self.effects, self.replaces) = (later.effects, true),
+            false => self.effects.extend(later.effects),
+        }
+        (self.expire_at, self.working_copy) = (later.expire_at, later.working_copy);
+        self.effects.len().saturating_sub(before)
+    }
+}
+
+/// A key as its staged effects leave it. It only saves replaying them, so a clone is empty.
+#[derive(Default)]
+pub struct WorkingCopy(pub Option<Entry>);
+
+impl Clone for WorkingCopy {
+    fn clone(&self) -> Self {
+        WorkingCopy(None)
+    }
+}
+
+impl std::fmt::Debug for WorkingCopy {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_tuple("WorkingCopy").finish_non_exhaustive()
+    }
+}
+
+/// Uncommitted changes by key and database.
+pub type Changes = BTreeMap<Vec<u8>, BTreeMap<DatabaseId, Staged>>;
+
+/// A keyspace event that is published at the commit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Event {
+    pub class: u16,
+    pub name: String,
+    pub database: DatabaseId,
+    pub key: Vec<u8>,
+}
+
+/// Keys of a partition, in all databases.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct KeySet {
+    pub named: BTreeSet<Vec<u8>>,
+    pub is_all: bool,
+}
+
+impl KeySet {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.is_all || self.named.contains(key)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.is_all && self.named.is_empty()
+    }
+}
+
+/// The state of one transaction in a partition. This is a stored format.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Intent {
+    pub owner: Owner,
+    /// The database and key by which its messages are routed here.
+    pub database: DatabaseId,
+    pub anchor: Vec<u8>,
+    pub phase: Phase,
+    pub locks: KeySet,
+    pub changes: Changes,
+    pub events: Vec<Event>,
+    /// Whether its home could not be asked, so that waiting for its locks is of no use.
+    #[serde(skip)]
+    pub is_in_doubt: bool,
+}
+
+impl Intent {
+    pub fn is_active(&self) -> bool {
+        matches!(self.phase, Phase::Active { .. })
+    }
+
+    /// Returns the databases that it depends on.
+    pub fn databases(&self) -> impl Iterator<Item = DatabaseId> {
+        self.changes
+            .values()
+            .flat_map(BTreeMap::keys)
+            .copied()
+            .chain([self.database])
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_stdvec(self).expect("plain data can be encoded")
+    }
+
+    /// If an effect is about an intent, returns the id of its owner, and its new state unless it has ended.
+    #[inline]
+    pub fn decode(effect: &Effect<'_>) -> Option<(u64, Option<Intent>)> {
+        match *effect {
+            Effect::Operation {
+                id,
+                kind: KIND,
+                reply,
+                ..
+            } if id.origin == ORIGIN => Some((id.number, postcard::from_bytes(reply).ok())),
+            _ => None,
+        }
+    }
+
+    /// Returns the effect that stores its encoded state, or removes it if that is empty.
+    pub fn effect<'a>(&'a self, state: &'a [u8]) -> Effect<'a> {
+        self.operation(state, false)
+    }
+
+    /// Returns the effect that removes it. A standby has to tell an abort from a commit, which waits for its decision.
+    pub fn end(&self, commits: bool) -> Effect<'_> {
+        self.operation(&[], !commits)
+    }
+
+    /// Returns whether such an effect is that of an abort.
+    pub fn is_abort(end: &Effect<'_>) -> bool {
+        matches!(end, Effect::Operation { settled: 1, .. })
+    }
+
+    fn operation<'a>(&'a self, state: &'a [u8], aborts: bool) -> Effect<'a> {
+        Effect::Operation {
+            key: &self.anchor,
+            id: OperationId {
+                origin: ORIGIN,
+                number: self.owner.id,
+            },
+            settled: aborts.into(),
+            kind: KIND,
+            reply: state,
+        }
+    }
+}
+
+/// Names the phase that an effect records, if it is about an intent.
+pub fn logged_phase(effect: &Effect<'_>) -> Option<&'static str> {
+    let mut intents = Intents::default();
+    let is_intent = intents.note(effect);
+    is_intent.then(|| match intents.all.values().next().map(|it| &it.phase) {
+        Some(Phase::Committed { .. }) => "committed",
+        Some(_) => "prepared",
+        None => "finished",
+    })
+}
+
+/// A request that waits for a lock. Dropping it wakes the request.
+pub(crate) type Waiter = Box<dyn Send + Sync>;
+
+/// The intents of a partition, by the id of their owner.
+#[derive(Default)]
+pub struct Intents {
+    pub all: BTreeMap<u64, Intent>,
+    /// In their order of arrival.
+    pub waiters: BTreeMap<u64, Vec<Waiter>>,
+}
+
+impl Intents {
+    /// Applies an effect if it is about an intent. Returns whether it is.
+    pub(super) fn note(&mut self, effect: &Effect<'_>) -> bool {
+        match Intent::decode(effect) {
+            Some((id, Some(intent))) => drop(self.all.insert(id, intent)),
+            Some((id, None)) => drop(self.remove(id)),
+            None => return false,
+        }
+        true
+    }
+
+    /// Removes an intent, and wakes the requests that wait for it.
+    pub fn remove(&mut self, id: u64) -> Option<Intent> {
+        self.waiters.remove(&id);
+        self.all.remove(&id)
+    }
+
+    /// Aborts a transaction unless it is prepared or committed.
+    pub fn abort_if_active(&mut self, id: u64) {
+        if self.all.get(&id).is_some_and(Intent::is_active) {
+            self.remove(id);
+        }
+    }
+
+    /// Aborts all transactions that are not prepared or committed, and wakes all requests.
+    #[inline]
+    pub fn abort_active(&mut self) {
+        if !self.all.is_empty() {
+            crate::seams::plant!(ForgetsPrepared, self.all.clear());
+            self.all.retain(|_, intent| !intent.is_active());
+            self.waiters.clear();
+        }
+    }
+
+    /// Appends the logged intents as effects.
+    pub(super) fn encode_all(&self, out: &mut Vec<u8>) {
+        for intent in self.all.values().filter(|it| !it.is_active()) {
+            encode_database(intent.database, out);
+            intent.effect(&intent.encode()).encode(out);
+        }
+    }
+}

@@ -1,0 +1,597 @@
+//! Partitions, keys and values in memory. No I/O, no async, no knowledge of commands.
+
+pub mod access;
+// The address sanitizer sees only the allocations of the system's allocator.
+mod blocks;
+mod buckets;
+pub(crate) mod checksum;
+pub mod cold;
+mod collection;
+pub mod containers;
+#[cfg(feature = "testing")]
+pub mod contents;
+mod databases;
+mod deadlines;
+mod departed;
+mod digest;
+pub mod effect;
+mod entry;
+mod halves;
+mod horizon;
+pub mod hyperloglog;
+pub mod intents;
+mod keyspace;
+mod known;
+mod last_writes;
+pub mod log_index;
+mod merge;
+#[cfg(test)]
+mod merge_tests;
+mod metadata;
+mod narrowing;
+mod operations;
+mod partition;
+mod past;
+mod prefetch;
+pub mod region;
+mod register;
+mod replica;
+pub mod siblings;
+mod sketch;
+mod state;
+mod table;
+pub mod tap;
+mod text;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+
+use crate::lock::{Mutex, MutexGuard, place};
+use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Slot};
+
+use crate::order::{PartitionCopy, Term};
+pub use access::AccessClock;
+pub use blocks::Fields;
+pub use blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, Shelves};
+pub use checksum::Checksum;
+pub use collection::{
+    Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
+    ListView, Pending, PendingState, Position, Producers, Receipts, Score, SetView, Slice,
+    SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
+};
+pub use collection::{Field, FieldRange, Weighed};
+pub use collection::{Part, Shelved};
+pub use coterie_base::events;
+pub use databases::Databases;
+pub use departed::{Departed, Departure};
+pub use departed::{Discards, Expiry};
+pub use digest::BUCKETS;
+pub use effect::Kind;
+pub use entry::{Entry, Parts, element_effect};
+use halves::Halves;
+pub use halves::{Carry, Half};
+pub use keyspace::Keyspace;
+pub use operations::Known;
+pub use partition::Expired;
+pub use partition::{Aside, Garbage, Gone, Partition, Sliced, Slices};
+pub use partition::{CopiedKey, Walker};
+pub use past::PastChange;
+pub use prefetch::{PREFETCH_KEYS, Prefetch};
+pub use table::{Hashed, POSITION_BITS, position};
+pub use text::Text;
+
+/// Outcome of merging a change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Merged {
+    /// The change is part of the state now.
+    New,
+    /// The state did not change: it already included the change, or no longer needs it.
+    Known,
+    /// The change lost to a newer one.
+    Superseded,
+}
+
+/// All partitions of a node, each behind its own lock.
+pub struct Store {
+    partitions: Box<[Padded]>,
+    rests: Box<[narrowing::LazyRest]>,
+    layout: Partitions,
+    databases: u32,
+    /// The partitions' seed, for hashing a key before its partition is locked.
+    seed: AtomicU64,
+    allocated: Account,
+    /// For each partition, a time before which nothing in it expires, Unix milliseconds.
+    due: Box<[AtomicU64]>,
+    /// The node's actor plus one; 0 when it is not part of a cluster.
+    actor: AtomicU32,
+    /// Number of partitions with databases that merge.
+    merging: AtomicUsize,
+    /// For each partition, the highest term that its copy has promised, and in the highest bit whether this node leads.
+    promised: Box<[AtomicU64]>,
+    departed: Departed,
+    logs_expiry: Arc<AtomicBool>,
+    cold: Arc<cold::Shared>,
+}
+
+/// Read access to partitions. Each is locked for the duration of a call, unless all of them are locked already.
+pub trait View {
+    /// Calls `visit` with the half of a partition that has a database.
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition));
+
+    /// Calls `visit` with each half of a partition.
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition));
+}
+
+impl<V: View + ?Sized> View for &V {
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look(id, database, visit);
+    }
+
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look_at_all(id, visit);
+    }
+}
+
+impl<V: View + ?Sized> View for Arc<V> {
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look(id, database, visit);
+    }
+
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look_at_all(id, visit);
+    }
+}
+
+impl View for Store {
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
+        visit(&self.lock_for(id, database));
+    }
+
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
+        self.lock(id).halves.all().for_each(visit);
+    }
+}
+
+/// Bit beside a promised term that tells that this node leads.
+const LEADS: u64 = 1 << 63;
+
+/// A lock that shares no cache line with its neighbours.
+#[repr(align(128))]
+struct Padded(Mutex<Halves, { place::PARTITION }>);
+
+/// Counter of the memory that a store uses. Clones share the counter.
+#[derive(Clone, Default, Debug)]
+pub struct Account(Arc<AtomicI64>);
+
+impl Account {
+    /// Memory in use, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.0.load(Ordering::Relaxed).max(0) as usize
+    }
+
+    /// Adds to the memory in use, or subtracts if `bytes` is negative.
+    pub fn add(&self, bytes: i64) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+/// A locked partition, of which it shows one half. Unlocking it updates the store's memory account, the partition's next
+/// expiry and the queue of expired keys.
+pub struct PartitionGuard<'a> {
+    halves: MutexGuard<'a, Halves>,
+    half: Half,
+    merging: &'a AtomicUsize,
+    promised: &'a AtomicU64,
+    databases: u32,
+    allocated: &'a Account,
+    due: &'a AtomicU64,
+    departed: &'a Departed,
+    /// Memory in bytes and next expiry, as of locking.
+    before: (usize, u64),
+    /// Where the other keys are, if the lock is narrowed to some.
+    rest: Option<&'a narrowing::Rest>,
+}
+
+impl Store {
+    /// Creates an empty store. The hash seed determines the order of `SCAN`, so it must not change while there are
+    /// keys.
+    pub fn new(layout: Partitions, databases: u32, seed: u64) -> Self {
+        let cold = Arc::<cold::Shared>::default();
+        let logs_expiry = Arc::<AtomicBool>::default();
+        let partitions = layout
+            .iter()
+            .map(|id| {
+                let mut halves = Halves::new(id, seed);
+                halves.get_mut(Half::Ordered).cold.shared = cold.clone();
+                halves.get_mut(Half::Ordered).unlogged.is_wanted = logs_expiry.clone();
+                Padded(Mutex::new(halves))
+            })
+            .collect();
+        Store {
+            partitions,
+            rests: layout.iter().map(|_| Default::default()).collect(),
+            layout,
+            databases,
+            seed: AtomicU64::new(seed),
+            allocated: Account::default(),
+            due: layout.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
+            actor: AtomicU32::new(0),
+            merging: AtomicUsize::new(0),
+            promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
+            departed: Departed::new(layout.count()),
+            logs_expiry,
+            cold,
+        }
+    }
+
+    /// How slots map to partitions.
+    pub fn layout(&self) -> Partitions {
+        self.layout
+    }
+
+    /// Number of databases.
+    pub fn databases(&self) -> u32 {
+        self.databases
+    }
+
+    /// Seed of the key hashes.
+    pub fn seed(&self) -> u64 {
+        self.seed.load(Ordering::Relaxed)
+    }
+
+    /// Returns the position of a key in the order of scans.
+    pub fn place_of(&self, key: &[u8]) -> u64 {
+        position(xxhash_rust::xxh3::xxh3_64_with_seed(key, self.seed()))
+    }
+
+    /// Changes the hash seed. The store must be empty.
+    pub fn reseed(&self, seed: u64) {
+        debug_assert!(!self.has_keys());
+        self.seed.store(seed, Ordering::Relaxed);
+        self.ids().for_each(|id| {
+            let mut partition = self.lock(id);
+            partition
+                .halves
+                .all_mut()
+                .for_each(|half| half.reseed(seed));
+        });
+    }
+
+    /// Returns the partition of a key.
+    #[inline]
+    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        self.layout.partition_of(Slot::of(key))
+    }
+
+    /// Locks a partition, and shows the half whose changes have one order. Several partitions must be locked in ascending
+    /// order.
+    pub fn lock(&self, id: PartitionId) -> PartitionGuard<'_> {
+        self.lock_inline(id)
+    }
+
+    /// The same without a call, for the path of all data commands.
+    #[inline(always)]
+    pub fn lock_inline(&self, id: PartitionId) -> PartitionGuard<'_> {
+        self.guard(id, self.partitions[usize::from(id.0)].0.lock_nth(id.0))
+    }
+
+    /// Locks a partition unless that would mean waiting.
+    pub fn try_lock(&self, id: PartitionId) -> Option<PartitionGuard<'_>> {
+        Some(self.guard(id, self.partitions[id.index()].0.try_lock()?))
+    }
+
+    #[inline(always)]
+    fn guard<'a>(
+        &'a self,
+        id: PartitionId,
+        mut halves: MutexGuard<'a, Halves>,
+    ) -> PartitionGuard<'a> {
+        let is_wanted = self.departed.is_wanted();
+        for half in halves.all_mut() {
+            half.notes_departed = is_wanted;
+        }
+        let before = measure(&halves);
+        PartitionGuard {
+            halves,
+            half: Half::Ordered,
+            merging: &self.merging,
+            promised: &self.promised[usize::from(id.0)],
+            databases: self.databases,
+            allocated: &self.allocated,
+            due: &self.due[usize::from(id.0)],
+            departed: &self.departed,
+            before,
+            rest: None,
+        }
+    }
+
+    /// Locks a partition, and shows the half whose replicas merge.
+    pub fn lock_merging(&self, id: PartitionId) -> PartitionGuard<'_> {
+        let mut partition = self.lock(id);
+        partition.show(Half::Merging);
+        partition
+    }
+
+    /// Locks a partition, and shows the half that has a database.
+    #[inline]
+    pub fn lock_for(&self, id: PartitionId, database: DatabaseId) -> PartitionGuard<'_> {
+        let mut partition = self.lock(id);
+        partition.show(partition.half_of(database));
+        partition
+    }
+
+    /// Returns the number of partitions in which replicas merge any database.
+    pub fn merging_partitions(&self) -> u64 {
+        self.merging.load(Ordering::Acquire) as u64
+    }
+
+    /// Returns the highest term that a partition's copy has promised, and whether this node leads it. Does not lock the
+    /// partition, which a script may hold for long.
+    #[inline]
+    pub fn promised(&self, id: PartitionId) -> (Term, bool) {
+        let promised = self.promised[usize::from(id.0)].load(Ordering::Acquire);
+        (Term::from_bits(promised & !LEADS), promised & LEADS != 0)
+    }
+
+    /// Whether replicas merge any database.
+    #[inline]
+    pub fn is_merging(&self) -> bool {
+        self.merging.load(Ordering::Acquire) > 0
+    }
+
+    /// Returns a time before which nothing in a partition expires, Unix milliseconds. Does not lock the partition.
+    pub fn due_at(&self, id: PartitionId) -> u64 {
+        self.due[usize::from(id.0)].load(Ordering::Relaxed)
+    }
+
+    /// Prefetches what a command on this key will touch into the processor's caches, unless the partition is locked.
+    #[inline]
+    pub fn prefetch(&self, database: DatabaseId, key: &[u8]) {
+        if let Some(halves) = self.partitions[self.partition_of(key).index()].0.try_lock() {
+            halves.get(halves.half_of(database)).prefetch(database, key);
+        }
+    }
+
+    /// Returns the actor that stamps the changes coordinated by this node; `None` if the node is not part of a cluster.
+    pub fn actor(&self) -> Option<Actor> {
+        let number = self.actor.load(Ordering::Acquire).checked_sub(1)?;
+        Some(Actor(number as u16))
+    }
+
+    /// Sets the actor that stamps changes of databases whose replicas merge.
+    pub fn set_actor(&self, actor: Actor) {
+        self.actor.store(u32::from(actor.0) + 1, Ordering::Release);
+    }
+
+    /// Makes the node a replica that merges all databases, or a standalone one with `None`.
+    #[cfg(feature = "testing")]
+    pub fn set_replicated(&self, actor: Option<Actor>) {
+        let number = actor.map_or(0, |actor| u32::from(actor.0) + 1);
+        self.actor.store(number, Ordering::Release);
+        let all = actor.map_or(0, |_| self.databases);
+        for id in self.ids() {
+            let mut partition = self.lock(id);
+            partition.change_over(Databases::first(all), Carry::AsWritten);
+        }
+    }
+
+    /// Whether there is any key.
+    pub fn has_keys(&self) -> bool {
+        self.ids()
+            .any(|id| self.lock(id).halves.all().any(Partition::has_keys))
+    }
+
+    /// Numbers of all partitions.
+    pub fn ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        self.layout.iter()
+    }
+
+    /// Queue of expired keys whose watchers have not been notified yet.
+    pub fn departed(&self) -> &Departed {
+        &self.departed
+    }
+
+    /// Returns whether leaders keep the names of expired keys and fields for the log.
+    pub fn logs_expiry(&self) -> bool {
+        self.logs_expiry.load(Ordering::Relaxed)
+    }
+
+    pub fn set_logs_expiry(&self, is_wanted: bool) {
+        self.logs_expiry.store(is_wanted, Ordering::Relaxed);
+    }
+
+    /// Memory of all keys, values and tables, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        self.allocated.bytes()
+    }
+
+    /// Returns the counter of that memory, which may outlive the store.
+    pub fn account(&self) -> Account {
+        self.allocated.clone()
+    }
+}
+
+/// Returns the memory of a partition in bytes, and its next expiry.
+#[inline(always)]
+fn measure(halves: &Halves) -> (usize, u64) {
+    let halves = halves.all();
+    halves.fold((0, u64::MAX), |(bytes, due_at), half| {
+        (bytes + half.allocated_bytes(), due_at.min(half.due_at()))
+    })
+}
+
+impl PartitionGuard<'_> {
+    /// Changes the replica's copy as such: see [`Partition::change_copy`].
+    pub fn change_copy<R>(&mut self, change: impl FnOnce(&mut PartitionCopy) -> R) -> R {
+        let ordered = self.halves.get_mut(Half::Ordered);
+        let result = ordered.change_copy(change);
+        if let Some(copy) = ordered.copy() {
+            let leads = if copy.leads() { LEADS } else { 0 };
+            self.promised
+                .store(copy.promised().to_bits() | leads, Ordering::Release);
+        }
+        result
+    }
+
+    /// Returns the stamp for keys that have expired under this lock.
+    pub fn discards(&self) -> Discards {
+        self.departed.discards()
+    }
+
+    /// Returns the half that is shown.
+    pub fn half(&self) -> Half {
+        self.half
+    }
+
+    /// Shows another half.
+    #[inline]
+    pub fn show(&mut self, half: Half) {
+        if half == Half::Merging {
+            self.halves.begin_merging();
+        }
+        self.half = half;
+    }
+
+    /// Returns the partition's seal and progress as a standby, whichever half is shown.
+    #[inline(always)]
+    pub fn region(&self) -> &region::RegionTable {
+        &self.halves.get(Half::Ordered).region
+    }
+
+    /// Returns the halves that there are.
+    pub fn halves(&self) -> impl Iterator<Item = Half> + use<> {
+        let second = self.halves.has_second().then_some(Half::Merging);
+        std::iter::once(Half::Ordered).chain(second)
+    }
+
+    /// Returns the half that has a database.
+    #[inline]
+    pub fn half_of(&self, database: DatabaseId) -> Half {
+        self.halves.half_of(database)
+    }
+
+    /// Returns the databases that replicas merge.
+    pub fn merged(&self) -> &Databases {
+        self.halves.merged()
+    }
+
+    /// Returns those of them that take no more writes, since they are about to have one order.
+    pub fn closed(&self) -> Databases {
+        self.halves.closed()
+    }
+
+    /// Returns the epoch since when the partition has moved to this node, as far as replicas merge it; 0 if it did not.
+    pub fn joined_since(&self) -> Epoch {
+        self.halves.get(Half::Merging).joined()
+    }
+
+    /// Deletes everything in it, and shows the half whose changes have one order.
+    pub fn empty(&mut self) {
+        self.half = Half::Ordered;
+        self.halves.empty();
+    }
+
+    /// Drops what is left of databases that replicas merge no more: records from before are replayed after a restart.
+    pub fn drop_unmerged(&mut self) {
+        self.half = Half::Ordered;
+        self.halves.drop_unmerged();
+    }
+
+    /// Sets which databases take no more writes.
+    pub fn close(&mut self, databases: Databases) {
+        self.halves.close(databases);
+    }
+
+    /// Makes it the partition of a node that is alone: there are no replicas, and no leaders.
+    pub fn go_alone(&mut self) {
+        self.change_over(Databases::default(), Carry::AsWritten);
+        self.halves.get_mut(Half::Ordered).end_copy();
+        self.promised.store(0, Ordering::Release);
+    }
+
+    /// Has replicas merge all databases, if the partition was written by a version that did so without a word about it.
+    pub fn merge_all_if_untold(&mut self) {
+        let shown = self.half;
+        self.half = Half::Ordered;
+        if !self.is_ordered() && self.merged().is_empty() {
+            self.change_over(Databases::first(self.databases), Carry::AsWritten);
+        }
+        self.show(shown);
+    }
+
+    /// Has replicas merge no database any more, if the partition was written by such a version, on a node that has left its
+    /// cluster.
+    pub fn merge_none_if_untold(&mut self) {
+        self.half = Half::Ordered;
+        if !self.is_ordered() && !self.merged().is_empty() {
+            self.change_over(Databases::default(), Carry::AsWritten);
+        }
+    }
+
+    /// Has replicas merge exactly these databases from now on. Shows the other half.
+    pub fn change_over(&mut self, merged: Databases, carry: Carry) {
+        self.half = Half::Ordered;
+        self.halves.change_over(merged, carry, self.merging);
+    }
+}
+
+impl std::ops::Deref for PartitionGuard<'_> {
+    type Target = Partition;
+
+    #[inline]
+    fn deref(&self) -> &Partition {
+        self.halves.get(self.half)
+    }
+}
+
+impl std::ops::DerefMut for PartitionGuard<'_> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Partition {
+        self.halves.get_mut(self.half)
+    }
+}
+
+impl PartitionGuard<'_> {
+    /// Unloads cold values, widens a narrowed lock, and tells Redis replicas and the watchers of expired keys.
+    #[cold]
+    fn hand_over(&mut self) {
+        // Freeing a large collection takes long, so the lock stays narrow meanwhile.
+        self.halves.all_mut().for_each(Partition::unload_all);
+        if let Some(rest) = self.rest {
+            self.widen(rest);
+        }
+        if self.halves.all().any(Partition::is_tapped) {
+            self.drain_tap();
+        }
+        for half in self.halves.all_mut() {
+            if !half.departed.is_empty() {
+                let keys = std::mem::take(&mut half.departed);
+                let which = if half.is_replicated() {
+                    Half::Merging
+                } else {
+                    Half::Ordered
+                };
+                self.departed.add(half.id(), which, keys);
+            }
+        }
+    }
+}
+
+impl Drop for PartitionGuard<'_> {
+    fn drop(&mut self) {
+        let has_news = |half: &Partition| {
+            half.is_tapped() || !half.departed.is_empty() || !half.cold.loaded.is_empty()
+        };
+        if self.rest.is_some() || self.halves.all().any(has_news) {
+            self.hand_over();
+        }
+        let (before, due_before) = self.before;
+        let (after, due_at) = measure(&self.halves);
+        if after != before {
+            self.allocated.add(after as i64 - before as i64);
+        }
+        if due_at != due_before {
+            self.due.store(due_at, Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The effect that gives a key the value of another key of its partition, which may be larger than memory.
+//!
+//! All other effects on a key depend on that key alone. So whoever copies a partition key by key may have to begin again after
+//! this one, as after [`Effect::Swap`]. [`Effect`] was released as exhaustive, which makes it a `BlockSet` of a type without blocks.
+
+use coterie_protocol::{DatabaseId, Version};
+
+use super::{Partition, discard};
+use crate::store::effect::{Effect, Kind};
+use crate::store::{AccessClock, Entry};
+
+/// The database and the name of the key that is copied.
+pub struct CopiedKey(Vec<u8>);
+
+impl CopiedKey {
+    pub fn new(database: DatabaseId, key: &[u8]) -> Self {
+        CopiedKey([&database.0.to_le_bytes()[..], key].concat())
+    }
+
+    /// Returns the effect that gives a key its value and expiry.
+    pub fn effect<'a>(&'a self, key: &'a [u8]) -> Effect<'a> {
+        Effect::BlockSet {
+            kind: Kind::String,
+            key,
+            block: &self.0,
+        }
+    }
+}
+
+impl<'a> Effect<'a> {
+    /// Returns the other key of the partition whose value and expiry the effect copies, if it does that.
+    #[inline]
+    pub fn copied_key(&self) -> Option<(DatabaseId, &'a [u8])> {
+        let Effect::BlockSet {
+            kind: Kind::String,
+            block,
+            ..
+        } = *self
+        else {
+            return None;
+        };
+        let (database, key) = block.split_first_chunk()?;
+        Some((DatabaseId(u16::from_le_bytes(*database)), key))
+    }
+
+    /// Returns whether it gives keys the values of others, so that it can't be applied to only some keys.
+    pub fn moves_values(&self) -> bool {
+        matches!(self, Effect::Swap { .. }) || self.copied_key().is_some()
+    }
+
+    /// Returns whether it may give a key that an incomplete replica `has` the value of one that it lacks.
+    pub fn needs_missing_key(
+        &self,
+        database: DatabaseId,
+        has: impl Fn(DatabaseId, &[u8]) -> bool,
+    ) -> bool {
+        match self.copied_key().zip(self.key()) {
+            Some(((within, source), key)) => has(database, key) && !has(within, source),
+            None => self.moves_values(),
+        }
+    }
+}
+
+impl Partition {
+    /// Applies the effect. Blocks are shared, in memory as on disk.
+    #[cold]
+    pub(super) fn copy_key(
+        &mut self,
+        database: DatabaseId,
+        effect: &Effect<'_>,
+        (version, access): (Version, &AccessClock),
+    ) {
+        let Some((key, (within, source))) = effect.key().zip(effect.copied_key()) else {
+            return;
+        };
+        self.swaps += 1;
+        // Garbage collection finds the stub of a whole value only under the key of its record.
+        if let Some(kind) = self.find_stub(within, source).map(Entry::kind) {
+            self.require(within, source, kind);
+        }
+        let Some(mut copy) = self.find(within, source, 0).map(|it| it.duplicate_as(key)) else {
+            return;
+        };
+        copy.set_version(version);
+        copy.set_access(access.initial());
+        if let Some(blocks) = copy.collection_mut().and_then(|it| it.blocks_mut()) {
+            blocks.set_key(key);
+        }
+        let hash = self.hash(key);
+        self.make_keyspace(database);
+        self.change(database, |keyspace, garbage| {
+            if let Some(old) = keyspace.remove(key, hash) {
+                discard(garbage, old);
+            }
+            keyspace.insert(hash, copy);
+        });
+        self.count_birth(database, hash);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_copy_from_a_missing_to_a_present_key_needs_a_restart() {
+        let (present, missing) = (DatabaseId(0), DatabaseId(1));
+        let restarts = |from, to| {
+            CopiedKey::new(from, b"a")
+                .effect(b"b")
+                .needs_missing_key(to, |it, _| it == present)
+        };
+        assert!(restarts(missing, present));
+        assert!(
+            !restarts(present, present)
+                && !restarts(present, missing)
+                && !restarts(missing, missing)
+        );
+        assert!(Effect::Swap { with: missing }.needs_missing_key(present, |_, _| true));
+    }
+}

@@ -1,0 +1,517 @@
+//! A run of slots with its data: the unit of locking, logging, checkpointing and, later, placement.
+
+mod apply;
+mod copying;
+mod due;
+mod lapse;
+mod ordered;
+mod parts;
+mod tapped;
+mod undo;
+mod unlogged;
+mod walked;
+mod weight;
+
+use coterie_protocol::{DatabaseId, Epoch, HybridClock, PartitionId, Stamp, Version};
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::access::AccessClock;
+use super::cold::{Cold, Wait};
+use super::collection::Collection;
+use super::departed::{Departure, Expiry};
+use super::entry::Entry;
+use super::keyspace::{Keyspace, Lookup};
+use super::region::{Access, RegionTable};
+use super::replica::Replica;
+use super::state::Context;
+use super::tap::Tap;
+use ordered::Ordered;
+use unlogged::Unlogged;
+use walked::{Walks, note_gone};
+
+pub use copying::CopiedKey;
+pub use undo::Aside;
+pub(super) use undo::{ElementsBefore, KeyBefore};
+pub use unlogged::Expired;
+pub use walked::Walker;
+pub use walked::{Gone, Sliced, Slices};
+
+/// Unreachable data that takes long to free.
+pub enum Garbage {
+    /// A key with a large value, or a collection of many elements.
+    Entry(Entry),
+    /// All keys of a database.
+    Keyspace(Box<Keyspace>),
+}
+
+impl Garbage {
+    /// Memory that it occupies until it is freed, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        match self {
+            Garbage::Entry(entry) => entry.allocated_bytes(),
+            Garbage::Keyspace(keyspace) => keyspace.allocated_bytes(),
+        }
+    }
+}
+
+/// A run of slots with its data. Its state changes only by [`Partition::apply`] or [`Partition::merge`], and by
+/// expiry.
+pub struct Partition {
+    id: PartitionId,
+    pub(super) seed: u64,
+    pub(super) clock: HybridClock,
+    /// Wall-clock time of the latest change, Unix milliseconds. After the clock was set back, versions are
+    /// ahead of it.
+    wall_ms: u64,
+    /// Whether a read has removed keys that had expired since the last change, so that replicas still have them.
+    is_time_untold: bool,
+    pub(super) databases: SmallVec<[Option<Box<Keyspace>>; 2]>,
+    /// Number of swaps of databases and copies of keys. A checkpoint that is walking the partition starts over when it changes.
+    pub(super) swaps: u64,
+    expired: u64,
+    /// Number of fields of hashes that have expired since the start.
+    expired_fields: u64,
+    /// No key or field expires before this time, Unix milliseconds.
+    due_at: u64,
+    /// Whether expired keys are recorded in `departed`.
+    pub(super) notes_departed: bool,
+    /// Keys that expired since the partition was locked.
+    pub(super) departed: Vec<Expiry>,
+    pub(super) unlogged: Unlogged,
+    /// Memory of all databases, in bytes.
+    pub(super) allocated_bytes: usize,
+    pub(super) garbage: Vec<Garbage>,
+    /// Additional state of a replicated partition.
+    pub(super) replica: Option<Box<Replica>>,
+    /// Tells the changes to Redis replicas; `None` if there are none.
+    pub(super) tap: Option<Box<Tap>>,
+    pub(super) cold: Cold,
+    /// State of an ordered partition.
+    ordered: Option<Ordered>,
+    pub(super) region: RegionTable,
+    /// Whether another replica decides about changes, so that nothing may be removed here by itself.
+    follows: bool,
+    walks: Walks,
+    /// Epoch in which the partition moved to this node, where it started empty; 0 if it did not move.
+    joined: Epoch,
+    /// Number of keys created, by hash: a caller that found a key absent can tell later whether it was created
+    /// since.
+    births: Box<[u32; BIRTH_COUNTERS]>,
+}
+
+/// Number of counters. Keys that share one cause false alarms, which are rarer the more there are.
+const BIRTH_COUNTERS: usize = 256;
+
+fn birth_counter(database: DatabaseId, hash: u64) -> usize {
+    (hash as usize).wrapping_add(database.index()) % BIRTH_COUNTERS
+}
+
+impl Partition {
+    /// An empty partition.
+    pub fn new(id: PartitionId, seed: u64) -> Self {
+        Partition {
+            id,
+            seed,
+            clock: HybridClock::default(),
+            wall_ms: u64::MAX,
+            is_time_untold: false,
+            databases: SmallVec::new(),
+            swaps: 0,
+            expired: 0,
+            expired_fields: 0,
+            due_at: u64::MAX,
+            notes_departed: false,
+            departed: Vec::new(),
+            unlogged: Unlogged::default(),
+            allocated_bytes: 0,
+            garbage: Vec::new(),
+            replica: None,
+            tap: None,
+            cold: Cold::default(),
+            ordered: None,
+            region: RegionTable::default(),
+            follows: false,
+            walks: Walks::default(),
+            joined: Epoch::default(),
+            births: Box::new([0; BIRTH_COUNTERS]),
+        }
+    }
+
+    /// Number of creations of this key, and of others that share its counter.
+    pub fn births(&self, database: DatabaseId, key: &[u8]) -> u32 {
+        self.births[birth_counter(database, self.hash(key))]
+    }
+
+    fn count_birth(&mut self, database: DatabaseId, hash: u64) {
+        let count = &mut self.births[birth_counter(database, hash)];
+        *count = count.wrapping_add(1);
+    }
+
+    /// Seed of the hashes.
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// Removes all data and uses another seed from now on.
+    pub fn reseed(&mut self, seed: u64) {
+        let clock = std::mem::take(&mut self.clock);
+        *self = Partition {
+            clock,
+            joined: self.joined,
+            cold: std::mem::take(&mut self.cold),
+            unlogged: self.unlogged.split_off(&[]),
+            ..Partition::new(self.id, seed)
+        };
+    }
+
+    /// Number of the partition.
+    pub fn id(&self) -> PartitionId {
+        self.id
+    }
+
+    /// Epoch in which the partition moved to this node, where it started empty; 0 if it did not move.
+    pub fn joined(&self) -> Epoch {
+        self.joined
+    }
+
+    /// Sets the epoch that [`Partition::joined`] returns.
+    pub fn set_joined(&mut self, since: Epoch) {
+        self.joined = since;
+    }
+
+    /// Clock that issues the versions of the partition's changes.
+    pub fn clock(&mut self) -> &mut HybridClock {
+        &mut self.clock
+    }
+
+    /// Sets the wall-clock time for changes applied from now on. It is used for expiry if a version is ahead of
+    /// it.
+    pub fn set_time(&mut self, now_ms: u64) {
+        // All replicas of an ordered partition see the time of its versions.
+        self.wall_ms = if self.is_ordered() { u64::MAX } else { now_ms };
+    }
+
+    /// Lets changes find nothing expired after a time, in Unix milliseconds. Returns the limit before.
+    pub fn limit_time(&mut self, at_ms: u64) -> u64 {
+        std::mem::replace(&mut self.wall_ms, at_ms)
+    }
+
+    /// Time of a change for the purpose of expiry, Unix milliseconds.
+    fn time_of(&self, version: Version) -> u64 {
+        match self.is_sealed() {
+            true => 0,
+            false => version.millis().min(self.wall_ms),
+        }
+    }
+
+    /// Whether only another region's changes may remove keys, even expired ones.
+    #[inline]
+    pub fn is_sealed(&self) -> bool {
+        self.region.access() != Access::Open
+    }
+
+    /// Version of the partition's last change.
+    pub fn version(&self) -> Version {
+        self.clock.last()
+    }
+
+    /// Returns whether keys have expired here since the last change.
+    pub fn is_time_untold(&self) -> bool {
+        self.is_time_untold
+    }
+
+    /// Number of swaps of databases so far.
+    pub fn swaps(&self) -> u64 {
+        self.swaps
+    }
+
+    /// Number of expired keys that were removed since the start.
+    pub fn expired(&self) -> u64 {
+        self.expired
+    }
+
+    /// Memory of all databases, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        debug_assert_eq!(
+            self.allocated_bytes,
+            self.databases
+                .iter()
+                .flatten()
+                .map(|keyspace| keyspace.allocated_bytes())
+                .sum::<usize>()
+                + self.replica.as_ref().map_or(0, |r| r.allocated_bytes())
+        );
+        self.allocated_bytes
+    }
+
+    /// Numbers of all databases that may have keys.
+    pub fn databases(&self) -> impl Iterator<Item = DatabaseId> + use<> {
+        (0..self.databases.len() as u32).map(|number| DatabaseId(number as u16))
+    }
+
+    /// Whether there is any key.
+    pub fn has_keys(&self) -> bool {
+        let mut keyspaces = self.databases.iter().flatten();
+        keyspaces.any(|keyspace| !keyspace.is_empty())
+    }
+
+    /// The keys of a database; `None` if it has never had any.
+    pub fn keyspace(&self, database: DatabaseId) -> Option<&Keyspace> {
+        self.databases.get(database.index())?.as_deref()
+    }
+
+    /// Changes the keys of a database, if it has any, and updates the memory account.
+    pub(super) fn change<R>(
+        &mut self,
+        database: DatabaseId,
+        change: impl FnOnce(&mut Keyspace, &mut Vec<Garbage>) -> R,
+    ) -> Option<R> {
+        let keyspace = self.databases.get_mut(database.index())?.as_deref_mut()?;
+        let before = keyspace.allocated_bytes();
+        let result = change(keyspace, &mut self.garbage);
+        self.allocated_bytes = self.allocated_bytes + keyspace.allocated_bytes() - before;
+        self.due_at = self.due_at.min(keyspace.due_at());
+        Some(result)
+    }
+
+    pub(super) fn hash(&self, key: &[u8]) -> u64 {
+        xxh3_64_with_seed(key, self.seed)
+    }
+
+    /// State that affects how keys of a database merge.
+    pub(super) fn context(&self, database: DatabaseId) -> Context {
+        match &self.replica {
+            Some(replica) => replica.context(database),
+            None => Context {
+                floor: Stamp::ZERO,
+                horizon: Version::ZERO,
+                seed: self.seed,
+            },
+        }
+    }
+
+    /// Removes and returns all keys of a database, and subtracts them from the memory account.
+    pub fn take_keyspace(&mut self, database: DatabaseId) -> Option<Box<Keyspace>> {
+        let keyspace = self.databases.get_mut(database.index())?.take()?;
+        self.allocated_bytes -= keyspace.allocated_bytes();
+        Some(keyspace)
+    }
+
+    /// Restores what [`Partition::take_keyspace`] has removed, and discards the present keys.
+    pub fn put_keyspace(&mut self, database: DatabaseId, keyspace: Box<Keyspace>) {
+        let now = self.take_keyspace(database);
+        self.garbage.extend(now.map(Garbage::Keyspace));
+        self.allocated_bytes += keyspace.allocated_bytes();
+        self.due_at = self.due_at.min(keyspace.due_at());
+        self.make_database(database);
+        self.databases[database.index()] = Some(keyspace);
+    }
+
+    /// Adds keys that are not there.
+    pub(super) fn put_entries(&mut self, database: DatabaseId, entries: Vec<Entry>) {
+        self.make_keyspace(database);
+        for entry in entries {
+            let hash = self.hash(entry.key());
+            self.change(database, |keyspace, _| keyspace.insert(hash, entry));
+        }
+    }
+
+    /// Prepares a database for keys that are `coming` now, of about `announced` in the end. Its table grows in a few large
+    /// steps, but never by more than keys have arrived for: the announcement may be wrong.
+    pub fn expect_keys(&mut self, database: DatabaseId, coming: usize, announced: usize) {
+        const STEP: usize = 8;
+        self.make_keyspace(database);
+        self.change(database, |keyspace, _| {
+            let mut keys = announced;
+            while keys > STEP * (keyspace.len() + coming) {
+                keys /= STEP;
+            }
+            keyspace.reserve(keys);
+        });
+    }
+
+    /// Discards what [`Partition::take_keyspace`] has removed.
+    pub fn discard_keyspace(&mut self, keyspace: Box<Keyspace>) {
+        self.garbage.push(Garbage::Keyspace(keyspace));
+    }
+
+    /// Prefetches the memory that a command on this key will read.
+    #[inline]
+    pub fn prefetch(&self, database: DatabaseId, key: &[u8]) {
+        if let Some(keyspace) = self.keyspace(database) {
+            keyspace.prefetch(self.hash(key));
+        }
+    }
+
+    /// Version of a key's entry, even if it has expired; `None` if there is no entry.
+    pub fn version_of(&self, database: DatabaseId, key: &[u8]) -> Option<Version> {
+        self.keyspace(database)?
+            .find(key, self.hash(key))
+            .map(Entry::version)
+    }
+
+    /// Version of a key's entry for `WATCH`; `None` if it has expired. Does not remove an expired entry.
+    pub fn live_version(&self, database: DatabaseId, key: &[u8], now_ms: u64) -> Option<Version> {
+        let entry = self.keyspace(database)?.find(key, self.hash(key))?;
+        (!entry.is_expired(now_ms)).then(|| entry.watched_version())
+    }
+
+    /// The entry of a key unless it has expired, without side effects.
+    pub fn find(&self, database: DatabaseId, key: &[u8], now_ms: u64) -> Option<&Entry> {
+        let found = self.keyspace(database)?.find(key, self.hash(key));
+        found.filter(|entry| !entry.is_expired(now_ms) && !entry.is_lapsed(now_ms))
+    }
+
+    /// The entry of a key; an expired one is removed. If there is a clock, the entry's access bits are updated.
+    #[inline]
+    pub fn get(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        now_ms: u64,
+        touch: Option<&AccessClock>,
+    ) -> Option<&Entry> {
+        if self.follows || self.is_sealed() {
+            return self.find(database, key, now_ms);
+        }
+        let hash = self.hash(key);
+        self.lapse_fields(database, key, hash, now_ms);
+        // Borrows the fields separately, since the returned entry borrows `databases`.
+        let Partition {
+            databases,
+            expired,
+            garbage,
+            allocated_bytes,
+            replica,
+            notes_departed,
+            departed,
+            walks,
+            clock,
+            is_time_untold,
+            tap,
+            unlogged,
+            ..
+        } = self;
+        let keyspace = databases.get_mut(database.index())?.as_deref_mut()?;
+        let entry = match keyspace.find_live(key, hash, now_ms)? {
+            Lookup::Live(entry) => entry,
+            Lookup::Expired { entry, freed_bytes } => {
+                *expired += 1;
+                unlogged.add(database, key, None, entry.version());
+                tap.iter_mut().for_each(|tap| tap.expired(database, key));
+                if *notes_departed {
+                    departed.push((
+                        database,
+                        key.into(),
+                        Departure::Key,
+                        entry.expire_at().unwrap_or(0),
+                    ));
+                }
+                *allocated_bytes = allocated_bytes.wrapping_add_signed(-freed_bytes);
+                match replica {
+                    Some(replica) => {
+                        let grown = replica.remember(database, hash, entry);
+                        *allocated_bytes = allocated_bytes.wrapping_add_signed(grown);
+                    }
+                    None => {
+                        *is_time_untold = true;
+                        note_gone(walks, clock, (database, &entry), now_ms);
+                        discard(garbage, entry);
+                    }
+                }
+                return None;
+            }
+        };
+        if let Some(clock) = touch {
+            Keyspace::touch(entry, clock);
+        }
+        Some(entry)
+    }
+
+    /// Completes a `Put` that was applied without its value.
+    pub fn adopt_value(&mut self, database: DatabaseId, key: &[u8], value: bytes::Bytes) {
+        if self.is_tapped() {
+            self.tell_whole(database, key);
+        }
+        let hash = self.hash(key);
+        self.change(database, |keyspace, _| {
+            keyspace.update(key, hash, |entry| entry.adopt(value))
+        });
+    }
+
+    /// Builds the order index of a hash.
+    pub fn index_order(&mut self, database: DatabaseId, key: &[u8]) {
+        if self.promote(database, key, Wait::No).is_err() {
+            return;
+        }
+        let hash = self.hash(key);
+        self.change(database, |keyspace, _| {
+            keyspace.update(key, hash, |it| {
+                it.collection_mut().map(Collection::index_order)
+            })
+        });
+    }
+
+    /// Swaps two databases.
+    pub fn swap(&mut self, one: DatabaseId, other: DatabaseId) {
+        self.make_database(one.max(other));
+        self.databases.swap(one.index(), other.index());
+        self.unlogged
+            .all
+            .iter_mut()
+            .for_each(|it| it.swap(one, other));
+        self.swaps += 1;
+    }
+
+    fn make_database(&mut self, database: DatabaseId) {
+        if self.databases.len() <= database.index() {
+            self.databases.resize_with(database.index() + 1, || None);
+        }
+    }
+
+    pub(super) fn make_keyspace(&mut self, database: DatabaseId) {
+        self.make_database(database);
+        let slot = &mut self.databases[database.index()];
+        if slot.is_none() {
+            let keyspace = slot.insert(Box::new(Keyspace::new(self.seed)));
+            self.allocated_bytes += keyspace.allocated_bytes();
+        }
+    }
+
+    /// Returns the keys that expired since the partition was locked, if they are recorded.
+    pub fn take_departed(&mut self) -> Vec<(DatabaseId, Box<[u8]>, Departure)> {
+        let expiries = self.take_expiries().into_iter();
+        expiries
+            .map(|(database, key, what, _)| (database, key, what))
+            .collect()
+    }
+
+    /// The same with their deadlines.
+    pub fn take_expiries(&mut self) -> Vec<Expiry> {
+        std::mem::take(&mut self.departed)
+    }
+
+    /// Whether any key expired since the partition was locked, if that is recorded.
+    #[inline]
+    pub fn has_departed(&self) -> bool {
+        !self.departed.is_empty()
+    }
+
+    /// Returns the data to be freed after the partition was unlocked.
+    pub fn take_garbage(&mut self) -> Vec<Garbage> {
+        std::mem::take(&mut self.garbage)
+    }
+
+    /// Whether there is data to be freed after the partition was unlocked.
+    pub fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
+    }
+}
+
+/// Frees an entry, or leaves that to the reclaimer if it takes long.
+pub(in crate::store) fn discard(garbage: &mut Vec<Garbage>, entry: Entry) {
+    if entry.is_costly_to_free() {
+        garbage.push(Garbage::Entry(entry));
+    }
+}

@@ -1,9 +1,0 @@
-//! Redis' replication protocol: a node as the replica of a Redis server, and as the master of Redis replicas.
-//!
-//! The commands that start them are in `commands/replicaof/` and `commands/psync/`.
-
-pub(crate) mod inbound;
-mod normalize;
-pub(crate) mod outbound;
-
-pub(crate) use normalize::normalize;
