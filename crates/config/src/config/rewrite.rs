@@ -1,9 +1,8 @@
 //! `CONFIG REWRITE`: writes the running settings to the file they were loaded from, and keeps its comments and order.
 
 use std::borrow::Cow;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use toml_edit::{Decor, DocumentMut, Item, Key, Value};
@@ -14,6 +13,8 @@ use super::parameter::{self, lookup};
 use super::table::Config;
 use super::toml_file::{self, toml_value};
 use super::{redis_conf, yaml_file};
+use crate::durable::{self, Readers};
+use crate::wal::SystemFiles;
 
 /// Comment before the settings that are added at the end of the file.
 pub(super) const MARK: &str = "# Written by CONFIG REWRITE";
@@ -139,26 +140,14 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut temporary = name.to_owned();
     temporary.push(format!(".{}.tmp", std::process::id()));
     let temporary = directory.join(temporary);
-    let written =
-        write_synced(path, &temporary, bytes).and_then(|()| std::fs::rename(&temporary, path));
-    if written.is_err() {
-        // Best effort: the error that counts is the first one.
-        let _ = std::fs::remove_file(&temporary);
-    }
-    written?;
-    File::open(directory)?.sync_all()
+    let write = || write_synced(path, &temporary, bytes);
+    durable::replace_with(&SystemFiles, path, &temporary, write)
 }
 
 /// Writes a new file with the permissions of the one it will replace.
 fn write_synced(path: &Path, temporary: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut options = OpenOptions::new();
     // The file may contain a password, so only its owner may read it until it has the old file's mode.
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(temporary)?;
+    let mut file = durable::create(temporary, Readers::Owner)?;
     match std::fs::metadata(path) {
         Ok(metadata) => file.set_permissions(metadata.permissions())?,
         Err(error) if error.kind() == ErrorKind::NotFound => {}

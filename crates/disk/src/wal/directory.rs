@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use super::FORMAT_VERSION;
 use super::error::OpenError;
 use super::files::{Files, write_all_at};
+use crate::durable::replace_with;
 
 const LOCK_NAME: &str = "LOCK";
 pub(crate) const FORMAT_NAME: &str = "FORMAT";
@@ -135,11 +136,9 @@ pub fn replace(
     let write = || {
         let file = files.create(&temporary)?;
         write_all_at(&*file, text.as_bytes(), 0)?;
-        file.sync()?;
-        files.rename(&temporary, &path)?;
-        files.sync_directory(directory)
+        file.sync()
     };
-    write().map_err(OpenError::io("writing", &path))
+    replace_with(files, &path, &temporary, write).map_err(OpenError::io("writing", &path))
 }
 
 /// Removes a small file durably, if it is there.

@@ -1,9 +1,11 @@
 //! Small files that are written atomically: as a whole or not at all.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+
+use crate::durable::{self, Readers};
 
 /// Only the owner has access, since the agreement holds hashes of passwords and the secret of a link between regions.
 const MODE: u32 = 0o600;
@@ -24,30 +26,7 @@ pub(super) fn checksum(parts: &[&[u8]]) -> u32 {
 /// Replaces a file atomically, and returns the new one with the position at its end. After a crash or an error there is
 /// either the old file or the new one.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    let temporary = path.with_extension("new");
-    let written = write_new(&temporary, bytes).and_then(|file| {
-        fs::rename(&temporary, path)?;
-        Ok(file)
-    });
-    if written.is_err() {
-        // Frees the space, which matters on a full disk. If the file can't be removed, the next attempt overwrites it.
-        let _ = fs::remove_file(&temporary);
-    }
-    let file = written?;
-    sync_directory(path)?;
-    Ok(file)
-}
-
-fn write_new(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(MODE)
-        .open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    Ok(file)
+    durable::replace(path, bytes, Readers::Owner)
 }
 
 /// Reads a file, and syncs it before its content is relied on: the process that wrote it may have died before the sync.

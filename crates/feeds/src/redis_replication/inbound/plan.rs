@@ -1,13 +1,14 @@
 //! Keeps the plan: in the cluster's agreement, or in a file while the node has always been alone.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::clock::now_ns;
 use crate::config::{Address, Config};
+use crate::durable::{self, Readers};
 use crate::executor::{CommandError, CommandResult, consensus};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
@@ -163,15 +164,11 @@ fn read(directory: &Path) -> io::Result<Option<Plan>> {
 fn write(directory: &Path, plan: Option<&Plan>) -> io::Result<()> {
     let path = directory.join(NAME);
     match plan {
-        Some(plan) => {
-            let begun = path.with_extension("new");
-            let mut file = File::create(&begun)?;
-            file.write_all(&serde_json::to_vec(plan)?)?;
-            file.sync_all()?;
-            fs::rename(begun, path)?;
+        Some(plan) => durable::replace(&path, &serde_json::to_vec(plan)?, Readers::Usual).map(drop),
+        None if path.exists() => {
+            fs::remove_file(path)?;
+            File::open(directory)?.sync_all()
         }
-        None if path.exists() => fs::remove_file(path)?,
-        None => return Ok(()),
+        None => Ok(()),
     }
-    File::open(directory)?.sync_all()
 }

@@ -7,13 +7,13 @@ mod catalogue;
 mod libraries;
 mod payload;
 
-use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use crate::durable::{self, Readers};
 use crate::lock::{Mutex, place};
 use arc_swap::ArcSwap;
 use coterie_protocol::{OwnedRequest, Request};
@@ -26,8 +26,6 @@ pub use payload::{Unreadable, decode};
 
 /// Name of the file in the data directory.
 const FILE: &str = "functions";
-/// Name of the file until it is complete.
-const FILE_BEGUN: &str = "functions.new";
 
 /// Function libraries of a node, and the functions that are running.
 #[derive(Default)]
@@ -164,14 +162,9 @@ impl Functions {
         };
         // Writes are serialized, so the last one stores the latest changes.
         let _writing = self.writing.lock();
-        let begun = directory.join(FILE_BEGUN);
-        let mut file = File::create(&begun)?;
         let changes = postcard::to_stdvec(&self.changes()).map_err(io::Error::other)?;
-        file.write_all(&crc32fast::hash(&changes).to_le_bytes())?;
-        file.write_all(&changes)?;
-        file.sync_all()?;
-        std::fs::rename(&begun, directory.join(FILE))?;
-        File::open(directory)?.sync_all()
+        let bytes = [&crc32fast::hash(&changes).to_le_bytes(), &changes[..]].concat();
+        durable::replace(&directory.join(FILE), &bytes, Readers::Usual).map(drop)
     }
 }
 
