@@ -61,7 +61,7 @@ mod embed;
 #[cfg(test)]
 mod simulation;
 
-use coterie_base::{allocator, lasting, lock, seams, text, version};
+use coterie_base::{allocator, aside, lasting, lock, seams, text, version};
 use coterie_executor::executor;
 use coterie_feeds::{changes, redis_replication, regions};
 use coterie_server::api;

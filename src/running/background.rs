@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use coterie_protocol::NodeId;
 
+use crate::aside::aside;
 use crate::clock;
 use crate::config::Config;
 use crate::engine::ExpiryCycle;
@@ -130,9 +131,8 @@ pub(crate) async fn sample_resources(node: Arc<Node>) {
     loop {
         let reader = node.clone();
         let read = move || Resources::read(reader.engine.log());
-        if let Ok(resources) = tokio::task::spawn_blocking(read).await {
-            *node.resources.lock() = resources;
-        }
+        let resources = aside(read).await;
+        *node.resources.lock() = resources;
         clock::next_tick(Duration::from_secs(1)).await;
     }
 }
@@ -148,9 +148,7 @@ pub async fn renew_certificates(node: Arc<Node>) {
     loop {
         tokio::time::sleep(RENEWAL_INTERVAL).await;
         let certificates = certificates.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || certificates.refresh()).await {
-            tracing::error!(%error, "the certificates could not be reloaded");
-        }
+        aside(move || certificates.refresh()).await;
     }
 }
 
@@ -297,7 +295,7 @@ pub async fn checkpoint(node: Arc<Node>) {
         if node.engine.has_old_segments() {
             let engine = node.engine.clone();
             // Fails only when the runtime ends.
-            let _ = tokio::task::spawn_blocking(move || engine.trim_history()).await;
+            aside(move || engine.trim_history()).await;
         }
         let last = node.engine.checkpoints().status();
         if last.last_error.is_some() {

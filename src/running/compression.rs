@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::task::spawn_blocking;
-
+use crate::aside::aside;
 use crate::clock;
 use crate::engine::compression::Compressor;
 use crate::node::Node;
@@ -35,13 +34,11 @@ pub async fn compress_values(node: Arc<Node>) {
 /// Works for a period, at most to the end of a pass. Returns `None` if nothing is compressed or is to be.
 async fn work(node: &Arc<Node>, compressor: Compressor) -> Option<Compressor> {
     let (worker, began) = (node.clone(), Instant::now());
-    let mut compressor = spawn_blocking(move || set_limits(&worker, compressor))
-        .await
-        .ok()??;
+    let mut compressor = aside(move || set_limits(&worker, compressor)).await?;
     let mut has_more = true;
     while has_more && began.elapsed() < PERIOD {
         let (worker, converted) = (node.clone(), compressor.converted);
-        let burst = spawn_blocking(move || {
+        let burst = aside(move || {
             let (moment, began) = (worker.moment(&worker.config.load()), Instant::now());
             let mut has_more = true;
             while has_more && began.elapsed() < BURST {
@@ -50,7 +47,7 @@ async fn work(node: &Arc<Node>, compressor: Compressor) -> Option<Compressor> {
             (compressor, has_more, began.elapsed())
         });
         let worked;
-        (compressor, has_more, worked) = burst.await.ok()?;
+        (compressor, has_more, worked) = burst.await;
         let is_idle = compressor.converted == converted;
         tokio::time::sleep(worked * if is_idle { IDLE_REST } else { 1 }).await;
     }

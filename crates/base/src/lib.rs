@@ -7,6 +7,8 @@
 #[doc(hidden)]
 pub mod allocator;
 #[doc(hidden)]
+pub mod aside;
+#[doc(hidden)]
 pub mod clock;
 #[doc(hidden)]
 pub mod events;

@@ -11,7 +11,7 @@ pub mod redis_replication;
 #[doc(hidden)]
 pub mod regions;
 
-use coterie_base::{clock, lock, seams};
+use coterie_base::{aside, clock, lock, seams};
 use coterie_cluster::{topology, transport};
 use coterie_config::{acl, config, tls};
 use coterie_disk::{durable, tier, wal};

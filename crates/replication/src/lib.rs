@@ -7,7 +7,7 @@
 #[doc(hidden)]
 pub mod replication;
 
-use coterie_base::{allocator, clock, lasting, lock, seams};
+use coterie_base::{allocator, aside, clock, lasting, lock, seams};
 use coterie_cluster::{topology, transport};
 use coterie_config::config;
 use coterie_disk::{tier, wal};

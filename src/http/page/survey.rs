@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::nodes::Status;
+use crate::aside::try_aside;
 use crate::doctor::{Answers, Facts};
 use crate::node::Node;
 use crate::node::cluster_view::{Answer, ClusterView, Liveness};
@@ -46,7 +47,7 @@ fn encoded<R: Report>(node: Arc<Node>) -> Answer<Vec<u8>> {
     let Ok(permit) = GATHERING.try_acquire() else {
         return Box::pin(async { Vec::new() });
     };
-    let gathered = tokio::task::spawn_blocking(move || {
+    let gathered = try_aside(move || {
         let _permit = permit;
         serde_json::to_vec(&R::gather(&node)).unwrap_or_default()
     });

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::internal::COMMON_VERSION;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;
+use crate::aside::aside;
 use crate::commands::agreement;
 use crate::node::Node;
 use crate::node::cluster_view::ProposalError;
@@ -24,8 +25,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn put_in_force(node: &Arc<Node>, common: Arc<Common>) {
     if common.revision > node.agreed.in_force().revision {
         let node = node.clone();
-        // Fails only when the runtime ends.
-        let _ = spawn_blocking(move || agreement::put_in_force(&node, common)).await;
+        aside(move || agreement::put_in_force(&node, common)).await;
     }
 }
 

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::NodeId;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 use super::handler::Dispatch;
 use super::search;
+use crate::aside::aside;
 use crate::topology::{Salvage, Soundness};
 use crate::transport::{Service, Transport};
 
@@ -30,11 +31,7 @@ pub(super) async fn answer(own: NodeId, directory: PathBuf) -> Vec<u8> {
     let read = move || {
         postcard::to_extend(&(own, Salvage::read(&directory).ok()?), QUESTION.to_vec()).ok()
     };
-    spawn_blocking(read)
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or_default()
+    aside(read).await.unwrap_or_default()
 }
 
 /// Makes the files of a member whole. It blocks the runtime for its I/O, which serves nothing else yet.

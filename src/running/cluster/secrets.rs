@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::ClusterError;
 use super::upkeep::Upkeep;
+use crate::aside::aside;
 use crate::config::Config;
 use crate::text::word;
 use crate::transport::{Secret, Secrets};
@@ -81,10 +82,7 @@ pub(super) async fn renew(upkeep: Upkeep) {
     loop {
         tokio::time::sleep(READ_EVERY).await;
         let config = node.config.load_full();
-        let Ok(found) = tokio::task::spawn_blocking(move || read_by(&config, in_small_file)).await
-        else {
-            return;
-        };
+        let found = aside(move || read_by(&config, in_small_file)).await;
         let found = found.map_err(|error| error.to_string()).and_then(check);
         // A file may be half written unless two readings agree.
         if found == previous && found != handled {

@@ -17,6 +17,7 @@ use super::removal::Former;
 use super::restore::restore;
 use super::upkeep::{Upkeep, set_topology};
 use super::{ClusterNode, agreement, is_connected, recovery, secrets, stretch};
+use crate::aside::{aside, try_aside};
 use crate::commands;
 use crate::config::Config;
 use crate::config::doors::{self, Door};
@@ -456,7 +457,7 @@ impl Begin {
             && topology.members.len() > 1
             && topology.members.contains_key(&own)
             && TopologyHandle::began_with_leaders(&self.directory);
-        let made = tokio::task::spawn_blocking(move || {
+        let made = try_aside(move || {
             if resumes {
                 engine.resume_ordered();
             }
@@ -506,8 +507,7 @@ impl Begin {
             restored.map_err(topology::StartError::from)?;
             let directory = self.directory.clone();
             // The restart reports unreadable files.
-            let stored = tokio::task::spawn_blocking(move || stored_topology(&directory).ok());
-            let stored = stored.await.ok().flatten();
+            let stored = aside(move || stored_topology(&directory).ok()).await;
             options.timing = stretch::timing(&self.config, stored.as_ref());
             let handle = TopologyHandle::restart(options, calls).await?;
             // The last member of a cluster that has shrunk may still have the `join` setting it joined with.

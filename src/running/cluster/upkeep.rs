@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{
     ClusterNode, agreement, introduction, layout, ports, removal, search, secrets, stretch,
 };
+use crate::aside::aside;
 use crate::executor::distributed;
 use crate::lasting::lasting;
 use crate::membership::Membership;
@@ -81,12 +82,11 @@ impl Upkeep {
 pub(super) async fn set_topology(replication: &Arc<Replication>, topology: Arc<Topology>) {
     let replication = replication.clone();
     let runtime = tokio::runtime::Handle::current();
-    let set = tokio::task::spawn_blocking(move || {
+    aside(move || {
         let _context = runtime.enter();
         replication.set_topology(topology);
-    });
-    // Fails only when the runtime ends.
-    let _ = set.await;
+    })
+    .await;
 }
 
 /// Applies each new topology.

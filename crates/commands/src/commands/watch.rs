@@ -4,6 +4,7 @@ use coterie_protocol::watch::Page;
 use tokio::time::Instant;
 
 use super::timeout::milliseconds;
+use crate::aside::aside;
 use crate::changes::Keys;
 use crate::changes::watch::poll::{Timeout, poll};
 use crate::changes::watch::{Selection, admit_key};
@@ -11,7 +12,6 @@ use crate::executor::blocking::{Absence, UNBLOCKED, ended};
 use crate::executor::spec::{Argument, CommandSpec, Docs, Flags, Handler};
 use crate::executor::{CommandError, Control, Deferred, reply, reply_limit};
 use crate::node::blocked::End;
-use crate::replication::aside::aside;
 
 /// Largest page that is encoded on the connection's thread.
 const INLINE_BYTES: usize = 256 << 10;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use coterie_protocol::internal::TIER_VERSION;
 
-use super::aside::aside;
 use super::wire::Malformed;
+use crate::aside::aside;
 use crate::tier::compression;
 
 /// No other message begins with it: it is neither an epoch nor a variant in postcard's encoding.

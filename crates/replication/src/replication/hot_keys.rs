@@ -9,8 +9,8 @@ use coterie_protocol::DatabaseId;
 use coterie_protocol::internal::TIER_VERSION;
 
 use super::Replication;
-use super::aside::aside;
 use super::wire::{Reader, put_bytes};
+use crate::aside::aside;
 use crate::engine::tiering::HotKeys;
 use crate::transport::{CallId, Inbound, Service};
 

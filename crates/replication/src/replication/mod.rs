@@ -23,7 +23,7 @@
 //! | `merging` | databases whose replicas merge instead |
 //! | `wire` | bodies of frames |
 
-pub mod aside;
+mod aside;
 pub mod barrier;
 mod compression;
 pub mod consumers;

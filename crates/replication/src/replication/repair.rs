@@ -14,10 +14,10 @@ use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::aside::aside;
 use super::compression::{compress, expand};
 use super::wire::Reader;
 use super::{Peer, Replication};
+use crate::aside::aside;
 use crate::engine::Engine;
 use crate::engine::deferred::OnDamage;
 use crate::engine::repair::Repair;

@@ -15,6 +15,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ApiError, Connection, ErrorKind};
+use crate::aside::aside;
 
 /// Deepest nesting of JSON.
 const DEPTH_MAX: usize = 128;
@@ -133,12 +134,7 @@ pub async fn convert<T: Send + 'static>(
     if bytes <= OFFLOAD_BYTES {
         return work();
     }
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime shuts down, and drops this task next.
-        Err(_) => std::future::pending().await,
-    }
+    aside(work).await
 }
 
 /// Parses a body.

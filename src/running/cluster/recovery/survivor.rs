@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use coterie_protocol::{ClusterId, Epoch, NodeId};
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
+use crate::aside::try_aside;
 use crate::node::Node;
 use crate::node::cluster_view::{log_failure, own_id};
 use crate::replication::ordered::wire::Claim;
@@ -63,7 +63,7 @@ impl ClusterNode {
     /// Carries out a request, on a thread that may block.
     pub(super) async fn take_step(&self, request: Request) -> Response {
         let cluster = self.clone();
-        let done = spawn_blocking(move || {
+        let done = try_aside(move || {
             match request {
                 Request::Report => cluster.check_restart()?,
                 Request::Prepare(plan) => {
@@ -93,7 +93,7 @@ impl ClusterNode {
             return;
         }
         let directory = self.directory();
-        let committed = spawn_blocking(move || RecoveryPlan::commit(&directory, successor)).await;
+        let committed = try_aside(move || RecoveryPlan::commit(&directory, successor)).await;
         // If the commit or the restart is not possible now, the next handshake leads here again.
         match committed.unwrap_or_else(|error| Err(error.into())) {
             Ok(true) => _ = self.node().restart(),

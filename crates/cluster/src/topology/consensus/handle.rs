@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::aside::try_aside;
 use crate::lock::Mutex;
 use coterie_protocol::{ClusterId, Epoch, NodeId};
 use openraft::error::Fatal;
@@ -438,7 +439,7 @@ impl TopologyHandle {
         let Some(writer) = writer else {
             return;
         };
-        let closed = tokio::task::spawn_blocking(|| writer.join());
+        let closed = try_aside(|| writer.join());
         if tokio::time::timeout(CLOSE, closed).await.is_err() {
             tracing::warn!("the topology's log was not closed in time");
         }
@@ -470,6 +471,5 @@ async fn save_known(directory: &Path, topology: &Topology) -> Result<(), StartEr
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| Err(io::Error::other(error)))
+    try_aside(work).await?
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::aside::try_aside;
 use crate::lock::{Mutex, place};
 use serde::{Deserialize, Serialize};
 
@@ -71,8 +72,7 @@ impl Snapshots {
     /// Writes a snapshot to disk, unless a newer one is there. Returns the one that is on disk afterwards.
     pub(super) async fn save(self: &Arc<Self>, image: Image) -> io::Result<Arc<Image>> {
         let this = Arc::clone(self);
-        let saved = tokio::task::spawn_blocking(move || this.write(image)).await;
-        saved.unwrap_or_else(|error| Err(io::Error::other(error)))
+        try_aside(move || this.write(image)).await?
     }
 
     fn write(&self, image: Image) -> io::Result<Arc<Image>> {

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::proposals::Core;
 use super::types::{Fetch, TopologyAnswer, TopologyRequest};
 use super::voters::choose_voters;
+use crate::aside::aside;
 use crate::topology::{Change, Topology};
 
 /// Time limit for one change of the group or the topology.
@@ -212,7 +213,6 @@ impl Steward {
 /// large clusters.
 async fn plan(topology: &Arc<Topology>, down: BTreeSet<NodeId>) -> Option<Change> {
     let topology = Arc::clone(topology);
-    let moves = tokio::task::spawn_blocking(move || topology.plan_with(&down)).await;
-    let moves = moves.unwrap_or_default();
+    let moves = aside(move || topology.plan_with(&down)).await;
     (!moves.is_empty()).then_some(Change::Plan { moves })
 }

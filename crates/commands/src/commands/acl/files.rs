@@ -10,6 +10,7 @@ use super::users::{all_channels, end_clients, end_listeners};
 use super::{agreed, known_commands};
 use crate::acl::file::{Users, parse};
 use crate::acl::{DEFAULT_USER, Dialect, User};
+use crate::aside::try_aside;
 use crate::commands::agreement::Proposer;
 use crate::commands::config::unsaved;
 use crate::config::{Config, replace_file};
@@ -81,7 +82,7 @@ pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
 /// unless the file names it.
 async fn load_everywhere(proposer: &Proposer, path: PathBuf) -> Result<(), CommandError> {
     let node = proposer.node.clone();
-    let users = tokio::task::spawn_blocking(move || read(&node.config.load(), &path)).await;
+    let users = try_aside(move || read(&node.config.load(), &path)).await;
     let users = users
         .map_err(CommandError::err)?
         .map_err(CommandError::err)?;
@@ -170,7 +171,7 @@ async fn done(
     work: fn(&Node, &Path) -> Result<(), String>,
 ) -> Vec<u8> {
     let work = move || work(&node, &path).map(|()| unsaved::note_aclfile(&node));
-    let worked = tokio::task::spawn_blocking(work).await;
+    let worked = try_aside(work).await;
     let mut out = Vec::new();
     let mut reply = ReplyWriter::new(&mut out, resp);
     match worked {

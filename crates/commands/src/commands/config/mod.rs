@@ -6,6 +6,7 @@ pub mod unsaved;
 
 use super::help;
 use super::report::totals::Totals;
+use crate::aside::try_aside;
 use crate::config::{Config, descriptors};
 use crate::engine::tiering::{TierRefusal, TierSettings};
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
@@ -137,7 +138,7 @@ fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
         let write = move || node.rewrite_config().map(|()| unsaved::note_rewrite(&node));
-        let written = tokio::task::spawn_blocking(write).await;
+        let written = try_aside(write).await;
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match written {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
 
+use crate::aside::try_aside;
 use crate::commands::acl;
 use crate::engine::backup::UNFINISHED_RESTORE;
 use crate::executor::admission::region::check_complete;
@@ -268,7 +269,7 @@ fn partition(call: &Control<'_, '_>) -> Result<PartitionId, CommandError> {
 
 /// Does work that blocks on another thread.
 async fn aside(work: impl FnOnce() -> Answer + Send + 'static) -> Answer {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = try_aside(work).await;
     done.map_err(CommandError::err)?
 }
 

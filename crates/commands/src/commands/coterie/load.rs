@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::ReplyWriter;
 
 use super::backup::{clustered, is_alone};
+use crate::aside::try_aside;
 use crate::commands::dump::loader::{KeyLoader, NotLoaded};
 use crate::executor::admission::region::check_primary;
 use crate::executor::admission::resources::OUT_OF_MEMORY;
@@ -33,7 +34,7 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = call.session.origin.resp;
     Ok(Box::pin(async move {
         let for_thread = node.clone();
-        let stored = tokio::task::spawn_blocking(move || store(&for_thread, &file)).await;
+        let stored = try_aside(move || store(&for_thread, &file)).await;
         let (log, is_synced) = (node.engine.log(), node.has_synced(&node.config.load()));
         let stored_until = Some(log.appended());
         let safe = Local {

@@ -3,6 +3,7 @@
 use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::topology::{view_for_client, write_members};
+use crate::aside::try_aside;
 use crate::executor::{CommandError, CommandResult, Control, Deferred};
 use crate::node::cluster_view::{ClusterView, Proposal};
 
@@ -69,7 +70,7 @@ pub fn restart(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, resp) = (call.node.clone(), call.session.origin.resp);
     Ok(Box::pin(async move {
         let checked = node.clone();
-        let obstacle = tokio::task::spawn_blocking(move || checked.restart_obstacle()).await;
+        let obstacle = try_aside(move || checked.restart_obstacle()).await;
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match obstacle.unwrap_or_else(|error| Some(error.to_string())) {

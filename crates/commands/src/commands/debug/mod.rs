@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::help::{help, wrong_subcommand};
 use super::value::encoding_name;
+use crate::aside::try_aside;
 use crate::clock::Clock;
 use crate::config::DebugCommand;
 use crate::engine::{Scope, Transaction};
@@ -293,7 +294,7 @@ fn reload(call: &mut Control<'_, '_>) -> Outcome {
             Some(checkpoint) => checkpoint.verify(),
             None => Ok(0),
         };
-        match tokio::task::spawn_blocking(verify).await {
+        match try_aside(verify).await {
             Ok(Ok(_)) => ok(resp).await,
             Ok(Err(error)) => error_reply(resp, &error.to_string()),
             Err(error) => error_reply(resp, &error.to_string()),
@@ -314,7 +315,7 @@ fn spill(call: &mut Control<'_, '_>) -> Outcome {
         None => engine.spill_all(),
     };
     Ok(Box::pin(async move {
-        match tokio::task::spawn_blocking(work).await {
+        match try_aside(work).await {
             Ok(Ok(())) => ok(resp).await,
             Ok(Err(error)) => error_reply(resp, &format!("values can't be moved to disk: {error}")),
             Err(error) => error_reply(resp, &error.to_string()),

@@ -11,6 +11,7 @@ use coterie_protocol::text::parse_i64;
 
 use super::help;
 use super::report::MemoryFigures;
+use crate::aside::try_aside;
 use crate::executor::{Call, CommandError, CommandResult, Control, Deferred};
 use crate::node::memory;
 
@@ -70,7 +71,7 @@ fn doctor(call: &mut Control<'_, '_>) -> CommandResult {
 fn purge(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = call.session.origin.resp;
     Ok(Box::pin(async move {
-        let purged = tokio::task::spawn_blocking(memory::purge).await;
+        let purged = try_aside(memory::purge).await;
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match purged {
@@ -85,7 +86,7 @@ fn purge(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 fn malloc_stats(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = call.session.origin.resp;
     Ok(Box::pin(async move {
-        let report = tokio::task::spawn_blocking(memory::allocator_report).await;
+        let report = try_aside(memory::allocator_report).await;
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, resp);
         match report {

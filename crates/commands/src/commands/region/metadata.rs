@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coterie_protocol::DatabaseId;
-use tokio::task::spawn_blocking;
 
 use crate::acl::Dialect;
 use crate::acl::file::Users;
+use crate::aside::try_aside;
 use crate::commands::functions::{ACCEPTED_WITHIN, compile_library};
 use crate::commands::{acl, functions};
 use crate::executor::consensus::{Drafted, agree_for_node, refusal};
@@ -34,12 +34,12 @@ pub(super) fn adopt(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError
 
 async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> CommandResult {
     let (policies, own) = (metadata.policies.take(), node.clone());
-    let wanted = spawn_blocking(move || Wanted::of(&own, epoch, &metadata)).await;
+    let wanted = try_aside(move || Wanted::of(&own, epoch, &metadata)).await;
     let wanted = wanted.map_err(CommandError::err)??;
     if !node.agreed.is_begun() {
         // A change of roles needs this turn too. The semaphore is never closed.
         let (_turn, own) = (node.agreed.turn.acquire().await, node.clone());
-        return spawn_blocking(move || wanted.apply_here(&own))
+        return try_aside(move || wanted.apply_here(&own))
             .await
             .map_err(CommandError::err)?;
     }

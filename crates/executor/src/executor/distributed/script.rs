@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
 use super::message::TOO_MUCH;
+use crate::aside::detach;
 use crate::executor::batch::Batch;
 use crate::executor::forward::time_limit::request_bytes;
 use crate::executor::local::transaction::{CHANGED_BYTES_MAX, Opening, Reach, Unit};
@@ -126,7 +127,7 @@ impl Attempt {
             drop(sender.blocking_send(Event::End(ended)));
         };
         match has_threads() {
-            true => drop(tokio::task::spawn_blocking(work)),
+            true => detach(work),
             false => drop(simulated.0.replace(std::thread::spawn(work))),
         }
         loop {

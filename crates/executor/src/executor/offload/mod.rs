@@ -20,6 +20,7 @@ use super::routing::router::routing_keys;
 use super::session::{Session, multi};
 use super::spec::{CommandSpec, Flags, Handler};
 use super::{CommandError, CommandResult};
+use crate::aside::try_aside;
 use crate::node::Node;
 use crate::node::long_commands::{Needs, Running};
 use crate::seams::has_threads;
@@ -202,7 +203,7 @@ pub async fn run_aside<R: Send + 'static>(
     ));
     // Other runtimes use their pools of threads for more urgent work, too.
     let gives_way = crate::wakeups::is_worker();
-    let done = tokio::task::spawn_blocking(move || {
+    let done = try_aside(move || {
         running.iter().for_each(Running::enter);
         let _held = (running, thread);
         if gives_way {

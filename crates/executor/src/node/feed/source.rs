@@ -9,10 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_protocol::PartitionId;
 use serde::{Deserialize, Serialize};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::walk::Walk;
+use crate::aside::try_aside;
 use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
@@ -136,7 +137,7 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
         Ask::Changes => return Ok(source()?.next_changes()),
         Ask::Keys(copy) | Ask::Piece(copy) => {
             let (walk, may_split) = (source()?.walk(copy)?, matches!(ask, Ask::Piece(_)));
-            return spawn_blocking(move || walk.next_piece(&node, may_split)).await?;
+            return try_aside(move || walk.next_piece(&node, may_split)).await?;
         }
         Ask::EndCopy(copy) => drop(source()?.walks.lock().remove(&copy)),
         Ask::Close => drop(node.feeds.sources.0.lock().remove(&feed)),
@@ -199,7 +200,7 @@ async fn open(node: Arc<Node>, feed: u64) -> Result<Answer, SourceError> {
     });
     node.feeds.sources.0.lock().insert(feed, source.clone());
     tokio::spawn(watch(Arc::downgrade(&node), feed));
-    spawn_blocking(move || {
+    try_aside(move || {
         let mut guards = source.lock_all(&node);
         (guards.iter_mut()).for_each(|guard| guard.attach(&source.outlet));
     })
@@ -258,7 +259,7 @@ impl Source {
         let cut = match vouched {
             Some((copy, unheard)) => {
                 let (source, node) = (self.clone(), node.clone());
-                spawn_blocking(move || source.begin_copy(&node, copy, unheard)).await??
+                try_aside(move || source.begin_copy(&node, copy, unheard)).await??
             }
             None => self.outlet.cut()?,
         };
@@ -294,7 +295,7 @@ impl Source {
         }
         let (outlet, node) = (self.outlet.clone(), node.clone());
         let load = move || outlet.load(cut, node.engine.store(), whole_bytes_max(&node));
-        Ok(spawn_blocking(load).await??)
+        Ok(try_aside(load).await??)
     }
 
     /// Cuts the changes and begins a copy at one moment. Blocks.

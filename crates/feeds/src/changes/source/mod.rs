@@ -15,12 +15,12 @@ use tokio::sync::{mpsc, oneshot};
 use super::ChangesError::{self, Malformed, Unavailable};
 use super::message::{Answer, Delivery, Plan, Request, encode_answer};
 use super::{Feed, Progress, client, runtime_of};
+use crate::aside::aside;
 use crate::clock::now_ns;
 use crate::engine::Engine;
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::order::{Position, Term};
-use crate::replication::aside::aside;
 use crate::transport::{CallId, Inbound};
 use leadership::Leadership;
 

@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::leadership::Leadership;
 use super::reader::{Read, Reader};
+use crate::aside::aside;
 use crate::changes::ChangesError;
 use crate::changes::message::{Answer, Delivery, Plan, RelativeTime};
 use crate::clock::now_ns;
 use crate::node::Node;
 use crate::order::Position;
-use crate::replication::aside::aside;
 use crate::wal::LogOffset;
 
 /// A source that is not asked for this long ends, and frees its chunks. Its consumer opens another.

@@ -15,9 +15,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{ChangesError, Cursor, Keys, Scope, Start, Subscription, Token};
 use crate::acl::Account;
+use crate::aside::aside;
 use crate::executor::CommandError;
 use crate::node::Node;
-use crate::replication::aside::aside;
 use access::Readable;
 pub use access::{COMMAND, admit_key};
 pub(crate) use items::for_each_event;

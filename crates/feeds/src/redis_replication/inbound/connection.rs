@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::trouble::{Trouble, shown};
+use crate::aside::try_aside;
 use crate::config::{Address, Config};
 use crate::node::Node;
 use crate::tls::{Failure, tool_side};
@@ -257,7 +258,7 @@ async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Sock
         Ok(name) => name,
         Err(_) => socket.peer_addr()?.ip().into(),
     };
-    let connector = tokio::task::spawn_blocking(move || connector(&config)).await??;
+    let connector = try_aside(move || connector(&config)).await??;
     let explain = |error| Failure::of(&error).map_or(error, io::Error::other);
     let stream = connector.connect(name, socket).await;
     Ok(Box::new(stream.map_err(explain)?))

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::aside::try_aside;
 use crate::clock::now_ns;
 use crate::config::{Address, Config};
 use crate::durable::{self, Readers};
@@ -75,7 +76,7 @@ pub async fn change(
     let _turn = node.agreed.turn.acquire().await;
     let (plan, node) = (draft(node.following.plan())?, node.clone());
     let keep = move || write(&node.config.load().dir, plan.as_ref()).map(|()| put(&node, plan));
-    let kept = tokio::task::spawn_blocking(keep).await;
+    let kept = try_aside(keep).await;
     kept.unwrap_or_else(|error| Err(io::Error::other(error)))
         .map_err(|error| CommandError::err(format_args!("Can't write the file '{NAME}': {error}")))
 }

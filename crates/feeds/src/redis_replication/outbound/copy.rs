@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::FeedError;
 use super::leaders::{self, Leader};
 use super::link::{ALIVE_EVERY, Link};
+use crate::aside::try_aside;
 use crate::engine::backup::SNAPSHOT_FAILED;
 use crate::node::feed::Begun;
 use crate::node::feed::source::{Ask, CopyPlan};
@@ -162,5 +163,5 @@ impl Link {
 async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
+    try_aside(work).await?
 }

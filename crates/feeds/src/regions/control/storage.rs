@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{ControlError, Step, users};
+use crate::aside::try_aside;
 use crate::config::{Config, replace_file};
 use crate::executor::admission::region::unblock_writers;
 use crate::executor::{CommandError, consensus};
@@ -95,7 +96,7 @@ async fn change_file(node: Arc<Node>, step: Step) -> Result<Region, ControlError
             )
             .map(|()| put(&node, next))
         };
-        let kept = tokio::task::spawn_blocking(keep).await;
+        let kept = try_aside(keep).await;
         kept.map_err(CommandError::err)?.map_err(|error| {
             CommandError::err(format_args!("Can't write the file '{NAME}': {error}"))
         })?;

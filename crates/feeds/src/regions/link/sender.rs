@@ -10,12 +10,13 @@ use tokio::time::{Instant, timeout};
 
 use super::wire::{Ack, Frame, Head, Hello};
 use super::{LinkError, pairing};
+use crate::aside::aside;
 use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
 use crate::node::Node;
 use crate::node::region::Role;
 use crate::node::region_link::HeardBarrier;
 use crate::regions::rewind;
-use crate::seams::{has_threads, plant};
+use crate::seams::plant;
 
 /// Interval of the heartbeats of an idle feed.
 const HEARTBEAT: Duration = Duration::from_millis(50);
@@ -170,10 +171,8 @@ impl Sender {
         };
         let bytes = batch.items.len();
         let encode = move || Frame::encode(&head, &batch.items);
-        let frame = match bytes >= SMALL_BYTES && has_threads() {
-            true => tokio::task::spawn_blocking(encode)
-                .await
-                .map_err(|_| LinkError::Malformed)?,
+        let frame = match bytes >= SMALL_BYTES {
+            true => aside(encode).await,
             false => encode(),
         };
         self.node.region_link.count(frame.len(), bytes);

@@ -10,9 +10,9 @@ mod unsent;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::aside::aside;
 use crate::changes::{ChangesError, Copied, Cursor, Scope, Start, Subscription};
 use crate::node::Node;
-use crate::replication::aside::aside;
 use differences::Differences;
 pub(crate) use unsent::{SaveError, save};
 

@@ -9,6 +9,7 @@ use coterie_protocol::watch::{Event, EventType};
 use super::differences::Differences;
 use super::file::{EventFile, FOLDER};
 use super::{counted, decode, subscribe};
+use crate::aside::aside;
 use crate::changes::watch::for_each_event;
 use crate::changes::{Batch, ChangesError, Cursor, Item, Start, history_id};
 use crate::node::Node;
@@ -17,7 +18,6 @@ use crate::node::region::{Fork, Region};
 use crate::regions::apply::{ApplyError, Claimant, seal_as};
 use crate::regions::control::storage::latest;
 use crate::regions::control::{ControlError, Refusal, Step, change};
-use crate::replication::aside::aside;
 
 /// Why the writes are not saved yet.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -9,9 +9,9 @@ use smallvec::SmallVec;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::aside::aside;
 use crate::engine::preloading::Missing;
 use crate::replication::Replication;
-use crate::replication::aside::aside;
 use crate::replication::barrier::Quorum;
 use crate::replication::intake::wait_for_room;
 use crate::replication::peers::{OWN, Peer};

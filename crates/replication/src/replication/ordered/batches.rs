@@ -6,10 +6,10 @@ use std::sync::Arc;
 use coterie_protocol::{Actor, PartitionId};
 
 use super::wire::{self, About, Item};
+use crate::aside::aside;
 use crate::engine::sections::{self, SECTIONS, Section};
 use crate::engine::{CHANGED_OVER, EFFECTS, MANY, START};
 use crate::order::Term;
-use crate::replication::aside::aside;
 use crate::replication::outflow::BATCH_BYTES;
 use crate::replication::peers::NodeSet;
 use crate::replication::{Replication, Routes};

@@ -16,10 +16,10 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 
 use super::parts::{self, Added, Parts};
 use super::wire::{self, Batch, Item, News};
+use crate::aside::aside;
 use crate::engine::preloading::{Missing, Window};
 use crate::engine::{Change, MANY, NotJoined, StartBody, TakesLong};
 use crate::order::{Joined, PartitionCopy, Term};
-use crate::replication::aside::aside;
 use crate::replication::barrier::Local;
 use crate::replication::compression::expand;
 use crate::replication::intake::{Intake, Message, Source, Taken};

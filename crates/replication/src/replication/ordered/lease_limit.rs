@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::aside::aside;
 use crate::clock::now_ns;
 use crate::order::{EXTENSION_MAX_NS, Lender};
 use crate::replication::Replication;
-use crate::replication::aside::aside;
 use crate::wal::{SystemFiles, replace_file};
 
 /// A line with a number of nanoseconds. A node that has never extended a lease has no such file.

@@ -13,8 +13,8 @@ use coterie_protocol::{DatabaseId, Epoch, PartitionId};
 use tokio::time::Instant;
 
 use super::wire::{Answer, Ask};
+use crate::aside::aside;
 use crate::order::{NodeSet, Term};
-use crate::replication::aside::aside;
 use crate::replication::barrier::Barrier;
 use crate::replication::peers::{OWN, Peer};
 use crate::replication::{Quorum, Replication};
@@ -181,7 +181,7 @@ impl Replication {
     async fn change_over(self: &Arc<Self>, all: Vec<Due>) {
         let replication = self.clone();
         // It walks over all their keys.
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = aside(move || {
             let engine = &replication.engine;
             let change = |due: Due| {
                 if engine.modes_in(due.partition).0 == due.merged {
@@ -195,7 +195,7 @@ impl Replication {
             };
             all.into_iter().filter_map(change).collect::<Vec<_>>()
         });
-        let changed = changed.await.unwrap_or_default();
+        let changed = changed.await;
         self.modes_changed();
         let deadline = Instant::now() + self.closed_within();
         for (due, end) in changed {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use crate::api::{ApiError, Caller, Connection, Response, response};
+use crate::aside::aside;
 use crate::executor::readiness::obstacles;
 use crate::node::cluster_view::Slots;
 use crate::node::cluster_view::{ClusterView, Liveness};
@@ -58,14 +59,14 @@ async fn of_node(caller: &Caller) -> Result<Value, ApiError> {
     caller.check_permission(&["INFO"])?;
     caller.check_permission(&["COTERIE.TOPOLOGY"])?;
     let (node, counted) = (caller.node(), caller.node().clone());
-    let keys = tokio::task::spawn_blocking(move || count_keys(&counted)).await;
+    let keys = aside(move || count_keys(&counted)).await;
     let view = ClusterView::of(node);
     let is_running = *node.phase().borrow() == Phase::Running;
     Ok(json!({
         "node_id": view.own.to_string(),
         "address": caller.connection().client().local_address,
         "is_running": is_running,
-        "storage_stats": storage(node, keys.ok().flatten()),
+        "storage_stats": storage(node, keys),
         "partition_stats": partitions(node, &view),
         "quorum_stats": quorums(view.policy(caller.database()), view.topology.members.len()),
         "failure_stats": failures(&view),

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::replies::Reply;
 use super::request::{Executed, Forwarded, LATE_AFTER, is_too_old, may_take_long, stays_locked};
 use crate::acl::Account;
+use crate::aside::try_aside;
 use crate::executor::admission::permissions;
 use crate::executor::attempt::{Outcome, attempt_prepared};
 use crate::executor::batch::Batch;
@@ -314,7 +315,7 @@ impl ForwardedBatch {
         let (first, began) = (self.next(), Instant::now());
         let current = Arc::new(AtomicUsize::new(first));
         let shared = (node.clone(), current.clone());
-        let mut task = tokio::task::spawn_blocking(move || {
+        let mut task = try_aside(move || {
             let (node, current) = shared;
             self.session.haste = Haste::Aside(Bytes::new());
             let stop = self.run(&node, |index, _, is_unit| {

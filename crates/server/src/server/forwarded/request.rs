@@ -12,6 +12,7 @@ use tokio::task::JoinError;
 use tokio::time::timeout;
 
 use super::lanes::{Claim, Turn};
+use crate::aside::aside;
 use crate::executor::attempt::{Outcome, attempt};
 use crate::executor::batch::Batch;
 use crate::executor::blocking::Places;
@@ -338,5 +339,5 @@ fn executed(outcome: Outcome) -> Result<Executed, Delay> {
 /// at most one such thread for each partition.
 async fn wait_for_lock(node: Arc<Node>, id: PartitionId) {
     let _running = node.long_commands.begin_locked(Needs::Some(vec![id]));
-    let _ = tokio::task::spawn_blocking(move || drop(node.engine.store().lock(id))).await;
+    aside(move || drop(node.engine.store().lock(id))).await;
 }

@@ -7,6 +7,7 @@ use coterie_protocol::PartitionId;
 use tokio::sync::mpsc;
 
 use super::{Field, Outcome, aside, partition, reading, reply};
+use crate::aside::detach;
 use crate::commands::acl;
 use crate::engine::CheckpointClaim;
 use crate::engine::backup::{BasePart, SNAPSHOT_FAILED};
@@ -52,16 +53,17 @@ pub fn snapshot(call: &mut Control<'_, '_>) -> Outcome {
 /// Walks a partition on another thread, as fast as its parts are received.
 fn begin(node: Arc<Node>, id: PartitionId, turn: CheckpointClaim) -> BaseParts {
     let (sender, parts) = mpsc::channel(1);
-    tokio::task::spawn_blocking(move || {
+    detach(move || {
         let send = |part| {
             sender
                 .blocking_send(part)
                 .map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
         };
-        send(
+        // This fails only if nobody receives any more.
+        let _ = send(
             node.engine
                 .base_in_parts(id, turn, PART_BYTES, &mut |it| send(Ok(it))),
-        )
+        );
     });
     parts
 }

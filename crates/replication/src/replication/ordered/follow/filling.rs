@@ -4,11 +4,11 @@ use bytes::Bytes;
 use coterie_protocol::{DatabaseId, Epoch, PartitionId};
 
 use super::{Follower, news_of};
+use crate::aside::aside;
 use crate::engine::preloading::edits;
 use crate::engine::salvage::Salvage;
 use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
 use crate::order::{Position, Term};
-use crate::replication::aside::aside;
 use crate::replication::ordered::wire::News;
 use crate::replication::wire::Malformed;
 use crate::store::effect::Effects;

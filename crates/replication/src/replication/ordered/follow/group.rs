@@ -4,9 +4,9 @@ use bytes::Bytes;
 use coterie_protocol::{Actor, Epoch};
 
 use super::{Follower, news_of};
+use crate::aside::aside;
 use crate::engine::sections::{self, Section};
 use crate::engine::{Change, MANY, START, StartBody, TakesLong};
-use crate::replication::aside::aside;
 use crate::replication::ordered::wire::{Item, News};
 use crate::replication::wire::Malformed;
 use crate::wal::LogOffset;

@@ -6,9 +6,9 @@
 use bytes::Bytes;
 
 use super::Follower;
+use crate::aside::aside;
 use crate::engine::preloading::Window;
 use crate::engine::{Change, Engine, MANY};
-use crate::replication::aside::aside;
 use crate::replication::ordered::wire::{Batch, Item};
 use crate::store::PREFETCH_KEYS;
 use crate::wal::LogOffset;

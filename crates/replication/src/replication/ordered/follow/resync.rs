@@ -4,9 +4,9 @@ use bytes::Bytes;
 use coterie_protocol::{Epoch, PartitionId};
 
 use super::{Follower, news_of};
+use crate::aside::aside;
 use crate::engine::Engine;
 use crate::engine::preloading::Window;
-use crate::replication::aside::aside;
 use crate::replication::ordered::resync::wire::{Action, Step, read_steps};
 use crate::replication::ordered::wire::News;
 use crate::replication::wire::Malformed;

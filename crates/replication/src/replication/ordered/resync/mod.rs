@@ -21,9 +21,9 @@ use coterie_protocol::PartitionId;
 use coterie_protocol::internal::RESYNC_VERSION;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
+use crate::aside::aside;
 use crate::engine::Engine;
 use crate::order::Term;
-use crate::replication::aside::aside;
 use crate::replication::outflow::Ended;
 use crate::replication::{Peer, Replication};
 use crate::transport::Link;

@@ -11,10 +11,10 @@ use coterie_protocol::PartitionId;
 
 use super::replay::Replay;
 use super::wire::{self, Divergences, Question};
+use crate::aside::aside;
 use crate::engine::Engine;
 use crate::order::{Position, Term};
 use crate::replication::Replication;
-use crate::replication::aside::aside;
 use crate::replication::outflow::Ended;
 use crate::transport::{CallId, Inbound, Link, Service};
 use crate::wal::LogOffset;

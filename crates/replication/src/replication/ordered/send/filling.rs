@@ -8,10 +8,10 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::time::Instant;
 
 use super::Sending;
+use crate::aside::aside;
 use crate::engine::deferred::{Deferred, OnDamage};
 use crate::engine::{LONG_PIECE_BYTES, Piece, TakesLong};
 use crate::order::{Position, Term};
-use crate::replication::aside::aside;
 use crate::replication::ordered::wire::{self, About, Item};
 use crate::replication::outflow::Ended;
 use crate::wal::LogOffset;
