@@ -14,9 +14,9 @@ mod scratch;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
 
-use super::ordered::{COPY, FILLED, decode_copy};
+use super::records::{COORDINATED, EFFECTS, LAYOUT, Payload, effects_of};
 use super::sections::{self, Section};
-use super::{COORDINATED, EFFECTS, Engine, FORGET, LAYOUT, MANY, effects_of};
+use super::{Engine, MANY};
 use crate::order::State;
 use crate::store::Half;
 use crate::store::effect::{Stamped, encode_actor};
@@ -88,6 +88,11 @@ impl<'a> Item<'a> {
             version: record.version,
             payload: record.payload,
         }
+    }
+
+    /// Decodes the payload of an item that was made from a record.
+    pub fn decoded(&self) -> Option<Payload<'a>> {
+        Payload::decode(self.kind, self.database, self.payload).ok()
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -262,10 +267,9 @@ impl Engine {
 }
 
 fn breaks_history(record: &Section<'_>) -> bool {
-    match record.kind {
-        FILLED | FORGET => true,
-        COPY => decode_copy(record.payload)
-            .is_some_and(|copy| matches!(copy.state(), State::Filling(_))),
+    match record.decoded() {
+        Ok(Payload::Filled(_) | Payload::MovedAway | Payload::MovingHere(_)) => true,
+        Ok(Payload::Copy(copy)) => matches!(copy.state(), State::Filling(_)),
         _ => false,
     }
 }

@@ -2,11 +2,9 @@
 
 use coterie_protocol::Actor;
 
-use super::followed::split_followed;
-use super::ordered::{COPY, decode_copy};
-use super::resync::{REPLAYED, REWOUND, decode_replayed};
-use super::sections::{self, SECTIONS};
-use super::{FOLLOWED, JOINED, START, StartBody, effects_of};
+use super::StartBody;
+use super::records::{Payload, SECTIONS, Shipped, effects_of};
+use super::sections::{self};
 use crate::order::{Position, State};
 use crate::store::effect::Effect;
 use crate::store::intents;
@@ -29,30 +27,34 @@ pub struct Contents<'a> {
 /// Decodes a record; `None` if it is malformed, or its kind has no readable form.
 pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
     let mut it = Contents::default();
-    match record.kind {
-        SECTIONS => {
-            it.sections = sections_of(record)?;
-            it.summary = format!("sections={}", it.sections.len());
+    if record.kind == SECTIONS {
+        it.sections = sections_of(record)?;
+        it.summary = format!("sections={}", it.sections.len());
+        return Some(it);
+    }
+    match Payload::decode(record.kind, record.database, record.payload).ok()? {
+        Payload::Followed(
+            Shipped {
+                origin,
+                end,
+                effects,
+            },
+            _,
+        ) => {
+            (it.summary, it.effects) = (format!("leader={origin} leader-end={end}"), effects);
         }
-        FOLLOWED => {
-            let (leader, end, effects) = split_followed(record.payload)?;
-            (it.summary, it.effects) = (format!("leader={leader} leader-end={end}"), effects);
-        }
-        REPLAYED | REWOUND => {
-            let change = decode_replayed(record.database, record.payload)?;
-            let verb = match record.kind {
-                REPLAYED => "replayed",
-                _ => "rewound",
-            };
-            it.summary = format!("{verb}-to={}", text_of(change.position));
+        Payload::Replayed(change) => {
+            it.summary = format!("replayed-to={}", text_of(change.position));
             it.effects = change.effects;
         }
-        START => {
-            let StartBody { term, after, .. } = StartBody::decode(record.payload)?;
+        Payload::Rewound(change) => {
+            it.summary = format!("rewound-to={}", text_of(change.position));
+            it.effects = change.effects;
+        }
+        Payload::Start(StartBody { term, after, .. }) => {
             it.summary = format!("start term={term} after={}", text_of(after));
         }
-        COPY | JOINED => {
-            let copy = decode_copy(record.payload)?;
+        Payload::Copy(copy) | Payload::Joined(copy, _) => {
             let state = match copy.state() {
                 State::Apart => "out-of-sync",
                 State::InStep => "in-sync",
@@ -61,7 +63,7 @@ pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
             let (vote, position) = (copy.promised(), text_of(copy.position()));
             it.summary = format!("replica {state} vote={vote} position={position}");
         }
-        kind => (it.actor, it.effects) = effects_of(kind, record.payload)?,
+        _ => (it.actor, it.effects) = effects_of(record.kind, record.payload)?,
     }
     Some(it)
 }

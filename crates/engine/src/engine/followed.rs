@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
-use super::replicated::split_received;
-use super::{Engine, FOLLOWED, LONG_PIECE_BYTES};
+use super::records::FOLLOWED;
+use super::{Engine, LONG_PIECE_BYTES};
 use crate::order::{PartitionCopy, Term};
 use crate::store::effect::{
     Effect, Effects, MalformedEffect, encode_actor, encode_database, is_expiry,
@@ -55,17 +55,6 @@ impl Change {
         encode_actor(self.from, out);
         out.extend_from_slice(&self.end.to_u64().to_le_bytes());
     }
-}
-
-/// Splits the leader's version off the payload of a [`FOLLOWED`] record, if it has one.
-pub(super) fn split_leader_version(payload: &[u8]) -> Option<(Version, &[u8])> {
-    let (version, rest) = payload.strip_prefix(&[0])?.split_first_chunk()?;
-    Some((Version::from_bits(u64::from_le_bytes(*version)), rest))
-}
-
-/// Returns the leader of a [`FOLLOWED`] record, the end of the change in its log, and the effects.
-pub(super) fn split_followed(payload: &[u8]) -> Option<(Actor, LogOffset, &[u8])> {
-    split_received(split_leader_version(payload).map_or(payload, |it| it.1))
 }
 
 /// Result of a check of effects.

@@ -4,9 +4,10 @@ use coterie_protocol::{Actor, PartitionId};
 
 use super::backlog::{BYTES_MAX, EFFECTS_MAX};
 use super::followed::{Change, Checked};
-use super::ordered::{COPY, encode_copy, next_header, start_of};
+use super::ordered::{encode_copy, next_header, start_of};
+use super::records::{COPY, EFFECTS, START};
 use super::sections::{self, Section};
-use super::{EFFECTS, Engine, START, TakesLong};
+use super::{Engine, TakesLong};
 use crate::order::{PartitionCopy, Position, Standing, Term, group};
 use crate::seams::has_threads;
 use crate::store::PartitionGuard;

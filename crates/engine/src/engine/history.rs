@@ -7,14 +7,11 @@ use std::collections::BTreeMap;
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::followed::{split_followed, split_leader_version};
-use super::modes::MODES;
-use super::ordered::{COPY, FILLED, decode_copy};
-use super::past::{COPY_BYTES, decode_changes};
-use super::resync::{REPLAYED, decode_replayed};
+use super::Engine;
+use super::past::decode_changes;
+use super::records::Payload;
 use super::sections::{self, Section};
-use super::{COORDINATED, EFFECTS, Engine, FOLLOWED, JOINED, RECEIVED, START, StartBody};
-use crate::order::{Position, State};
+use crate::order::{PartitionCopy, Position, State};
 use crate::store::log_index::{ANCHOR_SPACING_BYTES, Anchor};
 use crate::wal::{LogOffset, TailError, TailReader};
 
@@ -94,27 +91,30 @@ impl Cursor {
         if self.skips(record) {
             return Some(());
         }
-        let (term, payload) = (self.position.term, record.payload);
+        let term = self.position.term;
         let in_term = |end, effects| LoggedChange {
             position: Position::new(term, end),
             version: record.version,
             database: record.database,
             effects,
         };
-        let change = match record.kind {
-            EFFECTS => in_term(record.end, payload),
-            FOLLOWED => LoggedChange {
-                version: split_leader_version(payload).map_or(record.version, |it| it.0),
-                ..split_followed(payload).map(|(_, end, effects)| in_term(end, effects))?
+        let change = match record.decoded().ok()? {
+            Payload::Effects(effects) => in_term(record.end, effects),
+            Payload::Followed(shipped, version) => LoggedChange {
+                version: version.unwrap_or(record.version),
+                ..in_term(shipped.end, shipped.effects)
             },
-            REPLAYED => decode_replayed(record.database, payload)?,
-            START => {
-                let start = StartBody::decode(payload).filter(|it| it.after == self.position)?;
+            Payload::Replayed(change) => change,
+            Payload::Start(start) if start.after == self.position => {
                 LoggedChange::untimed(Position::new(start.term, record.end), &[])
             }
-            COPY | JOINED => return self.read_state(record, visit),
+            Payload::Copy(copy) => return self.read_state(record, copy, &[], visit),
+            Payload::Joined(copy, past) => return self.read_state(record, copy, past, visit),
             // A `COPY` record tells if pieces or modes are more than the changes explain.
-            FILLED | MODES | COORDINATED | RECEIVED => return Some(()),
+            Payload::Filled(_)
+            | Payload::Modes(_)
+            | Payload::Coordinated(..)
+            | Payload::Received(_) => return Some(()),
             _ => return None,
         };
         self.advance(record, change, visit);
@@ -125,10 +125,11 @@ impl Cursor {
     fn read_state(
         &mut self,
         record: &Section<'_>,
+        copy: PartitionCopy,
+        past: &[u8],
         visit: &mut impl FnMut(LoggedChange<'_>),
     ) -> Option<()> {
-        let (copy, past) = record.payload.split_at_checked(COPY_BYTES)?;
-        let (copy, term) = (decode_copy(copy)?, self.position.term);
+        let term = self.position.term;
         if copy.state() != State::InStep || copy.position().term <= term {
             let is_whole = copy.standing().filling.is_none();
             return (is_whole && copy.position() == self.position).then_some(());

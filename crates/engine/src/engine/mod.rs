@@ -26,6 +26,7 @@ mod ordered;
 mod past;
 pub mod preloading;
 mod reclaimer;
+mod records;
 mod recovery;
 #[cfg(test)]
 mod recovery_tests;
@@ -72,24 +73,20 @@ pub use filling::LONG_PIECE_BYTES;
 pub use filling::Piece;
 pub use followed::Change;
 pub use group::Takeover;
-pub use modes::{CHANGED_OVER, Modes};
-pub use ordered::{FOLLOWED, START, StartBody};
-pub use past::{JOINED, NotJoined};
+pub use modes::Modes;
+pub use ordered::StartBody;
+pub use past::NotJoined;
+pub use records::{
+    CHANGED_OVER, COORDINATED, EFFECTS, FOLLOWED, FORGET, JOINED, LAYOUT, RECEIVED, SECTIONS,
+    START, effects_of,
+};
 pub use recovery::check_databases;
 pub use recovery::{RecoveryError, RecoverySummary};
-pub use replicated::{COORDINATED, FORGET, RECEIVED, effects_of};
 pub use report::{Basis, Report, Role};
 pub use transaction::{Beside, Locked, Replacement};
 pub use transaction::{Scope, Transaction};
 pub use waited_keys::{PlaceId, Serving, WaitedKeys};
 pub use watch::{Notice, Wanted, Watch, Watcher};
-
-/// Kind of a log record whose payload is a sequence of effects.
-pub const EFFECTS: u8 = 1;
-
-/// Kind of the first record of a log: its payload is the number of partitions and [`FORMAT`], little-endian `u16`s.
-/// Later ones add the state of the retained history.
-pub const LAYOUT: u8 = 2;
 
 /// Format of records and checkpoints. Other formats are refused. Additions that leave older data readable raise
 /// [`wal::FORMAT_VERSION`] instead.

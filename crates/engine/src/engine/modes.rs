@@ -7,16 +7,11 @@
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
 use super::Engine;
+use super::records::{CHANGED_OVER, MODES};
 use super::recovery::Problem;
 use crate::order::{PartitionCopy, Position, Term};
 use crate::store::{Carry, Databases, Half, PartitionGuard};
 use crate::wal::{LogOffset, Record};
-
-/// Kind of a record that tells which databases replicas merge.
-pub const MODES: u8 = 10;
-
-/// Kind of a record with which the leader of a partition changes databases over. The payload is the same.
-pub const CHANGED_OVER: u8 = 11;
 
 /// Payload of a `MODES` record: whether the node's copy was good `u8`, the leader's version `u64`, the databases that
 /// merge and those of them that are closed as sets, then for each database that has one order from here on: its number `u16`, and a digest of what the
@@ -83,15 +78,10 @@ impl Modes {
 }
 
 /// Replays a [`MODES`] record.
-pub(super) fn replay_modes(
-    partition: &mut PartitionGuard<'_>,
-    payload: &[u8],
-) -> Result<(), Problem> {
-    let modes = Modes::decode(payload).ok_or(Problem::Block)?;
+pub(super) fn replay_modes(partition: &mut PartitionGuard<'_>, modes: Modes) {
     let carry = modes.carry();
     partition.change_over(modes.merged, carry);
     partition.close(modes.closed);
-    Ok(())
 }
 
 impl Engine {

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId};
 use proptest::prelude::*;
 
+use super::records::{CHANGED_OVER, COORDINATED, EFFECTS, START, effects_of};
 use super::recovery_tests::{moment, open, wait_for_room};
 use super::replicated_world::{Command, START_MS, Seen, command, key_of, make};
-use super::{CHANGED_OVER, COORDINATED, EFFECTS, Engine, START, Scope, StartBody, effects_of};
+use super::{Engine, Scope, StartBody};
 use crate::order::Term;
 use crate::store::contents::Contents;
 use crate::store::effect::{Effect, OperationId, OperationKind};

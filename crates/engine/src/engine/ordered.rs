@@ -1,19 +1,7 @@
 //! Ordered partitions in the log: terms, and what is known of copies. `order/` has the rules.
 //!
-//! The leader's changes are [`EFFECTS`](super::EFFECTS) records, like those of a single node. What else the log has of an
-//! ordered partition, all numbers little-endian:
-//!
-//! | kind | payload |
-//! | --- | --- |
-//! | [`FOLLOWED`] | a change of another node: its actor as a varint, where the record ends in its log `u64`, then effects; before all that, a zero byte and its version `u64` if that has another time here |
-//! | [`START`] | this node leads from here on: the [`StartBody`] |
-//! | [`COPY`] | what the node knows of its copy: promised term, term and end of its position `u64` each, state `u8` (0 apart, 1 in step, 2 filling), the term that fills it `u64`, whether it is short `u8`; nothing if the node is alone again |
-//! | `MODES`, [`CHANGED_OVER`](super::CHANGED_OVER) | which databases replicas merge: see `modes.rs` |
-//! | [`JOINED`](super::JOINED) | like `COPY`, then the changes before the term that the copy lacked: see `past.rs` |
-//! | [`FILLED`] | part of a copy: positions from and to `u64`, then a block like those of a checkpoint |
-//! | `REWOUND`, `REPLAYED` | steps of a partial resynchronization: see `resync.rs` |
-//!
-//! All of them have a version of their own, so that recovery knows which of them a checkpoint has.
+//! The leader's changes are [`EFFECTS`] records, like those of a single node. The other records of an ordered partition
+//! (`records.rs`) have a version of their own, so that recovery knows which of them a checkpoint has.
 
 mod payloads;
 
@@ -21,22 +9,14 @@ use std::sync::atomic::Ordering;
 
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
 
+use super::Engine;
 use super::modes::Modes;
-use super::{EFFECTS, Engine};
+use super::records::{COPY, EFFECTS, START};
 use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
 use crate::store::{PartitionGuard, Store};
 use crate::wal::{LogOffset, Loss, RecordHeader};
 pub use payloads::StartBody;
 pub(super) use payloads::{decode_copy, encode_copy, numbers};
-
-/// Kind of a record with a change of another node.
-pub const FOLLOWED: u8 = 6;
-/// Kind of the record with which this node begins to lead a partition.
-pub const START: u8 = 7;
-/// Kind of a record with what is known of a copy.
-pub const COPY: u8 = 8;
-/// Kind of a record that replaces part of a copy.
-pub const FILLED: u8 = 9;
 
 /// Position, before the first term, of copies of which replicas have merged everything so far.
 const MERGED: LogOffset = LogOffset::new(0, 1);

@@ -5,13 +5,11 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::Engine;
 use super::ordered::{StartBody, encode_copy};
+use super::records::JOINED;
 use crate::order::{Joined, Outdated, Position, Start};
 use crate::store::effect::MalformedEffect;
 use crate::store::{PREFETCH_KEYS, PastChange};
 use crate::wal::LogOffset;
-
-/// Kind of a record with what is known of a copy, like a `COPY` record, and the changes before the term that it has taken in.
-pub const JOINED: u8 = 12;
 
 /// Size of what is known of a copy, in bytes.
 pub(super) const COPY_BYTES: usize = 34;

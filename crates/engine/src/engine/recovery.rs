@@ -18,23 +18,19 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Partitions, Stamp,
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
 use super::eviction::Pool;
 use super::filling::replace_part;
-use super::followed::{split_followed, split_leader_version};
-use super::modes::{CHANGED_OVER, MODES, replay_modes};
-use super::ordered::{COPY, FILLED, FOLLOWED, START, StartBody, decode_copy};
-use super::past::{COPY_BYTES, JOINED, decode_changes};
+use super::modes::replay_modes;
+use super::past::decode_changes;
 use super::reclaimer::Reclaimer;
-use super::replicated::{Marks, split_received};
-use super::resync::{REPLAYED, REWOUND};
+use super::records::{CHANGED_OVER, LAYOUT, Payload, Shipped};
+use super::replicated::Marks;
 use super::sections::{self, Section};
 use super::space::Expected;
 use super::tiering::{TierOptions, Tiering};
-use super::{
-    COORDINATED, EFFECTS, Engine, EngineOptions, FORGET, FORMAT, LAYOUT, MANY, RECEIVED, Watch,
-};
+use super::{Engine, EngineOptions, FORMAT, MANY, Watch};
 use crate::clock::Clock;
 use crate::order::{PartitionCopy, Position, State};
 use crate::store::access::LfuSettings;
-use crate::store::effect::{EXPIRY, Effect, MalformedEffect, Stamped, split_actor};
+use crate::store::effect::{EXPIRY, Effect, MalformedEffect, Stamped};
 use crate::store::{AccessClock, Half, PartitionGuard, Store};
 use crate::wal::checkpoint::{Checkpoint, CheckpointError};
 use crate::wal::{Log, LogOffset, Loss, OpenError, Record, RecordHeader};
@@ -334,47 +330,45 @@ impl<'a> Loader<'a> {
     }
 
     fn replay_section(&mut self, record: &Section<'_>) -> Result<(), Problem> {
-        let malformed = || MalformedEffect { at: 0 };
-        let (stamped, actor, effects) = match record.kind {
-            EFFECTS => {
+        let (stamped, actor, effects) = match record.decoded()? {
+            Payload::Effects(effects) => {
                 self.note_change(record, record.end);
-                (false, Actor::default(), record.payload)
+                (false, Actor::default(), effects)
             }
-            FOLLOWED => {
-                let (actor, end, effects) = split_followed(record.payload).ok_or_else(malformed)?;
+            Payload::Followed(
+                Shipped {
+                    origin,
+                    end,
+                    effects,
+                },
+                leader,
+            ) => {
                 if self.notes {
-                    self.marks.raise(Half::Ordered, actor, end);
+                    self.marks.raise(Half::Ordered, origin, end);
                 }
                 self.note_change(record, end);
-                if let Some((leader, _)) = split_leader_version(record.payload) {
+                if let Some(leader) = leader {
                     return self.replay_ahead(record, leader, effects);
                 }
                 (false, Actor::default(), effects)
             }
-            START | COPY | JOINED | FILLED | MODES | CHANGED_OVER | REPLAYED | REWOUND => {
+            Payload::Coordinated(actor, effects) => (true, actor, effects),
+            Payload::Received(Shipped {
+                origin,
+                end,
+                effects,
+            }) => {
+                if self.notes {
+                    self.marks.raise(Half::Merging, origin, end);
+                }
+                (true, origin, effects)
+            }
+            payload => {
                 let access = self.access;
                 let loading = self.loading(record.partition);
-                let replayed = loading.map(|loading| loading.replay_ordered(record, &access));
+                let replayed = loading.map(|it| it.replay_state(record, payload, &access));
                 return replayed.transpose().map(drop);
             }
-            COORDINATED => {
-                let (actor, effects) = split_actor(record.payload).ok_or_else(malformed)?;
-                (true, actor, effects)
-            }
-            RECEIVED => {
-                let (actor, end, effects) = split_received(record.payload).ok_or_else(malformed)?;
-                if self.notes {
-                    self.marks.raise(Half::Merging, actor, end);
-                }
-                (true, actor, effects)
-            }
-            FORGET => {
-                if let Some(loading) = self.loading(record.partition) {
-                    loading.forget(record);
-                }
-                return Ok(());
-            }
-            kind => return Err(Problem::Kind(kind)),
         };
         if record.partition != MANY && self.loading(record.partition).is_none() {
             return Ok(());
@@ -445,8 +439,7 @@ impl<'a> Loading<'a> {
     }
 
     /// Replays that the partition was emptied, or what replicas merge of it because it was moving here since an epoch.
-    fn forget(&mut self, record: &Section<'_>) {
-        let since = record.payload.first_chunk();
+    fn forget(&mut self, record: &Section<'_>, since: Option<Epoch>) {
         let is_in_checkpoint = self.is_ordered() && record.version <= self.start;
         if since.is_none() && !is_in_checkpoint {
             self.partition.empty();
@@ -459,7 +452,7 @@ impl<'a> Loading<'a> {
         // All that was merged since is in the log, too.
         self.partition.show(Half::Merging);
         if let Some(since) = since {
-            self.partition.set_joined(Epoch(u64::from_le_bytes(*since)));
+            self.partition.set_joined(since);
         }
         self.partition.clear_all();
         drop(self.partition.take_garbage());
@@ -476,38 +469,56 @@ impl<'a> Loading<'a> {
         self.partition.show(Half::Ordered);
     }
 
-    /// Replays what the log has of an ordered partition besides its changes.
+    /// Replays what the log has of a partition besides its changes.
+    fn replay_state(
+        &mut self,
+        record: &Section<'_>,
+        payload: Payload<'_>,
+        access: &AccessClock,
+    ) -> Result<(), Problem> {
+        match payload {
+            Payload::MovedAway => self.forget(record, None),
+            Payload::MovingHere(since) => self.forget(record, Some(since)),
+            _ if record.version <= self.start => {}
+            _ => {
+                self.partition.show(Half::Ordered);
+                self.replay_ordered(record, payload, access)?;
+                self.partition.clock().observe(record.version);
+            }
+        }
+        Ok(())
+    }
+
+    /// Replays a record of an ordered partition that the checkpoint lacks.
     fn replay_ordered(
         &mut self,
         record: &Section<'_>,
+        payload: Payload<'_>,
         access: &AccessClock,
     ) -> Result<(), Problem> {
-        if record.version <= self.start {
-            return Ok(());
-        }
-        self.partition.show(Half::Ordered);
-        match record.kind {
-            MODES | CHANGED_OVER => {
-                replay_modes(&mut self.partition, record.payload)?;
+        match payload {
+            Payload::Modes(modes) | Payload::ChangedOver(modes) => {
+                replay_modes(&mut self.partition, modes);
                 if record.kind == CHANGED_OVER {
                     self.partition.change_copy(|copy| copy.replayed(record.end));
                 }
                 drop(self.partition.take_garbage());
             }
-            START => {
-                let start = StartBody::decode(record.payload).ok_or(Problem::Block)?;
+            Payload::Start(start) => {
                 let position = Position::new(start.term, record.end);
                 let copy = PartitionCopy::restored(start.term, position, State::InStep, false);
                 self.partition.change_copy(|own| *own = copy);
             }
-            REPLAYED | REWOUND => self.replay_history(record, access)?,
-            COPY if record.payload.is_empty() => {
+            Payload::Replayed(change) => self.replay_history(record, &change, access)?,
+            Payload::Rewound(change) => {
+                self.replay_history(record, &change, access)?;
+                self.partition.index_rewind(change.position, record.end);
+            }
+            Payload::Alone => {
                 self.partition.go_alone();
                 drop(self.partition.take_garbage());
             }
-            JOINED => {
-                let (copy, changes) =
-                    (record.payload.split_at_checked(COPY_BYTES)).ok_or(Problem::Block)?;
+            Payload::Joined(copy, changes) => {
                 for change in decode_changes(changes).ok_or(Problem::Block)? {
                     // The record lacks the leader's versions.
                     let versions = Versions {
@@ -521,20 +532,23 @@ impl<'a> Loading<'a> {
                         access,
                     )?;
                 }
-                let copy = decode_copy(copy).ok_or(Problem::Block)?;
                 self.partition.change_copy(|own| *own = copy);
             }
-            COPY => {
-                let copy = decode_copy(record.payload).ok_or(Problem::Block)?;
+            Payload::Copy(copy) => {
                 self.partition.change_copy(|own| *own = copy);
                 self.partition.index_logged_state();
             }
-            _ => {
-                replace_part(&mut self.partition, record.payload, access)?;
+            Payload::Filled(part) => {
+                replace_part(&mut self.partition, part, access)?;
                 drop(self.partition.take_garbage());
             }
+            Payload::Effects(_)
+            | Payload::Coordinated(..)
+            | Payload::Received(_)
+            | Payload::Followed(..)
+            | Payload::MovedAway
+            | Payload::MovingHere(_) => unreachable!("replayed by the callers"),
         }
-        self.partition.clock().observe(record.version);
         Ok(())
     }
 

@@ -1,13 +1,8 @@
 //! Merges records that other nodes coordinated, and states of keys that nodes send to each other.
-//!
-//! # Records
-//! The payload of a [`COORDINATED`] record begins with the actor that made it, as a varint. That of a [`RECEIVED`]
-//! record begins with the actor of its origin and, in 8 little-endian bytes, the end of the original record in the
-//! origin's log. Stamped effects follow. The payload of a [`FORGET`] record is empty if its partition moved away. If
-//! the partition is moving here, the payload is the epoch since when, in 8 little-endian bytes.
 
 use std::collections::BTreeMap;
 
+use super::records::{COORDINATED, FORGET, RECEIVED};
 use crate::lock::Mutex;
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
 use smallvec::SmallVec;
@@ -15,16 +10,9 @@ use smallvec::SmallVec;
 use super::{Engine, MANY};
 use crate::order::PartitionCopy;
 use crate::store::cold::{ColdError, Wait};
-use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_actor, split_actor};
+use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_actor};
 use crate::store::{Half, Merged, Partition, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};
-
-/// Kind of a record that this node made as coordinator.
-pub const COORDINATED: u8 = 3;
-/// Kind of a record that came from another node.
-pub const RECEIVED: u8 = 4;
-/// Kind of a record that empties a partition, or what replicas merge of it.
-pub const FORGET: u8 = 5;
 
 type Guards<'a> = SmallVec<[PartitionGuard<'a>; 1]>;
 
@@ -53,28 +41,6 @@ impl Marks {
             .filter(|((of, actor), _)| *of == half && *actor != Actor::default());
         those.map(|((_, actor), at)| (*actor, *at)).collect()
     }
-}
-
-/// Returns the actor that made a record's effects, and the effects; `None` for a record without effects.
-#[inline]
-pub fn effects_of(kind: u8, payload: &[u8]) -> Option<(Actor, &[u8])> {
-    match kind {
-        super::EFFECTS => Some((Actor::default(), payload)),
-        COORDINATED => split_actor(payload),
-        RECEIVED => split_received(payload).map(|(actor, _, effects)| (actor, effects)),
-        _ => None,
-    }
-}
-
-/// Returns the origin of a [`RECEIVED`] record, the end of the original record in the origin's log, and the effects.
-pub(super) fn split_received(payload: &[u8]) -> Option<(Actor, LogOffset, &[u8])> {
-    let (actor, rest) = split_actor(payload)?;
-    let (offset, effects) = rest.split_first_chunk()?;
-    Some((
-        actor,
-        LogOffset::from_u64(u64::from_le_bytes(*offset)),
-        effects,
-    ))
 }
 
 impl Engine {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use coterie_protocol::{Actor, DatabaseId, Version};
 use proptest::prelude::*;
 
+use super::records::{COORDINATED, effects_of};
 use super::recovery_tests::{attribute, element_of, moment, open, wait_for_room};
-use super::{COORDINATED, Engine, ExpiryCycle, Scope, effects_of};
+use super::{Engine, ExpiryCycle, Scope};
 use crate::store::contents::Contents;
 use crate::store::effect::{Effect, StringEncoding};
 use crate::store::{BUCKETS, Half, Kind, Score, StreamId};

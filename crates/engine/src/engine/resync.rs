@@ -1,8 +1,5 @@
 //! The data side of a partial resynchronization: finds the keys in which a replica has diverged, rewinds it, replays the
 //! leader's history on it, and copies single keys (R17 to R19).
-//!
-//! [`REWOUND`] and [`REPLAYED`] records have the same payload: the term and end of a position and the version at the leader,
-//! as little-endian `u64`s, then effects. They let the replica pass the same history on to others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,31 +10,15 @@ use super::deferred::Deferred;
 use super::filling::{SLICE_BYTES, is_large, put_entry};
 use super::history::LoggedChange;
 use super::long_commands::Needs;
-use super::ordered::numbers;
+use super::records::{REPLAYED, REWOUND};
 use super::{Engine, Piece};
 use crate::order::{PartitionCopy, Position, State, Term};
 use crate::store::effect::{Effect, Effects, MalformedEffect, encode_database};
 use crate::store::region::is_mark;
 use crate::wal::RecordHeader;
 
-/// Kind of a record with a change from the leader's history.
-pub(super) const REPLAYED: u8 = 18;
-/// Kind of a record that abandons the changes after a position, and deletes their keys.
-pub(super) const REWOUND: u8 = 19;
-
 /// Memory for the names of diverged keys in all partitions together, in bytes.
 pub const DIVERGED_BYTES_MAX: usize = 32 << 20;
-
-/// Reads the payload of a [`REPLAYED`] or [`REWOUND`] record.
-pub(super) fn decode_replayed(database: DatabaseId, payload: &[u8]) -> Option<LoggedChange<'_>> {
-    let [term, end, version] = numbers(payload)?;
-    Some(LoggedChange {
-        position: Position::from_bits((term, end)),
-        version: Version::from_bits(version),
-        database,
-        effects: &payload[24..],
-    })
-}
 
 /// Returns whether a replay applies an effect. The request table comes whole at the end instead.
 pub(super) fn is_replayed(effect: &Effect<'_>) -> bool {

@@ -6,12 +6,11 @@
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
+use super::records::{Payload, SECTIONS};
+use super::recovery::Problem;
 use super::{Engine, MANY};
 use crate::store::effect::MalformedEffect;
 use crate::wal::{LogOffset, Record, RecordHeader};
-
-/// Kind of a record that consists of sections.
-pub const SECTIONS: u8 = 13;
 
 /// Size of a section without its payload, in bytes.
 pub(super) const HEADER_BYTES: usize = 17;
@@ -29,6 +28,12 @@ pub struct Section<'a> {
 }
 
 impl<'a> Section<'a> {
+    /// Decodes its payload.
+    #[inline]
+    pub(super) fn decoded(&self) -> Result<Payload<'a>, Problem> {
+        Payload::decode(self.kind, self.database, self.payload)
+    }
+
     fn split(bytes: &'a [u8], end: LogOffset) -> Option<(Self, &'a [u8])> {
         let (&kind, rest) = bytes.split_first()?;
         let (partition, rest) = rest.split_first_chunk()?;

@@ -10,9 +10,7 @@ use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Item};
-use crate::engine::EFFECTS;
-use crate::engine::followed::split_followed;
-use crate::engine::ordered::FOLLOWED;
+use crate::engine::records::Payload;
 use crate::store::Half;
 use crate::store::effect::Effects;
 use crate::store::intents::{Intent, Phase};
@@ -45,9 +43,9 @@ impl TransactionRecord {
     }
 
     pub(in crate::engine) fn of(item: &Item<'_>) -> Option<Self> {
-        match item.kind {
-            EFFECTS => Self::among(item.payload),
-            FOLLOWED => Self::among(split_followed(item.payload)?.2),
+        match item.decoded()? {
+            Payload::Effects(effects) => Self::among(effects),
+            Payload::Followed(shipped, _) => Self::among(shipped.effects),
             _ => None,
         }
     }

@@ -4,10 +4,8 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128_with_seed};
 
 use super::{Change, HistoryError, Item};
-use crate::engine::followed::split_followed;
-use crate::engine::modes::{CHANGED_OVER, MODES, Modes};
-use crate::engine::ordered::{COPY, FOLLOWED, START, StartBody, decode_copy};
-use crate::engine::{EFFECTS, Engine, JOINED, effects_of};
+use crate::engine::Engine;
+use crate::engine::records::{EFFECTS, Payload, effects_of};
 use crate::order::{PartitionCopy, State, Term};
 use crate::wal::LogOffset;
 
@@ -44,11 +42,12 @@ impl<'a> Change<'a> {
     pub fn position_after(&self, before: Option<Position>) -> Option<Position> {
         let (item, _) = Item::split(self.item)?;
         let end = self.end.to_u64();
-        match item.kind {
-            EFFECTS | CHANGED_OVER => Some((before?.0, end)),
-            FOLLOWED => Some((before?.0, split_followed(item.payload)?.1.to_u64())),
-            START => Some((StartBody::decode(item.payload)?.term.to_bits(), end)),
-            COPY | JOINED => position_of(&decode_copy(item.payload)?),
+        match item.decoded()? {
+            Payload::Effects(_) | Payload::ChangedOver(_) => Some((before?.0, end)),
+            Payload::Followed(shipped, _) => Some((before?.0, shipped.end.to_u64())),
+            Payload::Start(start) => Some((start.term.to_bits(), end)),
+            Payload::Copy(copy) | Payload::Joined(copy, _) => position_of(&copy),
+            Payload::Alone => None,
             _ => before,
         }
     }
@@ -68,10 +67,9 @@ impl<'a> Change<'a> {
     /// If the change switches the consistency of databases: the version below which merged writes precede it.
     pub fn switches_at(&self) -> Option<Version> {
         let (item, _) = Item::split(self.item)?;
-        match item.kind {
-            MODES | CHANGED_OVER => Some(Modes::decode(item.payload)?.at),
-            // The node is the last one of its cluster.
-            COPY if item.payload.is_empty() => Some(Version::from_bits(u64::MAX)),
+        match item.decoded()? {
+            Payload::Modes(modes) | Payload::ChangedOver(modes) => Some(modes.at),
+            Payload::Alone => Some(Version::from_bits(u64::MAX)),
             _ => None,
         }
     }

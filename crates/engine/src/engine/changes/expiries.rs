@@ -4,7 +4,8 @@
 
 use coterie_protocol::{Actor, DatabaseId, Version};
 
-use crate::engine::{EFFECTS, Engine, RECEIVED};
+use crate::engine::Engine;
+use crate::engine::records::{EFFECTS, RECEIVED};
 use crate::store::effect::{encode_database, encode_expiry};
 use crate::store::{Expired, Half, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};

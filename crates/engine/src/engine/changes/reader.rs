@@ -11,8 +11,9 @@ use super::{
     ChangeRange, ChangeRecord, ChangeSection, ChangeSlice, Missing, Retention, ends_history,
 };
 use crate::engine::history::SLICE_BYTES;
+use crate::engine::records::{COORDINATED, EFFECTS, FOLLOWED, RECEIVED};
 use crate::engine::sections::{self, Section};
-use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, MANY, RECEIVED};
+use crate::engine::{Engine, MANY};
 use crate::store::effect::{Effects, MalformedEffect};
 use crate::wal::{LogOffset, Record, TailError, TailReader};
 

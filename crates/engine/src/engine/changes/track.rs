@@ -6,12 +6,10 @@ use coterie_protocol::{PartitionId, Version};
 
 use super::standalone::{Boundary, is_standalone};
 use super::{ChangeRange, ChangeSection, Missing, Retention};
+use crate::engine::Engine;
 use crate::engine::history::{Cursor, LoggedChange};
-use crate::engine::modes::MODES;
-use crate::engine::ordered::{COPY, decode_copy};
-use crate::engine::resync::REPLAYED;
+use crate::engine::records::{CHANGED_OVER, COPY, EFFECTS, FORGET, MODES, Payload, REPLAYED};
 use crate::engine::sections::{self, Section};
-use crate::engine::{CHANGED_OVER, EFFECTS, Engine, FORGET};
 use crate::order::{Position, Term};
 use crate::store::log_index::Anchor;
 use crate::wal::{LogOffset, Record};
@@ -124,7 +122,8 @@ impl Track {
         match switch {
             Some(change) => cursor.advance(record, change, &mut visit),
             // That empties only the eventually consistent databases.
-            None if record.kind == FORGET && !record.payload.is_empty() => {}
+            None if record.kind == FORGET
+                && matches!(record.decoded(), Ok(Payload::MovingHere(_))) => {}
             None => cursor.read(record, &mut visit).ok_or(Missing::Lost)?,
         }
         self.last_kind = record.kind;
@@ -153,9 +152,10 @@ impl Track {
             return Some(());
         }
         // The server becomes a cluster, whose first term goes on from here.
-        let position = decode_copy(record.payload)
-            .filter(|_| record.kind == COPY)?
-            .position();
+        let Ok(Payload::Copy(copy)) = record.decoded() else {
+            return None;
+        };
+        let position = copy.position();
         let anchor = Anchor {
             position,
             version: Version::ZERO,
@@ -238,9 +238,10 @@ impl Engine {
 fn switch_of(record: &Section<'_>, last_kind: u8, at: Position) -> Option<LoggedChange<'static>> {
     let position = match (last_kind, record.kind) {
         (_, CHANGED_OVER) => Position::new(at.term, record.end),
-        (MODES, COPY) => decode_copy(record.payload)
-            .filter(|it| it.is_in_step())?
-            .position(),
+        (MODES, COPY) => match record.decoded() {
+            Ok(Payload::Copy(copy)) if copy.is_in_step() => copy.position(),
+            _ => return None,
+        },
         _ => return None,
     };
     (position.term == at.term && position > at).then_some(LoggedChange {

@@ -284,7 +284,7 @@ pub(in crate::engine) fn restore_block(
                 .get(2..)
                 .and_then(<[u8]>::split_first_chunk)
                 .ok_or(Problem::Block)?;
-            replay_modes(partition, modes)?;
+            replay_modes(partition, Modes::decode(modes).ok_or(Problem::Block)?);
             partition.show(Half::Merging);
             let latest = Version::from_bits(u64::from_le_bytes(*latest));
             partition.clock().observe(latest);

@@ -9,9 +9,9 @@ use crate::engine::backup::{
     BLOCK, ConsistentCut, Directory, HistoryError, Item, Scratch, Trace, TransactionRecord, WALKED,
 };
 use crate::engine::checkpoint::restore_block;
-use crate::engine::past::{COPY_BYTES, JOINED, decode_changes};
+use crate::engine::past::decode_changes;
+use crate::engine::records::{COORDINATED, EFFECTS, JOINED, Payload, RECEIVED};
 use crate::engine::replicated::Marks;
-use crate::engine::{COORDINATED, EFFECTS, RECEIVED};
 use crate::store::effect::{Effect, encode_database};
 use crate::store::intents::{Intent, Phase};
 use crate::store::{AccessClock, Entry, Half};
@@ -256,7 +256,10 @@ fn replay_joined(
     item: &Item<'_>,
     until_ms: u64,
 ) -> Option<()> {
-    let mut changes = decode_changes(item.payload.get(COPY_BYTES..)?)?;
+    let Payload::Joined(_, changes) = item.decoded()? else {
+        return None;
+    };
+    let mut changes = decode_changes(changes)?;
     changes.retain(|it| {
         tracer.admits(
             TransactionRecord::among(&it.effects),

@@ -2,9 +2,10 @@
 
 use super::followed::Versions;
 use super::{Loader, Loading, Problem};
+use crate::engine::history::LoggedChange;
 use crate::engine::history::index_interval_bytes;
-use crate::engine::ordered::COPY;
-use crate::engine::resync::{REWOUND, decode_replayed, is_replayed};
+use crate::engine::records::COPY;
+use crate::engine::resync::is_replayed;
 use crate::engine::sections::Section;
 use crate::store::AccessClock;
 use crate::wal::{LogOffset, Record};
@@ -44,9 +45,9 @@ impl Loading<'_> {
     pub(super) fn replay_history(
         &mut self,
         record: &Section<'_>,
+        logged: &LoggedChange<'_>,
         access: &AccessClock,
     ) -> Result<(), Problem> {
-        let logged = decode_replayed(record.database, record.payload).ok_or(Problem::Block)?;
         let versions = Versions {
             own: record.version,
             leader: logged.version,
@@ -56,10 +57,6 @@ impl Loading<'_> {
             (logged.database, logged.effects),
             is_replayed,
             access,
-        )?;
-        if record.kind == REWOUND {
-            self.partition.index_rewind(logged.position, record.end);
-        }
-        Ok(())
+        )
     }
 }

@@ -8,9 +8,9 @@ use coterie_protocol::{PartitionId, Stamp, Version};
 use super::{Loader, Loading, RecoveryError};
 use crate::engine::changes::Retention;
 use crate::engine::checkpoint::{has_shelves, restore_block};
-use crate::engine::followed::split_followed;
+use crate::engine::records::{LAYOUT, Payload};
 use crate::engine::sections::{self, Section};
-use crate::engine::{COORDINATED, EFFECTS, Engine, FOLLOWED, LAYOUT, MANY, RECEIVED, effects_of};
+use crate::engine::{Engine, MANY};
 use crate::lock::{RwLock, place};
 use crate::seams::Limit;
 use crate::store::effect::Stamped;
@@ -195,19 +195,21 @@ impl Loader<'_> {
     }
 
     fn note_needed(&mut self, record: &Section<'_>, needed: &mut Needed) {
-        let own = || effects_of(record.kind, record.payload).map(|it| it.1);
-        let (half, effects) = match record.kind {
-            _ if record.partition != MANY && self.loading(record.partition).is_none() => return,
-            EFFECTS => (Half::Ordered, own()),
-            FOLLOWED => (Half::Ordered, split_followed(record.payload).map(|it| it.2)),
-            COORDINATED | RECEIVED => (Half::Merging, own()),
+        if record.partition != MANY && self.loading(record.partition).is_none() {
+            return;
+        }
+        let (half, effects) = match record.decoded() {
+            Ok(Payload::Effects(effects)) => (Half::Ordered, effects),
+            Ok(Payload::Followed(shipped, _)) => (Half::Ordered, shipped.effects),
+            Ok(Payload::Coordinated(_, effects)) => (Half::Merging, effects),
+            Ok(Payload::Received(shipped)) => (Half::Merging, shipped.effects),
             _ => return,
         };
         let stamp = Stamp {
             version: record.version,
             ..Stamp::ZERO
         };
-        let effects = Stamped::new(record.database, stamp, effects.unwrap_or_default()).of(half);
+        let effects = Stamped::new(record.database, stamp, effects).of(half);
         for (database, effect, stamp) in effects.map_while(Result::ok) {
             if let Some(key) = effect.key().filter(|_| effect.needs_value())
                 && let Some(Loading { partition, .. }) = self.loading(self.store.partition_of(key))

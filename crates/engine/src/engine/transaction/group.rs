@@ -3,7 +3,8 @@
 use coterie_protocol::{DatabaseId, Version};
 
 use super::Transaction;
-use crate::engine::{EFFECTS, sections};
+use crate::engine::records::EFFECTS;
+use crate::engine::sections;
 use crate::order::Term;
 use crate::store::PartitionGuard;
 use crate::store::effect::{Effect, Effects, encode_database};

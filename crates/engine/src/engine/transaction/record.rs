@@ -7,8 +7,9 @@ use coterie_protocol::{DatabaseId, Version};
 use smallvec::SmallVec;
 
 use super::Transaction;
+use crate::engine::MANY;
+use crate::engine::records::{COORDINATED, EFFECTS, effects_of};
 use crate::engine::watch::Notice;
-use crate::engine::{COORDINATED, EFFECTS, MANY, effects_of};
 use crate::store::effect::{Effect, Effects, StringEncoding, encode_actor, encode_database};
 use crate::store::events::EventClasses;
 use crate::store::{Aside, Keyspace, tap};

@@ -7,8 +7,8 @@ use coterie_protocol::{Actor, PartitionId};
 
 use super::wire::{self, About, Item};
 use crate::aside::aside;
-use crate::engine::sections::{self, SECTIONS, Section};
-use crate::engine::{CHANGED_OVER, EFFECTS, MANY, START};
+use crate::engine::sections::{self, Section};
+use crate::engine::{CHANGED_OVER, EFFECTS, MANY, SECTIONS, START};
 use crate::order::Term;
 use crate::replication::outflow::BATCH_BYTES;
 use crate::replication::peers::NodeSet;
