@@ -58,6 +58,6 @@ fn schemathesis_finds_no_departure_from_the_description() {
         .args(["run", &format!("{}/openapi.json", api.url())]);
     run(
         &mut schemathesis,
-        "the API must agree with src/api/rest/openapi.json",
+        "the API must agree with crates/server/src/api/rest/openapi.json",
     );
 }

@@ -20,9 +20,9 @@ fn the_readme_is_a_first_screen() {
     assert!(readme.lines().count() <= 100);
     let lines = blocks(&readme, "sh");
     for command in [
-        "cargo run --profile quick",
+        "cargo run --features testing",
         "cargo test --workspace",
-        "target/quick/coterie-ctl local --nodes 3",
+        "target/debug/coterie-ctl local --nodes 3",
     ] {
         assert!(lines.iter().any(|line| line == command), "{command}");
     }
@@ -135,7 +135,8 @@ fn the_index_lists_every_page() {
 #[test]
 fn pages_that_the_source_names_exist() {
     let readme = repository().join("README.md");
-    let folders = ".ci client examples fuzz/src packaging protocol scenarios src tests tools";
+    let folders =
+        ".ci client crates examples fuzz/src packaging protocol scenarios src tests tools";
     let mut seen = 0;
     for file in folders.split(' ').flat_map(files) {
         // Binary files name no pages.
@@ -153,9 +154,15 @@ fn pages_that_the_source_names_exist() {
     assert!(seen > 10, "{seen} mentions");
 }
 
-/// Files that a page names are there, from the root, from `src/` or from `src/cluster/`.
+/// Files that a page names are there, from the root, from the `src/` of a crate, or from a crate's main folder.
 #[test]
 fn paths_exist() {
+    let mut bases = vec![repository().to_owned(), repository().join("src")];
+    for entry in fs::read_dir(repository().join("crates")).expect("the crates") {
+        let entry = entry.expect("an entry");
+        let source = entry.path().join("src");
+        bases.extend([source.join(entry.file_name()), source]);
+    }
     let mut seen = 0;
     for page in pages() {
         for name in prose(&text(&page)).split('`').skip(1).step_by(2) {
@@ -164,18 +171,7 @@ fn paths_exist() {
                 continue;
             }
             seen += 1;
-            let bases = [
-                "",
-                "src",
-                "src/cluster",
-                "src/store",
-                "src/commands",
-                "src/executor",
-                "src/lua",
-            ];
-            let exists = bases
-                .iter()
-                .any(|base| repository().join(base).join(name).is_file());
+            let exists = bases.iter().any(|base| base.join(name).is_file());
             assert!(exists, "{}: {name}", page.display());
         }
     }

@@ -1,4 +1,5 @@
-//! Imports run downwards: each layer of `src/` needs only those below it. ARCHITECTURE.md tells what each is for.
+//! Rules for the source. Imports run downwards: the compiler sees to that between crates, and these tests within each.
+//! ARCHITECTURE.md tells what each layer is for.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,8 @@ const LAYERS: &[&str] = &[
     "http",
     "api",
     "server",
+    "tests",
+    "import",
     "commands",
     "regions",
     "redis_replication",
@@ -20,11 +23,10 @@ const LAYERS: &[&str] = &[
     "executor",
     "node",
     "doctor",
-    "cluster",
-    "cluster::replication",
-    "cluster::topology",
-    "cluster::membership",
-    "cluster::transport",
+    "replication",
+    "topology",
+    "membership",
+    "transport",
     "engine",
     "tls",
     "service",
@@ -36,6 +38,11 @@ const LAYERS: &[&str] = &[
     "order",
     "tier",
     "wal",
+    "version",
+    "redis_version",
+    "events",
+    "allocator",
+    "aside",
     "lasting",
     "wakeups",
     "lock",
@@ -58,8 +65,8 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("commands::execute", &["compat"]),
     ("store::rdb", &["compat"]),
 ];
-/// The layers that drive requests as a connection does; the simulation plays connections.
-const STREAMING: &[&str] = &["executor", "server", "compat", "simulation"];
+/// The layers that drive requests as a connection does; the simulation and the tests of commands play connections.
+const STREAMING: &[&str] = &["executor", "server", "compat", "simulation", "tests"];
 
 /// Returns the paths that follow `crate::`: one, or those of a list in braces.
 fn paths(code: &str) -> Vec<String> {
@@ -89,22 +96,18 @@ fn wrong_imports(file: &str, module: &str, text: &str) -> Vec<String> {
         layer_of(module).unwrap_or_else(|| panic!("{file} is in no layer of this test's table"));
     let mut wrong = Vec::new();
     for (at, _) in text.match_indices("crate::") {
-        let (earlier, line) = text[..at].rsplit_once('\n').unwrap_or(("", &text[..at]));
-        if line.contains("//") {
+        let line = text[..at].rsplit('\n').next().unwrap_or_default();
+        // A macro that the crate exports is at its root.
+        if line.contains("//") || text[at..].starts_with("crate::{plant, select}") {
             continue;
         }
         for path in paths(&text[at + "crate::".len()..]) {
-            let is_former_path = line == "pub use " && path.starts_with("compat::");
-            // The executor's unit tests need commands to execute.
-            let registers = ["commands::known_commands", "commands::table::register"]
-                .contains(&&*path)
-                && earlier.contains("#[cfg(test)]");
             let is_reserved = |(stem, users): &(&str, &[&str])| {
                 path.starts_with(stem) && !users.contains(&LAYERS[own])
             };
             // Names that are no module belong to the root, which is above all.
             let is_above = layer_of(&path).is_none_or(|layer| layer < own);
-            if is_above && !is_former_path && !registers || RESERVED.iter().any(is_reserved) {
+            if is_above || RESERVED.iter().any(is_reserved) {
                 let number = text[..at].matches('\n').count() + 1;
                 wrong.push(format!("{file}:{number}: {} needs {path}", LAYERS[own]));
             }
@@ -124,24 +127,78 @@ fn files(directory: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// Returns the directories with the sources of the server's crates.
+fn sources() -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let crates = fs::read_dir(root.join("crates")).expect("the crates");
+    let crates = crates.map(|entry| entry.expect("an entry").path());
+    let sources = crates.chain([root.to_owned()]).map(|it| it.join("src"));
+    let sources = Vec::from_iter(sources);
+    assert!(sources.len() > 12, "{sources:?}");
+    sources
+}
+
+/// Returns the path and text of each file below a directory.
+fn texts(source: &Path) -> impl Iterator<Item = (PathBuf, String)> + use<> {
+    let mut found = Vec::new();
+    files(source, &mut found);
+    found.into_iter().map(|path| {
+        let text = fs::read_to_string(&path).expect("text");
+        (path, text)
+    })
+}
+
+#[test]
+fn crates_are_small_and_their_tests_have_the_small_limits() {
+    for source in sources() {
+        let all = String::from_iter(texts(&source).map(|(_, text)| text));
+        let lines = all.lines().count();
+        assert!(lines <= 50_000, "{source:?} has {lines} lines: split it");
+        let lib = fs::read_to_string(source.join("lib.rs")).expect("a library");
+        assert_eq!(
+            lib.contains("::unit_tests!();"),
+            all.contains("#[test]"),
+            "{source:?}"
+        );
+    }
+}
+
+/// Code that asks for a command's name decides something that the command's description does not say.
+#[test]
+fn nothing_is_decided_by_the_name_of_a_command() {
+    let asks = [
+        "matchspec.name",
+        "matchcommand.spec.name",
+        "matches!(spec.name",
+        "matches!(command.spec.name",
+        "spec.name==",
+        "spec.name!=",
+        "==spec.name",
+        "contains(&spec.name)",
+        "spec.name.starts_with(\"",
+    ];
+    // Permissions are about names: those of Redis' own commands, and one that client libraries always send.
+    let may_ask = ["tests.rs", "acl/known.rs", "admission/access.rs"];
+    for (path, text) in sources().iter().flat_map(|source| texts(source)) {
+        let text: String = text.split_whitespace().collect();
+        let asked = asks.iter().find(|asked| text.contains(*asked));
+        let is_allowed = may_ask.iter().any(|file| path.ends_with(file));
+        assert!(asked.is_none() || is_allowed, "{path:?}: {asked:?}");
+    }
+}
+
 #[test]
 fn imports_run_downwards() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut found = Vec::new();
-    files(&source, &mut found);
-    assert!(found.len() > 400, "{} files", found.len());
     let mut wrong = Vec::new();
-    for path in found {
-        let file = path.strip_prefix(&source).expect("below src").display();
-        let file = file.to_string();
-        let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
-        let text = fs::read_to_string(&path).expect("text");
-        if module != "lib" {
-            wrong.extend(wrong_imports(
-                &format!("src/{file}"),
-                &module.replace('/', "::"),
-                &text,
-            ));
+    for source in sources() {
+        for (path, text) in texts(&source) {
+            let file = path.strip_prefix(&source).expect("below src").display();
+            let file = file.to_string();
+            let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+            if module != "lib" {
+                let (name, module) = (path.display().to_string(), module.replace('/', "::"));
+                wrong.extend(wrong_imports(&name, &module, &text));
+            }
         }
     }
     assert!(

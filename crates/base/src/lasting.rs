@@ -4,23 +4,37 @@
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use futures_util::future::BoxFuture;
 
 /// Pause before a task that panicked is restarted.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs a task and restarts it whenever it panics, until it returns normally.
-pub async fn lasting<F: Future<Output = ()>>(name: &'static str, mut begin: impl FnMut() -> F) {
-    while has_panicked(begin()).await {
-        tracing::error!(task = name, "a background task panicked; restarting it");
-        tokio::time::sleep(PAUSE).await;
-    }
+///
+/// The futures are boxed, because each type would get its own copy of this and of Tokio's task code.
+pub fn lasting<'a, F: Future<Output = ()> + Send + 'a>(
+    name: &'static str,
+    mut begin: impl FnMut() -> F + Send + 'a,
+) -> BoxFuture<'a, ()> {
+    supervise(name, Box::new(move || Box::pin(begin())))
 }
 
-async fn has_panicked(work: impl Future<Output = ()>) -> bool {
-    let mut work = pin!(work);
+fn supervise<'a>(
+    name: &'static str,
+    mut begin: Box<dyn FnMut() -> BoxFuture<'a, ()> + Send + 'a>,
+) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        while has_panicked(begin()).await {
+            tracing::error!(task = name, "a background task panicked; restarting it");
+            tokio::time::sleep(PAUSE).await;
+        }
+    })
+}
+
+async fn has_panicked(mut work: BoxFuture<'_, ()>) -> bool {
     // State shared with others is behind locks that a panic releases, as for the tasks of connections.
     poll_fn(|context| {
         let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));

@@ -14,7 +14,7 @@ pub mod service;
 pub mod tls;
 
 use coterie_base::{events, lock, redis_version, text, version};
-use coterie_disk::{durable, wal};
+use coterie_disk::wal;
 
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -4,8 +4,6 @@
 //!
 //! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
 
-#[doc(hidden)]
-pub mod durable;
 pub mod tier;
 #[doc(hidden)]
 pub mod wal;

@@ -14,7 +14,7 @@ pub mod regions;
 use coterie_base::{aside, clock, lock, seams};
 use coterie_cluster::{topology, transport};
 use coterie_config::{acl, config, tls};
-use coterie_disk::{durable, tier, wal};
+use coterie_disk::{tier, wal};
 use coterie_engine::engine;
 use coterie_executor::{executor, node};
 use coterie_lua::lua;

@@ -41,7 +41,9 @@ fn code_of<'s>(before: &str, literal: &'s str) -> Option<&'s str> {
 
 #[test]
 fn the_page_has_every_code() {
-    let code = source(&repository().join("src")) + &source(&repository().join("protocol/src"));
+    let code = ["src", "crates", "protocol/src"]
+        .map(|it| source(&repository().join(it)))
+        .concat();
     let pieces: Vec<_> = code.split('"').collect();
     let sent: BTreeSet<_> = pieces
         .windows(2)

@@ -1,6 +1,6 @@
 //! Filters of log messages that name modules where they stood in earlier versions.
 
-/// Earlier modules that log, and where they are now, below `coterie::`.
+/// Modules that moved within the crate `coterie` while it had all of them, and where they went.
 const MOVED: [(&str, &str); 13] = [
     ("background", "running::background"),
     ("clients", "node::clients"),
@@ -17,44 +17,113 @@ const MOVED: [(&str, &str); 13] = [
     ("transport", "cluster::transport"),
 ];
 
+/// Modules of the crate `coterie` that are now in other crates.
+const EXTRACTED: [(&str, &str); 31] = [
+    ("acl", "coterie_config::acl"),
+    ("api", "coterie_server::api"),
+    ("changes", "coterie_feeds::changes"),
+    ("clock", "coterie_base::clock"),
+    ("cluster", "coterie_cluster"),
+    ("cluster", "coterie_replication"),
+    ("cluster::membership", "coterie_cluster::membership"),
+    ("cluster::replication", "coterie_replication::replication"),
+    ("cluster::topology", "coterie_cluster::topology"),
+    ("cluster::transport", "coterie_cluster::transport"),
+    ("commands", "coterie_commands::commands"),
+    ("config", "coterie_config::config"),
+    ("engine", "coterie_engine::engine"),
+    ("executor", "coterie_executor::executor"),
+    ("lasting", "coterie_base::lasting"),
+    ("lua", "coterie_lua::lua"),
+    ("node", "coterie_executor::node"),
+    ("order", "coterie_store::order"),
+    ("rdb", "coterie_store::rdb"),
+    ("redis_replication", "coterie_feeds::redis_replication"),
+    ("regions", "coterie_feeds::regions"),
+    ("running", "coterie_commands::import"),
+    ("running", "coterie_executor::node::tiering"),
+    ("running::import", "coterie_commands::import"),
+    ("running::tiering", "coterie_executor::node::tiering"),
+    ("server", "coterie_server::server"),
+    ("service", "coterie_config::service"),
+    ("store", "coterie_store::store"),
+    ("tier", "coterie_disk::tier"),
+    ("tls", "coterie_config::tls"),
+    ("wal", "coterie_disk::wal"),
+];
+
 /// Adds a directive for the present module for each that names an earlier one. They come first: of two for one module,
 /// the later wins.
 pub(super) fn with_present_names(filter: &str) -> String {
-    let mut directives: Vec<String> = Vec::new();
-    for directive in filter.split(',') {
-        let Some(path) = directive.trim_start().strip_prefix("coterie::") else {
-            continue;
-        };
-        let is_name = |c: char| c.is_alphanumeric() || c == '_';
-        let (module, rest) = path.split_at(path.find(|c| !is_name(c)).unwrap_or(path.len()));
-        if let Some((_, present)) = MOVED.iter().find(|(earlier, _)| *earlier == module) {
-            directives.push(format!("coterie::{present}{rest}"));
-        }
-    }
+    let named = || {
+        let directives = filter.split(',');
+        directives.filter_map(|it| it.trim_start().strip_prefix("coterie::"))
+    };
+    let moved = Vec::from_iter(named().flat_map(|it| renamed(it, &MOVED)));
+    let in_one_crate = moved.iter().map(String::as_str).chain(named());
+    let mut directives = Vec::from_iter(in_one_crate.flat_map(|it| renamed(it, &EXTRACTED)));
+    directives.extend(moved.iter().map(|it| format!("coterie::{it}")));
     directives.push(filter.to_owned());
     directives.join(",")
 }
 
+/// Returns a directive with each new name of the module that it begins with.
+fn renamed(directive: &str, names: &[(&str, &str)]) -> Vec<String> {
+    let is_name = |c: char| c.is_alphanumeric() || c == '_';
+    let renamed = names.iter().filter_map(|(earlier, present)| {
+        let rest = directive.strip_prefix(earlier)?;
+        (!rest.starts_with(is_name)).then(|| format!("{present}{rest}"))
+    });
+    renamed.collect()
+}
+
 #[cfg(test)]
 mod tests {
+    use tracing::Level;
+    use tracing_subscriber::filter::Targets;
+
     use super::*;
 
     #[test]
     fn earlier_names_filter_what_they_did() {
-        for (filter, expected) in [
-            ("info,coterie=debug", "info,coterie=debug"),
+        let nested = "coterie::cluster::replication=trace,coterie::cluster=off";
+        for (filter, target, is_shown) in [
+            ("info,coterie=debug", "coterie_disk::wal::log", true),
+            ("coterie::wal=debug", "coterie_disk::wal::log", true),
+            ("coterie::wal=debug", "coterie_disk::tier", false),
             (
-                "warn,coterie::transport::link=trace",
-                "coterie::cluster::transport::link=trace,warn,coterie::transport::link=trace",
+                "coterie::transport::link=trace",
+                "coterie_cluster::transport::link",
+                true,
             ),
             (
-                "coterie::cluster=off",
-                "coterie::running::cluster=off,coterie::cluster=off",
+                "coterie::transport::link=trace",
+                "coterie_cluster::transport::inbound",
+                false,
             ),
-            ("coterie::clientship", "coterie::clientship"),
-            ("coterie::wal=debug", "coterie::wal=debug"),
+            ("coterie::cluster=debug", "coterie::running::cluster", true),
+            ("coterie::cluster=debug", "coterie_cluster::topology", true),
+            (
+                "coterie::cluster=debug",
+                "coterie_replication::replication",
+                true,
+            ),
+            (nested, "coterie_replication::replication::ordered", true),
+            (nested, "coterie_cluster::topology", false),
+            (
+                "coterie::clients=debug",
+                "coterie_executor::node::clients",
+                true,
+            ),
+            (
+                "coterie::clientship=debug",
+                "coterie_executor::node::clients",
+                false,
+            ),
         ] {
-            assert_eq!(with_present_names(filter), expected);
+            let targets: Targets = with_present_names(filter).parse().unwrap();
+            let shows = targets.would_enable(target, &Level::DEBUG);
+            assert_eq!(shows, is_shown, "{filter}: {target}");
         }
     }
 }

@@ -13,8 +13,8 @@ use super::parameter::{self, lookup};
 use super::table::Config;
 use super::toml_file::{self, toml_value};
 use super::{redis_conf, yaml_file};
-use crate::durable::{self, Readers};
 use crate::wal::SystemFiles;
+use crate::wal::durable::{self, Readers};
 
 /// Comment before the settings that are added at the end of the file.
 pub(super) const MARK: &str = "# Written by CONFIG REWRITE";

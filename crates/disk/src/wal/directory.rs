@@ -18,9 +18,9 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use super::FORMAT_VERSION;
+use super::durable::replace_with;
 use super::error::OpenError;
 use super::files::{Files, write_all_at};
-use crate::durable::replace_with;
 
 const LOCK_NAME: &str = "LOCK";
 pub(crate) const FORMAT_NAME: &str = "FORMAT";

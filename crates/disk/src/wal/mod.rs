@@ -16,6 +16,7 @@ mod catalog;
 pub mod checkpoint;
 mod direct;
 mod directory;
+pub mod durable;
 mod error;
 mod files;
 mod flusher;

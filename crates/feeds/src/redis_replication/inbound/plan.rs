@@ -9,12 +9,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::aside::try_aside;
 use crate::clock::now_ns;
 use crate::config::{Address, Config};
-use crate::durable::{self, Readers};
 use crate::executor::{CommandError, CommandResult, consensus};
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::following::{Plan, Progress, Stage};
 use crate::topology::{Common, Entries, Topic};
+use crate::wal::durable::{self, Readers};
 
 /// Name of the file in the data directory, and of the entry among the agreed settings.
 pub const NAME: &str = "following";

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use crate::durable::{self, Readers};
 use crate::lock::{Mutex, place};
+use crate::wal::durable::{self, Readers};
 use arc_swap::ArcSwap;
 use coterie_protocol::{OwnedRequest, Request};
 

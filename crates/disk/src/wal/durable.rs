@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::wal::{Files, SystemFiles};
+use super::{Files, SystemFiles};
 
 /// Who may read a new file.
 #[derive(Clone, Copy)]
