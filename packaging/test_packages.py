@@ -74,6 +74,11 @@ class Debian(Processes):
         subprocess.run([HERE / "debian/build", PROGRAMS, self.folder], check=True)
         root = self.folder / "root"
         subprocess.run(["dpkg-deb", "--extract", *self.folder.glob("*.deb"), root], check=True)
+        version = output("dpkg-deb", "--field", *self.folder.glob("*.deb"), "Version").strip()
+        self.assertRegex(version, r"^0\.1\.\d+$")
+        for program in ("coterie", "coterie-ctl"):
+            said = output(root / "usr/bin" / program, "--version")
+            self.assertRegex(said, rf"^{program} {version} \(commit \w+, data format \d+, protocol \d+\)")
         self.assertIn("maxmemory", output("zcat", root / "usr/share/man/man1/coterie.1.gz"))
         self.assertEqual(len(list(root.glob("usr/share/doc/coterie/examples/*.toml"))), 7)
         for shell in ("bash-completion", "fish", "zsh"):

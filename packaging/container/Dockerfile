@@ -1,7 +1,9 @@
-# From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.0 .
+# From the root of the repository: docker build --file packaging/container/Dockerfile --tag coterie:0.1.8 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
+# The context lacks .git. For --version to name the commit, add: --build-arg SOURCE_COMMIT=$(git rev-parse HEAD)
+ARG SOURCE_COMMIT
 RUN cargo build --release --locked --package coterie --package coterie-ctl \
     && strip --strip-debug target/release/coterie target/release/coterie-ctl
 

@@ -15,11 +15,20 @@ fn server_in(variable: &str) -> String {
         .unwrap_or_else(|_| panic!("{variable} names no server: use tests/run faults"))
 }
 
-#[test]
-fn a_cluster_of_the_last_release_is_upgraded() {
-    let older = server_in("COTERIE_TEST_OLDER");
+fn upgrade_under_load(variable: &str) {
+    let older = server_in(variable);
     let text = survive("upgrade", &format!("--rounds 3 --older {older}"));
     assert_eq!(figures(&text, "upgrade ")[0], 3);
+}
+
+#[test]
+fn a_cluster_of_the_last_release_is_upgraded() {
+    upgrade_under_load("COTERIE_TEST_LAST_RELEASE");
+}
+
+#[test]
+fn a_cluster_of_the_release_before_is_upgraded() {
+    upgrade_under_load("COTERIE_TEST_OLDER");
 }
 
 #[tokio::test]
