@@ -39,6 +39,12 @@ fn run() -> Result<(), Box<dyn Error>> {
         return Ok(service::detach(&config)?);
     }
     let log_control = logging::init(&config)?;
+    if cfg!(feature = "jemalloc") && coterie_base::allocator::QUANTUM > 8 {
+        tracing::warn!(
+            "short keys take up to a fifth more memory in this build; \
+             to avoid that, install it with JEMALLOC_SYS_WITH_LG_QUANTUM=3 in the environment"
+        );
+    }
     let has_log_file = config.logfile.is_some();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

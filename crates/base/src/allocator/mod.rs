@@ -9,7 +9,7 @@ mod size_class;
 
 use std::io;
 
-pub use size_class::size_class;
+pub use size_class::{QUANTUM, size_class};
 
 use crate::seams::is_unit_test;
 

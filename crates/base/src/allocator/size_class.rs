@@ -1,7 +1,7 @@
 //! Real memory cost of allocations.
 
-/// Distance between the smallest size classes. `.cargo/config.toml` sets it; a program that embeds the crate may not.
-const QUANTUM: usize = match option_env!("JEMALLOC_SYS_WITH_LG_QUANTUM") {
+/// Distance between the smallest size classes. `.cargo/config.toml` sets it; a build outside a checkout may not.
+pub const QUANTUM: usize = match option_env!("JEMALLOC_SYS_WITH_LG_QUANTUM") {
     Some(bits) if matches!(bits.as_bytes(), b"3") => 8,
     _ => 16,
 };
