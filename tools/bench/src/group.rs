@@ -55,7 +55,7 @@ impl Group {
     pub fn entrances(&self) -> Vec<u16> {
         let used = match self.servers[0].product() {
             Product::Coterie | Product::Echo => &self.servers[..],
-            Product::Redis | Product::Kvrocks => &self.servers[..1],
+            Product::Redis | Product::Valkey | Product::Kvrocks => &self.servers[..1],
         };
         used.iter().map(Server::port).collect()
     }
@@ -149,7 +149,7 @@ impl Group {
     fn incomplete(&self) -> Result<Option<String>> {
         let count = self.servers.len();
         match self.servers[0].product() {
-            Product::Redis | Product::Kvrocks => {
+            Product::Redis | Product::Valkey | Product::Kvrocks => {
                 let text = self.servers[0]
                     .control()?
                     .text(&[b"INFO", b"replication"])?;

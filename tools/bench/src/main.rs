@@ -42,6 +42,9 @@ struct Args {
     /// redis-server's binary.
     #[arg(long, value_name = "PATH", default_value = "redis-server")]
     redis_server: PathBuf,
+    /// valkey-server's binary, as a further contender in cluster-sentinel-*, bullmq and most cases with one server.
+    #[arg(long, value_name = "PATH")]
+    valkey_server: Option<PathBuf>,
     /// A further argument for Coterie (repeat as needed).
     #[arg(long, value_name = "ARG", allow_hyphen_values = true)]
     coterie_arg: Vec<OsString>,
@@ -211,6 +214,7 @@ fn settings(args: &Args) -> Result<Settings> {
     Ok(Settings {
         launcher: Launcher {
             redis: args.redis_server.clone(),
+            valkey: args.valkey_server.clone(),
             coterie: args.coterie.clone().map_or_else(beside, Ok)?,
             kvrocks: args.kvrocks.clone(),
             bench: std::env::current_exe().context("finding this program")?,
@@ -250,6 +254,9 @@ fn facts(args: &Args, settings: &Settings, has_redis: bool) -> Result<Vec<(Strin
     let mut facts = proc::machine_facts();
     if has_redis {
         facts.push(("redis-server".into(), launcher.version(Product::Redis)?));
+    }
+    if launcher.valkey.is_some() {
+        facts.push(("valkey-server".into(), launcher.version(Product::Valkey)?));
     }
     if settings.subject == Product::Coterie {
         facts.push(("coterie".into(), launcher.version(Product::Coterie)?));

@@ -24,7 +24,7 @@ use crate::{
 /// Durability of writes: when a server syncs its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// Nothing is written to disk (Redis only).
+    /// Nothing is written to disk (Redis and Valkey only).
     None,
     /// Synced about once a second, in the background.
     Everysec,
@@ -45,6 +45,7 @@ impl Durability {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Product {
     Redis,
+    Valkey,
     Coterie,
     Kvrocks,
     /// See [`crate::echo`].
@@ -55,6 +56,7 @@ impl Product {
     pub fn name(self) -> &'static str {
         match self {
             Product::Redis => "Redis",
+            Product::Valkey => "Valkey",
             Product::Coterie => "Coterie",
             Product::Kvrocks => "Kvrocks",
             Product::Echo => "bare echo",
@@ -92,6 +94,7 @@ pub enum Role {
 #[derive(Debug, Clone)]
 pub struct Launcher {
     pub redis: PathBuf,
+    pub valkey: Option<PathBuf>,
     pub coterie: PathBuf,
     pub kvrocks: Option<PathBuf>,
     /// This program, which is also the bare echo.
@@ -143,6 +146,11 @@ const POLL: Duration = Duration::from_millis(1);
 const OUTPUT: &str = "bench-server-output.txt";
 
 impl Launcher {
+    /// Returns Redis, and Valkey if there is one.
+    pub fn peers(&self) -> impl Iterator<Item = Product> {
+        std::iter::once(Product::Redis).chain(self.valkey.as_ref().map(|_| Product::Valkey))
+    }
+
     /// Starts a single server on an empty directory, and waits until it answers.
     pub fn start(&self, contender: Contender) -> Result<Server> {
         self.start_as(contender, Role::Alone)
@@ -244,7 +252,7 @@ impl Launcher {
 
     fn command(&self, contender: Contender, role: Role, dir: &Path, port: u16) -> Command {
         let mut command = match contender.product {
-            Product::Redis => self.redis_command(contender.durability, role),
+            Product::Redis | Product::Valkey => self.redis_command(contender, role),
             Product::Coterie => self.coterie_command(contender.durability, role),
             Product::Kvrocks => self.kvrocks_command(),
             Product::Echo => Command::new(&self.bench),
@@ -267,14 +275,14 @@ impl Launcher {
         command
     }
 
-    fn redis_command(&self, durability: Durability, role: Role) -> Command {
-        let mut command = Command::new(&self.redis);
+    fn redis_command(&self, contender: Contender, role: Role) -> Command {
+        let mut command = Command::new(self.binary(contender.product));
         if let (Some(cpus @ [_, _, ..]), Role::Alone) = (self.cpus.as_deref(), role) {
             command.args(["--io-threads", &cpus.len().to_string()]);
         }
         // No automatic snapshots and log rewrites: they would disturb some of the runs.
         command.args(["--save", "", "--auto-aof-rewrite-percentage", "0"]);
-        match durability {
+        match contender.durability {
             Durability::None => command.args(["--appendonly", "no"]),
             Durability::Everysec => {
                 command.args(["--appendonly", "yes", "--appendfsync", "everysec"])
@@ -353,6 +361,7 @@ impl Launcher {
     fn binary(&self, product: Product) -> &Path {
         match product {
             Product::Redis => &self.redis,
+            Product::Valkey => self.valkey.as_deref().unwrap_or(Path::new("valkey-server")),
             Product::Coterie => &self.coterie,
             Product::Kvrocks => self.kvrocks.as_deref().unwrap_or(Path::new("kvrocks")),
             Product::Echo => &self.bench,

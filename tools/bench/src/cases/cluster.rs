@@ -229,12 +229,16 @@ fn by_sentinel(name: &'static str, what: &str, commands: Commands, pipeline: usi
             entrance,
             ..Side::cluster(settings, commands, None, manner)
         };
+        let peers = settings.launcher.peers().map(|product| Side {
+            product,
+            ..Side::redis(commands, "no WAIT")
+        });
+        let ours = [
+            at(Entrance::Follower, "at another node"),
+            at(Entrance::Master, "at the master"),
+        ];
         Cluster {
-            sides: vec![
-                Side::redis(commands, "no WAIT"),
-                at(Entrance::Follower, "at another node"),
-                at(Entrance::Master, "at the master"),
-            ],
+            sides: peers.chain(ours).collect(),
             pipeline,
             groups: Vec::new(),
         }

@@ -55,7 +55,12 @@ pub fn entries() -> Vec<Entry> {
     for (way, how, is_by_tool) in ways {
         for (name, what, mix) in files {
             let make = move |settings: &Settings| Import {
-                contenders: settings.contenders(&[Durability::None], Durability::Everysec),
+                // Valkey cannot load the files of recent versions of Redis.
+                contenders: settings
+                    .contenders(&[Durability::None], Durability::Everysec)
+                    .into_iter()
+                    .filter(|it| it.product != Product::Valkey)
+                    .collect(),
                 mix,
                 is_by_tool,
                 source: None,

@@ -60,15 +60,15 @@ pub struct Settings {
 }
 
 impl Settings {
-    fn contenders(&self, redis: &[Durability], subject: Durability) -> Vec<Contender> {
-        let product = Product::Redis;
-        let mut contenders: Vec<_> = redis
-            .iter()
-            .map(|&durability| Contender {
+    /// Returns each peer with each of these durabilities, and then the subject.
+    fn contenders(&self, peers: &[Durability], subject: Durability) -> Vec<Contender> {
+        let mut contenders = Vec::new();
+        for product in self.launcher.peers() {
+            contenders.extend(peers.iter().map(|&durability| Contender {
                 product,
                 durability,
-            })
-            .collect();
+            }));
+        }
         contenders.push(Contender {
             product: self.subject,
             durability: subject,

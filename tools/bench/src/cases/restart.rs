@@ -82,7 +82,7 @@ fn compact(server: &Server, product: Product) -> Result<()> {
     match product {
         // With an append-only file, Redis loads nothing else at the start: a SAVE would have no
         // effect.
-        Product::Redis => control.rewrite_append_only_file(),
+        Product::Redis | Product::Valkey => control.rewrite_append_only_file(),
         _ => control.status(&[b"SAVE"]),
     }
 }
