@@ -25,6 +25,7 @@ const METRICS: &[Metric] = &[
     compared("with headers B/op", 0),
     OTHER_CPU,
 ];
+/// Number of keys, unless `--keys` is smaller.
 const KEYS: u64 = 100_000;
 const VALUE: usize = 64;
 const CONNECTIONS: usize = 50;
@@ -73,27 +74,27 @@ impl Entrance {
 }
 
 impl Commands {
-    fn workload(self, group: &Group) -> Result<Box<dyn Workload>> {
+    fn workload(self, group: &Group, keys: u64) -> Result<Box<dyn Workload>> {
         let routed = |random| {
             group
-                .shares(KEYS as u32)
+                .shares(keys as u32)
                 .map(|shares| Box::new(Routed::new(random, shares)))
         };
         Ok(match self {
-            Commands::GetAtLeader => routed(Random::get(KEYS, VALUE))?,
-            Commands::SetAtLeader => routed(Random::set(KEYS, VALUE))?,
-            Commands::Get => Box::new(Random::get(KEYS, VALUE)),
-            Commands::Set => Box::new(Random::set(KEYS, VALUE)),
+            Commands::GetAtLeader => routed(Random::get(keys, VALUE))?,
+            Commands::SetAtLeader => routed(Random::set(keys, VALUE))?,
+            Commands::Get => Box::new(Random::get(keys, VALUE)),
+            Commands::Set => Box::new(Random::set(keys, VALUE)),
             Commands::Mget => {
                 let words = [&[&b"MGET"[..]][..], &[KEY; 10]].concat();
-                Box::new(Random::new(Template::new(&words), KEYS, Expected::Answer))
+                Box::new(Random::new(Template::new(&words), keys, Expected::Answer))
             }
             Commands::Push => {
                 let push = Template::new(&[b"RPUSH", LIST, b"element"]);
-                Box::new(Random::new(push, KEYS, Expected::Integer))
+                Box::new(Random::new(push, keys, Expected::Integer))
             }
             Commands::SetWait(every) => {
-                let set = Random::new(Template::set(VALUE), KEYS, Expected::Unconfirmed);
+                let set = Random::new(Template::set(VALUE), keys, Expected::Unconfirmed);
                 Box::new(Mix::new(every as u32, set, Wait::after(every as u64)))
             }
         })
@@ -252,7 +253,7 @@ fn entry(name: &'static str, pipeline: usize, sides: fn(&Settings, usize) -> Vec
     };
     let description = format!(
         "{command} on servers with the same data, logs synced each second, {VALUE}-byte values, \
-         {KEYS} keys uniformly random, {CONNECTIONS} connections, pipeline {pipeline}; CPU of all servers"
+         at most {KEYS} keys uniformly random, {CONNECTIONS} connections, pipeline {pipeline}; CPU of all servers"
     );
     Entry::new(name, description, move |settings| Cluster {
         sides: sides(settings, pipeline),
@@ -360,7 +361,7 @@ impl Case for Cluster {
                 Entrance::Master | Entrance::Follower => settings.launcher.with_default_layout(),
             };
             let group = Group::start(&launcher, side.contender(), side.nodes)?;
-            fill(&group)?;
+            fill(&group, keys(settings))?;
             self.groups.push((side.product, side.nodes, group));
         }
         Ok(())
@@ -374,7 +375,7 @@ impl Case for Cluster {
         group.servers()[0].control()?.integer(&[b"DEL", LIST])?;
         let ports = side.entrance.ports(group)?;
         let mut generator = Generator::connect_to(&ports, CONNECTIONS, side.greeting)?;
-        let mut workload = side.commands.workload(group)?;
+        let mut workload = side.commands.workload(group, keys(settings))?;
         let pipeline = side.commands.requests(self.pipeline);
         let pacing = Pacing::Closed { pipeline };
         let seconds = Duration::from_secs_f64(settings.seconds);
@@ -408,15 +409,19 @@ impl Case for Cluster {
     }
 }
 
+fn keys(settings: &Settings) -> u64 {
+    settings.many_keys.min(KEYS)
+}
+
 /// Writes the data set to a group, and checks that each server has all of it.
-fn fill(group: &Group) -> Result<()> {
+fn fill(group: &Group, keys: u64) -> Result<()> {
     let mut generator = Generator::connect_to(&group.entrances(), CONNECTIONS, None)?;
     let pacing = Pacing::Closed { pipeline: 16 };
-    let mut keys = Sequence::set(KEYS, VALUE);
-    generator.run(&mut keys, pacing, Until::Exhausted)?;
+    let mut writes = Sequence::set(keys, VALUE);
+    generator.run(&mut writes, pacing, Until::Exhausted)?;
     group.settle(VALUE)?;
     for server in group.servers() {
-        expect_keys(server, KEYS)?;
+        expect_keys(server, keys)?;
     }
     Ok(())
 }
