@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use coterie_harness::built;
+use coterie_harness::{Program, built};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::clients::packages::node_packages;
@@ -275,6 +275,85 @@ fn a_failover_is_measured_although_the_load_waits_for_a_frozen_leader() {
     let is_measured = |row: &Vec<&str>| row[0] == "failover-freeze" && number(row[2]) > 0.0;
     assert!(rows(&markdown).iter().any(is_measured), "{markdown}");
     assert!(is_empty(dir.path()));
+}
+
+const PAGE: &str = "docs/reference/benchmarks.md";
+const README: &str = "before
+<!-- coterie-bench --write-page: begin -->
+old figures
+<!-- coterie-bench --write-page: end -->
+after
+";
+
+/// Returns a repository with only a README, and the command that writes its page. The two sections
+/// that need fio and root are left out.
+fn page_writer(dir: &Path) -> (tempfile::TempDir, Command) {
+    let root = tempfile::tempdir().unwrap();
+    fs::create_dir_all(root.path().join("docs/reference")).unwrap();
+    fs::write(root.path().join("README.md"), README).unwrap();
+    let mut command = bench(dir, &["--seconds", "0.05", "--keys", "2000"]);
+    command.arg("--write-page").arg(root.path());
+    command.args(["--without", "disk-tier", "--without", "standby"]);
+    command.arg("--redis-server").arg(Program::Redis8.path());
+    command.arg("--valkey-server").arg(Program::Valkey.path());
+    command.arg("--bullmq").arg(node_packages());
+    (root, command)
+}
+
+#[test]
+fn one_command_writes_the_page_and_the_figures_of_the_readme() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, mut command) = page_writer(dir.path());
+    for flag in [
+        "log-segment-size=4mb",
+        "write-timeout-ms=10000",
+        "partitions=16",
+    ] {
+        command.arg(format!("--coterie-arg=--{flag}"));
+    }
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+
+    let page = fs::read_to_string(root.path().join(PAGE)).unwrap();
+    let version = Command::new(built("coterie")).arg("--version").output();
+    let version = String::from_utf8(version.unwrap().stdout).unwrap();
+    assert!(page.contains(&format!("- coterie: {version}")), "{page}");
+    assert!(page.contains("trial run"), "{page}");
+    assert!(!page.contains(dir.path().to_str().unwrap()), "{page}");
+    let measured = rows(&page);
+    for title in ["`GET`", "BullMQ job", "killed", "gRPC Put"] {
+        let is_measured = |row: &Vec<&str>| row[0] == title && number(row[2]) >= 0.0;
+        assert!(measured.iter().any(is_measured), "{title} in {page}");
+    }
+
+    let readme = fs::read_to_string(root.path().join("README.md")).unwrap();
+    assert!(
+        readme.starts_with("before\n") && readme.ends_with("\nafter\n"),
+        "{readme}"
+    );
+    assert!(!readme.contains("old figures"), "{readme}");
+    let headline = rows(&readme);
+    assert!(headline.len() > 1, "{readme}");
+    for row in headline {
+        let is_source = |it: &Vec<&str>| it[1..].starts_with(&row[1..]);
+        assert!(measured.iter().any(is_source), "{row:?} in {page}");
+    }
+    assert!(is_empty(dir.path()));
+    assert_eq!(servers_in(dir.path()), Vec::<String>::new());
+}
+
+#[test]
+fn a_failed_case_leaves_the_page_and_the_readme_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, mut command) = page_writer(dir.path());
+    let output = command.args(["--coterie", "/bin/false"]).output().unwrap();
+    assert!(!output.status.success());
+    assert!(text(&output).contains("case get-p1: "), "{}", text(&output));
+    assert!(!root.path().join(PAGE).exists());
+    let readme = fs::read_to_string(root.path().join("README.md")).unwrap();
+    assert_eq!(readme, README);
+    assert!(is_empty(dir.path()));
+    assert_eq!(servers_in(dir.path()), Vec::<String>::new());
 }
 
 #[test]

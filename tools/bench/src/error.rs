@@ -56,6 +56,10 @@ pub enum Error {
     Tls(#[from] rustls::Error),
     #[error("no case is named {0:?}; --list shows the names")]
     UnknownCase(String),
+    #[error("case {case}: {source}")]
+    Case { case: String, source: Box<Error> },
+    #[error("cannot write the page: {0}")]
+    Page(String),
     #[error("interrupted")]
     Interrupted,
 }

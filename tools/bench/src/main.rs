@@ -9,6 +9,7 @@ mod generator;
 mod group;
 mod interrupt;
 mod listeners;
+mod page;
 mod proc;
 mod report;
 mod resp;
@@ -20,14 +21,19 @@ mod tls;
 mod wire;
 mod workload;
 
-use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Instant,
+};
 
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Settings, bullmq, embedded, regions, tier},
-    error::{Context, Result},
-    report::combined,
+    cases::{Entry, Settings, bullmq, embedded, regions, tier},
+    error::{Context, Error, Result},
+    report::{Outcome, combined},
     server::{Launcher, Product},
 };
 
@@ -51,13 +57,21 @@ struct Args {
     /// Run only this case (repeat as needed; --list shows the names; one * stands for any text).
     #[arg(long = "case", value_name = "NAME")]
     cases: Vec<String>,
+    /// Measure the cases of docs/reference/benchmarks.md, and write that page and the README's figures in this
+    /// repository. Needs --valkey-server, --bullmq, fio and root.
+    #[arg(long, value_name = "DIR", requires_all = ["valkey_server", "bullmq"])]
+    #[arg(conflicts_with_all = ["cases", "markdown", "subject"])]
+    write_page: Option<PathBuf>,
+    /// Leave a section out of the page (repeat as needed).
+    #[arg(long, value_name = "SECTION", requires = "write_page")]
+    without: Vec<page::Section>,
     /// List the cases and exit.
     #[arg(long)]
     list: bool,
     /// Rounds of each case; the figures are medians over them.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Length of each measured run in seconds [default: 4; with --quick 0.5].
+    /// Length of each measured run in seconds [default: 4; with --write-page 0.6; with --quick 0.5].
     #[arg(long)]
     seconds: Option<f64>,
     /// Keys or elements in the cases with one server [default: 1000000; with --quick 50000].
@@ -111,7 +125,7 @@ struct Args {
     #[arg(long, value_name = "DIR")]
     bullmq: Option<PathBuf>,
     /// Size of the dataset in the cases tier-*, which run only if --case selects them and need four times as much
-    /// disk space [default: 10240; with --quick 512].
+    /// disk space [default: 10240; with --write-page 1280; with --quick 512].
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(16..1 << 30))]
     tier_mib: Option<u64>,
     /// The binary of Kvrocks, as a further contender in the cases tier-read-*.
@@ -152,7 +166,10 @@ fn run(args: &Args) -> Result<()> {
     if let Some(port) = args.echo {
         echo::serve(port).context("serving")?;
     }
-    let mut cases = cases::select(&args.cases)?;
+    let mut cases = match args.write_page {
+        Some(_) => cases::select(&page::cases(&args.without))?,
+        None => cases::select(&args.cases)?,
+    };
     if args.list {
         for case in &cases {
             println!("{:<20} {}", case.name, case.description);
@@ -161,55 +178,102 @@ fn run(args: &Args) -> Result<()> {
     }
     interrupt::install()?;
     let settings = settings(args)?;
-    // A case whose program is missing is left out, unless it is asked for by name.
-    cases.retain(|case| match case.name.as_str() {
-        _ if args.cases.contains(&case.name) => true,
+    if let Some(root) = &args.write_page {
+        return write_page(args, &settings, &cases, root);
+    }
+    cases.retain(|case| is_wanted(args, &settings, &case.name));
+    let has_redis = !cases.iter().all(|it| it.name.starts_with(regions::PREFIX));
+    let facts = facts(args, &settings, has_redis)?;
+    let outcomes = measure(args, &facts, &cases, |_| settings.clone())?;
+    if args.markdown {
+        print_markdown(&facts, &outcomes);
+    }
+    Ok(())
+}
+
+/// A case whose program is missing is left out, unless it is asked for by name.
+fn is_wanted(args: &Args, settings: &Settings, name: &str) -> bool {
+    match name {
+        _ if args.cases.iter().any(|it| it == name) => true,
         bullmq::NAME => args.bullmq.is_some(),
-        embedded::NAME => embedded::program(&settings).exists(),
-        name if name.starts_with(tier::PREFIX) || name.starts_with(regions::PREFIX) => {
+        embedded::NAME => embedded::program(settings).exists(),
+        _ if name.starts_with(tier::PREFIX) || name.starts_with(regions::PREFIX) => {
             !args.cases.is_empty()
         }
         _ => true,
-    });
-    let has_redis = !cases.iter().all(|it| it.name.starts_with(regions::PREFIX));
-    let facts = facts(args, &settings, has_redis)?;
-    for (name, value) in &facts {
+    }
+}
+
+fn write_page(args: &Args, settings: &Settings, cases: &[Entry], root: &Path) -> Result<()> {
+    let is_trial = args.quick || cfg!(debug_assertions);
+    page::check(root, settings, &args.without, is_trial)?;
+    let mut facts = facts(args, settings, true)?;
+    facts.insert(0, ("date".into(), page::today()?));
+    let outcomes = measure(args, &facts, cases, |case| {
+        page::settings_of(case, settings)
+    })?;
+    let run = page::Run {
+        command: page::command(std::env::args_os().skip(1)),
+        facts,
+        outcomes,
+        without: args.without.clone(),
+        tier_mib: settings.tier_mib,
+        tier_memory_mib: tier::memory_mib_of_4k(settings),
+        keys: settings.many_keys,
+        is_trial,
+    };
+    page::write(root, &run)
+}
+
+/// Runs the cases, and prints the table of each as it ends.
+fn measure(
+    args: &Args,
+    facts: &[(String, String)],
+    cases: &[Entry],
+    settings_of: impl Fn(&str) -> Settings,
+) -> Result<Vec<Outcome>> {
+    for (name, value) in facts {
         println!("{name}: {value}");
     }
+    let began = Instant::now();
+    let run = |(case, number): (&Entry, usize)| {
+        let outcome = case.run(&settings_of(&case.name));
+        let outcome = outcome.map_err(|source| Error::Case {
+            case: case.name.clone(),
+            source: source.into(),
+        })?;
+        let table = outcome.table().to_text();
+        println!("\n{}: {}\n{table}", case.name, case.description);
+        let seconds = began.elapsed().as_secs();
+        eprintln!("{number} of {} cases done after {seconds} s", cases.len());
+        Ok(outcome)
+    };
     let pinned = (!args.no_pin).then_some(&*args.client_cpu);
-    let outcomes = proc::on_cpus(pinned, || -> Result<_> {
-        let mut outcomes = Vec::new();
-        for case in &cases {
-            let outcome = case.run(&settings)?;
-            println!(
-                "\n{}: {}\n{}",
-                case.name,
-                case.description,
-                outcome.table().to_text()
-            );
-            outcomes.push(outcome);
-        }
-        Ok(outcomes)
-    })??;
-    if args.markdown {
-        println!();
-        for (name, value) in &facts {
-            println!("- {name}: {value}");
-        }
-        for outcome in &outcomes {
-            println!("- `{}`: {}", outcome.case, outcome.description);
-        }
-        for table in combined(&outcomes) {
-            println!("\n{}", table.to_markdown().trim_end());
-        }
+    proc::on_cpus(pinned, || cases.iter().zip(1..).map(run).collect())?
+}
+
+fn print_markdown(facts: &[(String, String)], outcomes: &[Outcome]) {
+    println!();
+    for (name, value) in facts {
+        println!("- {name}: {value}");
     }
-    Ok(())
+    for outcome in outcomes {
+        println!("- `{}`: {}", outcome.case, outcome.description);
+    }
+    for table in combined(outcomes) {
+        println!("\n{}", table.to_markdown().trim_end());
+    }
 }
 
 fn settings(args: &Args) -> Result<Settings> {
     let beside = || -> Result<_> {
         let own = std::env::current_exe().context("finding this program")?;
         Ok(own.with_file_name("coterie"))
+    };
+    let (seconds, tier_mib) = match (args.quick, &args.write_page) {
+        (true, _) => (0.5, 512),
+        (false, Some(_)) => (0.6, 1280),
+        (false, None) => (4.0, 10_240),
     };
     Ok(Settings {
         launcher: Launcher {
@@ -230,14 +294,12 @@ fn settings(args: &Args) -> Result<Settings> {
             Subject::Redis => Product::Redis,
         },
         rounds: args.rounds.into(),
-        seconds: args.seconds.unwrap_or(if args.quick { 0.5 } else { 4.0 }),
+        seconds: args.seconds.unwrap_or(seconds),
         max_other: args.max_other,
         many_keys: args
             .keys
             .unwrap_or(if args.quick { 50_000 } else { 1_000_000 }),
-        tier_mib: args
-            .tier_mib
-            .unwrap_or(if args.quick { 512 } else { 10_240 }),
+        tier_mib: args.tier_mib.unwrap_or(tier_mib),
         tick: std::time::Duration::from_millis(args.tick),
         timeline_rate: args.timeline_rate,
         region_rate: args.region_rate,

@@ -48,12 +48,14 @@ pub struct Outcome {
 pub struct Table {
     header: Vec<String>,
     rows: Vec<Vec<String>>,
+    /// Number of leading columns with text. The others have numbers.
+    words: usize,
 }
 
 impl Outcome {
     /// Returns a table of this case alone, with the spread between rounds.
     pub fn table(&self) -> Table {
-        let mut table = Table::new("server", self.metrics);
+        let mut table = Table::of_metrics(self.metrics);
         for (label, samples) in &self.contenders {
             table.rows.push(self.row(label.clone(), &medians(samples)));
             if samples.len() > 1 {
@@ -64,6 +66,14 @@ impl Outcome {
             table.rows.push(ratio_row(label, &ratios));
         }
         table
+    }
+
+    /// Returns the median of a contender's metric; `None` if it was not measured.
+    pub fn median(&self, label: &str, metric: &str) -> Option<f64> {
+        let column = self.metrics.iter().position(|it| it.name == metric)?;
+        let (_, samples) = self.contenders.iter().find(|(it, _)| it == label)?;
+        let value = *medians(samples).get(column)?;
+        value.is_finite().then_some(value)
     }
 
     fn row(&self, label: String, values: &[f64]) -> Vec<String> {
@@ -118,8 +128,9 @@ impl Outcome {
 pub fn combined(outcomes: &[Outcome]) -> Vec<Table> {
     let mut tables = Vec::new();
     for group in outcomes.chunk_by(|a, b| a.metrics == b.metrics) {
-        let mut table = Table::new("server", group[0].metrics);
+        let mut table = Table::of_metrics(group[0].metrics);
         table.header.insert(0, "case".into());
+        table.words = 2;
         for outcome in group {
             let medians = outcome
                 .contenders
@@ -170,7 +181,7 @@ fn median(mut values: Vec<f64>) -> f64 {
 }
 
 /// Formats a number with thousands separators.
-fn number(value: f64, decimals: usize) -> String {
+pub fn number(value: f64, decimals: usize) -> String {
     let text = format!("{value:.decimals$}");
     let (sign, text) = text
         .strip_prefix('-')
@@ -187,12 +198,19 @@ fn number(value: f64, decimals: usize) -> String {
 }
 
 impl Table {
-    fn new(first: &str, metrics: &[Metric]) -> Self {
-        let names = metrics.iter().map(|metric| metric.name.to_owned());
+    /// Returns a table whose first column has text.
+    pub fn new(header: &[&str], rows: Vec<Vec<String>>) -> Self {
         Self {
-            header: std::iter::once(first.to_owned()).chain(names).collect(),
-            rows: Vec::new(),
+            header: header.iter().map(|&it| it.to_owned()).collect(),
+            rows,
+            words: 1,
         }
+    }
+
+    fn of_metrics(metrics: &[Metric]) -> Self {
+        let mut header = vec!["server"];
+        header.extend(metrics.iter().map(|metric| metric.name));
+        Self::new(&header, Vec::new())
     }
 
     fn widths(&self) -> Vec<usize> {
@@ -216,8 +234,7 @@ impl Table {
     pub fn to_markdown(&self) -> String {
         let lines = self.lines("| ", " | ", " |");
         let (header, rows) = lines.split_once('\n').unwrap_or((&lines, ""));
-        let words = self.words();
-        let rule = |(column, width): (usize, usize)| match column < words {
+        let rule = |(column, width): (usize, usize)| match column < self.words {
             true => "-".repeat(width.max(3)),
             false => "-".repeat(width.max(3) - 1) + ":",
         };
@@ -225,21 +242,15 @@ impl Table {
         format!("{header}\n| {} |\n{rows}", rule.join(" | "))
     }
 
-    /// Returns the number of columns with text: those up to and including `server`.
-    fn words(&self) -> usize {
-        self.header.iter().position(|h| h == "server").unwrap_or(0) + 1
-    }
-
     fn lines(&self, start: &str, between: &str, end: &str) -> String {
         let widths = self.widths();
-        let words = self.words();
         let mut text = String::new();
         for row in std::iter::once(&self.header).chain(&self.rows) {
             let cells: Vec<String> = row
                 .iter()
                 .zip(&widths)
                 .enumerate()
-                .map(|(column, (cell, &width))| match column < words {
+                .map(|(column, (cell, &width))| match column < self.words {
                     true => format!("{cell:<width$}"),
                     false => format!("{cell:>width$}"),
                 })

@@ -1,6 +1,6 @@
 //! Jobs per second of BullMQ with its default settings, on three servers that hold the same data.
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use crate::{
     cases::{Case, Entry, Settings},
@@ -28,6 +28,14 @@ pub fn entry() -> Entry {
     })
 }
 
+/// Returns the directory in which BullMQ is installed.
+pub fn packages(settings: &Settings) -> Result<&Path> {
+    let directory = settings.bullmq.as_deref();
+    directory
+        .filter(|it| it.join("node_modules/bullmq").is_dir())
+        .ok_or(Error::BullMqMissing)
+}
+
 struct BullMq {
     contenders: Vec<Contender>,
 }
@@ -45,11 +53,7 @@ impl Case for BullMq {
     }
 
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample> {
-        let packages = settings
-            .bullmq
-            .as_ref()
-            .filter(|it| it.join("node_modules/bullmq").is_dir());
-        let packages = packages.ok_or(Error::BullMqMissing)?;
+        let packages = packages(settings)?;
         let launcher = settings.launcher.with_default_layout();
         let group = Group::start(&launcher, self.contenders[contender], NODES)?;
         group.settle(1)?;

@@ -29,6 +29,7 @@ use crate::{
 };
 
 /// Settings for all cases.
+#[derive(Clone)]
 pub struct Settings {
     pub launcher: Launcher,
     /// Server that is compared with Redis.

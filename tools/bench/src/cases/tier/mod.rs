@@ -54,6 +54,11 @@ pub fn entries() -> Vec<Entry> {
     entries
 }
 
+/// Returns the memory limit of the cases tier-*-4k, in MiB.
+pub fn memory_mib_of_4k(settings: &Settings) -> u64 {
+    LARGE.memory(settings) / MIB
+}
+
 impl Dataset {
     fn label(self) -> String {
         format!(

@@ -1,0 +1,222 @@
+//! The words of the benchmarks page and of the README's figures.
+
+use super::{
+    ALWAYS, API, FAILOVERS, KILL, ONE_NODE, PAGE, Rows, Run, STOP, Section, THREE_NODES,
+    figures::Row,
+};
+use crate::{
+    error::Result,
+    report::{Table, number},
+    sites::ROUND_TRIP,
+};
+
+const PER_KEY: &str = "RSS bytes/key";
+const TRIAL: &str = "**These figures come from a trial run, and are not meaningful.**\n\n";
+const METHOD: &str = "\
+## Method
+
+The servers of a case run on the same core and take turns in short rounds, so each ratio compares the same minute.
+Failovers, memory, BullMQ and the standby's lag have one round. Unless a section says otherwise, 50 connections use
+random keys with 64-byte values over loopback, and every server syncs its log once a second.
+
+Times are **CPU µs per operation**, summed over all servers. **Speed** is the CPU time of the faster of Redis and Valkey
+divided by Coterie's, so above 1 Coterie is faster. **Ops/s** is Coterie's rate, which the load generator can limit.
+On a shared virtual machine, ratios can vary by tens of percent between runs. Real networks and more cores are not measured.
+";
+
+pub fn page(run: &Run) -> Result<String> {
+    let mut parts = vec![
+        introduction(run),
+        METHOD.to_owned(),
+        one_node(run)?,
+        three_nodes(run)?,
+        failover(run)?,
+        memory(run)?,
+        api(run)?,
+    ];
+    if !run.without.contains(&Section::DiskTier) {
+        parts.push(disk_tier(run)?);
+    }
+    if !run.without.contains(&Section::Standby) {
+        parts.push(standby(run)?);
+    }
+    Ok(parts.join("\n"))
+}
+
+/// Returns the part of the README between its markers.
+pub fn headline(run: &Run) -> Result<String> {
+    let header = run.compared_header("CPU µs per operation");
+    let mut lines = Vec::new();
+    for (nodes, rows) in [
+        (
+            "One node",
+            rows(ONE_NODE, |case, title| run.one_node(case, title))?,
+        ),
+        (
+            "Three nodes",
+            rows(THREE_NODES, |case, title| run.three_nodes(case, title))?,
+        ),
+    ] {
+        for mut row in rows {
+            row.truncate(header.len());
+            row[0] = format!("{nodes}: {}", row[0]);
+            lines.push(row);
+        }
+    }
+    let table = table(&header, lines);
+    let [coterie, redis, valkey] = run.memory(PER_KEY)?;
+    let wait = |case| run.failover(case).map(|[_, wait, _]| number(wait, 0));
+    let (stopped, killed) = (wait(STOP)?, wait(KILL)?);
+    let trial = if run.is_trial { TRIAL } else { "" };
+    Ok(format!(
+        "\
+{table}
+{trial}Speed is relative to the faster peer on the same core. All sync their logs every second; the peers replicate asynchronously,
+while Coterie waits for a majority. A small key takes {coterie} bytes (Redis: {redis}, Valkey: {valkey}). Under load, writes pause for
+{stopped} ms when the leader is shut down, and {killed} ms when it is killed. [Benchmarks]({PAGE}) has the details.
+"
+    ))
+}
+
+fn introduction(run: &Run) -> String {
+    let command = &run.command;
+    let trial = if run.is_trial { TRIAL } else { "" };
+    let facts = run
+        .facts
+        .iter()
+        .map(|(name, it)| format!("- {name}: {it}\n"));
+    let facts = String::from_iter(facts);
+    format!(
+        "\
+# Benchmarks
+
+{trial}This command measured all figures in one run, and wrote this page. [Performance](../internals/performance.md) explains
+how to repeat it, and lists further cases and the known slow paths.
+
+```sh
+{command}
+```
+
+{facts}"
+    )
+}
+
+fn one_node(run: &Run) -> Result<String> {
+    let mut rows = rows(ONE_NODE, |case, title| run.one_node(case, title))?;
+    rows.push(run.one_node(ALWAYS, "`SET`, synced before the reply")?);
+    let mut header = run.compared_header("Request");
+    header.extend(["Speed if the peers have no AOF", "Ops/s"].map(String::from));
+    let table = table(&header, rows);
+    Ok(format!(
+        "\
+## One node
+
+Coterie writes its write-ahead log, and Redis and Valkey their append-only files (AOF).
+
+{table}"
+    ))
+}
+
+fn three_nodes(run: &Run) -> Result<String> {
+    let mut rows = rows(THREE_NODES, |case, title| run.three_nodes(case, title))?;
+    rows.push(run.bullmq()?);
+    let mut header = run.compared_header("Request");
+    header.extend(["Speed through a follower", "Ops/s"].map(String::from));
+    let table = table(&header, rows);
+    Ok(format!(
+        "\
+## Three nodes
+
+Three servers with the default layout share the core and hold up to 100,000 keys. Coterie acknowledges a write once two
+nodes have it, while Redis and Valkey have two asynchronous replicas. Clients connect to the leader, or to a follower that
+forwards their requests. BullMQ adds and completes empty jobs, 50 at a time.
+
+{table}"
+    ))
+}
+
+fn failover(run: &Run) -> Result<String> {
+    let row = |case: &str, title: &str| {
+        let figures = run.failover(case)?.map(|it| number(it, 0));
+        Ok([&[title.to_owned()][..], &figures].concat())
+    };
+    let header = [
+        "The leader is",
+        "Longest wait before, ms",
+        "Longest wait at the failover, ms",
+        "Errors",
+    ];
+    let table = table(&header, rows(FAILOVERS, row)?);
+    let keys = number(run.keys as f64, 0);
+    Ok(format!(
+        "\
+## Failover
+
+The leader of three nodes with {keys} keys fails while pipelined writes saturate the nodes' shared core. A client of
+another node sends one write at a time.
+
+{table}"
+    ))
+}
+
+fn memory(run: &Run) -> Result<String> {
+    let row = |title: &str, metric| -> Result<Row> {
+        Ok([&[title.to_owned()][..], &run.memory(metric)?].concat())
+    };
+    let rows = vec![
+        row("Bytes per 16-byte key with a 32-byte value", PER_KEY)?,
+        row("Empty server, MiB", "RSS empty MiB")?,
+    ];
+    let table = table(&["Resident memory", "Coterie", "Redis", "Valkey"], rows);
+    Ok(format!("## Memory\n\n{table}"))
+}
+
+fn api(run: &Run) -> Result<String> {
+    let header = ["Request", "CPU µs", "Over RESP", "Speed relative to RESP"];
+    let table = table(&header, rows(API, |case, title| run.api(case, title))?);
+    Ok(format!(
+        "\
+## HTTP and gRPC
+
+One node serves the same keys over each protocol, without pipelining or TLS.
+
+{table}"
+    ))
+}
+
+fn disk_tier(run: &Run) -> Result<String> {
+    let rows = vec![run.tier("Coterie")?, run.tier("fio")?];
+    let table = table(&["Random reads, 32 at a time", "Reads/s", "CPU µs"], rows);
+    let [data, memory] = [run.tier_mib, run.tier_memory_mib].map(|it| number(it as f64, 0));
+    Ok(format!(
+        "\
+## Disk tier
+
+One node holds {data} MiB of incompressible 4 KiB values, with a `maxmemory` of {memory} MiB. `fio` reads a file of that size,
+without a network. Both bypass the page cache.
+
+{table}"
+    ))
+}
+
+fn standby(run: &Run) -> Result<String> {
+    let table = table(&["Measurement", "Result"], run.standby()?);
+    let round_trip = ROUND_TRIP.as_millis();
+    Ok(format!(
+        "\
+## Standby cluster
+
+A primary and a standby cluster of three nodes each are a simulated round trip of {round_trip} ms apart. The standby shares the
+load generator's core. Lag is the time from a write's reply until the standby returns it.
+
+{table}"
+    ))
+}
+
+fn rows(cases: Rows, row: impl Fn(&str, &str) -> Result<Row>) -> Result<Vec<Row>> {
+    cases.iter().map(|(case, title)| row(case, title)).collect()
+}
+
+fn table(header: &[impl AsRef<str>], rows: Vec<Row>) -> String {
+    Table::new(&Vec::from_iter(header.iter().map(AsRef::as_ref)), rows).to_markdown()
+}
