@@ -1,4 +1,4 @@
-//! Runs the commands of the guides to operations, troubleshooting and backups, with other addresses and ports than there.
+//! Runs the commands of the guides for operators, with other addresses and ports than there.
 
 use std::fs;
 use std::net::TcpStream;
@@ -6,12 +6,15 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Output};
 use std::time::{Duration, Instant};
 
+use coterie_harness::pages::blocks;
 use coterie_harness::{DEADLINE, Program, built, free_port};
 
-const PAGES: [&str; 3] = [
+const PAGES: [&str; 5] = [
     include_str!("../../docs/guides/troubleshooting.md"),
     include_str!("../../docs/guides/operations.md"),
     include_str!("../../docs/guides/backup.md"),
+    include_str!("../../docs/guides/import-export.md"),
+    include_str!("../../docs/guides/recovery.md"),
 ];
 
 /// A server, which ends with the test.
@@ -71,7 +74,8 @@ impl Shell {
         command.args(["--logfile", &format!("{data}.log")]);
         let child = command.current_dir(&self.directory).spawn();
         let node = Node(child.expect("the server binary"));
-        let address = words.split_whitespace().nth(1).expect("an address");
+        let mut from_bind = words.split_whitespace().skip_while(|it| *it != "--bind");
+        let address = from_bind.nth(1).unwrap_or("127.0.0.1");
         let began = Instant::now();
         while TcpStream::connect((address, self.port)).is_err() {
             assert!(began.elapsed() < DEADLINE, "{line} does not answer");
@@ -136,9 +140,18 @@ fn a_cluster_is_started_watched_and_backed_up() {
         assert!(!log.contains("panicked"), "{log}");
     }
     back_up_and_restore(&shell, lines[0]);
+    back_up_off_site(&shell);
+    export_and_import(&shell, lines[0]);
+    let upgrade = blocks(include_str!("../../docs/guides/upgrade.md"), "sh");
+    assert_eq!(upgrade.len(), 3);
+    for line in &upgrade {
+        shell.run_until(line, |output| output.status.success());
+    }
     let backup = shell.run(block("Copy a data directory"));
     assert!(backup.status.success(), "{backup:?}");
     drop(first);
+    let repair = shell.run(block("Repair a damaged node"));
+    assert!(repair.status.success(), "{repair:?}");
     let _restored = shell.start(lines[0], "backup");
     let get = "redis-cli -p 7001 GET key";
     shell.run_until(get, |output| output.stdout == b"value\n");
@@ -160,4 +173,68 @@ fn back_up_and_restore(shell: &Shell, line: &str) {
         elsewhere.run("redis-cli -p 7001 GET key").stdout,
         b"value\n"
     );
+}
+
+/// Runs the scheduled script twice, with a local copy in place of `rsync`, and verifies that copy.
+fn back_up_off_site(shell: &Shell) {
+    let rsync = r#"rsync() { mkdir -p vault; cp -a "$2" vault; }"#;
+    let script = block("Schedule off-site backups");
+    let verify = r#"for week in vault/*; do coterie-ctl backup "$week" --verify; done"#;
+    let output = shell.run(&[rsync, script, script, verify].join("\n"));
+    assert!(output.status.success(), "{output:?}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.ends_with("The backup is intact.\n"), "{printed}");
+}
+
+/// Imports an export of the cluster into a single server, which is started with this line.
+fn export_and_import(shell: &Shell, line: &str) {
+    let export = shell.run(block("Export"));
+    assert!(export.status.success(), "{export:?}");
+    let elsewhere = Shell {
+        directory: shell.directory.clone(),
+        port: free_port(),
+    };
+    let _single = elsewhere.start(&format!("{line} --import-at-start no"), "imported");
+    elsewhere.run_until("redis-cli -p 7001 DBSIZE", |output| output.stdout == b"0\n");
+    let import = elsewhere.run(block("Import into a running server"));
+    assert!(import.status.success(), "{import:?}");
+    assert_eq!(
+        elsewhere.run("redis-cli -p 7001 GET key").stdout,
+        b"value\n"
+    );
+}
+
+#[test]
+fn the_disk_tier_takes_more_data_than_memory() {
+    let directory = tempfile::tempdir().expect("a folder");
+    let shell = Shell {
+        directory: directory.path().to_owned(),
+        port: free_port(),
+    };
+    let lines = blocks(include_str!("../../docs/guides/disk-tier.md"), "sh");
+    let [start, write, check] = &lines[..] else {
+        panic!("the guide has other steps: {lines:?}");
+    };
+    let _node = shell.start(&format!("{start} --requirepass hidden"), "data");
+    shell.run_until("redis-cli -p 7001 DBSIZE", |output| output.stdout == b"0\n");
+    let written = shell.run(&format!("{write} -p 7001 -a hidden"));
+    assert!(written.status.success(), "{written:?}");
+    let info = shell.run(&check.replace("redis-cli", "redis-cli -p 7001"));
+    let info = String::from_utf8_lossy(&info.stdout);
+    let cold = info.trim().strip_prefix("disk_tier_keys:");
+    let cold: u64 = cold.expect("the field").parse().expect("a number");
+    assert!(cold > 10_000, "{info}");
+}
+
+#[test]
+fn the_container_guide_builds_the_image_of_the_manifests() {
+    let guide = include_str!("../../docs/guides/containers.md");
+    let (_, from_tag) = guide.split_once(" --tag ").expect("a build");
+    let image = format!("image: {}\n", from_tag.lines().next().expect("a tag"));
+    for manifest in [
+        include_str!("../../packaging/container/compose.yaml"),
+        include_str!("../../packaging/container/kubernetes.yaml"),
+    ] {
+        assert!(manifest.contains(&image), "{image}");
+    }
 }
