@@ -12,3 +12,4 @@ mod moving;
 mod operations;
 mod oracle;
 mod pages;
+mod tutorial;

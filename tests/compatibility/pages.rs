@@ -6,6 +6,8 @@ use std::process::Command;
 use coterie_harness::pages::{blocks, pages, text};
 use coterie_harness::{Options, Program, Server};
 
+use crate::http_api::fits;
+
 #[test]
 fn sessions_of_redis_cli() {
     let mut commands = 0;
@@ -28,7 +30,12 @@ fn sessions_of_redis_cli() {
                 .output()
                 .expect("redis-cli is installed");
             let text = String::from_utf8_lossy(&output.stdout);
-            assert_eq!(text.lines().collect::<Vec<_>>(), lines, "{command}");
+            let printed = Vec::from_iter(text.lines());
+            let fit = |(line, shown): (&&str, &String)| fits(line, shown);
+            assert!(
+                printed.len() == lines.len() && printed.iter().zip(&lines).all(fit),
+                "{command}\nprints\n{text}"
+            );
             commands += 1;
         }
     }

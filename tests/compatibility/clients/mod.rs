@@ -6,6 +6,7 @@
 
 mod failover;
 mod grpc;
+mod guide;
 mod libraries;
 mod maintenance;
 mod openssl;
