@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use coterie_harness::pages::{blocks, text};
-use coterie_harness::{Cluster, Link, Setup, repository};
+use coterie_harness::{Cluster, Link, Setup, repository, wait_until};
 
 use super::packages::{node_packages, python_script, run_script};
 use crate::tutorial::with_ports;
@@ -25,6 +25,7 @@ fn code(guide: &str, language: &str) -> String {
 fn survives_a_kill(language: &str, script: impl FnOnce(String) -> Command) {
     let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", "auto"));
     let leader = cluster.only_leader();
+    let other = (leader + 1) % 3;
     let ports = [0, 1, 2].map(|node| cluster.address(node).port());
     let program = with_ports(&code("clients.md", language), ports);
     let mut greeted = false;
@@ -32,11 +33,15 @@ fn survives_a_kill(language: &str, script: impl FnOnce(String) -> Command) {
         greeted |= line == "hello";
         if line == "kill" {
             cluster.kill(leader);
+            // On a busy machine, the election could outlast the retries.
+            wait_until("a new leader", || {
+                cluster.client(other).run("SET probe 1").is_ok()
+            });
         }
         line == "kill"
     });
     assert!(greeted && !cluster.is_running(leader));
-    let greeting = cluster.client((leader + 1) % 3).run("GET greeting");
+    let greeting = cluster.client(other).run("GET greeting");
     assert_eq!(greeting.text(), "hello again");
 }
 

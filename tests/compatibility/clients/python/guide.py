@@ -6,8 +6,7 @@ import sys
 from checks import equal
 
 page = {}
-exec(sys.argv[1], page)
-exec(sys.argv[2], page)
+exec(f"{sys.argv[1]}\n{sys.argv[2]}", page)  # noqa: S102
 db, work_once, acquire = page["db"], page["work_once"], page["acquire"]
 
 db.xgroup_create("jobs", "workers", 0, mkstream=True)
@@ -18,7 +17,7 @@ equal(acquire(db, "report", "a", 600_000), 1)
 
 print("kill", flush=True)
 sys.stdin.readline()
-db.set("greeting", db.get("greeting") + " again")
+db.set("greeting", page["retry"](lambda: db.get("greeting")) + " again")
 
 # A job stays with its worker until it has been idle for a minute.
 handled = []
