@@ -128,10 +128,20 @@ fn plan_moves(cluster: &mut Cluster, client: &mut Connection) {
 
 #[test]
 fn a_person_sees_the_cluster_its_keys_and_its_troubles() {
+    visit_page("sharded");
+}
+
+#[test]
+fn a_person_sees_one_leader_in_the_default_layout() {
+    visit_page("auto");
+}
+
+fn visit_page(layout: &str) {
     let mut visit = Command::new("node");
     visit.arg(workshop().join("visit.js"));
-    let (mut cluster, sites) = cluster("sharded", 256);
+    let (mut cluster, sites) = cluster(layout, 256);
     visit.args([&format!("http://127.0.0.1:{}/", sites[0].port), "hidden"]);
+    visit.arg(layout);
     let (mut client, reader) = (cluster.client(0), cluster.client(0));
     prepare(&mut client);
     let has_ended = AtomicBool::new(false);

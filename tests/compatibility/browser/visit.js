@@ -1,4 +1,4 @@
-// Uses the page of a cluster of three in Chromium, as a person would. Arguments: its address, and the password.
+// Uses the page of a cluster of three in Chromium, as a person would. Arguments: its address, password and layout.
 // Lines that it prints ask the test to do something, which answers with a line when that is done.
 // With PAGE_SCREENSHOTS set to a folder, it leaves pictures there.
 
@@ -8,7 +8,8 @@ import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
 import { chromium } from "playwright-core";
 
-const [address, password] = process.argv.slice(2);
+const [address, password, layout] = process.argv.slice(2);
+const isSharded = layout === "sharded";
 const MARKUP = `<img src=x onerror="document.title='run'"><script>document.title='run'</script>`;
 const input = createInterface({ input: process.stdin });
 const answers = input[Symbol.asyncIterator]();
@@ -28,7 +29,7 @@ const sees = (page, selector, text) => page.locator(selector, { hasText: text })
 
 async function picture(page, name, options) {
   const folder = process.env.PAGE_SCREENSHOTS;
-  if (folder) await page.screenshot({ path: join(folder, `${name}.png`), ...options });
+  if (folder) await page.screenshot({ path: join(folder, `${name}${isSharded ? "-sharded" : ""}.png`), ...options });
 }
 
 async function healthy(page) {
@@ -42,11 +43,12 @@ async function healthy(page) {
   await sees(page, "#cluster-load figcaption", /Commands per second: [1-9]/);
   await sees(page, "#slow-log td", "DEBUG SLEEP");
   await sees(page, "#moves", "No partitions are migrating.");
-  if (process.env.PAGE_SCREENSHOTS) {
-    // A picture is to show charts with some history, and leaders that have spread.
-    await page.waitForTimeout(20_000);
-    await page.locator("#nodes li", { hasText: /leads 8[56]/ }).nth(2).waitFor();
+  if (!isSharded) {
+    await sees(page, "#viewpoint", "single layout");
+    await sees(page, "#nodes li", "leads 256, holds 256");
   }
+  // A picture is to show charts with some history.
+  if (process.env.PAGE_SCREENSHOTS) await page.waitForTimeout(20_000);
   await picture(page, "page-healthy");
 }
 
@@ -98,7 +100,7 @@ async function oneDown(page) {
   await sees(page, "#partitions-summary", "256 under-replicated, 0 unavailable, 0 without a leader.");
   await sees(page, "#nodes li:has-text('zone c')", "leads 0, holds 256");
   await sees(page, "#findings p", /warning Node .* is down.*coterie-ctl node remove/);
-  await sees(page, "#events td", "partitions got a new leader.");
+  if (isSharded) await sees(page, "#events td", "partitions got a new leader.");
   await picture(page, "page-node-down");
   await page.locator("summary").press("Enter");
   await sees(page, "#partitions td", "under-replicated");
@@ -121,7 +123,8 @@ try {
   page.on("console", (message) => /Content.Security|Trusted/.test(message.text()) && complaints.push(message.text()));
   page.on("request", (request) => request.url().startsWith(address) || complaints.push(request.url()));
   await page.goto(address);
-  for (const step of [healthy, keysByKeyboard, manyKeys, phoneInTheDark, oneDown, blockedMoves]) await step(page);
+  const steps = isSharded ? [healthy, keysByKeyboard, manyKeys, phoneInTheDark, oneDown, blockedMoves] : [healthy, oneDown];
+  for (const step of steps) await step(page);
   await have("kill this one");
   await sees(page, "#verdict", "This node does not answer.");
   assert.deepEqual(complaints, []);
