@@ -294,7 +294,6 @@ pub async fn checkpoint(node: Arc<Node>) {
         }
         if node.engine.has_old_segments() {
             let engine = node.engine.clone();
-            // Fails only when the runtime ends.
             aside(move || engine.trim_history()).await;
         }
         let last = node.engine.checkpoints().status();

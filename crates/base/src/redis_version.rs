@@ -25,16 +25,19 @@ impl RedisVersion {
     }
 
     /// Returns whether replies that later versions of Redis have changed keep the form of Redis 7.0.
+    #[doc(hidden)]
     pub fn is_before_7_2(self) -> bool {
         self.0 < 0x07_02_00
     }
 
     /// Returns whether this is a release of the given series or a later one.
+    #[doc(hidden)]
     pub fn is_at_least(self, major: u8, minor: u8) -> bool {
         self.0 >= u32::from_be_bytes([0, major, minor, 0])
     }
 
     /// Returns how this version writes floating-point numbers.
+    #[doc(hidden)]
     pub fn doubles(self) -> DoubleFormat {
         match self.is_before_7_2() {
             true => DoubleFormat::SeventeenDigits,
@@ -43,6 +46,7 @@ impl RedisVersion {
     }
 
     /// Returns the version as `redis.REDIS_VERSION_NUM` has it.
+    #[doc(hidden)]
     pub fn number(self) -> u32 {
         self.0
     }
@@ -53,6 +57,7 @@ impl RedisVersion {
         IN_SCRIPTS.store(self.0, Relaxed);
     }
 
+    #[doc(hidden)]
     pub fn in_scripts() -> Self {
         RedisVersion(IN_SCRIPTS.load(Relaxed))
     }

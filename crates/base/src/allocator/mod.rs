@@ -1,6 +1,7 @@
 //! The allocator of the process: its size classes, statistics and controls.
 
 pub mod arena;
+// The sanitizer of the fuzzer sees only the system allocator.
 #[cfg(all(feature = "jemalloc", not(fuzzing)))]
 mod global;
 #[cfg(feature = "jemalloc")]

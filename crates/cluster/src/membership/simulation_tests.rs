@@ -381,7 +381,7 @@ proptest! {
     }
 }
 
-/// `cargo test --release -p coterie --lib membership -- --ignored --nocapture`
+/// `cargo test --release -p coterie-cluster --lib membership -- --ignored --nocapture`
 #[test]
 #[ignore = "prints numbers rather than testing"]
 fn numbers() {

@@ -13,6 +13,7 @@
 //! also checks the range of each value:
 //!
 //! ```
+//! # use coterie_config as coterie;
 //! use coterie::config::{Config, Loaded};
 //!
 //! let flags = ["--maxmemory", "1gb"].map(Into::into);

@@ -15,17 +15,15 @@ use super::files::{DIRECT_ALIGNMENT, File};
 use super::log::Shared;
 use super::options::Durability;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, hot_name, segment_name};
+use crate::seams::Limit;
 
 /// Segments are hot after one was filled within this time, so that they are full before `everysec` syncs them.
 const FILLED_WITHIN: Duration = Duration::from_millis(500);
 /// They are not after more syncs than this: each would write a whole huge page.
 const SYNCS_MAX: u64 = 2;
 /// A smaller segment is not worth the additional syncs. Debug builds take any, so that tests with faults get here.
-const SEGMENT_BYTES_MIN: u32 = if cfg!(any(debug_assertions, feature = "testing")) {
-    0
-} else {
-    16 << 20
-};
+const SEGMENT_BYTES_MIN: Limit =
+    Limit::new(if cfg!(debug_assertions) { 0 } else { 16 << 20 }).in_unit_tests(0);
 /// Number of files that go round: the current segment, the spare, and those that wait for their copy or for reuse. When all
 /// are in use, writers wait for the disk.
 pub(super) const HOT_FILES: u32 = 4;
@@ -38,7 +36,7 @@ impl Shared {
         time < FILLED_WITHIN
             && syncs <= SYNCS_MAX
             && self.durability() != Durability::Always
-            && (SEGMENT_BYTES_MIN..).contains(&self.segment_bytes)
+            && self.segment_bytes as usize >= SEGMENT_BYTES_MIN.get()
             && (self.segment_bytes as usize).is_multiple_of(DIRECT_ALIGNMENT)
             && self.may_bypass_cache()
     }

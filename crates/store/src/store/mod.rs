@@ -1,7 +1,6 @@
 //! Partitions, keys and values in memory. No I/O, no async, no knowledge of commands.
 
 pub mod access;
-// The address sanitizer sees only the allocations of the system's allocator.
 mod blocks;
 mod buckets;
 pub(crate) mod checksum;

@@ -117,6 +117,7 @@ impl Blocks {
     }
 
     /// Number of elements.
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> usize {
         self.len
     }

@@ -37,6 +37,7 @@ impl Blocks {
 
 impl Shelves {
     /// Number of elements.
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> usize {
         self.0.iter().map(|shelf| shelf.len).sum()
     }

@@ -174,6 +174,7 @@ impl<'a> BlockView<'a> {
     }
 
     /// Number of elements.
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> usize {
         self.len
     }
