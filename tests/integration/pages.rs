@@ -48,7 +48,9 @@ fn commands_of_cargo() {
             seen += 1;
             for pair in words.windows(2) {
                 let exists = match pair[0] {
-                    "--profile" => manifest.contains(&format!("[profile.{}]", pair[1])),
+                    "--profile" => ["]", "."]
+                        .iter()
+                        .any(|end| manifest.contains(&format!("[profile.{}{end}", pair[1]))),
                     "--test" => {
                         let test = repository().join("tests").join(pair[1]);
                         test.is_dir() || test.with_extension("rs").is_file()

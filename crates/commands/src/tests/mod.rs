@@ -1,10 +1,12 @@
 //! Tests of lower crates that need real commands to execute.
 
+mod backup;
 mod changes;
 mod commit;
 mod offload;
 mod pipelined;
 mod redaction;
+mod region_link;
 mod spec;
 
 use std::sync::Arc;

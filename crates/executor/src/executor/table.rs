@@ -254,22 +254,3 @@ pub(crate) fn unknown(request: Request<'_>) -> CommandError {
     ];
     CommandError::Bytes(parts.concat())
 }
-
-/// Installs an empty table, for tests of the crates below the commands.
-#[cfg(feature = "testing")]
-pub fn no_commands() -> &'static crate::acl::KnownCommands {
-    static KNOWN: OnceLock<crate::acl::KnownCommands> = OnceLock::new();
-    Registry {
-        families: &[],
-        stream_has_reply: |_, _, _, _| unreachable!("there are no commands"),
-        lcs: |_, _, _, _| unreachable!("there are no commands"),
-        split_batch: |_, _| unreachable!("there are no commands"),
-    }
-    .install();
-    KNOWN.get_or_init(|| {
-        let own = all()
-            .iter()
-            .map(|it| (it.spec.name, super::spec::categories::of(it.spec), false));
-        crate::acl::KnownCommands::new(super::spec::categories::names().collect(), own)
-    })
-}

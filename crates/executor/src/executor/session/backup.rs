@@ -17,11 +17,11 @@ use crate::wal::checkpoint::CheckpointError;
 use crate::wal::{Hold, LogOffset};
 
 /// Size of the pieces in which bytes are fetched.
-const PIECE_BYTES: usize = 1 << 20;
+pub const PIECE_BYTES: usize = 1 << 20;
 /// Interval at which the hold is moved to what the disk can afford.
 const LIMIT_EVERY: Duration = Duration::from_millis(500);
 /// Time after which a base that is not fetched is given up, since it holds up other backups.
-const STALLED_AFTER: Duration = Duration::from_secs(20);
+pub const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 /// The parts of a base that are yet to come. Dropping them ends its walk.
 pub type BaseParts = mpsc::Receiver<Result<BasePart, CheckpointError>>;
@@ -111,27 +111,5 @@ async fn limit(node: Weak<Node>, reading: Weak<Reading>) {
             .base
             .lock()
             .take_if(|(.., since)| since.elapsed() > STALLED_AFTER);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Config;
-    use crate::executor::table::no_commands;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_base_is_given_up_only_when_nothing_is_fetched() {
-        let directory = tempfile::tempdir().unwrap();
-        let node = Node::made_up(directory.path(), Config::default(), no_commands());
-        let (reading, (walk, parts)) = (Reading::begin(&node), mpsc::channel(1));
-        reading.keep_base(PartitionId(0), parts);
-        reading.offer(vec![0; 4 * PIECE_BYTES]);
-        while !reading.next_piece().is_empty() {
-            tokio::time::sleep(STALLED_AFTER / 2).await;
-        }
-        assert!(!walk.is_closed());
-        tokio::time::sleep(STALLED_AFTER * 2).await;
-        assert!(walk.is_closed());
     }
 }

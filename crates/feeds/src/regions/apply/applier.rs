@@ -87,7 +87,7 @@ impl Gathered {
 }
 
 /// The owner of a standby's partitions. After an error, only a new one can go on.
-pub(crate) struct Applier {
+pub struct Applier {
     leaders: Leaders,
     token: Token,
     /// By partition.

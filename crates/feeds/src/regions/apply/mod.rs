@@ -12,7 +12,7 @@ pub mod message;
 mod sequencer;
 mod writing;
 
-pub(crate) use applier::Applier;
+pub use applier::Applier;
 pub(crate) use fencing::{Claimant, progress, seal_as};
 pub use fencing::{fence, gather, open, seal};
 pub use leaders::session;

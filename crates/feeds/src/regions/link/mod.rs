@@ -4,7 +4,7 @@
 //! Neither the sender nor the [`receiver`] knows sockets.
 
 pub mod news;
-pub(crate) mod receiver;
+pub mod receiver;
 mod runner;
 pub mod sender;
 pub mod wire;

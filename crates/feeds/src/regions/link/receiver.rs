@@ -22,12 +22,12 @@ const PROBATION: Duration = Duration::from_secs(3);
 /// Least interval of batches at the end of the feed. Each logs a mark in every partition that it changes.
 const PACE: Duration = Duration::from_millis(5);
 /// Silence from which barriers wait for the next frame. Each interrupts the transport, whose timeout starts again.
-const QUIET: Duration = Duration::from_secs(1);
+pub const QUIET: Duration = Duration::from_secs(1);
 /// Number of frames that are taken in before a batch is applied, however little of them is ready.
 const FRAMES_MAX: usize = 256;
 
 /// A connection to the primary, after the hello.
-pub(crate) trait Transport {
+pub trait Transport {
     /// Waits for the next frame. Nothing is lost if the future is dropped.
     fn receive(&mut self) -> impl Future<Output = Result<Frame, LinkError>> + Send;
 
@@ -50,7 +50,7 @@ struct Receiver<'a> {
 }
 
 /// Follows the primary until the link fails.
-pub(crate) async fn follow(
+pub async fn follow(
     node: &Node,
     applier: Applier,
     transport: &mut impl Transport,
@@ -164,49 +164,5 @@ impl Receiver<'_> {
             }
         }
         Ok(ack)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::time::sleep;
-
-    use super::*;
-    use crate::config::Config;
-
-    struct Silent;
-
-    impl Transport for Silent {
-        async fn receive(&mut self) -> Result<Frame, LinkError> {
-            sleep(5 * QUIET).await;
-            Err(LinkError::NotPrimary)
-        }
-
-        async fn acknowledge(&mut self, _: Ack) -> Result<(), LinkError> {
-            Ok(())
-        }
-    }
-
-    #[tokio::test]
-    async fn barriers_do_not_keep_a_silent_link_alive() {
-        let directory = tempfile::tempdir().unwrap();
-        let node = Node::made_up(
-            directory.path(),
-            Config::default(),
-            crate::executor::table::no_commands(),
-        );
-        let (applier, mut transport) = (Applier::claim(&node, 1).await.unwrap(), Silent);
-        tokio::time::pause();
-        let barriers = async {
-            for _ in 0..20 {
-                node.region_link.barrier().await;
-                sleep(QUIET).await;
-            }
-        };
-        tokio::select! {
-            ended = follow(&node, applier, &mut transport) => assert_eq!(ended, Err(LinkError::NotPrimary)),
-            () = barriers => panic!("the link has outlived its timeout"),
-        }
-        node.engine.close().unwrap();
     }
 }

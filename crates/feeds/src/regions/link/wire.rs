@@ -44,7 +44,7 @@ pub struct Ack {
 
 /// Times are Unix milliseconds by the sender's clock.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub struct Head {
     pub history: u64,
     pub sent_ms: u64,
     pub heartbeat_ms: Option<u64>,
@@ -55,7 +55,7 @@ pub(crate) struct Head {
 }
 
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) struct Frame {
+pub struct Frame {
     pub head: Head,
     pub items: Bytes,
     /// Its size on the wire.
