@@ -230,7 +230,7 @@ fn the_disk_tier_takes_more_data_than_memory() {
 fn the_container_guide_builds_the_image_of_the_manifests() {
     let guide = include_str!("../../docs/guides/containers.md");
     let (_, from_tag) = guide.split_once(" --tag ").expect("a build");
-    let image = format!("image: {}\n", from_tag.lines().next().expect("a tag"));
+    let image = format!("image: {}\n", from_tag.split(' ').next().expect("a tag"));
     for manifest in [
         include_str!("../../packaging/container/compose.yaml"),
         include_str!("../../packaging/container/kubernetes.yaml"),
