@@ -29,10 +29,10 @@
 
 #![warn(missing_docs)]
 
+pub mod tier;
+
 #[doc(inline)]
 pub use coterie_config::config;
-#[doc(inline)]
-pub use coterie_disk::tier;
 #[doc(inline)]
 pub use coterie_protocol::Frame;
 #[doc(inline)]

@@ -16,9 +16,9 @@ use crate::engine::tiering::TierOptions;
 use crate::engine::{Engine, EngineOptions};
 use crate::node::cluster_view::{ClusterView, made_up};
 use crate::seams::{random_range, simulated};
-use crate::tier::MemoryStore;
 use crate::topology::Topology;
 use crate::wal::{self, simulated::Unsynced};
+use coterie_disk::tier::MemoryStore;
 
 /// Unix time at which a run begins.
 const BEGINNING: Ms = 1_800_000_000_000;

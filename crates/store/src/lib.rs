@@ -4,6 +4,9 @@
 //!
 //! This crate is internal. Only what the crate `coterie` has released is kept from one version to the next.
 
+// These comments are read in the source, where private items are at hand.
+#![allow(rustdoc::private_intra_doc_links)]
+
 #[doc(hidden)]
 pub mod order;
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use coterie_protocol::DatabaseId;
 
 use super::{Call, KEYS, World, one_of};
 use crate::config::Spill;
-use crate::tier::MemoryStore;
+use coterie_disk::tier::MemoryStore;
 
 impl World {
     /// Gives a disk tier to the first machines of a cluster that has not run yet.
