@@ -1,4 +1,4 @@
-//! What an operator configures: settings, users, certificates and the service manager.
+//! The configuration of a node: settings, users, certificates and the service manager.
 //!
 //! It must not know of keys or of a running node.
 //!

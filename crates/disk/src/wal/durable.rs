@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::{Files, SystemFiles};
 
-/// Who may read a new file.
+/// The read permissions of a new file.
 #[derive(Clone, Copy)]
 pub enum Readers {
     /// Only its owner.

@@ -52,7 +52,7 @@ pub const REPLAYED: u8 = 18;
 /// Kind of a record that abandons the changes after a position, and deletes their keys. It is laid out like [`REPLAYED`].
 pub const REWOUND: u8 = 19;
 
-/// What a record or a section says.
+/// The decoded payload of a record or a section.
 pub(super) enum Payload<'a> {
     Effects(&'a [u8]),
     Coordinated(Actor, &'a [u8]),
