@@ -252,6 +252,8 @@ fn eventually_consistent_replicas_exchange_and_repair_cold_values() {
     // Without hints, only comparisons bring these values, of which one answer takes few.
     at_each(&cluster, assert_never_blocked);
     cluster.kill(2);
+    // An edit that is forwarded to the dead node would have an unknown outcome.
+    cluster.wait_until_seen_down(2);
     let mut client = cluster.client(0);
     for_each_key(
         &mut client,
