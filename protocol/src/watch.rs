@@ -152,6 +152,11 @@ impl Event {
         &self.fields
     }
 
+    /// Returns the same without a copy of their values.
+    pub fn into_fields(self) -> Vec<(Field, Value)> {
+        self.fields
+    }
+
     fn get(&self, field: Field) -> Option<&Value> {
         self.fields.iter().find(|it| it.0 == field).map(|it| &it.1)
     }

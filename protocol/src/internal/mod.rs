@@ -60,7 +60,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 10;
+pub const NEWEST_VERSION: u16 = 11;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
@@ -87,6 +87,8 @@ pub const SIBLINGS_VERSION: u16 = 8;
 pub const TIER_VERSION: u16 = 9;
 /// First version with the change feed, standby clusters, and leases that state their duration.
 pub const REGIONS_VERSION: u16 = 10;
+/// The version from which a source of the change feed tells its consumer how much memory it holds.
+pub const HELD_BYTES_VERSION: u16 = 11;
 /// The version from which nodes execute a [`batch`] of forwarded requests.
 pub const PIPELINE_VERSION: u16 = 7;
 

@@ -120,21 +120,45 @@ impl HttpConnection {
         self.read()
     }
 
-    /// Reads a response, but leaves a chunked body to [`read_chunk`](Self::read_chunk).
+    /// Reads a response, but leaves an event stream to [`read_chunk`](Self::read_chunk).
     pub fn read(&mut self) -> Response {
         let mut response = self.read_head();
         let length = response.header("content-length").unwrap_or("0");
         response.body = vec![0; length.parse().expect("a length")];
         self.0.read_exact(&mut response.body).expect("a body");
+        if response.header("transfer-encoding").is_some()
+            && response.header("content-type") != Some("text/event-stream")
+        {
+            let chunks =
+                std::iter::repeat_with(|| self.read_bytes()).take_while(|it| !it.is_empty());
+            response.body = Vec::from_iter(chunks).concat();
+        }
         response
     }
 
     /// Reads the next chunk of a body, which is empty at its end.
     pub fn read_chunk(&mut self) -> String {
+        String::from_utf8_lossy(&self.read_bytes()).into_owned()
+    }
+
+    fn read_bytes(&mut self) -> Vec<u8> {
         let length = usize::from_str_radix(self.read_line().trim(), 16).expect("a length");
         let mut chunk = vec![0; length + 2];
         self.0.read_exact(&mut chunk).expect("a chunk");
-        String::from_utf8_lossy(&chunk[..length]).into_owned()
+        chunk.truncate(length);
+        chunk
+    }
+
+    /// Reads up to the end of these bytes, which must come.
+    pub fn read_until(&mut self, end: &[u8]) {
+        let mut read = Vec::new();
+        while !read.ends_with(end) {
+            let mut byte = [0];
+            self.0
+                .read_exact(&mut byte)
+                .expect("the connection stays open");
+            read.extend(byte);
+        }
     }
 
     /// Ends the client's side of the connection.

@@ -118,8 +118,7 @@ fn a_request_is_completed_after_its_client_has_left_unless_it_waits_for_data() {
     wait_until("the pipeline has begun", || {
         client.info("keyspace_misses") == 1
     });
-    http.hang_up();
-    assert_eq!(http.read_to_end(), b"");
+    drop(http);
     client.expect_ok("CLIENT UNPAUSE");
     wait_until("it has ended", || {
         client.run("EXISTS n").integer() == Some(1)
@@ -136,8 +135,8 @@ fn a_request_is_completed_after_its_client_has_left_unless_it_waits_for_data() {
         client.info("keyspace_misses") > misses
     });
     http.hang_up();
-    assert_eq!(http.read_to_end(), b"");
     client.run("CLIENT KILL TYPE normal");
+    assert_eq!(http.read_to_end(), b"");
     client.expect_ok("CLIENT UNPAUSE");
 
     let mut http = api.connect();

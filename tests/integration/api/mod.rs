@@ -5,4 +5,7 @@ mod rest;
 mod access;
 mod connections;
 mod grpc;
+mod memory;
+mod semantics;
+mod streams;
 mod upstash;

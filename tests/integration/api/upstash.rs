@@ -1,6 +1,6 @@
 //! Upstash's REST protocol.
 
-use coterie_harness::{api, wait_until};
+use coterie_harness::{Link, Setup, api, wait_until};
 use serde_json::json;
 
 #[test]
@@ -81,8 +81,8 @@ fn a_pipeline_goes_on_after_an_error_and_a_refused_transaction_does_nothing() {
         ("/multi-exec", r#"["SELECT",1]"#, "needs a connection"),
         ("/multi-exec", r#"["EXEC"]"#, "needs a connection"),
         ("/pipeline", r#"["MULTI"]"#, "/multi-exec"),
-        ("/pipeline", r#"["GET",null]"#, "must be a string"),
-        ("/pipeline", "[]", "empty"),
+        ("/multi-exec", r#"["GET",null]"#, "must be a string"),
+        ("/multi-exec", "[]", "empty"),
         ("/pipeline", "[x", "not valid JSON"),
     ] {
         http.post(&api, path, &format!(r#"[["INCR","n"],{second}]"#))
@@ -130,4 +130,79 @@ fn subscriptions_are_event_streams() {
     wait_until("a client that doesn't read is dropped", || {
         client.call(&["PUBLISH", "news", &large]).integer() == Some(0)
     });
+}
+
+#[test]
+fn a_bad_argument_fails_only_its_own_command() {
+    let (_server, api) = api::server(&[]);
+    let commands = r#"[["SET","a","cut \ud83d"],["GET",null],[],["GET","a"],["scan",0,"match","withtype"],["scan",0,"withtype"]]"#;
+    let replies = api.post("/pipeline", commands).ok();
+    assert!(replies[1]["error"].is_string() && replies[2]["error"].is_string());
+    let results = [0, 3, 4, 5].map(|at| replies[at]["result"].clone());
+    let scanned = json!(["0", ["a", "string"]]);
+    assert_eq!(
+        results,
+        [
+            json!("OK"),
+            json!("cut \u{fffd}"),
+            json!(["0", []]),
+            scanned.clone()
+        ]
+    );
+    assert_eq!(
+        api.post("/", r#"["scan",0,"count",1000,"withtype"]"#).ok()["result"],
+        scanned
+    );
+    let raw = api.with("Upstash-Response-Format", "resp2");
+    assert_eq!(
+        raw.post("/multi-exec", r#"[["DEL","a"]]"#).ok(),
+        json!([{"result": 1}])
+    );
+}
+
+#[test]
+fn commands_in_the_path_can_be_turned_off() {
+    let (_server, api) = api::server(&[("api-path-commands", "no"), ("requirepass", "secret")]);
+    let api = api.with("Authorization", "Bearer secret");
+    api.post("/", r#"["SET","a","1"]"#).ok();
+    for method in ["GET", "PUT", "POST"] {
+        api.request(method, "/flushall", b"")
+            .expect_error(403, "api-path-commands");
+    }
+    for (path, value) in [("/", r#"["FLUSHALL"]"#), ("/pipeline", r#"[["FLUSHALL"]]"#)] {
+        api.request("PUT", path, value.as_bytes())
+            .expect_error(403, "api-path-commands");
+    }
+    assert_eq!(api.post("/", r#"["DBSIZE"]"#).ok()["result"], 1);
+}
+
+#[test]
+fn a_script_s_own_error_is_no_refusal_whatever_its_code() {
+    let (cluster, apis) = api::cluster(Setup::new(2, Link::Loopback));
+    cluster.set_policy("1", "consistency available");
+    cluster.wait_until_merging(true);
+    for (node, database) in [(0, 0), (1, 0), (0, 1), (1, 1)] {
+        let mut client = cluster.client(node);
+        client.expect_ok(&format!("SELECT {database}"));
+        client.expect_ok("COTERIE.CONSISTENCY WRITE all");
+        for code in [
+            "BUSY",
+            "TRYAGAIN",
+            "CLUSTERDOWN",
+            "NOREPLICAS",
+            "NOQUORUM",
+            "OOM",
+            "READONLY",
+        ] {
+            let (key, line) = (format!("{code}{node}"), format!("{code} the job is locked"));
+            let script = format!("redis.call('INCR', KEYS[1]) return redis.error_reply('{line}')");
+            let command = ["EVAL", &script, "1", &key];
+            assert!(client.call(&command).is_error(&line), "{line} at {node}");
+            let path = format!("/?db={database}&write=all");
+            apis[node]
+                .post(&path, json!(command).to_string())
+                .expect_error(400, &line);
+            assert_eq!(client.call(&["GET", &key]).text(), "2", "{line} at {node}");
+        }
+    }
 }

@@ -26,6 +26,10 @@ fn next_message(stream: &mut HttpConnection) -> (String, Value) {
     let mut message = String::new();
     wait_until("events arrive", || {
         message = stream.read_chunk();
+        // A long message comes in several chunks.
+        while !message.is_empty() && !message.ends_with("\n\n") {
+            message += &stream.read_chunk();
+        }
         !message.ends_with("data: []\n\n")
     });
     let (head, data) = message.split_once("\ndata: ").expect("a message");

@@ -23,7 +23,8 @@ pub struct Target {
         long,
         value_name = "HOST:PORT",
         default_value = "127.0.0.1:6379",
-        env = "COTERIE_CTL_ADDRESS"
+        env = "COTERIE_CTL_ADDRESS",
+        value_parser = address
     )]
     #[arg(help_heading = "Connection options")]
     pub address: String,
@@ -37,6 +38,14 @@ pub struct Target {
     pub password: Option<String>,
     #[command(flatten)]
     pub tls: Tls,
+}
+
+/// Refuses an address with credentials, which messages would show.
+pub fn address(text: &str) -> Result<String, &'static str> {
+    match text.contains('@') {
+        true => Err("expected HOST:PORT; a user and a password have their own options"),
+        false => Ok(text.to_owned()),
+    }
 }
 
 impl Target {

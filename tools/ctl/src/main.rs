@@ -20,6 +20,7 @@ mod wal;
 use std::io;
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 
 const EXIT_CODES: &str = "\
@@ -132,8 +133,31 @@ fn version() -> &'static str {
     coterie_base::version::description().leak()
 }
 
+/// Hides what may be a password in an argument that a typo has left over, or in an address.
+fn without_values(mut error: clap::Error) -> clap::Error {
+    let kind = match error.kind() {
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        ErrorKind::ValueValidation => ContextKind::InvalidValue,
+        _ => return error,
+    };
+    let argument = error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let shown = match argument.rsplit_once('@') {
+        Some((_, address)) if kind == ContextKind::InvalidValue => format!("…@{address}"),
+        _ if kind == ContextKind::InvalidValue => return error,
+        _ => match argument.find(|it: char| !it.is_ascii_alphanumeric() && it != '-') {
+            None if argument.starts_with('-') => return error,
+            Some(end) if argument.starts_with('-') => format!("{}…", &argument[..end]),
+            _ => "…".to_owned(),
+        },
+    };
+    error.insert(kind, ContextValue::String(shown));
+    // This tip repeats the argument.
+    error.remove(ContextKind::Suggested);
+    error
+}
+
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| without_values(error).exit());
     let mut output = io::BufWriter::new(io::stdout().lock());
     let result = match arguments.command {
         Command::Data(command) => data::run(command, &mut output),

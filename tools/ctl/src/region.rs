@@ -80,6 +80,7 @@ pub struct Follow {
 }
 
 fn host_and_port(address: &str) -> Result<(String, String), &'static str> {
+    let address = crate::client::address(address)?;
     let (host, port) = address.rsplit_once(':').ok_or("expected HOST:PORT")?;
     Ok((host.trim_matches(['[', ']']).to_owned(), port.to_owned()))
 }

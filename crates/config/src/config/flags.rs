@@ -1,12 +1,12 @@
 //! Settings from the command line, as `redis-server` takes them: `--name value…` for every parameter.
 
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Place};
 use super::example;
 use super::loading::Loading;
-use super::parameter::{Assignment, lookup, unknown_error};
+use super::parameter::{Assignment, lookup, unknown_error, without_value};
 use crate::text::split_quoted;
 
 /// Result of reading the command line.
@@ -53,12 +53,21 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Parsed, 
     let mut args = args.into_iter().peekable();
     let mut flags = Flags::default();
     if let Some(file) = args.next_if(|arg| !arg.as_encoded_bytes().starts_with(b"-")) {
+        // A setting without its dashes would be shown with its value, as a file that can't be read.
+        let word = file.to_string_lossy();
+        if let (name, true) = without_value(&word)
+            && lookup(name).is_some()
+            && word[name.len()..].starts_with([':', '=', ' '])
+            && !Path::new(&file).exists()
+        {
+            return Err(ConfigError::UnexpectedArgument(format!("{name}…")));
+        }
         flags.file = Some(PathBuf::from(file));
     } else if args.next_if(|arg| arg == "-").is_some() {
         flags.reads_input = true;
     }
     while let Some(arg) = args.next() {
-        let arg = text(arg, |arg| format!("argument {arg}"))?;
+        let arg = text(arg, |arg| format!("argument {}", shown(&arg)))?;
         match arg.as_str() {
             "--help" | "-h" => return Ok(Parsed::Print(example::help())),
             "--version" | "-v" | "-V" => return Ok(Parsed::Print(example::version())),
@@ -70,7 +79,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Parsed, 
             _ => {}
         }
         let Some(flag) = arg.strip_prefix("--").filter(|flag| !flag.is_empty()) else {
-            return Err(ConfigError::UnexpectedArgument(arg));
+            return Err(ConfigError::UnexpectedArgument(shown(&arg)));
         };
         let (name, mut values) = taken_apart(flag);
         let takes_more = values.is_empty();
@@ -85,6 +94,18 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Parsed, 
         flags.add(name, values)?;
     }
     Ok(Parsed::Run(flags))
+}
+
+/// Returns what an error may show of an argument that is no flag. It may be a password, or the rest of one.
+fn shown(arg: &str) -> String {
+    match without_value(arg) {
+        (name, false)
+            if name.starts_with('-') && (name.len() <= 2 || lookup(&name[1..]).is_some()) =>
+        {
+            name.to_owned()
+        }
+        _ => "…".to_owned(),
+    }
 }
 
 fn text(arg: OsString, what: impl Fn(String) -> String) -> Result<String, ConfigError> {

@@ -211,13 +211,46 @@ pub(super) fn unknown_error(
     name: &str,
     spell: impl Fn(&str) -> String,
 ) -> ConfigError {
-    let candidates = entries().map(|entry| spell(entry.name()));
-    let hint = suggest::nearest(name, candidates)
-        .map(|known| format!(" (did you mean '{known}'?)"))
-        .unwrap_or_default();
+    let (name, is_cut) = without_value(name);
+    let hint = match suggest::nearest(name, entries().map(|entry| spell(entry.name()))) {
+        Some(known) if is_cut && known == name => " (put a space before its value)".to_owned(),
+        Some(known) => format!(" (did you mean '{known}'?)"),
+        None => String::new(),
+    };
+    let name = format!("{name}{}", if is_cut { "…" } else { "" });
     ConfigError::Unknown {
-        place,
-        name: name.to_owned(),
+        place: match place {
+            Place::Flag(_) => Place::Flag(name.clone()),
+            other => other,
+        },
+        name,
         hint,
     }
+}
+
+/// Returns a word up to where a value may begin that a typo has joined to it, and whether there is more. Errors must not show
+/// that part, which may be a password.
+pub(super) fn without_value(word: &str) -> (&str, bool) {
+    let end = word.find(|it: char| !it.is_ascii_alphanumeric() && !matches!(it, '-' | '_'));
+    let name = &word[..end.unwrap_or(word.len())];
+    let start = name.len() - name.trim_start_matches('-').len();
+    let secrets = entries().filter(|it| it.parameter.secret);
+    let begins = |secret: &&str| {
+        name[start..]
+            .get(..secret.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(secret))
+    };
+    let secret = secrets
+        .map(|it| it.name())
+        .filter(begins)
+        .max_by_key(|it| it.len());
+    // A misspelt setting can begin in the same way.
+    let is_misspelt = || {
+        suggest::nearest(&name[start..], entries().map(|it| it.name().to_owned()))
+            .is_some_and(|it| Some(it.as_str()) != secret)
+    };
+    let name = secret
+        .filter(|_| !is_misspelt())
+        .map_or(name, |it| &name[..start + it.len()]);
+    (name, name.len() < word.len())
 }

@@ -148,6 +148,11 @@ enum Place {
 }
 
 impl TailReader {
+    /// Returns the memory of its buffer.
+    pub fn held_bytes(&self) -> usize {
+        self.copy.capacity()
+    }
+
     /// Returns the offset at which the next record is expected: at least the end of the last visited one.
     pub fn position(&self) -> LogOffset {
         self.position

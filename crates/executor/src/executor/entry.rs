@@ -159,7 +159,10 @@ pub async fn execute_one(node: &Arc<Node>, session: &mut Session, request: &Owne
         turn: None,
         held: None,
     };
-    Reply::new(execute(node, session, pipeline).await.into_bytes())
+    Reply::to(
+        request.request(),
+        execute(node, session, pipeline).await.into_bytes(),
+    )
 }
 
 /// The progress of a pipeline.
@@ -329,8 +332,9 @@ impl Execution<'_, '_> {
     /// Ends the reply to the next request.
     fn end_reply(&mut self) {
         let reply = &self.replies.bytes[self.replies.start(self.next())..];
-        let is_resent =
-            self.next_id().is_some() && Status::of(reply) == Status::Refused(Refusal::BadId);
+        let is_resent = self.next_id().is_some()
+            && Reply::to(self.requests[self.next()].request(), reply).status
+                == Status::Refused(Refusal::BadId);
         self.replies.ends.push(self.replies.bytes.len());
         // The client sends it again, and the later ones must not overtake it.
         while is_resent && !self.is_done() {

@@ -32,6 +32,7 @@ pub mod local;
 pub mod offload;
 pub mod prefetch;
 pub mod readiness;
+pub mod refusals;
 pub mod reply;
 pub mod reply_limit;
 pub mod retry;

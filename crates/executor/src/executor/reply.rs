@@ -5,9 +5,10 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::{Frame, ReplyWriter, RespVersion, frame};
+use coterie_protocol::{Frame, ReplyWriter, Request, RespVersion, frame};
 use smallvec::SmallVec;
 
+use super::refusals::{is_refusal, runs_script};
 use super::table::Command;
 use super::{CommandError, reply_limit};
 use crate::node::Node;
@@ -94,6 +95,18 @@ impl<B: AsRef<[u8]>> Reply<B> {
             status: Status::of(bytes.as_ref()),
             bytes,
         }
+    }
+
+    /// The same for the reply to a request that may run a script, whose own errors are final whatever their code.
+    pub fn to(request: Request<'_>, bytes: B) -> Self {
+        let mut reply = Reply::new(bytes);
+        if matches!(reply.status, Status::Refused(_) | Status::Unknown)
+            && runs_script(request)
+            && !reply.error().is_some_and(is_refusal)
+        {
+            reply.status = Status::Failed;
+        }
+        reply
     }
 
     /// Returns the code and the message of an error; `None` for any other reply.

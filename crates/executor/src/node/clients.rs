@@ -3,8 +3,8 @@
 use std::any::Any;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use crate::lock::{Mutex, place};
 use bytes::Bytes;
@@ -149,6 +149,43 @@ pub struct Buffers {
     output_capacity: AtomicUsize,
     output_peak: AtomicUsize,
     queued_bytes: AtomicUsize,
+    /// The sum of the client's [`Charge`]s.
+    charged_bytes: AtomicUsize,
+}
+
+/// Memory that is held for a client outside its buffers, and counts with them until this is dropped.
+#[derive(Default)]
+pub struct Charge {
+    /// A client can own its charges.
+    client: Weak<Client>,
+    bytes: usize,
+}
+
+impl Charge {
+    pub fn new(client: &Arc<Client>, bytes: usize) -> Charge {
+        let mut charge = Charge::default();
+        charge.client = Arc::downgrade(client);
+        charge.set(bytes);
+        charge
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn set(&mut self, bytes: usize) {
+        let earlier = std::mem::replace(&mut self.bytes, bytes);
+        if let Some(client) = self.client.upgrade() {
+            let sum = &client.buffers.charged_bytes;
+            sum.fetch_add(bytes.wrapping_sub(earlier), Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
 }
 
 /// A reading of [`Buffers`], in bytes.
@@ -338,9 +375,10 @@ impl Client {
         self.details.lock().listens_to != [0; 3]
     }
 
-    /// Returns the memory of its buffers and messages, in bytes.
+    /// Returns the memory of its buffers, messages and watches, in bytes.
     pub fn buffer_bytes(&self) -> usize {
-        self.buffers.sizes().total() + self.outbox.bytes()
+        let charged = self.buffers.charged_bytes.load(Ordering::Relaxed);
+        self.buffers.sizes().total() + self.outbox.bytes() + charged
     }
 
     /// Returns whether it is logged in as this account.

@@ -31,6 +31,7 @@ struct Open {
     partitions: Vec<PartitionId>,
     next: BoxFuture<'static, Fetched>,
     has_answered: bool,
+    held_bytes: usize,
     complete_at: Option<Instant>,
 }
 
@@ -67,6 +68,10 @@ impl Fetcher {
             failing_since: None,
             complete_at: None,
         }
+    }
+
+    pub fn held_bytes(&self) -> usize {
+        self.open.iter().map(|it| it.held_bytes).sum()
     }
 
     /// Closes the sources. The next update opens others at the cursor.
@@ -182,6 +187,7 @@ impl Fetcher {
             partitions,
             next,
             has_answered: false,
+            held_bytes: 0,
             complete_at: None,
         });
     }
@@ -224,6 +230,7 @@ impl Fetcher {
         }
         self.cursor.is_cut = delivery.is_cut && open.partitions.len() == self.partitions.len();
         open.next = Box::pin(open.source.clone().fetch(None));
+        open.held_bytes = delivery.held_bytes;
         (open.has_answered, open.complete_at) = (true, complete_at.max(open.complete_at));
         self.open.push(open);
         if self.open_at.is_some() || self.open.iter().any(|it| !it.has_answered) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_protocol::internal::HELD_BYTES_VERSION;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -13,6 +14,9 @@ use crate::order::Position;
 
 /// First byte of a request, which no other call of `Service::Order` has.
 pub const FEED_REQUEST: u8 = 0x66;
+
+/// First byte of an answer that has [`Delivery::held_bytes`]. Others begin with the variant of their `Result`.
+const HELD_BYTES: u8 = 2;
 
 /// A committed position for each of some partitions.
 pub(super) type Targets = BTreeMap<PartitionId, Position>;
@@ -85,6 +89,9 @@ pub(super) struct Delivery {
     /// They follow the encoded rest.
     #[serde(skip)]
     pub items: Bytes,
+    /// The memory that the source keeps for the next deliveries. It precedes the encoded rest, after [`HELD_BYTES`].
+    #[serde(skip)]
+    pub held_bytes: usize,
     /// Whether the items go on in the next delivery, which also has the other fields.
     pub is_partial: bool,
     /// Everything is delivered that was committed by this time.
@@ -109,8 +116,17 @@ impl Request {
     }
 }
 
-pub(super) fn encode_answer(answer: &Answer) -> Vec<u8> {
-    let mut bytes = postcard::to_stdvec(answer).expect("plain data can be encoded");
+/// Encodes an answer for a node that speaks this version of the protocol.
+pub(super) fn encode_answer(answer: &Answer, version: u16) -> Vec<u8> {
+    let encoded = match answer {
+        Ok(it) if version >= HELD_BYTES_VERSION => postcard::to_stdvec(&(
+            HELD_BYTES,
+            u32::try_from(it.held_bytes).unwrap_or(u32::MAX),
+            answer,
+        )),
+        _ => postcard::to_stdvec(answer),
+    };
+    let mut bytes = encoded.expect("plain data can be encoded");
     if let Ok(delivery) = answer {
         bytes.extend_from_slice(&delivery.items);
     }
@@ -118,10 +134,15 @@ pub(super) fn encode_answer(answer: &Answer) -> Vec<u8> {
 }
 
 pub(super) fn decode_answer(bytes: &Bytes) -> Answer {
-    let (answer, rest) =
-        postcard::take_from_bytes::<Answer>(bytes).map_err(|_| ChangesError::Malformed)?;
+    let malformed = |_| ChangesError::Malformed;
+    let (held_bytes, rest) = match &bytes[..] {
+        [HELD_BYTES, rest @ ..] => postcard::take_from_bytes::<u32>(rest).map_err(malformed)?,
+        rest => (0, rest),
+    };
+    let (answer, rest) = postcard::take_from_bytes::<Answer>(rest).map_err(malformed)?;
     Ok(Delivery {
         items: bytes.slice_ref(rest),
+        held_bytes: held_bytes as usize,
         ..answer?
     })
 }

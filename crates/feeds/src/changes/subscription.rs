@@ -68,6 +68,11 @@ impl Subscription {
         &self.fetcher.cursor
     }
 
+    /// Returns the memory that its sources held after their last deliveries.
+    pub fn held_bytes(&self) -> usize {
+        self.fetcher.held_bytes()
+    }
+
     /// Returns the time of the last heartbeat by the monotonic clock.
     pub fn heartbeat_at(&self) -> Option<tokio::time::Instant> {
         *self.caught_up.lock()

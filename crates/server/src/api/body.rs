@@ -1,4 +1,4 @@
-//! Reads the body of a request, within limits on its size, its time and the depth of its JSON.
+//! Reads the body of a request, within limits on its size and its time.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -11,14 +11,11 @@ use http_body_util::BodyExt as _;
 use hyper::HeaderMap;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::CONTENT_ENCODING;
-use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ApiError, Connection, ErrorKind};
 use crate::aside::aside;
 
-/// Deepest nesting of JSON.
-const DEPTH_MAX: usize = 128;
 /// Each this many bytes of a body extend its time limit by a millisecond, so that slow links can send large ones.
 const BYTES_PER_MS: usize = 64;
 /// Size of which a conversion takes about a millisecond.
@@ -30,7 +27,7 @@ const GZIP_RATIO_MAX: usize = 1032;
 pub async fn read(
     connection: &Arc<Connection>,
     headers: &HeaderMap,
-    mut body: Incoming,
+    body: &mut Incoming,
 ) -> Result<Bytes, ApiError> {
     if body.is_end_stream() {
         return Ok(Bytes::new());
@@ -39,7 +36,7 @@ pub async fn read(
     let is_compressed = is_compressed(headers)?;
     check_size(body.size_hint().lower(), limit)?;
     // Most bodies arrive with their head, and need no timer and no copy.
-    let first = next(&mut body).now_or_never().transpose()?;
+    let first = next(body).now_or_never().transpose()?;
     let mut bytes = first.flatten().unwrap_or_default();
     check_size(bytes.len() as u64, limit)?;
     if !body.is_end_stream() {
@@ -54,7 +51,7 @@ pub async fn read(
 async fn read_rest(
     connection: &Arc<Connection>,
     mut bytes: Vec<u8>,
-    mut body: Incoming,
+    body: &mut Incoming,
     limit: u64,
 ) -> Result<Bytes, ApiError> {
     let _in_progress = connection.begin_request()?;
@@ -62,7 +59,7 @@ async fn read_rest(
     loop {
         let _charge = connection.charge(bytes.len());
         let earned = Duration::from_millis((bytes.len() / BYTES_PER_MS) as u64);
-        let more = timeout_at(deadline + earned, next(&mut body)).await;
+        let more = timeout_at(deadline + earned, next(body)).await;
         let Some(more) = more.map_err(|_| ApiError::too_slow())?? else {
             return Ok(bytes.into());
         };
@@ -70,6 +67,17 @@ async fn read_rest(
         connection.check_memory(more.len())?;
         bytes.extend_from_slice(&more);
     }
+}
+
+/// Drops what has arrived of a body. Returns whether that was all of it.
+pub fn discard(body: &mut Incoming) -> bool {
+    while !body.is_end_stream() {
+        match next(body).now_or_never() {
+            Some(Ok(Some(_))) => {}
+            last => return matches!(last, Some(Ok(None))),
+        }
+    }
+    true
 }
 
 /// Returns the next bytes of a body; `None` at its end.
@@ -83,10 +91,17 @@ async fn next(body: &mut Incoming) -> Result<Option<Bytes>, ApiError> {
 }
 
 fn is_compressed(headers: &HeaderMap) -> Result<bool, ApiError> {
-    match headers.get(CONTENT_ENCODING).map(|it| it.as_bytes()) {
-        None | Some(b"identity") => Ok(false),
-        Some(name) if name.eq_ignore_ascii_case(b"gzip") => Ok(true),
-        Some(_) => Err(ApiError::new(
+    let lines = headers.get_all(CONTENT_ENCODING).into_iter();
+    let names = lines
+        .flat_map(|it| it.as_bytes().split(|byte| *byte == b','))
+        .map(<[u8]>::trim_ascii);
+    let mut codings = names.filter(|it| !it.is_empty() && !it.eq_ignore_ascii_case(b"identity"));
+    let is_gzip =
+        |name: &[u8]| name.eq_ignore_ascii_case(b"gzip") || name.eq_ignore_ascii_case(b"x-gzip");
+    match (codings.next(), codings.next()) {
+        (None, _) => Ok(false),
+        (Some(name), None) if is_gzip(name) => Ok(true),
+        _ => Err(ApiError::new(
             ErrorKind::MediaType,
             "The only supported Content-Encoding is gzip.",
         )),
@@ -135,59 +150,4 @@ pub async fn convert<T: Send + 'static>(
         return work();
     }
     aside(work).await
-}
-
-/// Parses a body.
-pub fn json<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<T, ApiError> {
-    check_depth(bytes)?;
-    serde_json::from_slice(bytes).map_err(|error| malformed(&error))
-}
-
-fn malformed(error: &serde_json::Error) -> ApiError {
-    let problem = match error.is_data() {
-        true => "The JSON in the body has the wrong form",
-        false => "The body is not valid JSON",
-    };
-    // The error may quote a whole string.
-    ApiError::invalid(format!("{problem}: {:.300}.", error.to_string()))
-}
-
-/// `serde_json` has a limit too, but not for raw values and ignored fields.
-fn check_depth(json: &[u8]) -> Result<(), ApiError> {
-    if memchr::memchr2_iter(b'[', b'{', json)
-        .nth(DEPTH_MAX)
-        .is_none()
-    {
-        return Ok(());
-    }
-    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
-    for byte in json {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = true,
-            b'"' => in_string = !in_string,
-            b'[' | b'{' if !in_string => depth += 1,
-            b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        if depth > DEPTH_MAX {
-            let message = format!("The JSON in the body is nested deeper than {DEPTH_MAX} levels.");
-            return Err(ApiError::invalid(message));
-        }
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_open_brackets_outside_strings_count_as_depth() {
-        let is_allowed = |text: String| check_depth(text.as_bytes()).is_ok();
-        let deep = "[".repeat(DEPTH_MAX);
-        assert!(is_allowed(format!("{deep}],[")));
-        assert!(is_allowed(format!(r#"["\"{deep}"]"#)));
-        assert!(!is_allowed(format!(r#"["\\",{deep}"#)));
-    }
 }

@@ -30,6 +30,8 @@ const FOREIGN_HOST: &str = "Without a password, the API answers only at an IP ad
 pub struct Caller {
     connection: Arc<Connection>,
     account: Arc<Account>,
+    /// The `Authorization` header.
+    credentials: Option<HeaderValue>,
     database: DatabaseId,
     consistency: Consistency,
     resp: RespVersion,
@@ -50,12 +52,10 @@ impl Caller {
         uri: &Uri,
     ) -> Result<Caller, ApiError> {
         let node = &connection.node;
-        if is_denied(node, connection.client().is_local) {
-            return Err(ApiError::of_line(PROTECTED[1..].trim_end().as_bytes()));
-        }
-        let header = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+        let credentials = headers.get(AUTHORIZATION).cloned();
         let caller = Caller {
-            account: credentials::account(connection, header)?,
+            account: log_in(connection, credentials.as_ref())?,
+            credentials,
             connection: connection.clone(),
             database: DatabaseId(0),
             consistency: Consistency::default(),
@@ -69,6 +69,22 @@ impl Caller {
             }
         }
         Ok(caller)
+    }
+
+    /// Checks that a new request with the same credentials would be the same user's, and could run a command.
+    pub fn verify(&mut self, command: &OwnedRequest) -> Result<(), ApiError> {
+        self.check_request(command)?;
+        self.select(self.database.0.into())?;
+        if !self.account.user().is_on {
+            return Err(CommandError::line("NOPERM this user was disabled").into());
+        }
+        match Arc::ptr_eq(
+            &log_in(&self.connection, self.credentials.as_ref())?,
+            &self.account,
+        ) {
+            true => Ok(()),
+            false => Err(CommandError::line("NOPERM this user was deleted").into()),
+        }
     }
 
     pub fn node(&self) -> &Arc<Node> {
@@ -131,17 +147,20 @@ impl Caller {
 
     /// Checks that the user may run a command, without running it.
     pub fn check_permission(&self, words: &[&str]) -> Result<(), ApiError> {
-        if self.account.is_unrestricted() {
-            return Ok(());
+        match self.account.is_unrestricted() {
+            true => Ok(()),
+            false => self.check_request(&OwnedRequest::new(words)),
         }
-        let request = OwnedRequest::new(words);
+    }
+
+    fn check_request(&self, request: &OwnedRequest) -> Result<(), ApiError> {
         let command = table::lookup(request.request())?;
         Ok(self
             .with_session(|it| permissions::admit(self.node(), it, command, request.request()))?)
     }
 
     /// Calls a function with a session of the caller's user.
-    pub fn with_session<T>(&self, call: impl FnOnce(&Session) -> T) -> T {
+    fn with_session<T>(&self, call: impl FnOnce(&Session) -> T) -> T {
         let mut session = self.connection.take_session();
         self.prepare(&mut session);
         let result = call(&session);
@@ -201,7 +220,13 @@ impl Caller {
         }
         let connection = self.connection.clone();
         let bytes = requests.iter().map(OwnedRequest::allocated_bytes).sum();
-        let held = (connection.begin_request()?, connection.charge(bytes));
+        may_block &= mode == Mode::Pipeline;
+        let waiting = may_block.then(|| connection.begin_wait()).transpose()?;
+        let held = (
+            connection.begin_request()?,
+            connection.charge(bytes),
+            waiting,
+        );
         connection.client().traffic.commands.add(requests.len());
         let mut session = connection.take_session();
         self.prepare(&mut session);
@@ -228,7 +253,7 @@ impl Caller {
         Ok(Execution {
             connection: &self.connection,
             work: Some(Box::pin(work)),
-            may_block: may_block && mode == Mode::Pipeline,
+            may_block,
             shares_wakeups,
         })
     }
@@ -252,6 +277,16 @@ impl Caller {
         }
         Ok(flags)
     }
+}
+
+fn log_in(
+    connection: &Connection,
+    credentials: Option<&HeaderValue>,
+) -> Result<Arc<Account>, ApiError> {
+    if is_denied(&connection.node, connection.client().is_local) {
+        return Err(ApiError::of_line(PROTECTED[1..].trim_end().as_bytes()));
+    }
+    credentials::account(connection, credentials.map(HeaderValue::as_bytes))
 }
 
 /// Commands that come to their end although hyper drops the request of a client that has left, unless it is killed.

@@ -18,11 +18,15 @@ use crate::node::clients::Client;
 use crate::server::admission::{Arrival, Registered};
 
 /// Maximum number of concurrent HTTP/2 streams.
-pub const STREAMS_MAX: u32 = 128;
+pub const STREAMS_MAX: u32 = 512;
+/// Maximum number of requests that may wait for ever. Clients queue the calls that find no free stream, so some must stay free.
+const WAITS_MAX: u32 = STREAMS_MAX - 112;
 /// Maximum number of requests in progress, including those that go on after their stream was reset.
 const REQUESTS_MAX: u32 = 2 * STREAMS_MAX;
-/// Size up to which a buffer is not accounted for. The number of requests bounds their sum.
-pub const SMALL_BYTES: usize = 64 * 1024;
+/// Size up to which the buffers of a request are not accounted for. The number of requests bounds their sum.
+const SMALL_BYTES: usize = 4 * 1024;
+/// Largest buffer that an idle session keeps.
+const KEPT_BYTES: usize = 64 * 1024;
 
 /// A connection to the API port. It counts against `maxclients` until its last request has ended.
 pub struct Connection {
@@ -33,7 +37,7 @@ pub struct Connection {
     pub login: Mutex<Option<Login>>,
     /// Whether the next bytes begin an HTTP/1 request.
     pub awaits_head: AtomicBool,
-    /// Whether the client may still be sending the body of a request that has failed.
+    /// Whether the client may still be sending the body of a request that was answered.
     pub has_refused_body: AtomicBool,
     #[allow(
         clippy::vec_box,
@@ -41,6 +45,7 @@ pub struct Connection {
     )]
     idle_sessions: Mutex<Vec<Box<Session>>>,
     requests: AtomicU32,
+    waits: AtomicU32,
     buffered_bytes: AtomicUsize,
     registered: Registered,
     _tracked: TaskTrackerToken,
@@ -62,6 +67,7 @@ impl Connection {
             has_refused_body: AtomicBool::new(false),
             idle_sessions: Mutex::new(vec![session]),
             requests: AtomicU32::new(0),
+            waits: AtomicU32::new(0),
             buffered_bytes: AtomicUsize::new(0),
             registered,
             _tracked: tracked,
@@ -101,7 +107,7 @@ impl Connection {
 
     /// Keeps a session for a later request, unless a command has left state in it.
     pub fn return_session(&self, mut session: Box<Session>) {
-        if session.payload.capacity() > SMALL_BYTES {
+        if session.payload.capacity() > KEPT_BYTES {
             session.payload = Vec::new();
         }
         if session.can_pack() {
@@ -125,6 +131,32 @@ impl Connection {
         Ok(in_progress)
     }
 
+    /// Counts a request that may wait for ever, such as a stream or a blocking command.
+    ///
+    /// # Errors
+    /// The connection has too many.
+    pub fn begin_wait(self: &Arc<Self>) -> Result<Waiting, ApiError> {
+        let others = self.waits.fetch_add(1, Relaxed);
+        let waiting = Waiting(self.clone());
+        if others >= WAITS_MAX {
+            let message = format!(
+                "This connection has {WAITS_MAX} watches, subscriptions and blocked commands. Open another one."
+            );
+            return Err(ApiError::new(ErrorKind::TooMany, message));
+        }
+        Ok(waiting)
+    }
+
+    /// Returns whether a request may be waiting for ever.
+    pub fn is_waiting(&self) -> bool {
+        self.waits.load(Relaxed) > 0
+    }
+
+    /// Returns whether any memory counts against it.
+    pub fn holds_memory(&self) -> bool {
+        self.buffered_bytes.load(Relaxed) > 0
+    }
+
     /// Checks that the connection may hold this many more bytes.
     pub fn check_memory(&self, more: usize) -> Result<(), ApiError> {
         let bytes = self.buffered_bytes.load(Relaxed) + more;
@@ -137,21 +169,32 @@ impl Connection {
         Err(ApiError::new(ErrorKind::Unavailable, message))
     }
 
-    /// Counts memory against the connection's limit, and against `maxmemory-clients`.
+    /// Counts a request's memory against the connection's limit, and against `maxmemory-clients`.
     pub fn charge(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
-        (bytes > SMALL_BYTES).then(|| {
-            let total = self.buffered_bytes.fetch_add(bytes, Relaxed) + bytes;
-            self.client().buffers.set_query(total, total);
-            Charge(self.clone(), bytes)
-        })
+        (bytes > SMALL_BYTES).then(|| Charge::new(self, bytes))
     }
 
     /// Returns the same bytes, charged until they are dropped.
     pub fn charged(self: &Arc<Self>, bytes: Bytes) -> Bytes {
-        match self.charge(bytes.len()) {
-            Some(_charge) => Bytes::from_owner(Charged { bytes, _charge }),
-            None => bytes,
+        match bytes.len() > SMALL_BYTES {
+            true => self.charged_frame(bytes),
+            false => bytes,
         }
+    }
+
+    /// The same for a part of a stream. Even small ones count, since hyper queues many.
+    pub fn charged_frame(self: &Arc<Self>, bytes: Bytes) -> Bytes {
+        let _charge = Charge::new(self, bytes.len());
+        Bytes::from_owner(Charged { bytes, _charge })
+    }
+}
+
+/// A request that counts against [`WAITS_MAX`].
+pub struct Waiting(Arc<Connection>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.waits.fetch_sub(1, Relaxed);
     }
 }
 
@@ -168,6 +211,14 @@ impl Drop for InProgress {
 
 /// A number of bytes that count against a connection until this is dropped.
 pub struct Charge(Arc<Connection>, usize);
+
+impl Charge {
+    fn new(connection: &Arc<Connection>, bytes: usize) -> Charge {
+        let total = connection.buffered_bytes.fetch_add(bytes, Relaxed) + bytes;
+        connection.client().buffers.set_query(total, total);
+        Charge(connection.clone(), bytes)
+    }
+}
 
 impl Drop for Charge {
     fn drop(&mut self) {

@@ -1,9 +1,10 @@
 //! Refuses the requests of other sites' pages, except for those that `api-allowed-origins` names (CORS).
 
 use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, StatusCode, Uri};
 
-use super::{ApiError, ErrorKind, Request, Response, response};
+use super::{ApiError, ErrorKind, Response, response};
 use crate::node::Node;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -22,8 +23,7 @@ pub fn host<'r>(headers: &'r HeaderMap, uri: &'r Uri) -> &'r [u8] {
 }
 
 /// Returns the allowed origin of the page that has sent a request; `None` if there is no such page.
-pub fn check(node: &Node, request: &Request) -> Result<Option<HeaderValue>, ApiError> {
-    let headers = request.headers();
+pub fn check(node: &Node, headers: &HeaderMap) -> Result<Option<HeaderValue>, ApiError> {
     let origin = headers.get(header::ORIGIN);
     let is_allowed = match origin {
         Some(origin) => {
@@ -44,13 +44,11 @@ pub fn check(node: &Node, request: &Request) -> Result<Option<HeaderValue>, ApiE
 }
 
 /// Answers the question that a browser asks before a request; `None` if this is no such question.
-pub fn preflight(request: &Request) -> Option<Response> {
-    if request.method() != Method::OPTIONS {
+pub fn preflight(head: &Parts) -> Option<Response> {
+    if head.method != Method::OPTIONS {
         return None;
     }
-    let method = request
-        .headers()
-        .get(header::ACCESS_CONTROL_REQUEST_METHOD)?;
+    let method = head.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD)?;
     let mut response = response::empty(StatusCode::NO_CONTENT);
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, method.clone());
@@ -58,10 +56,7 @@ pub fn preflight(request: &Request) -> Option<Response> {
         header::ACCESS_CONTROL_MAX_AGE,
         HeaderValue::from_static("600"),
     );
-    if let Some(names) = request
-        .headers()
-        .get(header::ACCESS_CONTROL_REQUEST_HEADERS)
-    {
+    if let Some(names) = head.headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
     }
     Some(response)

@@ -5,10 +5,16 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_protocol::OwnedRequest;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::http::request::Parts;
 
+use super::query::Query;
 use super::{ApiError, Connection, ErrorKind};
 use crate::acl::{Account, DEFAULT_USER, User};
 use crate::executor::admission::permissions;
+
+/// The parameter that stands for a Bearer header, which an `EventSource` can't send.
+pub(super) const TOKEN: &str = "_token";
 
 const MISSING: &str = "NOAUTH Authentication required. Send an ACL user's name and password with Basic \
     authentication, or a Bearer token: the default user's password, or 'user:password'.";
@@ -29,6 +35,18 @@ impl Login {
             && difference == 0
             && Arc::ptr_eq(&self.user, &self.account.user())
     }
+}
+
+/// Turns the parameter [`TOKEN`] into a header. Returns whether the request has it.
+pub(super) fn adopt_token(head: &mut Parts) -> Result<bool, ApiError> {
+    let Some(token) = Query::of(&head.uri).get(TOKEN) else {
+        return Ok(false);
+    };
+    let header = HeaderValue::from_bytes(&[b"Bearer ".as_slice(), &token].concat());
+    let header =
+        header.map_err(|_| ApiError::invalid("The parameter '_token' has control characters."))?;
+    head.headers.insert(AUTHORIZATION, header);
+    Ok(true)
 }
 
 /// Returns the account that an `Authorization` header logs in as. A failure enters `ACL LOG`.

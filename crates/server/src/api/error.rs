@@ -8,6 +8,8 @@ use crate::executor::reply::error_line;
 use crate::executor::{CommandError, reply_limit};
 
 const PROBLEM: &str = "application/problem+json";
+/// Longest message. A script can make its error as large as any reply.
+const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// The classes of errors that clients treat differently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +28,9 @@ pub enum ErrorKind {
     TooLarge,
     MediaType,
     Unprocessable,
+    /// The connection has as many requests that wait as it may have.
+    TooMany,
+    NotImplemented,
     Internal,
     /// A value on disk is lost.
     Damaged,
@@ -79,6 +84,8 @@ impl ErrorKind {
             ErrorKind::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             ErrorKind::MediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ErrorKind::Unprocessable => StatusCode::UNPROCESSABLE_ENTITY,
+            ErrorKind::TooMany => StatusCode::TOO_MANY_REQUESTS,
+            ErrorKind::NotImplemented => StatusCode::NOT_IMPLEMENTED,
             ErrorKind::Internal | ErrorKind::Damaged => StatusCode::INTERNAL_SERVER_ERROR,
             ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
             ErrorKind::Unknown => StatusCode::GATEWAY_TIMEOUT,
@@ -112,8 +119,13 @@ impl ApiError {
         )
     }
 
+    pub fn too_many_clients() -> Self {
+        ApiError::new(ErrorKind::Unavailable, "ERR max number of clients reached")
+    }
+
     /// Takes the code and the message of an error reply.
     pub fn of_line(line: &[u8]) -> Self {
+        let line = &line[..line.len().min(MESSAGE_BYTES_MAX)];
         ApiError::new(ErrorKind::of_line(line), String::from_utf8_lossy(line))
     }
 

@@ -10,11 +10,14 @@ pub mod credentials;
 mod dispatch;
 mod error;
 mod grpc;
+mod json;
+mod json_body;
 mod operations;
 mod port;
 mod query;
 mod response;
 mod rest;
+mod streams;
 mod upstash;
 mod wire;
 

@@ -13,13 +13,14 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection::STREAMS_MAX;
-use super::wire::{Stream, Wire};
-use super::{ApiError, Connection, ErrorKind, dispatch};
+use super::wire::{LINGER, Stream, Wire};
+use super::{ApiError, Connection, dispatch};
 use crate::node::Node;
 use crate::node::ports::PortKind;
 use crate::server::admission::{Arrival, Registered};
@@ -30,6 +31,10 @@ use crate::server::{Server, StartError};
 const HEAD_BYTES_MAX: u32 = 64 * 1024;
 /// Time for the requests in progress to end when their connection is to be closed.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
+const LINGERING_MAX: usize = 16;
+/// Maximum number of HTTP/2 streams that a client may open and cancel before the server has seen them, as when deadlines pass
+/// during a pause of the node. Each is kept with its headers, and one more ends the connection.
+const CANCELLED_MAX: usize = 2 * STREAMS_MAX as usize;
 
 /// State that the connections of the API port share.
 pub struct ApiPort {
@@ -38,6 +43,8 @@ pub struct ApiPort {
     encryption: Option<Encryption>,
     stopping: CancellationToken,
     connections: TaskTracker,
+    /// Bounds the descriptors of refused clients that may still be sending their request.
+    lingering: Semaphore,
 }
 
 impl ApiPort {
@@ -51,6 +58,7 @@ impl ApiPort {
             encryption: certificates.map(|it| Encryption::for_http(it.clone())),
             stopping: CancellationToken::new(),
             connections: TaskTracker::new(),
+            lingering: Semaphore::new(LINGERING_MAX),
         });
         let shared = port.clone();
         let admit = move |stream, arrival| {
@@ -79,15 +87,10 @@ impl ApiPort {
         stream: std::net::TcpStream,
         arrival: Arrival,
     ) -> io::Result<()> {
-        let mut stream = TcpStream::from_std(stream)?;
+        let stream = TcpStream::from_std(stream)?;
         self.node.statistics.connections.fetch_add(1, Relaxed);
         let Some(registered) = Registered::new(self.node.clone(), arrival) else {
-            if self.encryption.is_none() {
-                let error =
-                    ApiError::new(ErrorKind::Unavailable, "ERR max number of clients reached");
-                stream.write_all(&error.to_http1()).await?;
-            }
-            return stream.shutdown().await;
+            return self.refuse(stream).await;
         };
         // Erasing the type spares a second copy of hyper's code.
         let stream: Box<dyn Stream> = match &self.encryption {
@@ -107,6 +110,21 @@ impl ApiPort {
         }
         Ok(())
     }
+
+    /// Turns away a client above `maxclients`.
+    async fn refuse(&self, mut stream: TcpStream) -> io::Result<()> {
+        if self.encryption.is_some() {
+            return stream.shutdown().await;
+        }
+        stream
+            .write_all(&ApiError::too_many_clients().to_http1())
+            .await?;
+        stream.shutdown().await?;
+        if let Ok(_permit) = self.lingering.try_acquire() {
+            let _ = timeout(LINGER, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
+        }
+        Ok(())
+    }
 }
 
 /// Answers the requests of one connection.
@@ -122,7 +140,13 @@ async fn serve(stream: Box<dyn Stream>, connection: Arc<Connection>) {
     let mut serving = pin!(builder.serve_connection(wire, service));
     tokio::select! {
         biased;
-        () = client.killed() => connection.stopping.cancel(),
+        () = client.killed() => {
+            connection.stopping.cancel();
+            // It may have been evicted for that memory, and must not keep it while keys are evicted instead.
+            if connection.holds_memory() {
+                return;
+            }
+        }
         () = connection.stopping.cancelled() => {}
         served = serving.as_mut() => {
             if let Err(error) = served {
@@ -137,9 +161,10 @@ async fn serve(stream: Box<dyn Stream>, connection: Arc<Connection>) {
 
 fn builder(request_timeout: Duration) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
-    // `Wire` times the head instead, without a timer for each request.
+    // `Wire` times the head instead, without a timer for each request. It also tells when a client has left.
     builder
         .http1()
+        .half_close(true)
         .header_read_timeout(None::<Duration>)
         .max_buf_size(HEAD_BYTES_MAX as usize);
     // A client that stalls within a head can't answer a ping.
@@ -149,6 +174,7 @@ fn builder(request_timeout: Duration) -> Builder<TokioExecutor> {
         .keep_alive_interval(2 * request_timeout)
         .keep_alive_timeout(2 * request_timeout)
         .max_header_list_size(HEAD_BYTES_MAX)
+        .max_pending_accept_reset_streams(CANCELLED_MAX)
         .max_concurrent_streams(STREAMS_MAX);
     builder
 }

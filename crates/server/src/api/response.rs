@@ -1,24 +1,32 @@
-//! Builds responses, and writes the strings of their JSON.
+//! Builds responses.
 
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, stream};
 use http_body_util::StreamBody;
 use hyper::StatusCode;
 use hyper::body::{Frame, SizeHint};
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 
 use super::Response;
+use super::json::Json;
+
+const JSON: &str = "application/json";
+/// Unless this is `no`, nginx holds a response back until its buffer is full.
+static BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The body of a response.
 pub enum Body {
     /// Sent in one write with the head.
     Whole(Bytes),
-    Stream(tonic::body::Body),
+    Stream {
+        frames: tonic::body::Body,
+        /// The memory of what the frames are made from.
+        held_bytes: usize,
+    },
 }
 
 impl hyper::body::Body for Body {
@@ -32,27 +40,48 @@ impl hyper::body::Body for Body {
         match self.get_mut() {
             Body::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
             Body::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
-            Body::Stream(stream) => Pin::new(stream).poll_frame(context),
+            Body::Stream { frames, .. } => Pin::new(frames).poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Body::Whole(bytes) => bytes.is_empty(),
-            Body::Stream(stream) => stream.is_end_stream(),
+            Body::Stream { frames, .. } => frames.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Body::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Body::Stream(stream) => stream.size_hint(),
+            Body::Stream { frames, .. } => frames.size_hint(),
         }
     }
 }
 
-pub fn json(bytes: Vec<u8>) -> Response {
-    typed("application/json", bytes)
+pub fn json(json: Json) -> Response {
+    match json.into_whole() {
+        Ok(bytes) => typed(JSON, bytes),
+        Err(json) => json_chunks(json.held_bytes(), json),
+    }
+}
+
+/// Answers with a small document.
+pub fn json_value(value: &serde_json::Value) -> Response {
+    typed(JSON, value.to_string())
+}
+
+/// Returns a response whose chunks are made as the client reads them, from this many bytes.
+pub fn json_chunks(
+    held_bytes: usize,
+    chunks: impl Iterator<Item = Bytes> + Send + 'static,
+) -> Response {
+    // A fast reader must not keep the worker from its other clients.
+    let chunks = stream::iter(chunks).then(|chunk| async {
+        tokio::task::yield_now().await;
+        chunk
+    });
+    streamed(JSON, held_bytes, chunks)
 }
 
 pub fn typed(content_type: &'static str, bytes: impl Into<Bytes>) -> Response {
@@ -65,30 +94,24 @@ pub fn typed(content_type: &'static str, bytes: impl Into<Bytes>) -> Response {
 
 /// Returns a response of encoded server-sent events.
 pub fn event_stream(events: impl Stream<Item = Bytes> + Send + 'static) -> Response {
-    let frames = StreamBody::new(events.map(|bytes| Ok::<_, Infallible>(Frame::data(bytes))));
-    let mut response = Response::new(Body::Stream(tonic::body::Body::new(frames)));
+    let mut response = streamed("text/event-stream", 0, events);
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(&BUFFERING, HeaderValue::from_static("no"));
     response
+}
+
+fn streamed(
+    content_type: &'static str,
+    held_bytes: usize,
+    chunks: impl Stream<Item = Bytes> + Send + 'static,
+) -> Response {
+    let frames = StreamBody::new(chunks.map(|bytes| Ok::<_, Infallible>(Frame::data(bytes))));
+    let frames = tonic::body::Body::new(frames);
+    typed(content_type, Bytes::new()).map(|_| Body::Stream { frames, held_bytes })
 }
 
 pub fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::Whole(Bytes::new()));
     *response.status_mut() = status;
     response
-}
-
-/// Appends a text as a JSON string.
-pub fn write_string(out: &mut Vec<u8>, text: &str) {
-    serde_json::to_writer(out, text).expect("a vector takes any string");
-}
-
-/// Appends bytes in base64, as a JSON string.
-pub fn write_base64(out: &mut Vec<u8>, bytes: &[u8]) {
-    let start = out.len() + 1;
-    let end = start + bytes.len().div_ceil(3) * 4;
-    out.resize(end + 1, b'"');
-    let encoded = BASE64_STANDARD.encode_slice(bytes, &mut out[start..end]);
-    encoded.expect("three bytes take four digits");
 }

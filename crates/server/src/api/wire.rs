@@ -14,7 +14,7 @@ use super::{ApiError, Connection};
 use crate::server::turns;
 
 /// Time for which the rest of a refused body is discarded.
-const LINGER: Duration = Duration::from_secs(2);
+pub const LINGER: Duration = Duration::from_secs(2);
 
 /// A TCP stream, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -32,11 +32,21 @@ enum Head {
     Begun,
 }
 
+/// What is known of the input that hyper has not asked for yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ahead {
+    Unknown,
+    Byte(u8),
+    /// In HTTP/2, hyper reads all the time.
+    NotNeeded,
+}
+
 /// The stream of a connection.
 pub struct Wire {
     stream: Box<dyn Stream>,
     connection: Arc<Connection>,
     head: Head,
+    ahead: Ahead,
     /// Set only once a head turns out to be incomplete.
     head_deadline: Option<Pin<Box<Sleep>>>,
     linger_deadline: Option<Pin<Box<Sleep>>>,
@@ -48,6 +58,7 @@ impl Wire {
             stream,
             connection,
             head: Head::First,
+            ahead: Ahead::Unknown,
             head_deadline: None,
             linger_deadline: None,
         }
@@ -68,6 +79,35 @@ impl Wire {
         // A client that doesn't read either goes without the reason.
         let _ = Pin::new(&mut self.stream).poll_write(context, &ApiError::too_slow().to_http1());
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+    }
+
+    /// Fails if the client has closed its side, and its request should not go on.
+    ///
+    /// Such a client may still read (RFC 9112, section 9.6), so it gets its response. But one that has left looks the same, and
+    /// nothing may be popped or streamed for it.
+    fn check_hangup(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let connection = &self.connection;
+        if self.ahead != Ahead::Unknown
+            || !connection.is_waiting() && !connection.client().is_killed()
+        {
+            return Ok(());
+        }
+        let mut byte = [0];
+        let mut buffer = ReadBuf::new(&mut byte);
+        if Pin::new(&mut self.stream)
+            .poll_read(context, &mut buffer)?
+            .is_pending()
+        {
+            return Ok(());
+        }
+        match *buffer.filled() {
+            [byte] => {
+                self.ahead = Ahead::Byte(byte);
+                context.waker().wake_by_ref();
+                Ok(())
+            }
+            _ => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
     }
 
     fn note_read(&mut self, bytes: usize) {
@@ -102,7 +142,12 @@ impl AsyncRead for Wire {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        if Pin::new(&mut self.stream)
+        if let Ahead::Byte(byte) = self.ahead
+            && buffer.remaining() > 0
+        {
+            buffer.put_slice(&[byte]);
+            self.ahead = Ahead::Unknown;
+        } else if Pin::new(&mut self.stream)
             .poll_read(context, buffer)?
             .is_pending()
         {
@@ -130,6 +175,9 @@ impl AsyncWrite for Wire {
         // In HTTP/2, the server's first bytes are its settings.
         if self.head == Head::First && !slices.iter().any(|it| it.starts_with(b"HTTP/1")) {
             self.connection.awaits_head.store(false, Relaxed);
+            if self.ahead == Ahead::Unknown {
+                self.ahead = Ahead::NotNeeded;
+            }
         }
         let stream = Pin::new(&mut self.stream);
         let written = ready!(match slices {
@@ -144,7 +192,9 @@ impl AsyncWrite for Wire {
         self.stream.is_write_vectored()
     }
 
+    /// hyper flushes whenever it has polled a request, but reads nothing until that has ended.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check_hangup(context)?;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 

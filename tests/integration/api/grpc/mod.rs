@@ -46,6 +46,14 @@ fn fails<T>(answer: Result<T, Status>, code: Code, part: &str) {
     let Err(status) = answer else {
         panic!("success instead of {code:?}");
     };
+    let may_be_applied =
+        matches!(code, Code::Unknown | Code::Internal) || part.contains("may still take effect");
+    if code == Code::FailedPrecondition || may_be_applied {
+        assert_eq!(
+            status.metadata().contains_key("coterie-outcome"),
+            !may_be_applied
+        );
+    }
     assert!(
         status.code() == code && status.message().contains(part),
         "{status:?}"

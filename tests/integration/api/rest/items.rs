@@ -15,6 +15,7 @@ pub fn are_fields(api: &Api, redis: &mut Connection) {
     let version: u64 = item["version"].as_str().unwrap().parse().unwrap();
     let expected = json!({
         "partition_key": "cart", "range_key": "line", "message": "eyJwcmljZSI6MzB9", "value": {"price": 30},
+        "message_text": r#"{"price":30}"#,
         "status": "Active", "etag": redis.run("ITEM.GET cart line").items()[2].text(),
         "version": version.to_string(), "hlc": {"timestamp": version >> 16, "counter": version & 0xffff},
         "expires_at": redis.run("HPEXPIRETIME cart FIELDS 1 line").items()[0].integer(),
@@ -69,6 +70,23 @@ pub fn hold_any_bytes(api: &Api, redis: &mut Connection) {
 }
 
 /// Returns the range keys of all pages, with a bar between pages.
+pub fn can_be_posted_back(api: &Api, redis: &mut Connection) {
+    for (value, field, shown) in [
+        (&b"Oslo"[..], "message_text", "Oslo"),
+        (b"\xff", "message_base64", "/w=="),
+    ] {
+        redis.call(&[&b"HSET"[..], b"notes", b"1", value]);
+        let item = api.get("/items/notes/1").ok()["success"][0].take();
+        assert_eq!(item[field], shown);
+        let mut echo = json!({"partition_key": "notes", "range_key": "2", "message": item["message"], field: shown});
+        api.post("/items", echo.to_string()).ok();
+        assert_eq!(redis.run("HGET notes 2").bytes(), Some(value));
+        echo[field] = json!("AAAA");
+        api.post("/items", echo.to_string())
+            .expect_error(400, "differs");
+    }
+}
+
 fn pages(api: &Api, query: &str) -> String {
     let (mut path, mut pages) = (format!("/items/log?{query}"), Vec::new());
     while pages.len() < 10 {

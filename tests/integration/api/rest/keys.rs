@@ -56,6 +56,74 @@ pub fn hold_any_bytes(api: &Api, redis: &mut Connection) {
     assert_eq!(raw.put("/api/v1/kv/a/b+c%2Fd", "1").ok()["key"], "a/b+c/d");
 }
 
+pub fn travel_in_the_query(api: &Api, redis: &mut Connection) {
+    api.put("/api/v1/kv?key=..&ttl=1000", r#"{"value":"up"}"#)
+        .ok();
+    assert_eq!(redis.run("GET ..").text(), "up");
+    let expires_at = redis.run("PEXPIRETIME ..").integer();
+    assert_eq!(
+        api.get("/api/v1/kv?key=..&expiry").ok(),
+        json!({"key": "..", "value": "up", "expires_at": expires_at})
+    );
+    assert_eq!(api.delete("/api/v1/kv?key=..").ok()["existed"], true);
+    api.delete("/api/v1/kv")
+        .expect_error(400, "'key' is missing");
+    api.get("/api/v1/kv/a?key=b").expect_error(400, "'key'");
+
+    let item = "/api/v1/item?partition_key=..&range_key=flushall";
+    api.put(item, r#"{"message":"Oslo"}"#).ok();
+    assert_eq!(redis.run("HGET .. flushall").text(), "Oslo");
+    assert_eq!(
+        api.get("/api/v1/items?partition_key=..&prefix=f").ok(),
+        api.get(item).ok()
+    );
+    api.delete(item).ok();
+    assert_eq!(api.get(item).status, 404);
+}
+
+pub fn several_at_once(api: &Api, redis: &mut Connection) {
+    let entries = (0..30).map(
+        |it| json!({"key": format!("*:{it}"), "value": "v", "ttl": (it == 0).then_some(1000)}),
+    );
+    api.post(
+        "/api/v1/keys/write",
+        json!({"keys": Vec::from_iter(entries)}).to_string(),
+    )
+    .ok();
+    redis.run("SADD *:set a");
+    redis.expect_ok("SET a:0 unlisted");
+    let expires_at = redis.run("PEXPIRETIME *:0").integer();
+    let names = r#"{"keys":[{"key":"*:0"},{"key_base64":"/wE="},{"key":"*:set"}]}"#;
+    let mut expected = json!({"keys": [
+        {"key": "*:0", "value": "v"}, {"key_base64": "/wE=", "value": null}, {"key": "*:set", "value": null}
+    ]});
+    assert_eq!(api.post("/api/v1/keys/read", names).ok(), expected);
+    expected["keys"][0]["expires_at"] = json!(expires_at);
+    assert_eq!(api.post("/api/v1/keys/read?expiry", names).ok(), expected);
+    let half = r#"{"keys":[{"key":"*:new","value":"v"},{"key":"*:0"}]}"#;
+    api.post("/api/v1/keys/write", half)
+        .expect_error(400, "keys[1]");
+
+    let (first, mut listed) = ("/api/v1/keys?prefix=*:&count=7", Vec::new());
+    let mut next = Some(first.to_owned());
+    while let Some(path) = next {
+        let page = api.get(&path).ok();
+        listed.extend(page["keys"].as_array().unwrap().clone());
+        next = page["cursor"]
+            .as_str()
+            .map(|it| format!("{first}&cursor={it}"));
+    }
+    assert_eq!(listed.len(), 31);
+    assert!(listed.contains(&json!({"key": "*:set", "type": "set"})));
+    assert!(listed.contains(&json!({"key": "*:0", "type": "string", "expires_at": expires_at})));
+    redis.expect_ok("ACL SETUSER narrow on >secret ~a:* +@read");
+    let visible = api
+        .as_user("narrow", "secret")
+        .get("/api/v1/keys?count=1000")
+        .ok();
+    assert_eq!(visible["keys"], json!([{"key": "a:0", "type": "string"}]));
+}
+
 pub fn conditions(api: &Api, path: &str) {
     let api = api.with("Content-Type", RAW).with("Accept", RAW);
     let matching = |etag: &str| api.with("If-Match", etag);
@@ -83,8 +151,18 @@ pub fn conditions(api: &Api, path: &str) {
     matching("nonsense")
         .delete(path)
         .expect_error(400, "If-Match");
-    let both = matching(new).with("If-None-Match", old);
-    both.delete(path).expect_error(400, "one condition");
+    refuses(matching(&format!("{old}, W/{new}, \"v1\"")));
+    refuses(matching("\"v1\""));
+    refuses(differing(&format!("W/{new}")));
+    refuses(differing(&format!("{old}, {new}")));
+    refuses(matching(new).with("If-None-Match", new));
+    for met in [
+        matching(&format!("{old}, {new}")),
+        differing("\"v1\""),
+        matching("*").with("If-None-Match", old),
+    ] {
+        met.put(path, "second").ok();
+    }
     matching(new.trim_matches('"')).delete(path).ok();
     refuses(matching(new));
     assert_eq!(api.get(path).status, 404);

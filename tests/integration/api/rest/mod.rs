@@ -16,10 +16,13 @@ const STATISTICS: &str = "/api/v1/cluster/stats";
 fn all_routes(api: &Api, redis: &mut Connection) {
     keys::are_strings(api, redis);
     keys::hold_any_bytes(api, redis);
+    keys::travel_in_the_query(api, redis);
+    keys::several_at_once(api, redis);
     keys::conditions(api, "/api/v1/kv/guarded");
     keys::conditions(api, "/items/guarded/item");
     items::are_fields(api, redis);
     items::hold_any_bytes(api, redis);
+    items::can_be_posted_back(api, redis);
     items::ranges(api, redis);
     items::batches(api, redis);
     functions::read(api, redis);

@@ -26,7 +26,7 @@ use walk::Findings;
 #[derive(Args)]
 pub struct Arguments {
     /// Address of the source, or of any node of its cluster; --address names the target
-    #[arg(value_name = "HOST:PORT")]
+    #[arg(value_name = "HOST:PORT", value_parser = crate::client::address)]
     source: String,
     /// Compare every key, not only counts and samples
     #[arg(long)]

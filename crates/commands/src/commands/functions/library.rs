@@ -11,6 +11,7 @@ use crate::executor::CommandError;
 use crate::lua::functions::{FLAGS, Function, FunctionFlags, Library, decode};
 use crate::lua::{BAD_NAME, Host, Interpreter, LogLevel, Registered, is_name};
 use crate::node::Node;
+use crate::text::split_quoted;
 
 /// Time limit for loading a library.
 pub const LOADED_WITHIN: Duration = Duration::from_millis(500);
@@ -40,7 +41,7 @@ impl Host for Silent {
 /// The library can't be loaded.
 pub fn compile(code: &[u8], within: Duration) -> Result<Library, CommandError> {
     let name = name_of(code)?;
-    let mut library = Library::new(name, code, Vec::new());
+    let mut library = Library::new(&name, code, Vec::new());
     library.functions = with_interpreter(|interpreter| load(interpreter, &library, within))??;
     if library.functions.is_empty() {
         return Err(CommandError::line("ERR No functions registered"));
@@ -75,15 +76,14 @@ fn function(registered: Registered) -> Function {
 }
 
 /// Returns the name in the first line of a library's code: `#!lua name=…`.
-fn name_of(code: &[u8]) -> Result<&[u8], CommandError> {
-    let line = code
-        .strip_prefix(b"#!")
-        .ok_or(CommandError::line("ERR Missing library metadata"))?;
-    let end = line.iter().position(|byte| *byte == b'\n');
-    let end = end.ok_or(CommandError::line("ERR Invalid library metadata"))?;
-    let mut words = line[..end]
-        .split(u8::is_ascii_whitespace)
-        .filter(|word| !word.is_empty());
+fn name_of(code: &[u8]) -> Result<Vec<u8>, CommandError> {
+    if !code.starts_with(b"#!") {
+        return Err(CommandError::line("ERR Missing library metadata"));
+    }
+    let end = code.iter().position(|byte| *byte == b'\n');
+    let words = end.and_then(|end| split_quoted(&code[2..end]));
+    let words = words.ok_or(CommandError::line("ERR Invalid library metadata"))?;
+    let mut words = words.iter().map(Vec::as_slice);
     let engine = words.next().unwrap_or_default();
     let mut name = None;
     for word in words {
@@ -107,7 +107,7 @@ fn name_of(code: &[u8]) -> Result<&[u8], CommandError> {
     if !engine.eq_ignore_ascii_case(b"lua") {
         return Err(CommandError::quoting("ERR Engine '", engine, "' not found"));
     }
-    Ok(name)
+    Ok(name.to_vec())
 }
 
 /// Returns the libraries of a payload. Conflicts between them are only found when they are added.

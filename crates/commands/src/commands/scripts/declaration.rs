@@ -7,6 +7,7 @@ use crate::lua::Digest;
 use crate::lua::functions::{FLAGS, FunctionFlags};
 use crate::node::Node;
 use crate::node::cluster_view::poses_as_standalone;
+use crate::text::split_quoted;
 
 /// Declared flags; `None` for a script without a declaration, which may do anything.
 pub type Declared = Option<FunctionFlags>;
@@ -22,9 +23,9 @@ pub fn declared_by(text: &[u8]) -> Result<Declared, CommandError> {
     let Some(end) = text.iter().position(|byte| *byte == b'\n') else {
         return Err(CommandError::line("ERR Invalid script shebang"));
     };
-    let mut words = text[..end]
-        .split(|byte| *byte == b' ')
-        .filter(|word| !word.is_empty());
+    let words = split_quoted(&text[..end]);
+    let words = words.ok_or(CommandError::line("ERR Invalid engine in script shebang"))?;
+    let mut words = words.iter().map(Vec::as_slice);
     let engine = words.next().unwrap_or_default();
     if engine != b"#!lua" {
         let text = "ERR Unexpected engine in script shebang: ";

@@ -191,3 +191,33 @@ fn some_flags_print_and_stop() {
     );
     assert_eq!(printed("--print-default-config"), Config::example());
 }
+
+#[test]
+fn no_typo_shows_a_password() {
+    let files = [
+        "requirepass:hunter2",
+        "requirepasshunter2",
+        "user alice on\n>hunter2",
+        "port: 1\nrequirepass:hunter2",
+        "requirepass = hunter2",
+    ];
+    let flags = [
+        "--requirepass:hunter2",
+        "-requirepass=hunter2",
+        "--requirepass=a hunter2",
+        "-ahunter2",
+        "requirepass=hunter2",
+    ];
+    let errors = files.map(|it| from_file(it).unwrap_err()).into_iter();
+    for error in errors.chain(flags.map(|it| load_error(it, &[]))) {
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+    assert_eq!(
+        from_file(files[0]).unwrap_err(),
+        "coterie.toml:1:1: unknown setting 'requirepass…' (put a space before its value)"
+    );
+    assert!(
+        load_error("--cluster-secret-fiel a", &[])
+            .contains("'cluster-secret-fiel' (did you mean 'cluster-secret-file'?)")
+    );
+}

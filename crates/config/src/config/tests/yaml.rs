@@ -95,6 +95,40 @@ fn a_rewrite_keeps_comments_and_unchanged_values() {
     );
 }
 
+#[test]
+fn integers_and_escapes_are_those_of_the_core_schema() {
+    for number in ["0x10", "0o20", "+16", "016"] {
+        assert_eq!(from_file(format!("timeout: {number}")).unwrap().timeout, 16);
+    }
+    let text = r#"{"zone": "\\ud83c\ud83c\udfe0", "masteruser": "\uD83C\uDFE0\"", "hz": 5}"#;
+    let mut config = from_file(text).unwrap();
+    assert_eq!((&*config.zone, &*config.masteruser), ("\\ud83c🏠", "🏠\""));
+    (config.zone, config.hz) = ("a".into(), 6);
+    assert_eq!(
+        rewritten(&config, text).unwrap(),
+        r#"{zone: "a", "masteruser": "\uD83C\uDFE0\"", hz: 6}"#
+    );
+    assert!(
+        from_file(r#"zone: "\ud83c""#)
+            .unwrap_err()
+            .contains("escape")
+    );
+}
+
+#[test]
+fn a_rewrite_adds_to_the_same_document() {
+    let config = from_file("timeout: 5\nhz: 20").unwrap();
+    let new = rewritten(&config, "---\ntimeout: 5\n...\n").unwrap();
+    assert_eq!(
+        new,
+        "---\ntimeout: 5\n# Written by CONFIG REWRITE\nhz: 20\n...\n"
+    );
+    assert_eq!(
+        rewritten(&config, "{timeout: 5}\n").unwrap(),
+        "{hz: 20, timeout: 5}\n"
+    );
+}
+
 proptest! {
     #[test]
     fn fuzz_a_rewritten_file_reads_back(value in "[-0-9a-c.'\"\\[\\],{}:?&*!|>~#é\r\n ]{0,12}", zone in "\\PC{0,8}") {

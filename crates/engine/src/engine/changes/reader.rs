@@ -76,6 +76,11 @@ impl Engine {
 }
 
 impl ChangeReader {
+    /// Returns the memory that it keeps between two slices.
+    pub fn held_bytes(&self) -> usize {
+        self.log.as_ref().map_or(0, TailReader::held_bytes) + self.decoder.reorder.bytes()
+    }
+
     /// Returns the changes in the next slice of the log, at most up to a limit. Blocks.
     pub fn read(&mut self, limit: LogOffset) -> ChangeSlice {
         let decoder = &mut self.decoder;

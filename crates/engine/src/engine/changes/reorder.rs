@@ -27,6 +27,10 @@ impl Reorder {
         !self.is_catching_up
     }
 
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns the last position that it holds, if it holds too much.
     pub fn overflow(&self) -> Option<Position> {
         self.held

@@ -86,11 +86,15 @@ impl BatchReplies {
             && (!self.is_lost || !request.writes || Status::of(bytes) == Status::Applied)
             && (request.writes || !self.retried.may_contain(order))
             && !self.needs_script_text(node, bytes);
-        let reply = Reply::new(match (is_usable, self.is_lost) {
+        let mut reply = Reply::new(match (is_usable, self.is_lost) {
             (true, _) => bytes.to_vec(),
             (false, true) => unanswered(origin, request.writes),
             (false, false) => error(origin.resp, &MOVING.to_line()),
         });
+        if reply.status.needs_leader() {
+            // Only this rare case is worth decoding the request.
+            reply = Reply::to(self.last_request().request(), reply.bytes);
+        }
         if !reply.status.needs_leader() && !needs_other_partitions(&reply.bytes) {
             return reply.bytes;
         }

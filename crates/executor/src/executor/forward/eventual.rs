@@ -122,7 +122,7 @@ fn not_sent(forward: &Forward) -> &'static [u8] {
 
 /// Returns whether a node has refused a request for a reason that will soon be gone.
 fn is_passing(node: &Node, origin: &Origin, forward: &Forward, reply: &[u8]) -> bool {
-    let status = Status::of(reply);
+    let status = Reply::to(forward.request.request(), reply).status;
     if status == Status::Refused(Refusal::WrongNode) {
         return true;
     }

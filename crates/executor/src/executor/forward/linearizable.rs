@@ -42,8 +42,10 @@ pub(crate) async fn complete(
     };
     let (sent, sent_in) = ((&*forward.peer, forward.sent_at), forward.sent_in);
     let answer = await_answer(&mut forward.answer, sent, || term() != sent_in, deadline).await;
-    let reply =
-        Reply::new(answer.map_or_else(|| unanswered(origin, forward.writes), |it| it.to_vec()));
+    let reply = Reply::to(
+        forward.request.request(),
+        answer.map_or_else(|| unanswered(origin, forward.writes), |it| it.to_vec()),
+    );
     // Also if a node that passed it on has given up on the leader.
     if reply.status == Status::Unknown {
         forward.operation.iter().for_each(Operation::give_up);

@@ -44,7 +44,7 @@ pub fn answer_peer(node: Arc<Node>, from: Arc<Inbound>, call: CallId, body: Byte
             false => Request::decode(&body),
         };
         let answer = async { answer(&node, request?).await }.await;
-        from.reply_when_writable(call, &encode_answer(&answer))
+        from.reply_when_writable(call, &encode_answer(&answer, from.version()))
             .await;
     });
 }

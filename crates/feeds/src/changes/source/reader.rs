@@ -101,6 +101,11 @@ impl Reader {
         }
     }
 
+    /// Returns the memory of the buffers that can be large.
+    pub fn held_bytes(&self) -> usize {
+        self.changes.held_bytes() + self.snapshots.held_bytes()
+    }
+
     pub fn is_copying(&self) -> bool {
         !self.snapshots.is_done()
     }

@@ -50,6 +50,10 @@ impl Snapshots {
         self.due.is_empty() && self.waiting.is_empty()
     }
 
+    pub fn held_bytes(&self) -> usize {
+        self.waiting.iter().map(|it| it.chunk.bytes()).sum()
+    }
+
     /// Returns up to where the log must be read before the next chunk.
     pub fn next_offset(&self) -> Option<LogOffset> {
         self.waiting.front().map(|it| it.chunk.offset())

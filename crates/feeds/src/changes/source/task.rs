@@ -146,6 +146,7 @@ impl Source<'_> {
                 continue;
             }
             delivery.items = reader.filter.take();
+            delivery.held_bytes = reader.held_bytes();
             if let Some(leadership) = self.leadership {
                 leadership
                     .commit(&reader.unconfirmed, reader.offset.max(end))

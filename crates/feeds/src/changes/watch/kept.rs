@@ -36,11 +36,12 @@ struct Kept {
 pub(in crate::changes) struct Unfinished(Mutex<VecDeque<(String, Kept)>>);
 
 impl Kept {
-    fn new(slot: Arc<Slot>) -> Kept {
+    /// It also ends with `end`.
+    fn new(slot: Arc<Slot>, end: impl Future<Output = ()> + Send + 'static) -> Kept {
         Kept {
             slot: Arc::downgrade(&slot),
             _owner: AbortOnDropHandle::new(tokio::spawn(async move {
-                tokio::time::sleep(KEPT_FOR).await;
+                let _ = tokio::time::timeout(KEPT_FOR, end).await;
                 drop(slot);
             })),
         }
@@ -83,7 +84,7 @@ pub(super) fn take(
 }
 
 /// Keeps a watcher for the request that follows a page.
-pub(super) fn keep(node: &Node, client: &Client, watcher: Watcher, mut page: Page) -> Page {
+pub(super) fn keep(node: &Node, client: &Arc<Client>, watcher: Watcher, mut page: Page) -> Page {
     let is_exact = watcher.cursor().is_exact();
     // Several pages may end at this cursor, and a request that is repeated must not get the next of them.
     if !is_exact && !page.cursor.contains(TAG_SEPARATOR) {
@@ -93,10 +94,12 @@ pub(super) fn keep(node: &Node, client: &Client, watcher: Watcher, mut page: Pag
     let is_unfinished = !is_exact && !watcher.is_caught_up;
     let slot = Arc::new(Slot::new(Some((watcher, page.cursor.clone()))));
     if is_unfinished {
-        let kept = Kept::new(slot.clone());
+        // A client that is evicted must take this memory along.
+        let client = client.clone();
+        let kept = Kept::new(slot.clone(), async move { client.killed().await });
         Feed::of(node).unfinished.add(page.cursor.clone(), kept);
     }
-    let kept = Box::new(Kept::new(slot));
+    let kept = Box::new(Kept::new(slot, std::future::pending()));
     let _earlier = client.watcher.lock().replace(kept);
     page
 }

@@ -18,6 +18,7 @@ use crate::acl::Account;
 use crate::aside::aside;
 use crate::executor::CommandError;
 use crate::node::Node;
+use crate::node::clients::{Charge, Client};
 use access::Readable;
 pub use access::{COMMAND, admit_key};
 pub(crate) use items::for_each_event;
@@ -78,6 +79,8 @@ pub struct Watcher {
     partitions: usize,
     unconverted: Option<Pending>,
     is_caught_up: bool,
+    /// The memory of `unconverted`, and of its sources on any node.
+    charge: Charge,
 }
 
 impl Watcher {
@@ -112,7 +115,22 @@ impl Watcher {
             selection,
             unconverted: None,
             is_caught_up: false,
+            charge: Charge::default(),
         })
+    }
+
+    /// Has its memory count against a client's from now on.
+    pub fn charge_to(&mut self, client: &Arc<Client>) {
+        self.charge = Charge::new(client, self.charge.bytes());
+    }
+
+    fn update_charge(&mut self) {
+        let unconverted = self
+            .unconverted
+            .as_ref()
+            .map_or(0, |it| it.batch.items.len());
+        self.charge
+            .set(unconverted + self.subscription.held_bytes());
     }
 
     /// Returns the next page, which may have no events. The watcher must be dropped if this fails or is cancelled.
@@ -143,6 +161,7 @@ impl Watcher {
                     continue;
                 }
             };
+            self.update_charge();
             return Ok(Page::new(
                 self.cursor().token(self.label).to_string(),
                 events,
@@ -183,6 +202,7 @@ impl Watcher {
                 cursor,
                 delivered: 0,
             });
+            self.update_charge();
         }
         Ok(())
     }

@@ -30,6 +30,7 @@ pub async fn poll(
 ) -> Result<Page, CommandError> {
     let mut cursor = cursor.to_vec();
     if let Some((mut watcher, page)) = take(node, client, &selection, &cursor) {
+        watcher.charge_to(client);
         let page = if timeout.is_none() && watcher.is_complete() && !watcher.is_caught_up {
             let grace: Timeout = Box::pin(tokio::time::sleep(GRACE).map(Ok));
             find_events(&mut watcher, page, &mut Some(grace)).await?
@@ -43,6 +44,7 @@ pub async fn poll(
         cursor = page.cursor.into_bytes();
     }
     let mut watcher = Watcher::open(node, selection, &cursor).await?;
+    watcher.charge_to(client);
     let page = watcher.next().await?;
     let page = find_events(&mut watcher, page, &mut timeout).await?;
     Ok(keep(node, client, watcher, page))

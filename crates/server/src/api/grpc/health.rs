@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_grpc::coterie_server::SERVICE_NAME;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -81,10 +81,13 @@ impl Health for Service {
             request.into_inner().service,
             ServingStatus::Unknown,
         );
+        let waiting = self.0.begin_wait()?;
         let changes = stream::unfold(start, |(health, service, last)| async move {
             let status = health.change(&service, last).await?;
             Some((Ok::<_, Status>(response(status)), (health, service, status)))
         });
-        Ok(Response::new(Box::pin(changes)))
+        Ok(Response::new(Box::pin(changes.inspect(move |_| {
+            let _held_until_the_end = &waiting;
+        }))))
     }
 }

@@ -33,7 +33,7 @@ pub fn announce_encodings(headers: &mut HeaderMap) {
 pub async fn read(
     connection: &Arc<Connection>,
     headers: &mut HeaderMap,
-    body: Incoming,
+    body: &mut Incoming,
 ) -> Result<Bytes, ApiError> {
     let is_gzip = match headers
         .remove(&ENCODING)

@@ -12,9 +12,10 @@ mod watch;
 use std::sync::Arc;
 
 use coterie_grpc::coterie_server::{self, CoterieServer};
-use http_body_util::{BodyExt as _, Full};
-use hyper::Version;
+use http_body_util::Full;
+use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::http::request::Parts;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding::Gzip;
@@ -26,26 +27,28 @@ use super::{ApiError, Caller, Connection, ErrorKind, Request, Response};
 /// Largest message for health checks and reflection, which need no password.
 const PUBLIC_MESSAGE_MAX: usize = 4096;
 
-pub fn serves(request: &Request) -> bool {
-    content_type(request).starts_with(b"application/grpc")
+pub fn serves(head: &Parts) -> bool {
+    content_type(&head.headers).starts_with(b"application/grpc")
 }
 
-fn content_type(request: &Request) -> &[u8] {
-    request
-        .headers()
-        .get(CONTENT_TYPE)
-        .map_or(&[], HeaderValue::as_bytes)
+fn content_type(headers: &HeaderMap) -> &[u8] {
+    headers.get(CONTENT_TYPE).map_or(&[], HeaderValue::as_bytes)
 }
 
-/// Answers a call. Fails only for a client that would not understand a gRPC status.
+/// Returns the refusal of a client that would not understand a gRPC status.
+pub fn unsupported() -> ApiError {
+    let message = "gRPC needs HTTP/2 and Protocol Buffers. gRPC-Web is not supported.";
+    ApiError::new(ErrorKind::MediaType, message)
+}
+
+/// Answers a call over HTTP/2. Fails only if it is [`unsupported`].
 pub async fn answer(connection: &Arc<Connection>, request: Request) -> Result<Response, ApiError> {
     let is_protobuf = matches!(
-        content_type(&request),
+        content_type(request.headers()),
         b"application/grpc" | b"application/grpc+proto"
     );
-    if !is_protobuf || request.version() != Version::HTTP_2 {
-        let message = "gRPC needs HTTP/2 and Protocol Buffers. gRPC-Web is not supported.";
-        return Err(ApiError::new(ErrorKind::MediaType, message));
+    if !is_protobuf {
+        return Err(unsupported());
     }
     let answered = match deadline::of(request.headers()) {
         Ok(None) => route(connection, request).await,
@@ -55,7 +58,10 @@ pub async fn answer(connection: &Arc<Connection>, request: Request) -> Result<Re
     };
     let mut response = answered.unwrap_or_else(Status::into_http);
     message::announce_encodings(response.headers_mut());
-    Ok(response.map(super::Body::Stream))
+    Ok(response.map(|frames| super::Body::Stream {
+        frames,
+        held_bytes: 0,
+    }))
 }
 
 async fn route(
@@ -86,9 +92,9 @@ async fn data(
     connection: &Arc<Connection>,
     request: Request,
 ) -> Result<hyper::Response<Body>, Status> {
-    let (mut head, body) = request.into_parts();
+    let (mut head, mut body) = request.into_parts();
     let caller = Caller::authenticate(connection, &head.headers, &head.uri)?;
-    let message = message::read(connection, &mut head.headers, body).await?;
+    let message = message::read(connection, &mut head.headers, &mut body).await?;
     // tonic works on a copy.
     let _charge = connection.charge(message.len());
     let mut server =
@@ -96,8 +102,5 @@ async fn data(
     let Ok(response) = server
         .call(hyper::Request::from_parts(head, Full::new(message)))
         .await;
-    let connection = connection.clone();
-    Ok(response.map(|body| {
-        Body::new(body.map_frame(move |frame| frame.map_data(|bytes| connection.charged(bytes))))
-    }))
+    Ok(response)
 }

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use tonic::Status;
 use tonic::codegen::BoxStream;
 
-use crate::api::{Caller, body, operations};
+use crate::api::{Caller, operations, streams};
 
 /// Size at which a page continues in another message. Most clients accept 4 MiB.
 const MESSAGE_BYTES: usize = 2 << 20;
@@ -20,22 +20,14 @@ pub async fn begin(
     caller.select(request.db)?;
     let (key, prefix) = (request.key.map(Vec::from), request.prefix.map(Vec::from));
     let cursor = request.cursor.as_deref().unwrap_or(NOW);
-    let connection = caller.connection().clone();
-    let pages = operations::watch(caller, key, prefix, cursor.as_bytes()).await?;
-    let messages = pages.then(move |page| {
-        let bytes = page.as_ref().map_or(0, Page::size);
-        let charge = connection.charge(bytes);
-        async move {
-            let messages = match page {
-                Ok(page) => body::convert(bytes, move || split(page)).await,
-                Err(error) => vec![Err(Status::from(error))],
-            };
-            stream::iter(messages).inspect(move |_| {
-                let _held_until_all_are_taken = &charge;
-            })
-        }
-    });
-    Ok(Box::pin(messages.flatten()))
+    let encode = |page: Result<Page, _>| {
+        page.map_or_else(|error| vec![Err(Status::from(error))], split)
+            .into_iter()
+    };
+    let messages = operations::watch(caller, key, prefix, cursor.as_bytes(), encode).await?;
+    // tonic stops at the first error. Without one, a watch that was killed would end as a success.
+    let end = stream::once(async { Err(streams::closed().into()) });
+    Ok(Box::pin(messages.chain(end)))
 }
 
 /// Only the last message has the cursor.

@@ -26,6 +26,25 @@ pub async fn run(caller: &Caller, command: OwnedRequest) -> Result<Value, ApiErr
     Ok(Value(caller.run(command).await?.bytes.into()))
 }
 
+/// Executes commands atomically, and returns the array of their replies. The first error among them is returned as an error.
+pub async fn transaction(caller: &Caller, commands: Vec<OwnedRequest>) -> Result<Value, ApiError> {
+    let replies = caller.transaction(commands).await?.bytes;
+    let elements = frame::elements(&replies).unwrap_or_default();
+    elements.into_iter().try_for_each(ApiError::check)?;
+    Ok(Value(replies.into()))
+}
+
+/// Executes commands one after the other, and returns the outcome of each.
+pub async fn pipeline(
+    caller: &Caller,
+    commands: Vec<OwnedRequest>,
+) -> Result<Vec<Result<Value, ApiError>>, ApiError> {
+    let replies = caller.pipeline(commands).await?;
+    let outcome =
+        |bytes: &[u8]| ApiError::check(bytes).map(|()| Value(Bytes::copy_from_slice(bytes)));
+    Ok(replies.iter().map(|it| outcome(it.bytes)).collect())
+}
+
 /// A reply in RESP3, or one of its elements.
 pub struct Value(Bytes);
 
@@ -35,9 +54,10 @@ impl Value {
         (!self.0.starts_with(b"_")).then_some(self)
     }
 
-    /// Returns the content of a bulk string, or the digits of an integer.
+    /// Returns the content of a string, or the digits of an integer.
     pub fn bytes(self) -> Result<Bytes, ApiError> {
-        let token = frame::next_token(&mut &self.0[..]).filter(|it| matches!(it.kind, b'$' | b':'));
+        let token =
+            frame::next_token(&mut &self.0[..]).filter(|it| matches!(it.kind, b'$' | b'+' | b':'));
         Ok(self.0.slice_ref(token.ok_or_else(unexpected)?.content))
     }
 
@@ -51,6 +71,11 @@ impl Value {
     /// Returns whether a count is above zero.
     pub fn any(self) -> Result<bool, ApiError> {
         Ok(self.parse::<u64>()? > 0)
+    }
+
+    /// Reads a reply of `PEXPIRETIME`.
+    pub fn time(self) -> Result<Option<u64>, ApiError> {
+        Ok(self.parse::<i64>()?.try_into().ok())
     }
 
     pub fn etag(self) -> Result<Etag, ApiError> {

@@ -8,8 +8,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::api::ApiError;
 
-const FOREIGN: &str = "The cursor is damaged or belongs to another query. Send it with the same partition key, \
-    database, prefix, bounds and direction as the request that returned it.";
+const FOREIGN: &str = "The cursor is damaged or belongs to another query. Send it with the same database, \
+    prefix, partition key, bounds and direction as the request that returned it.";
 
 /// The hash of the query that cursors belong to.
 #[derive(Clone, Copy)]

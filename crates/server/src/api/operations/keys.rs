@@ -4,7 +4,7 @@ use bytes::Bytes;
 use coterie_protocol::OwnedRequest;
 
 use super::Condition;
-use super::command::{Value, push_number, run};
+use super::command::{Value, push_number, run, transaction};
 use crate::api::{ApiError, Caller, ErrorKind};
 
 const COMPARISONS: [&str; 2] = ["IFDEQ", "IFDNE"];
@@ -17,6 +17,21 @@ pub struct Stored {
     pub siblings: Vec<Bytes>,
     /// The causal context of those siblings.
     pub context: Option<String>,
+    /// `None` also if nobody has asked for it.
+    pub expires_at_ms: Option<u64>,
+}
+
+impl Stored {
+    /// Reads a reply of `GET`.
+    pub(super) fn plain(reply: Value) -> Result<Option<Stored>, ApiError> {
+        let value = reply.optional().map(Value::bytes).transpose()?;
+        Ok(value.map(|value| Stored {
+            value,
+            siblings: Vec::new(),
+            context: None,
+            expires_at_ms: None,
+        }))
+    }
 }
 
 /// The options of a write to a key.
@@ -53,18 +68,39 @@ impl KeyWrite<'_> {
     }
 }
 
-pub async fn get_key(caller: &Caller, key: &[u8]) -> Result<Option<Stored>, ApiError> {
-    if caller.node().keeps_siblings(caller.database()) {
-        let command = OwnedRequest::new(&[b"SIBLINGS.GET".as_slice(), key]);
-        return with_siblings(run(caller, command).await?);
+type Reader = fn(Value) -> Result<Option<Stored>, ApiError>;
+
+/// Returns the command that reads a key, and the reader of its reply.
+fn read_command(caller: &Caller, key: &[u8]) -> (OwnedRequest, Reader) {
+    match caller.node().keeps_siblings(caller.database()) {
+        true => (
+            OwnedRequest::new(&[b"SIBLINGS.GET".as_slice(), key]),
+            with_siblings,
+        ),
+        false => (OwnedRequest::new(&[b"GET".as_slice(), key]), Stored::plain),
     }
-    let reply = run(caller, OwnedRequest::new(&[b"GET".as_slice(), key])).await?;
-    let value = reply.optional().map(Value::bytes).transpose()?;
-    Ok(value.map(|value| Stored {
-        value,
-        siblings: Vec::new(),
-        context: None,
+}
+
+pub async fn get_key(caller: &Caller, key: &[u8]) -> Result<Option<Stored>, ApiError> {
+    let (command, read) = read_command(caller, key);
+    read(run(caller, command).await?)
+}
+
+/// The same with its expiry, which takes a transaction.
+pub async fn get_key_with_expiry(caller: &Caller, key: &[u8]) -> Result<Option<Stored>, ApiError> {
+    let (command, read) = read_command(caller, key);
+    let [reply, expiry] = transaction(caller, vec![command, ask_expiry(key)])
+        .await?
+        .tuple()?;
+    let expires_at_ms = expiry.time()?;
+    Ok(read(reply)?.map(|it| Stored {
+        expires_at_ms,
+        ..it
     }))
+}
+
+pub(super) fn ask_expiry(key: &[u8]) -> OwnedRequest {
+    OwnedRequest::new(&[b"PEXPIRETIME".as_slice(), key])
 }
 
 fn with_siblings(reply: Value) -> Result<Option<Stored>, ApiError> {
@@ -76,6 +112,7 @@ fn with_siblings(reply: Value) -> Result<Option<Stored>, ApiError> {
         value,
         siblings,
         context,
+        expires_at_ms: None,
     }))
 }
 

@@ -1,4 +1,4 @@
-//! Typed operations that HTTP and gRPC share. Each one on data builds a single command and reads its reply.
+//! Typed operations that HTTP and gRPC share. Each one on data builds commands and reads their replies.
 
 mod command;
 mod condition;
@@ -6,6 +6,7 @@ mod cursor;
 mod functions;
 mod items;
 mod keys;
+mod many_keys;
 mod metadata;
 mod ranges;
 mod watch;
@@ -13,7 +14,8 @@ mod watch;
 pub use condition::{Condition, Etag};
 pub use functions::{Compute, compute, delete_function, function, functions, register_function};
 pub use items::{Action, Item, Outcome, Target, batch, delete_item, get_item, put_item};
-pub use keys::{KeyWrite, Stored, delete_key, get_key, put_key};
+pub use keys::{KeyWrite, Stored, delete_key, get_key, get_key_with_expiry, put_key};
+pub use many_keys::{NewKey, get_keys, list_keys, put_keys};
 pub use metadata::{metadata, obstacles};
 pub use ranges::{Page, Range, range};
 pub use watch::watch;

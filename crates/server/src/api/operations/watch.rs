@@ -1,30 +1,27 @@
-//! A watch as a stream of pages. It advances only while the client reads.
+//! A watch as a stream of encoded pages. It advances only while the client reads.
 
+use coterie_protocol::OwnedRequest;
 use coterie_protocol::watch::Page;
-use futures_util::{Stream, stream};
+use futures_util::Stream;
 use tokio::time::Instant;
 
-use crate::api::connection::InProgress;
-use crate::api::{ApiError, Caller, ErrorKind};
+use crate::api::streams::{Listener, Outlet};
+use crate::api::{ApiError, Caller, body};
 use crate::changes::Keys;
 use crate::changes::watch::{COMMAND, HEARTBEAT, Selection, Watcher, admit_key};
-use crate::executor::CommandError;
+use crate::node::clients::Charge;
 
-struct Pages {
-    caller: Caller,
-    watcher: Watcher,
-    /// The time from which a page is sent even without events.
-    due: Instant,
-    _in_progress: InProgress,
-}
+/// Turns a page, or the error that ends a watch, into the items of a stream.
+type Encoder<I> = fn(Result<Page, ApiError>) -> I;
 
-/// Begins a watch of a key, a prefix or the caller's database. The stream ends only after an error.
-pub async fn watch(
+/// Begins a watch of a key, a prefix or the caller's database. It ends after an error, or anywhere if it is killed.
+pub async fn watch<I: Iterator<Item: Send> + Send + 'static>(
     caller: Caller,
     key: Option<Vec<u8>>,
     prefix: Option<Vec<u8>>,
     cursor: &[u8],
-) -> Result<impl Stream<Item = Result<Page, ApiError>> + Send + use<>, ApiError> {
+    encode: Encoder<I>,
+) -> Result<impl Stream<Item = I::Item> + Send + use<I>, ApiError> {
     let keys = match (key, prefix) {
         (None, None) => Keys::All,
         (Some(key), None) => Keys::One(key),
@@ -36,49 +33,44 @@ pub async fn watch(
         }
     };
     caller.check_permission(&COMMAND)?;
-    let _in_progress = caller.connection().begin_request()?;
     let selection = Selection {
         database: caller.database(),
         keys,
         account: Some(caller.account().clone()),
     };
-    caller.with_session(|it| admit_key(caller.node(), it, &selection))?;
-    let watcher = Watcher::open(caller.node(), selection, cursor).await?;
-    let pages = Pages {
-        caller,
-        watcher,
-        due: Instant::now(),
-        _in_progress,
-    };
-    Ok(stream::unfold(Some(pages), |pages| async move {
-        let mut pages = pages?;
-        let page = pages.next().await;
-        let rest = page.is_ok().then_some(pages);
-        Some((page, rest))
-    }))
+    let node = caller.node().clone();
+    let listener = Listener::register(caller, OwnedRequest::new(&COMMAND))?;
+    admit_key(&node, &listener.session, &selection)?;
+    let mut watcher = Watcher::open(&node, selection, cursor).await?;
+    watcher.charge_to(listener.client());
+    Ok(listener.spawn(move |listener, outlet| send_pages(listener, watcher, encode, outlet)))
 }
 
-impl Pages {
-    async fn next(&mut self) -> Result<Page, ApiError> {
-        loop {
-            let stopping = &self.caller.connection().stopping;
-            let page = stopping.run_until_cancelled(self.watcher.next()).await;
-            // Either permission may have been revoked. Deleting a user may also close its connection.
-            self.caller.check_permission(&COMMAND)?;
-            self.caller.select(self.caller.database().0.into())?;
-            // Unlike a RESP connection, one of this port serves no further request of a disabled user.
-            if !self.caller.account().user().is_on {
-                return Err(CommandError::line("NOPERM this user was disabled").into());
-            }
-            let Some(page) = page.transpose()? else {
-                let message =
-                    "The node is closing this connection. Resume the watch with its last cursor.";
-                return Err(ApiError::new(ErrorKind::Unavailable, message));
-            };
-            if !page.events.is_empty() || Instant::now() >= self.due {
-                self.due = Instant::now() + HEARTBEAT / 2;
-                return Ok(page);
-            }
+async fn send_pages<I: Iterator<Item: Send> + Send + 'static>(
+    mut listener: Listener,
+    mut watcher: Watcher,
+    encode: Encoder<I>,
+    outlet: Outlet<I::Item>,
+) -> Option<()> {
+    // The time from which a page is sent even without events.
+    let mut due = Instant::now();
+    let error = loop {
+        let page = match listener.receive(watcher.next()).await {
+            Ok(Ok(page)) if page.events.is_empty() && Instant::now() < due => continue,
+            Ok(Ok(page)) => page,
+            Ok(Err(error)) => break error.into(),
+            Err(error) => break error,
+        };
+        due = Instant::now() + HEARTBEAT / 2;
+        let bytes = page.size();
+        let _charge = Charge::new(listener.client(), bytes);
+        for item in body::convert(bytes, move || encode(Ok(page))).await {
+            outlet.send(item).await?;
         }
+    };
+    drop(watcher);
+    for item in encode(Err(error)) {
+        outlet.send(item).await?;
     }
+    Some(())
 }

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::call::Call;
 use super::input::{self, Bounded};
-use super::{conditions, output};
+use super::{conditions, items, output};
 use crate::api::operations::{self, Action, Condition, Outcome, Target};
 use crate::api::{ApiError, Response};
 
@@ -29,6 +29,7 @@ struct Fields {
     range_key: Option<String>,
     range_key_base64: Option<String>,
     message: Option<String>,
+    message_text: Option<String>,
     message_base64: Option<String>,
     ttl: Option<NonZeroU32>,
     if_match: Option<String>,
@@ -56,9 +57,15 @@ pub struct Operation {
 impl Operation {
     fn parse(json: &RawValue) -> Result<Operation, ApiError> {
         let it: Fields = input::object(json.get().as_bytes())?;
-        let message = match (it.op, it.message, it.message_base64, it.ttl) {
-            (Kind::Put, text, base64, _) => input::required("message", text, base64)?,
-            (_, None, None, None) => Bytes::new(),
+        let message = match (
+            it.op,
+            it.message,
+            it.message_text,
+            it.message_base64,
+            it.ttl,
+        ) {
+            (Kind::Put, message, text, base64, _) => items::message(message, text, base64)?,
+            (_, None, None, None, None) => Bytes::new(),
             _ => return Err(ApiError::invalid("Only a put has a message or a ttl.")),
         };
         let version = it.if_version.map(|it| it.parse::<u64>()).transpose();
@@ -102,23 +109,17 @@ impl Operation {
 
 pub fn parse(json: &[u8]) -> Result<Vec<Operation>, ApiError> {
     let batch: Batch<'_> = input::object(json)?;
-    let mut parsed = Vec::new();
-    for (index, json) in batch.operations.0.into_iter().enumerate() {
-        let locate =
-            |error: ApiError| ApiError::invalid(format!("operations[{index}]: {}", error.message));
-        parsed.push(Operation::parse(json).map_err(locate)?);
-    }
-    Ok(parsed)
+    input::each("operations", batch.operations, Operation::parse)
 }
 
-pub async fn post(call: Call<'_>, body: Incoming) -> Result<Response, ApiError> {
+pub async fn post(call: Call<'_>, body: &mut Incoming) -> Result<Response, ApiError> {
     call.refuse_condition()?;
     let parsed = call.json(body, parse).await?;
     let borrowed = Vec::from_iter(parsed.iter().map(Operation::borrowed));
     let outcomes = operations::batch(&call.caller, &borrowed).await?;
     Ok(output::success(0, |reply| {
         reply.objects("success", &outcomes, |out, outcome| match outcome {
-            Outcome::Stored(etag) => out.bytes("etag", &etag.digits()),
+            Outcome::Stored(etag) => out.text("etag", &etag.to_string()),
             Outcome::Existed(existed) => out.boolean("existed", *existed),
         });
     }))

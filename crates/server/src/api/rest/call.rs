@@ -9,19 +9,17 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName};
 use hyper::http::request::Parts;
 
+use super::conditions::{self, Preconditions};
 use super::route::Route;
-use super::{conditions, input};
-use crate::api::operations::{Condition, Range};
+use super::{accept, input};
+use crate::api::json_body::{self, Parser};
+use crate::api::operations::{self, Condition, Etag, Range, Stored};
 use crate::api::query::Query;
 use crate::api::{ApiError, Caller, Connection, body};
 
-pub const RAW: &str = "application/octet-stream";
-
-type Parser<T> = fn(&[u8]) -> Result<T, ApiError>;
-
 pub struct Call<'r> {
     pub caller: Caller,
-    pub route: Route<'r>,
+    pub route: Route,
     pub headers: &'r HeaderMap,
     pub query: Query<'r>,
 }
@@ -30,7 +28,7 @@ impl<'r> Call<'r> {
     pub fn authenticate(
         connection: &Arc<Connection>,
         head: &'r Parts,
-        route: Route<'r>,
+        route: Route,
     ) -> Result<Self, ApiError> {
         let (headers, query) = (&head.headers, Query::of(&head.uri));
         let mut caller = Caller::authenticate(connection, headers, &head.uri)?;
@@ -46,42 +44,91 @@ impl<'r> Call<'r> {
     /// Reads a JSON body, whatever its declared type.
     pub async fn json<T: Send + 'static>(
         &self,
-        body: Incoming,
+        body: &mut Incoming,
         parse: Parser<T>,
     ) -> Result<T, ApiError> {
-        let bytes = body::read(self.caller.connection(), self.headers, body).await?;
-        body::convert(bytes.len(), move || parse(&bytes)).await
+        json_body::read(self.caller.connection(), self.headers, body, parse).await
     }
 
     /// Reads the value of a `PUT`: a field of a JSON body, or the whole of any other.
-    pub async fn value(&self, body: Incoming, field: Parser<Bytes>) -> Result<Bytes, ApiError> {
-        match self.names_first(CONTENT_TYPE, "application/json") {
+    pub async fn value(
+        &self,
+        body: &mut Incoming,
+        field: Parser<Bytes>,
+    ) -> Result<Bytes, ApiError> {
+        let content_type = self
+            .header(CONTENT_TYPE)
+            .split([';', ','])
+            .next()
+            .unwrap_or_default();
+        match content_type.trim().eq_ignore_ascii_case(accept::JSON) {
             true => self.json(body, field).await,
             false => body::read(self.caller.connection(), self.headers, body).await,
         }
     }
 
     pub fn wants_raw(&self) -> bool {
-        self.names_first(ACCEPT, RAW)
+        self.headers.contains_key(ACCEPT) && accept::prefers_raw(self.header(ACCEPT))
     }
 
-    fn names_first(&self, header: HeaderName, media_type: &str) -> bool {
-        let value = self.headers.get(header).map(|it| it.as_bytes());
-        let first = value.and_then(|it| it.split(|byte| matches!(byte, b';' | b',')).next());
-        first.is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(media_type.as_bytes()))
+    fn header(&self, name: HeaderName) -> &str {
+        self.headers
+            .get(name)
+            .and_then(|it| it.to_str().ok())
+            .unwrap_or_default()
     }
 
-    pub fn condition(&self) -> Result<Condition, ApiError> {
-        conditions::of_write(self.headers, self.query.parse("if_version")?)
+    /// Returns the condition of a write to a key, or to the item that it has under a range key.
+    pub async fn condition(
+        &self,
+        key: &[u8],
+        range_key: Option<&[u8]>,
+    ) -> Result<Condition, ApiError> {
+        let preconditions = Preconditions::of(self.headers);
+        match (self.query.parse("if_version")?, preconditions.condition()?) {
+            (Some(version), _) if preconditions.is_empty() => Ok(Condition::Version(version)),
+            (Some(_), _) => Err(conditions::several()),
+            (None, Some(condition)) => Ok(condition),
+            (None, None) => preconditions.pin(Box::pin(self.present_etag(key, range_key)).await?),
+        }
+    }
+
+    async fn present_etag(
+        &self,
+        key: &[u8],
+        range_key: Option<&[u8]>,
+    ) -> Result<Option<Etag>, ApiError> {
+        let Some(range_key) = range_key else {
+            let Some(Stored { value, .. }) = operations::get_key(&self.caller, key).await? else {
+                return Ok(None);
+            };
+            return Ok(Some(
+                body::convert(value.len(), move || Etag::of(&value)).await,
+            ));
+        };
+        Ok(operations::get_item(&self.caller, key, range_key)
+            .await?
+            .map(|it| it.etag))
     }
 
     /// Refuses a condition on a write that could not honor it.
     pub fn refuse_condition(&self) -> Result<(), ApiError> {
-        match self.condition()? {
-            Condition::Always => Ok(()),
-            _ => Err(ApiError::invalid(
+        match Preconditions::of(self.headers).is_empty() {
+            true => Ok(()),
+            false => Err(ApiError::invalid(
                 "If-Match and If-None-Match apply only to a single key or item.",
             )),
+        }
+    }
+
+    /// Reads a parameter that is true or false. Its name alone means true.
+    pub fn flag(&self, name: &str) -> Result<bool, ApiError> {
+        match self.query.get(name).as_deref() {
+            None | Some(b"false") => Ok(false),
+            Some(b"" | b"true") => Ok(true),
+            _ => Err(ApiError::invalid(format!(
+                "The parameter '{name}' must be true or false."
+            ))),
         }
     }
 
@@ -89,7 +136,7 @@ impl<'r> Call<'r> {
         Ok(self.positive("ttl")?.map(input::milliseconds))
     }
 
-    fn positive(&self, name: &str) -> Result<Option<NonZeroU32>, ApiError> {
+    pub fn positive(&self, name: &str) -> Result<Option<NonZeroU32>, ApiError> {
         self.query.parse(name).map_err(|_| {
             ApiError::invalid(format!(
                 "The parameter '{name}' must be a positive 32-bit integer."
@@ -98,21 +145,12 @@ impl<'r> Call<'r> {
     }
 
     pub fn selection(&self) -> Result<Selection<'_>, ApiError> {
-        let reverse = match self.query.get("reverse").as_deref() {
-            None | Some(b"false") => false,
-            Some(b"" | b"true") => true,
-            _ => {
-                return Err(ApiError::invalid(
-                    "The parameter 'reverse' must be true or false.",
-                ));
-            }
-        };
         Ok(Selection {
             partition_key: &self.route.name,
             prefix: self.query.get("prefix"),
             from: self.query.get("from"),
             to: self.query.get("to"),
-            reverse,
+            reverse: self.flag("reverse")?,
             limit: self.positive("limit")?.map(NonZeroU32::get),
         })
     }

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::call::Call;
 use super::input::{self, Bounded};
 use super::output;
+use crate::api::json::Encoding;
 use crate::api::operations::{self, Compute};
 use crate::api::{ApiError, ErrorKind, Response, response};
 
@@ -43,7 +44,7 @@ pub async fn read(call: Call<'_>) -> Result<Response, ApiError> {
 }
 
 /// Calls a function that may write.
-pub async fn write(call: Call<'_>, body: Incoming) -> Result<Response, ApiError> {
+pub async fn write(call: Call<'_>, body: &mut Incoming) -> Result<Response, ApiError> {
     call.refuse_condition()?;
     let function = name(&call)?;
     let arguments = call.json(body, parse_arguments).await?;
@@ -73,7 +74,9 @@ async fn compute(
     };
     let result = operations::compute(&call.caller, compute).await?;
     Ok(output::success(result.len(), |reply| {
-        reply.object("success", |success| success.json("result", &result));
+        reply.object("success", |success| {
+            success.value("result", Encoding::Verbatim, &result)
+        });
     }))
 }
 
@@ -95,7 +98,7 @@ pub async fn get(call: Call<'_>) -> Result<Response, ApiError> {
     }))
 }
 
-pub async fn post(call: Call<'_>, body: Incoming) -> Result<Response, ApiError> {
+pub async fn post(call: Call<'_>, body: &mut Incoming) -> Result<Response, ApiError> {
     call.refuse_condition()?;
     let Function { name, script } = call.json(body, |json| input::object(json)).await?;
     let mut names = others(&call, &name).await?;
@@ -120,5 +123,5 @@ async fn others(call: &Call<'_>, name: &str) -> Result<Vec<String>, ApiError> {
 }
 
 fn listing(names: &[String]) -> Response {
-    response::json(json!({ "functions": names }).to_string().into_bytes())
+    response::json_value(&json!({ "functions": names }))
 }

@@ -5,18 +5,20 @@ use std::num::NonZeroU32;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 
-use crate::api::{ApiError, body};
+use crate::api::{ApiError, json_body};
 
-/// Maximum number of operations in a batch, and of arguments of a function.
-const ELEMENTS_MAX: usize = 1000;
+/// Maximum number of operations in a batch, of keys in a request, and of arguments of a function.
+pub const ELEMENTS_MAX: usize = 1000;
 
 /// Parses an object. Serde alone would also fill a struct from an array.
 pub fn object<'b, T: Deserialize<'b>>(json: &'b [u8]) -> Result<T, ApiError> {
     match json.trim_ascii_start().first() {
-        Some(b'{') => body::json(json),
-        _ => Err(ApiError::invalid("A JSON object is expected.")),
+        Some(b'{') => json_body::parse(json),
+        _ => json_body::parse::<IgnoredAny>(json)
+            .and(Err(ApiError::invalid("A JSON object is expected."))),
     }
 }
 
@@ -41,6 +43,19 @@ pub fn required(
 ) -> Result<Bytes, ApiError> {
     optional(name, text, base64)?
         .ok_or_else(|| ApiError::invalid(format!("The field '{name}' is missing.")))
+}
+
+/// Parses the elements of the array in a field. An error names its element.
+pub fn each<T>(
+    name: &str,
+    elements: Bounded<&RawValue>,
+    parse: impl Fn(&RawValue) -> Result<T, ApiError>,
+) -> Result<Vec<T>, ApiError> {
+    let parse = |(index, json)| {
+        parse(json)
+            .map_err(|error| ApiError::invalid(format!("{name}[{index}]: {}", error.message)))
+    };
+    elements.0.into_iter().enumerate().map(parse).collect()
 }
 
 pub fn milliseconds(seconds: NonZeroU32) -> u64 {

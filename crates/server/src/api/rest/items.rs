@@ -1,16 +1,19 @@
 //! `/items`: single items and ranges.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use coterie_protocol::Version;
 use hyper::body::Incoming;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::call::{Call, RAW};
+use super::accept::RAW;
+use super::call::Call;
 use super::output::{self, Object};
 use super::{conditions, input};
+use crate::api::json::Encoding;
 use crate::api::operations::{self, Item, Page, Target};
-use crate::api::{ApiError, ErrorKind, Response, body, response};
+use crate::api::{ApiError, ErrorKind, Response, body, json_body, response};
 
 /// Approximate size of an item in JSON, without its keys and its message.
 const ITEM_BYTES: usize = 200;
@@ -26,6 +29,7 @@ struct Post {
     range_key: Option<String>,
     range_key_base64: Option<String>,
     message: Option<String>,
+    message_text: Option<String>,
     message_base64: Option<String>,
 }
 
@@ -33,6 +37,7 @@ struct Post {
 #[serde(deny_unknown_fields)]
 struct Put {
     message: Option<String>,
+    message_text: Option<String>,
     message_base64: Option<String>,
 }
 
@@ -42,13 +47,30 @@ pub fn parse_item(json: &[u8]) -> Result<[Bytes; 3], ApiError> {
     Ok([
         input::required("partition_key", it.partition_key, it.partition_key_base64)?,
         input::optional("range_key", it.range_key, it.range_key_base64)?.unwrap_or_default(),
-        input::required("message", it.message, it.message_base64)?,
+        message(it.message, it.message_text, it.message_base64)?,
     ])
 }
 
 pub fn parse_message(json: &[u8]) -> Result<Bytes, ApiError> {
     let put: Put = input::object(json)?;
-    input::required("message", put.message, put.message_base64)
+    message(put.message, put.message_text, put.message_base64)
+}
+
+/// Returns the message of a request. `message` alone is text. Beside another field it comes from a reply, where it is base64.
+pub fn message(
+    message: Option<String>,
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Bytes, ApiError> {
+    match (message, input::optional("message", text, base64)?) {
+        (message, None) => input::required("message", message, None),
+        (Some(echo), Some(bytes)) if echo != BASE64_STANDARD.encode(&bytes) => {
+            Err(ApiError::invalid(
+                "The field 'message' differs from 'message_text' or 'message_base64'. Give one, but not both.",
+            ))
+        }
+        (_, Some(bytes)) => Ok(bytes),
+    }
 }
 
 pub async fn get(call: Call<'_>) -> Result<Response, ApiError> {
@@ -67,26 +89,26 @@ pub async fn get(call: Call<'_>) -> Result<Response, ApiError> {
     conditions::of_read(call.headers, etag, response)
 }
 
-pub async fn post(call: Call<'_>, body: Incoming) -> Result<Response, ApiError> {
+pub async fn post(call: Call<'_>, body: &mut Incoming) -> Result<Response, ApiError> {
     let [partition_key, range_key, message] = call.json(body, parse_item).await?;
     store(&call, &partition_key, &range_key, message).await
 }
 
-pub async fn put(call: Call<'_>, body: Incoming) -> Result<Response, ApiError> {
+pub async fn put(call: Call<'_>, body: &mut Incoming) -> Result<Response, ApiError> {
     let message = call.value(body, parse_message).await?;
     store(&call, &call.route.name, &call.route.range_key, message).await
 }
 
 async fn store(
     call: &Call<'_>,
-    partition_key: &[u8],
+    partition_key: &Bytes,
     range_key: &[u8],
     message: Bytes,
 ) -> Result<Response, ApiError> {
     let target = Target {
         partition_key,
         range_key,
-        condition: call.condition()?,
+        condition: call.condition(partition_key, Some(range_key)).await?,
     };
     let item = operations::put_item(&call.caller, target, message, call.ttl_ms()?).await?;
     let etag = item.etag;
@@ -95,16 +117,17 @@ async fn store(
 }
 
 pub async fn delete(call: Call<'_>) -> Result<Response, ApiError> {
+    let (partition_key, range_key) = (&call.route.name, &call.route.range_key);
     let target = Target {
-        partition_key: &call.route.name,
-        range_key: &call.route.range_key,
-        condition: call.condition()?,
+        partition_key,
+        range_key,
+        condition: call.condition(partition_key, Some(range_key)).await?,
     };
     let existed = operations::delete_item(&call.caller, target).await?;
-    let deleted = existed.then_some(target);
+    let deleted = existed.then_some(());
     Ok(output::success(0, |reply| {
-        reply.objects("success", deleted.as_slice(), |out, it| {
-            write_keys(out, it.partition_key, it.range_key);
+        reply.objects("success", deleted.as_slice(), |out, ()| {
+            write_keys(out, partition_key, range_key);
             out.text("status", "Deleted");
         });
     }))
@@ -119,11 +142,11 @@ pub async fn range(call: Call<'_>) -> Result<Response, ApiError> {
     Ok(show(&call.route.name, items, cursor).await)
 }
 
-async fn show(partition_key: &[u8], items: Vec<Item>, cursor: Option<String>) -> Response {
-    let partition_key = partition_key.to_vec();
+async fn show(partition_key: &Bytes, items: Vec<Item>, cursor: Option<String>) -> Response {
+    let partition_key = partition_key.clone();
     let own: usize = items
         .iter()
-        .map(|it| it.range_key.len() + 2 * it.value.len())
+        .map(|it| it.range_key.len() + 3 * it.value.len())
         .sum();
     let size = own + items.len() * (ITEM_BYTES + partition_key.len());
     let render = move || {
@@ -139,23 +162,27 @@ async fn show(partition_key: &[u8], items: Vec<Item>, cursor: Option<String>) ->
     body::convert(size, render).await
 }
 
-fn write_keys(out: &mut Object<'_>, partition_key: &[u8], range_key: &[u8]) {
+fn write_keys(out: &mut Object<'_>, partition_key: &Bytes, range_key: &Bytes) {
     out.bytes("partition_key", partition_key);
-    match range_key {
-        [] => out.json("range_key", b"null"),
+    match range_key[..] {
+        [] => out.null("range_key"),
         _ => out.bytes("range_key", range_key),
     }
 }
 
-fn write_item(out: &mut Object<'_>, partition_key: &[u8], item: &Item) {
+fn write_item(out: &mut Object<'_>, partition_key: &Bytes, item: &Item) {
     write_keys(out, partition_key, &item.range_key);
-    out.base64("message", &item.value);
-    // The parser doesn't check the encoding of strings that it skips.
-    if str::from_utf8(&item.value).is_ok() && body::json::<IgnoredAny>(&item.value).is_ok() {
-        out.json("value", &item.value);
+    out.value("message", Encoding::Base64, &item.value);
+    if str::from_utf8(&item.value).is_err() {
+        out.value("message_base64", Encoding::Base64, &item.value);
+    } else {
+        out.value("message_text", Encoding::Text, &item.value);
+        if json_body::parse::<IgnoredAny>(&item.value).is_ok() {
+            out.value("value", Encoding::Verbatim, &item.value);
+        }
     }
     out.text("status", "Active");
-    out.bytes("etag", &item.etag.digits());
+    out.text("etag", &item.etag.to_string());
     // JavaScript would round a number of this size.
     out.text("version", itoa::Buffer::new().format(item.version));
     out.object("hlc", |hlc| {

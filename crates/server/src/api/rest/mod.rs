@@ -1,5 +1,6 @@
 //! Keys, items, functions and statistics over HTTP and JSON, as `openapi.json` describes them.
 
+mod accept;
 mod batch;
 mod call;
 mod conditions;
@@ -7,6 +8,7 @@ mod functions;
 mod input;
 mod items;
 mod keys;
+mod many_keys;
 mod output;
 mod route;
 mod statistics;
@@ -16,7 +18,10 @@ mod watch;
 
 use std::sync::Arc;
 
-use crate::api::{ApiError, Connection, Request, Response, response};
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+
+use crate::api::{ApiError, Connection, Response, credentials, response};
 use call::Call;
 pub use route::serves;
 use route::{Endpoint, Route};
@@ -24,16 +29,26 @@ use route::{Endpoint, Route};
 const OPENAPI: &str = include_str!("openapi.json");
 
 /// Answers a request for a path that this module [`serves`].
-pub async fn answer(connection: &Arc<Connection>, request: Request) -> Result<Response, ApiError> {
-    let (head, body) = request.into_parts();
+pub async fn answer(
+    connection: &Arc<Connection>,
+    head: &mut Parts,
+    body: &mut Incoming,
+) -> Result<Response, ApiError> {
     let route = Route::of(&head.method, &head.uri)?;
     let endpoint = route.endpoint;
-    let call = || Call::authenticate(connection, &head, route);
+    if endpoint == Endpoint::Watch {
+        credentials::adopt_token(head)?;
+    }
+    let head = &*head;
+    let call = || Call::authenticate(connection, head, route);
     // Boxes keep this future as small as plain keys need it.
     match endpoint {
         Endpoint::GetKey => keys::get(call()?).await,
         Endpoint::PutKey => keys::put(call()?, body).await,
         Endpoint::DeleteKey => Box::pin(keys::delete(call()?)).await,
+        Endpoint::ListKeys => Box::pin(many_keys::list(call()?)).await,
+        Endpoint::ReadKeys => Box::pin(many_keys::read(call()?, body)).await,
+        Endpoint::WriteKeys => Box::pin(many_keys::write(call()?, body)).await,
         Endpoint::GetItem => Box::pin(items::get(call()?)).await,
         Endpoint::PostItem => Box::pin(items::post(call()?, body)).await,
         Endpoint::PutItem => Box::pin(items::put(call()?, body)).await,
@@ -50,6 +65,6 @@ pub async fn answer(connection: &Arc<Connection>, request: Request) -> Result<Re
         Endpoint::AdminStatistics => Box::pin(statistics::admin(call()?)).await,
         Endpoint::Watch => Box::pin(watch::get(call()?)).await,
         Endpoint::Health => Ok(statistics::health(connection)),
-        Endpoint::Description => Ok(response::typed("application/json", OPENAPI)),
+        Endpoint::Description => Ok(response::typed(accept::JSON, OPENAPI)),
     }
 }

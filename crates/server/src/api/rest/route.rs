@@ -2,16 +2,21 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use hyper::{Method, Uri};
 
 use crate::api::query::{Query, segment};
 use crate::api::{ApiError, ErrorKind};
+use Endpoint::*;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Endpoint {
     GetKey,
     PutKey,
     DeleteKey,
+    ListKeys,
+    ReadKeys,
+    WriteKeys,
     GetItem,
     PostItem,
     PutItem,
@@ -37,9 +42,10 @@ const COMMON: &str = "db read write";
 impl Endpoint {
     /// Returns the names of the query parameters.
     pub fn parameters(self) -> impl Iterator<Item = &'static str> {
-        use Endpoint::*;
         let names = match self {
-            GetKey | GetItem | Batch => ["", COMMON],
+            GetKey | ReadKeys => ["expiry", COMMON],
+            ListKeys => ["prefix count cursor", COMMON],
+            GetItem | Batch | WriteKeys => ["", COMMON],
             PutKey => ["ttl context", COMMON],
             DeleteKey => ["context", COMMON],
             PostItem | PutItem => ["ttl if_version", COMMON],
@@ -47,7 +53,7 @@ impl Endpoint {
             Range => ["prefix from to reverse limit cursor", COMMON],
             ReadingCall => ["fn arg prefix from to reverse limit", COMMON],
             WritingCall => ["fn prefix from to reverse limit", COMMON],
-            Watch => ["key prefix cursor db", ""],
+            Watch => ["key prefix cursor db _token", ""],
             ClusterStatistics | AdminStatistics => ["db", ""],
             Functions | PostFunction | GetFunction | DeleteFunction | Health | Description => {
                 ["", ""]
@@ -56,12 +62,14 @@ impl Endpoint {
         names.into_iter().flat_map(str::split_ascii_whitespace)
     }
 
-    fn check(self, query: Query<'_>) -> Result<(), ApiError> {
+    /// `keys` are the parameters that stand for the variable parts of a path.
+    fn check(self, query: Query<'_>, keys: &[&'static str]) -> Result<(), ApiError> {
+        let parameters = || keys.iter().copied().chain(self.parameters());
         let mut seen = 0_u32;
         for (name, _) in query.pairs() {
             let name = String::from_utf8_lossy(&name);
-            let Some(index) = self.parameters().position(|it| it == name) else {
-                let known = Vec::from_iter(self.parameters()).join(", ");
+            let Some(index) = parameters().position(|it| it == name) else {
+                let known = Vec::from_iter(parameters()).join(", ");
                 let known = if known.is_empty() { "none" } else { &known };
                 let message =
                     format!("Unknown parameter '{name:.64}'. This request takes {known}.");
@@ -77,16 +85,34 @@ impl Endpoint {
     }
 }
 
-/// An endpoint, with the decoded parts of its path. Those that it lacks are empty.
-pub struct Route<'u> {
+/// An endpoint, with the decoded names from its path or its query. Those that it lacks are empty.
+pub struct Route {
     pub endpoint: Endpoint,
     /// The key, the partition key or the name of the function.
-    pub name: Cow<'u, [u8]>,
-    pub range_key: Cow<'u, [u8]>,
+    pub name: Bytes,
+    pub range_key: Bytes,
 }
 
 /// The methods of a path as the `Allow` header lists them, and their endpoints in the same order.
 type Methods = (&'static str, &'static [Endpoint]);
+
+const KEY: Methods = (
+    "GET, PUT, DELETE, HEAD",
+    &[GetKey, PutKey, DeleteKey, GetKey],
+);
+const ITEM: Methods = (
+    "GET, PUT, DELETE, HEAD",
+    &[GetItem, PutItem, DeleteItem, GetItem],
+);
+const PARTITION: Methods = (
+    "GET, PUT, DELETE, POST, HEAD",
+    &[Range, PutItem, DeleteItem, WritingCall, Range],
+);
+const FUNCTION: Methods = (
+    "GET, DELETE, HEAD",
+    &[GetFunction, DeleteFunction, GetFunction],
+);
+const RANGE: Methods = ("GET, POST, HEAD", &[Range, WritingCall, Range]);
 
 /// Returns whether a path belongs to this API. No command has one of these names.
 pub fn serves(path: &str) -> bool {
@@ -96,9 +122,10 @@ pub fn serves(path: &str) -> bool {
     )
 }
 
-impl<'u> Route<'u> {
-    pub fn of(method: &Method, uri: &'u Uri) -> Result<Self, ApiError> {
-        let Some(((allowed, endpoints), name, range_key)) = resolve(uri.path()) else {
+impl Route {
+    pub fn of(method: &Method, uri: &Uri) -> Result<Self, ApiError> {
+        let query = Query::of(uri);
+        let Some(((allowed, endpoints), names)) = resolve(uri.path()) else {
             let message = "There is no such route. /openapi.json lists them.";
             return Err(ApiError::new(ErrorKind::NotFound, message));
         };
@@ -108,52 +135,64 @@ impl<'u> Route<'u> {
             let message = format!("This route allows {allowed}.");
             return Err(ApiError::new(ErrorKind::Method(allowed), message));
         };
-        let query = Query::of(uri);
         let endpoint = match endpoint {
             Endpoint::Range if query.get("fn").is_some() => Endpoint::ReadingCall,
             other => other,
         };
-        endpoint.check(query)?;
+        let owned = |name: Cow<'_, [u8]>| Bytes::from(name.into_owned());
+        let [name, range_key] = match names {
+            Names::Path(parts) => {
+                endpoint.check(query, &[])?;
+                parts.map(|it| owned(segment(it)))
+            }
+            Names::Query(keys) => {
+                endpoint.check(query, keys)?;
+                let missing =
+                    || ApiError::invalid(format!("The parameter '{}' is missing.", keys[0]));
+                let name = query.get(keys[0]).ok_or_else(missing)?;
+                [
+                    name,
+                    keys.get(1).and_then(|it| query.get(it)).unwrap_or_default(),
+                ]
+                .map(owned)
+            }
+        };
         Ok(Route {
             endpoint,
-            name: segment(name),
-            range_key: segment(range_key),
+            name,
+            range_key,
         })
     }
 }
 
+/// Where a request has its name and its range key.
+enum Names<'u> {
+    Path([&'u str; 2]),
+    /// In these parameters. Clients remove the segments `.` and `..` from a path, even if they are percent-encoded.
+    Query(&'static [&'static str]),
+}
+
 /// Splits a path. Its last variable part may contain slashes.
-fn resolve(path: &str) -> Option<(Methods, &str, &str)> {
-    use Endpoint::*;
-    const KEY: Methods = (
-        "GET, PUT, DELETE, HEAD",
-        &[GetKey, PutKey, DeleteKey, GetKey],
-    );
-    const ITEM: Methods = (
-        "GET, PUT, DELETE, HEAD",
-        &[GetItem, PutItem, DeleteItem, GetItem],
-    );
-    const PARTITION: Methods = (
-        "GET, PUT, DELETE, POST, HEAD",
-        &[Range, PutItem, DeleteItem, WritingCall, Range],
-    );
-    const FUNCTION: Methods = (
-        "GET, DELETE, HEAD",
-        &[GetFunction, DeleteFunction, GetFunction],
-    );
+fn resolve(path: &str) -> Option<(Methods, Names<'_>)> {
     if let Some(key) = path.strip_prefix("/api/v1/kv/") {
-        return Some((KEY, key, ""));
+        return Some((KEY, Names::Path([key, ""])));
     }
     if let Some(keys) = path.strip_prefix("/items/") {
         return Some(match keys.split_once('/') {
-            Some((partition_key, range_key)) => (ITEM, partition_key, range_key),
-            None => (PARTITION, keys, ""),
+            Some((partition_key, range_key)) => (ITEM, Names::Path([partition_key, range_key])),
+            None => (PARTITION, Names::Path([keys, ""])),
         });
     }
     if let Some(name) = path.strip_prefix("/functions/") {
-        return Some((FUNCTION, name, ""));
+        return Some((FUNCTION, Names::Path([name, ""])));
     }
     let methods: Methods = match path {
+        "/api/v1/kv" => return Some((KEY, Names::Query(&["key"]))),
+        "/api/v1/item" => return Some((ITEM, Names::Query(&["partition_key", "range_key"]))),
+        "/api/v1/items" => return Some((RANGE, Names::Query(&["partition_key"]))),
+        "/api/v1/keys" => ("GET, HEAD", &[ListKeys; 2]),
+        "/api/v1/keys/read" => ("POST", &[ReadKeys]),
+        "/api/v1/keys/write" => ("POST", &[WriteKeys]),
         "/items" => ("POST", &[PostItem]),
         "/batch" => ("POST", &[Batch]),
         "/functions" => ("GET, POST, HEAD", &[Functions, PostFunction, Functions]),
@@ -164,5 +203,5 @@ fn resolve(path: &str) -> Option<(Methods, &str, &str)> {
         "/openapi.json" => ("GET, HEAD", &[Description; 2]),
         _ => return None,
     };
-    Some((methods, "", ""))
+    Some((methods, Names::Path([""; 2])))
 }

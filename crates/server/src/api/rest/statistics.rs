@@ -16,14 +16,10 @@ use crate::node::leads::leads;
 use crate::node::{Node, Phase};
 use crate::topology::{Policy, Quorum};
 
-fn show(value: &Value) -> Response {
-    response::json(value.to_string().into_bytes())
-}
-
 pub fn health(connection: &Connection) -> Response {
     let view = ClusterView::of(&connection.node);
     let reasons = obstacles(&connection.node, &view);
-    let mut response = show(&json!({
+    let mut response = response::json_value(&json!({
         "healthy": reasons.is_empty(),
         "reasons": reasons,
         "node_id": view.own.to_string(),
@@ -37,12 +33,12 @@ pub fn health(connection: &Connection) -> Response {
 }
 
 pub async fn cluster(call: Call<'_>) -> Result<Response, ApiError> {
-    Ok(show(&of_node(&call.caller).await?))
+    Ok(response::json_value(&of_node(&call.caller).await?))
 }
 
 pub async fn admin(call: Call<'_>) -> Result<Response, ApiError> {
     let (statistics, node) = (of_node(&call.caller).await?, call.caller.node());
-    Ok(show(&json!({
+    Ok(response::json_value(&json!({
         "node_stats": statistics,
         "server_info": {
             "version": env!("CARGO_PKG_VERSION"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use coterie_protocol::watch::{self, Event, EventType, Field, Page};
 use hyper::{Method, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use proptest::collection::vec;
@@ -11,7 +12,7 @@ use proptest::sample::select;
 use serde_json::Value;
 
 use super::route::{Endpoint, Route, serves};
-use super::{OPENAPI, batch, conditions, functions, items, keys, output};
+use super::{OPENAPI, batch, conditions, functions, items, keys, many_keys, output};
 use crate::api::operations::{Condition, Etag};
 use crate::api::{Body, ErrorKind};
 
@@ -25,10 +26,16 @@ fn the_description_has_the_methods_and_parameters_of_the_routes() {
     let description: Value = serde_json::from_str(OPENAPI).unwrap();
     let mut described = BTreeSet::new();
     for (path, methods) in description["paths"].as_object().unwrap() {
-        let path = path.replace(['{', '}'], "");
-        assert!(serves(&path), "{path}");
+        let keys = match path.as_str() {
+            "/api/v1/kv" => &["key"][..],
+            "/api/v1/item" => &["partition_key", "range_key"],
+            "/api/v1/items" => &["partition_key"],
+            _ => &[],
+        };
+        let path = format!("{}?{}", path.replace(['{', '}'], ""), keys.join("&"));
+        assert!(serves(path.split('?').next().unwrap()), "{path}");
         for method in ["get", "put", "post", "delete", "patch"] {
-            let found = ["", "?fn=f"].map(|query| endpoint(method, &format!("{path}{query}")));
+            let found = ["", "&fn=f"].map(|query| endpoint(method, &format!("{path}{query}")));
             assert_eq!(
                 found[0].is_some(),
                 methods[method].is_object(),
@@ -50,6 +57,7 @@ fn the_description_has_the_methods_and_parameters_of_the_routes() {
                 );
             }
             let taken = found.into_iter().flatten().flat_map(Endpoint::parameters);
+            let taken = taken.chain(keys.iter().copied().filter(|_| found[0].is_some()));
             assert_eq!(names, BTreeSet::from_iter(taken), "{method} {path}");
             described.extend(found.into_iter().flatten().map(|it| it as usize));
         }
@@ -62,6 +70,8 @@ const BODIES: &[&str] = &[
     r#"{"message_base64":"/wA="}"#,
     r#"{"partition_key":"p","range_key_base64":"/w==","message":"m"}"#,
     r#"{"args":["a","b"]}"#,
+    r#"{"keys":[{"key":"a"},{"key_base64":"/w=="}]}"#,
+    r#"{"keys":[{"key":"a","value":"b","ttl":1}]}"#,
     r#"{"operations":[{"op":"put","partition_key":"p","message":"m","ttl":4294967295,"if_version":"7"}]}"#,
     r#"{"operations":[{"op":"check","partition_key":"p","if_match":"\"0123456789abcdef\""}]}"#,
 ];
@@ -98,6 +108,8 @@ proptest! {
                 items::parse_item(&body).err(),
                 functions::parse_arguments(&body).err(),
                 batch::parse(&body).err(),
+                many_keys::parse_names(&body).err(),
+                many_keys::parse_entries(&body).err(),
             ];
             prop_assert!(errors.iter().flatten().all(|it| it.kind == ErrorKind::Invalid));
             match errors.iter().any(Option::is_none) {
@@ -126,6 +138,16 @@ proptest! {
             prop_assert_eq!(condition, Condition::Matches(etag));
             prop_assert_eq!(etag.to_string(), digits.to_lowercase());
         }
+    }
+
+    #[test]
+    fn an_event_is_written_as_it_is_serialized(bytes: Vec<u8>, text in "(?s).*", number: u64) {
+        let pairs = watch::Value::Pairs(vec![text.clone().into(), bytes.clone()]);
+        let event = Event::new(EventType::Set).with_bytes(Field::Key, text).with_bytes(Field::Value, bytes);
+        let events = vec![event.with_number(Field::Time, Some(number)).with(Field::Fields, pairs); 2];
+        let expected = format!("id: c\ndata: {}\n\n", serde_json::to_string(&events).unwrap());
+        let written = super::watch::encode(Ok(Page::new("c".to_owned(), events)));
+        prop_assert_eq!(Vec::from_iter(written).concat(), expected.into_bytes());
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! Turns RESP2 replies into Upstash's JSON.
 
+use bytes::Bytes;
 use coterie_protocol::frame::{Token, next_token};
 use hyper::HeaderMap;
 use hyper::header::HeaderName;
 use smallvec::SmallVec;
 
-use crate::api::response::{self, write_base64, write_string};
-use crate::api::{ApiError, Response};
+use crate::api::json::{CHUNK_BYTES, Encoding, Json};
+use crate::api::{ApiError, Response, response};
 
 static ENCODING: HeaderName = HeaderName::from_static("upstash-encoding");
 static FORMAT: HeaderName = HeaderName::from_static("upstash-response-format");
@@ -36,82 +37,129 @@ impl Format {
 
     /// Answers with the reply of one command.
     pub fn single(self, reply: Vec<u8>) -> Response {
-        self.respond(reply, Format::write_outcome)
+        self.respond(reply.into(), [b"", b""])
     }
 
     /// Answers with consecutive replies.
     pub fn pipeline(self, replies: Vec<u8>) -> Response {
-        self.respond(replies, Format::write_outcomes)
+        self.respond(replies.into(), [b"[", b"]"])
     }
 
-    /// Answers with the elements of the reply of `EXEC`.
+    /// Answers with the elements of the reply of `EXEC`. As at Upstash, that is always JSON.
     pub fn transaction(self, reply: Vec<u8>) -> Response {
-        self.respond(reply, |format, out, rest| {
-            next_token(rest);
-            format.write_outcomes(out, rest);
-        })
-    }
-
-    fn respond(self, resp: Vec<u8>, write: fn(Format, &mut Vec<u8>, &mut &[u8])) -> Response {
-        if self == Format::Resp2 {
-            return response::typed("application/octet-stream", resp);
-        }
-        let mut out = Vec::with_capacity(resp.len() + 64);
-        write(self, &mut out, &mut &resp[..]);
-        response::json(out)
-    }
-
-    fn write_outcomes(self, out: &mut Vec<u8>, rest: &mut &[u8]) {
-        out.push(b'[');
-        while !rest.is_empty() {
-            self.write_outcome(out, rest);
-            out.extend((!rest.is_empty()).then_some(b','));
-        }
-        out.push(b']');
-    }
-
-    fn write_outcome(self, out: &mut Vec<u8>, rest: &mut &[u8]) {
-        let (opening, format) = match rest.first() {
-            Some(b'-') => (r#"{"error":"#, Format::Text),
-            _ => (r#"{"result":"#, self),
+        let reply = Bytes::from(reply);
+        let mut elements = &reply[..];
+        next_token(&mut elements);
+        let format = if self == Format::Resp2 {
+            Format::Text
+        } else {
+            self
         };
-        out.extend_from_slice(opening.as_bytes());
-        format.write_value(out, rest);
-        out.push(b'}');
+        format.respond(reply.slice_ref(elements), [b"[", b"]"])
     }
 
-    /// Converts one reply. It does not recurse, since scripts can nest replies deeply.
-    fn write_value(self, out: &mut Vec<u8>, rest: &mut &[u8]) {
-        // The number of elements that each open array still lacks.
-        let mut open = SmallVec::<[i64; 8]>::new();
-        while let Some(token) = next_token(rest) {
-            if token.kind == b'*' && token.number > 0 {
-                out.push(b'[');
-                open.push(token.number);
-                continue;
-            }
-            self.write_leaf(out, &token, open.is_empty());
-            while open.last() == Some(&1) {
-                open.pop();
-                out.push(b']');
-            }
-            let Some(lacking) = open.last_mut() else {
-                return;
-            };
-            *lacking -= 1;
-            out.push(b',');
+    fn respond(self, resp: Bytes, [opening, closing]: [&'static [u8]; 2]) -> Response {
+        let encoding = match self {
+            Format::Resp2 => return response::typed("application/octet-stream", resp),
+            Format::Text => Encoding::Text,
+            Format::Base64 => Encoding::Base64,
+        };
+        let (held_bytes, mut first) = (resp.len(), Json::with_capacity(resp.len() + 64));
+        let mut outcomes = Outcomes {
+            resp,
+            read: 0,
+            encoding,
+            open: SmallVec::new(),
+            closing,
+        };
+        first.put(opening);
+        outcomes.fill(&mut first);
+        match outcomes.is_done() {
+            true => response::json(first),
+            false => response::json_chunks(held_bytes, first.chain(outcomes.flatten())),
+        }
+    }
+}
+
+/// Converts replies a part at a time. It does not recurse, since scripts can nest replies deeply.
+struct Outcomes {
+    resp: Bytes,
+    /// The number of bytes that are converted.
+    read: usize,
+    encoding: Encoding,
+    /// The number of elements that each open array still lacks.
+    open: SmallVec<[i64; 8]>,
+    closing: &'static [u8],
+}
+
+impl Outcomes {
+    fn is_done(&self) -> bool {
+        self.read == self.resp.len()
+    }
+
+    fn fill(&mut self, out: &mut Json) {
+        while !self.is_done() && out.held_bytes() < CHUNK_BYTES {
+            self.convert_token(out);
+        }
+        if self.is_done() {
+            out.put(self.closing);
         }
     }
 
-    fn write_leaf(self, out: &mut Vec<u8>, token: &Token<'_>, is_whole_reply: bool) {
+    fn convert_token(&mut self, out: &mut Json) {
+        let mut rest = &self.resp[self.read..];
+        let token = next_token(&mut rest);
+        self.read = self.resp.len() - rest.len();
+        let Some(token) = token else {
+            return;
+        };
+        match (self.open.is_empty(), token.kind) {
+            (true, b'-') => out.put(br#"{"error":"#),
+            (true, _) => out.put(br#"{"result":"#),
+            (false, _) => {}
+        }
+        if token.kind == b'*' && token.number > 0 {
+            out.put(b"[");
+            return self.open.push(token.number);
+        }
+        self.write_leaf(out, &token);
+        while self.open.last() == Some(&1) {
+            self.open.pop();
+            out.put(b"]");
+        }
+        match self.open.last_mut() {
+            Some(lacking) => *lacking -= 1,
+            None => out.put(b"}"),
+        }
+        if !self.is_done() {
+            out.put(b",");
+        }
+    }
+
+    fn write_leaf(&self, out: &mut Json, token: &Token<'_>) {
+        let is_whole_reply = self.open.is_empty();
         match token.kind {
-            b'$' | b'*' if token.number < 0 => out.extend_from_slice(b"null"),
-            b'*' => out.extend_from_slice(b"[]"),
-            b':' => out.extend_from_slice(token.content),
+            b'$' | b'*' if token.number < 0 => out.put(b"null"),
+            b'*' => out.put(b"[]"),
+            b':' => out.put(token.content),
             // The JavaScript client decodes even this word inside an array.
-            b'+' if is_whole_reply && token.content == b"OK" => out.extend_from_slice(br#""OK""#),
-            _ if self == Format::Base64 => write_base64(out, token.content),
-            _ => write_string(out, &String::from_utf8_lossy(token.content)),
+            b'+' if is_whole_reply && token.content == b"OK" => out.put(br#""OK""#),
+            b'-' if is_whole_reply => {
+                out.value(Encoding::Text, &self.resp.slice_ref(token.content))
+            }
+            _ => out.value(self.encoding, &self.resp.slice_ref(token.content)),
         }
+    }
+}
+
+impl Iterator for Outcomes {
+    type Item = Json;
+
+    fn next(&mut self) -> Option<Json> {
+        (!self.is_done()).then(|| {
+            let mut part = Json::with_capacity(CHUNK_BYTES);
+            self.fill(&mut part);
+            part
+        })
     }
 }
