@@ -1,8 +1,10 @@
 //! Restores keep distributed transactions whole.
 
+use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
+use std::time::Duration;
+use std::{fs, thread};
 
 use coterie_harness::{Cluster, Link, Reply, Setup};
 
@@ -73,4 +75,44 @@ fn leaders_that_are_cut_at_different_moments_agree() {
     };
     assert!(value_after("restore").text().parse::<u64>().unwrap() >= 9);
     value_after(&format!("restore --until {until_ms}"));
+}
+
+#[test]
+fn a_backup_during_the_death_of_a_leader_splits_no_transaction() {
+    let (mut cluster, backup, is_over) = (sharded(), Backup::new(), AtomicBool::new(false));
+    let (mut client, port) = (cluster.client(0), cluster.address(0).port());
+    let count = thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let numbers = (0..20_000).take_while(|_| !is_over.load(Relaxed));
+            numbers
+                .map(|it| client.run(&format!("MSET debit{it} 1 credit{it} 1")))
+                .count()
+        });
+        let mut running = backup
+            .command("backup", port)
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        // By the first file, the backup has taken the node for a leader.
+        let has_begun = || {
+            fs::read_dir(backup.path("coterie-unfinished")).is_ok_and(|mut it| it.next().is_some())
+        };
+        while !has_begun() && running.try_wait().unwrap().is_none() {
+            thread::sleep(Duration::from_millis(1));
+        }
+        cluster.kill(2);
+        let status = running.wait().unwrap();
+        is_over.store(true, Relaxed);
+        assert!(status.success());
+        writer.join().unwrap()
+    });
+    let restored = backup.restored("restore");
+    let mut copy = restored.connect();
+    for number in 0..count {
+        assert_ne!(
+            copy.run(&format!("EXISTS debit{number} credit{number}")),
+            Reply::Integer(1),
+            "{number}"
+        );
+    }
 }

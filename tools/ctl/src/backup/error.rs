@@ -41,6 +41,10 @@ pub enum BackupError {
     Newer { path: PathBuf, format: u64 },
     #[error("the backup does not cover {asked}; it covers {ranges}")]
     OutOfRange { asked: String, ranges: String },
+    #[error(
+        "the backup has only part of a transaction across partitions at that time. Choose a later time"
+    )]
+    SplitTransaction,
     #[error("partition {partition} has no reachable leader; the last error was: {reason}")]
     Unavailable { partition: u16, reason: String },
     #[error(

@@ -1,9 +1,10 @@
 //! Adds a generation to a backup, from a cluster that goes on changing.
 //!
 //! A round asks each leader for its partitions: first the log since the generation before, then bases for those that it does
-//! not complete, and at last the log up to a cut. Partitions whose leader fails or changes are left to the next round.
+//! not complete, and at last the log up to a cut. Only a round that cuts all partitions counts, since cuts from
+//! different rounds could split a transaction. If a leader fails or changes, the next round goes on with the other histories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -17,7 +18,7 @@ use super::generation::{FORMAT, FUNCTIONS, Generation, Manifest, Part, USERS};
 use super::log::{Bookmark, Bookmarks, Cursor};
 use super::nodes::{Cluster, Node, PAUSE, ask_topology, bytes_of};
 use super::policies::{self, Policy};
-use super::source::Source;
+use super::source::{Source, Unfinished};
 use super::{files, times, users};
 use crate::client::{Client, ClientError, Target};
 use crate::cluster::progress::Progress;
@@ -93,12 +94,6 @@ fn add_generation(
         new.manifest.previous = None;
     }
     new.finish(backup)?;
-    if new.manifest.may_split_transactions {
-        eprintln!(
-            "A leader changed during the backup, so this generation may have only part of a transaction across \
-             partitions. Run the backup again to add one that doesn't."
-        );
-    }
     Ok(new)
 }
 
@@ -183,15 +178,14 @@ struct Run<'a> {
     generation: u32,
     /// By partition: the history that may go on.
     before: Vec<Option<Part>>,
-    /// By partition: the history that is complete.
-    parts: Vec<Option<Part>>,
+    /// The finished histories, by partition.
+    parts: BTreeMap<u16, Part>,
     metadata: Option<Metadata>,
     /// A node that is away keeps its bookmark of an earlier generation.
     bookmarks: Bookmarks,
     /// The cursors from before all cuts, by the runs of the nodes.
     cursors: BTreeMap<String, Vec<Cursor>>,
     beyond: Vec<TransactionRecord>,
-    may_split_transactions: bool,
     progress: Progress,
 }
 
@@ -214,12 +208,11 @@ impl<'a> Run<'a> {
             before: (0..count)
                 .map(|id| before.map(|parts| parts[id].clone()))
                 .collect(),
-            parts: vec![None; count],
+            parts: BTreeMap::new(),
             metadata: None,
             bookmarks: bookmarks.unwrap_or_default(),
             cursors: BTreeMap::new(),
             beyond: Vec::new(),
-            may_split_transactions: false,
             progress: Progress::of("partitions fetched"),
         }
     }
@@ -280,14 +273,14 @@ impl<'a> Run<'a> {
             generation: self.generation,
             previous,
             functions: files::write(self.folder.join(FUNCTIONS), &metadata.functions)?,
-            parts: self.parts.into_iter().flatten().collect(),
+            parts: self.parts.into_values().collect(),
             users,
             policies: metadata.policies,
             was_single: metadata.is_single,
             cluster: Some(self.cluster.topology.cluster),
             bookmarks: self.bookmarks,
             beyond: self.beyond,
-            may_split_transactions: self.may_split_transactions,
+            may_split_transactions: false,
         };
         Ok(Generation {
             path: self.folder.to_owned(),
@@ -297,45 +290,67 @@ impl<'a> Run<'a> {
     }
 
     fn fetch_all(&mut self) -> Result<(), BackupError> {
+        let (mut unfinished, mut once_cut) = (Unfinished::default(), BTreeSet::new());
         loop {
-            let mut sources = self.sources()?;
-            let before = self.before.clone();
-            self.with_each(&mut sources, |source| source.go_on_from(&before))?;
-            self.take_bases(&mut sources)?;
-            let mut parts = Vec::new();
-            self.with_each(&mut sources, |source| {
-                parts.extend(source.cut()?);
-                Ok(())
-            })?;
-            self.may_split_transactions =
-                parts.len() < self.parts.len() || !self.look_beyond(&mut sources)?;
-            for (id, part) in parts {
-                self.parts[usize::from(id)] = Some(part);
-                self.cluster.note_progress();
+            let mut sources = self.cut_all(std::mem::take(&mut unfinished))?;
+            let missing = |sources: &[Source<'_>]| {
+                (0..self.cluster.partitions.count())
+                    .find(|id| !sources.iter().any(|it| it.has(*id)))
+            };
+            let missing = match missing(&sources) {
+                None => self.look_beyond(&mut sources)?,
+                missing => missing,
+            };
+            let Some(missing) = missing else {
+                for source in sources {
+                    self.parts.extend(source.finish()?);
+                }
+                return Ok(());
+            };
+            for source in sources {
+                for id in source.partitions.iter().filter(|id| source.has(**id)) {
+                    if once_cut.insert(*id) {
+                        self.cluster.note_progress();
+                    }
+                }
+                source.postpone(&mut unfinished);
             }
-            match self.parts.iter().position(Option::is_none) {
-                Some(missing) => self.cluster.wait_for(missing as u16)?,
-                None => return Ok(()),
-            }
+            self.cluster.wait_for(missing)?;
         }
     }
 
-    /// Notes what else the changes before the cuts may depend on. Returns whether all leaders could tell.
-    fn look_beyond(&mut self, sources: &mut Vec<Source<'a>>) -> Result<bool, BackupError> {
-        // The last one was cut after all others.
-        sources.pop();
-        let (mut records, mut missing) = (Vec::new(), sources.len());
-        self.with_each(sources, |source| {
-            missing -= usize::from(source.look_beyond(&mut records)?);
-            Ok(())
-        })?;
-        self.beyond = records;
-        Ok(missing == 0)
+    /// Makes a round. Returns the leaders that have lasted through it.
+    fn cut_all(&mut self, mut unfinished: Unfinished) -> Result<Vec<Source<'a>>, BackupError> {
+        let (mut sources, before) = (self.sources()?, self.before.clone());
+        sources.iter_mut().for_each(|it| it.resume(&mut unfinished));
+        // The others' files are about to be written anew.
+        drop(unfinished);
+        self.with_each(&mut sources, |source| source.go_on_from(&before))?;
+        self.take_bases(&mut sources)?;
+        self.with_each(&mut sources, Source::cut)?;
+        Ok(sources)
     }
 
-    /// Returns the leaders of the partitions that are not complete, and notes the metadata and the cursors.
+    /// Notes what else the changes before the cuts may depend on. Returns a partition whose leader can't tell, if there is one.
+    fn look_beyond(&mut self, sources: &mut Vec<Source<'a>>) -> Result<Option<u16>, BackupError> {
+        // The last one was cut after all others.
+        let last = sources.pop();
+        let mut unsure = BTreeSet::from_iter(sources.iter().map(|it| it.partitions[0]));
+        let mut records = Vec::new();
+        self.with_each(sources, |source| {
+            if source.look_beyond(&mut records)? {
+                unsure.remove(&source.partitions[0]);
+            }
+            Ok(())
+        })?;
+        sources.extend(last);
+        self.beyond = records;
+        Ok(unsure.pop_first())
+    }
+
+    /// Returns the leaders of the partitions, and notes the metadata and the cursors.
     fn sources(&mut self) -> Result<Vec<Source<'a>>, BackupError> {
-        let mut is_open: Vec<bool> = self.parts.iter().map(Option::is_none).collect();
+        let mut is_open = vec![true; self.before.len()];
         let mut sources = Vec::new();
         for mut node in self.cluster.nodes() {
             if node.state.is_restoring {
@@ -374,9 +389,7 @@ impl<'a> Run<'a> {
             Err(ClientError::Refused(_)) => return Ok(Vec::new()),
             cursors => cursors?,
         };
-        if self.parts.iter().all(Option::is_none) {
-            self.cursors.insert(node.state.run.clone(), cursors.clone());
-        }
+        self.cursors.insert(node.state.run.clone(), cursors.clone());
         Ok(cursors)
     }
 
@@ -385,7 +398,7 @@ impl<'a> Run<'a> {
             let ids = source.partitions.iter().copied();
             ids.filter(|id| !source.has(*id)).collect()
         };
-        let (generation, count) = (self.generation, self.parts.len());
+        let (generation, count) = (self.generation, self.before.len());
         loop {
             let left: usize = sources.iter().map(|it| lacking(it).len()).sum();
             self.progress.show_steps(count - left, count);

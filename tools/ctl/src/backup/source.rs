@@ -38,6 +38,17 @@ impl BasePart {
     }
 }
 
+/// The histories that a round has cut in vain, by partition, each with the run of its node. The next round goes on with them.
+#[derive(Default)]
+pub struct Unfinished(BTreeMap<u16, (String, Draft)>);
+
+/// The moment at which a node's histories end.
+struct Cut {
+    until_ms: u64,
+    /// The partitions of which some replicas were not heard, in ascending order.
+    unheard: Vec<u16>,
+}
+
 /// A history that is being fetched.
 struct Draft {
     spool: Spool,
@@ -63,6 +74,7 @@ pub struct Source<'a> {
     goal: Option<u64>,
     /// The base of which some parts have been fetched, and the changes since it began.
     base: Option<(Spool, Pending<'a>)>,
+    cut: Option<Cut>,
 }
 
 impl<'a> Source<'a> {
@@ -79,6 +91,30 @@ impl<'a> Source<'a> {
             caught_up: Instant::now(),
             goal: None,
             base: None,
+            cut: None,
+        }
+    }
+
+    /// Takes those of the last round's histories that its log can go on with.
+    pub fn resume(&mut self, unfinished: &mut Unfinished) {
+        let state = &self.node.state;
+        for id in &self.partitions {
+            let is_kept =
+                |(run, draft): &(String, Draft)| *run == state.run && draft.after >= state.oldest;
+            if let Some((_, draft)) = unfinished.0.remove(id).filter(is_kept) {
+                self.position = self.position.min(draft.after);
+                self.drafts.insert(*id, draft);
+            }
+        }
+    }
+
+    /// Leaves its histories to the next round.
+    pub fn postpone(self, unfinished: &mut Unfinished) {
+        for (id, mut draft) in self.drafts {
+            draft.after = draft.after.max(self.position);
+            unfinished
+                .0
+                .insert(id, (self.node.state.run.clone(), draft));
         }
     }
 
@@ -87,7 +123,9 @@ impl<'a> Source<'a> {
         let state = &self.node.state;
         let is_kept = |part: &&Part| part.run == state.run && part.end >= state.oldest;
         for &id in &self.partitions {
-            if let Some(part) = before[usize::from(id)].as_ref().filter(is_kept) {
+            if let Some(part) = before[usize::from(id)].as_ref().filter(is_kept)
+                && !self.drafts.contains_key(&id)
+            {
                 let spool = Spool::compressed(file_of(self.folder, id.into()))?;
                 let draft = Draft {
                     spool,
@@ -214,22 +252,28 @@ impl<'a> Source<'a> {
         Ok(has_more)
     }
 
-    /// Ends the histories at the present. Returns those that the node vouches for, without their keys and digests.
-    pub fn cut(&mut self) -> Result<Vec<(u16, Part)>, BackupError> {
-        let (until_ms, end, sure, unheard) = ask(&mut self.node.client, &["CUT"], |it| {
+    /// Ends the histories at the present, and keeps those that the node vouches for.
+    pub fn cut(&mut self) -> Result<(), BackupError> {
+        let (cut, end, sure) = ask(&mut self.node.client, &["CUT"], |it| {
+            let (until_ms, unheard) = (it.number("time")?, it.partitions("unheard")?);
             Some((
-                it.number("time")?,
+                Cut { until_ms, unheard },
                 it.number("end")?,
                 it.partitions("sure")?,
-                it.partitions("unheard")?,
             ))
         })?;
         self.follow(end)?;
-        let mut parts = Vec::new();
-        for id in sure {
-            let Some(draft) = self.drafts.remove(&id) else {
-                continue;
-            };
+        self.drafts.retain(|id, _| sure.binary_search(id).is_ok());
+        self.cut = Some(cut);
+        Ok(())
+    }
+
+    /// Closes the files of the histories that were cut. Returns their parts, without keys and digests.
+    pub fn finish(self) -> Result<Vec<(u16, Part)>, BackupError> {
+        let cut = self
+            .cut
+            .expect("histories are cut before they are finished");
+        let finish = |(id, draft): (u16, Draft)| {
             let part = Part {
                 base: draft.base,
                 file: draft.spool.finish()?,
@@ -237,17 +281,17 @@ impl<'a> Source<'a> {
                 databases: self.node.state.databases,
                 end: self.position,
                 from_ms: draft.from_ms,
-                until_ms,
-                unheard: unheard.binary_search(&id).is_ok(),
+                until_ms: cut.until_ms,
+                unheard: cut.unheard.binary_search(&id).is_ok(),
                 keys: 0,
                 digest: String::new(),
                 position: self.cursors.get(usize::from(id)).and_then(|it| it.position),
                 bridged: draft.bridged,
                 bridge: None,
             };
-            parts.push((id, part));
-        }
-        Ok(parts)
+            Ok((id, part))
+        };
+        self.drafts.into_iter().map(finish).collect()
     }
 
     /// Adds the records of distributed transactions since its cut. Returns whether the node vouches that these are all.
