@@ -143,6 +143,11 @@ impl Handler for Dispatch {
         self.cluster.get().is_some()
     }
 
+    fn has_password(&self) -> bool {
+        let anyone = self.node.acl.default_account();
+        !(anyone.is_open() && anyone.is_unrestricted())
+    }
+
     fn pushed(&self, from: NodeId, service: Service, body: Bytes) {
         if let Some(cluster) = self.cluster.get() {
             cluster.replication.pushed(from, service, &body);

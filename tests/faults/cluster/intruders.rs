@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coterie_harness::{Cluster, DEADLINE, Dialler, Link, Setup};
 use coterie_protocol::internal::datagram::{Header, seal};
@@ -137,6 +137,35 @@ fn a_node_without_a_secret_speaks_over_loopback_only() {
             || is_hung_up_on(address, b"")
     });
     assert!(refused);
+}
+
+#[test]
+fn a_password_keeps_other_accounts_from_joining() {
+    let cluster = Cluster::start(Setup::new(1, Link::Loopback).flag("partitions", "4"));
+    let address = cluster.cluster_address(0);
+    let knock_as = |user: u32| {
+        let knock = move || {
+            rustix::thread::set_thread_uid(rustix::thread::Uid::from_raw(user)).expect("root");
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+            let newcomer = Introduction {
+                purpose: Purpose::Link,
+                node: NodeId([9; 20]),
+                partitions: 4,
+                clock_ms: now.as_millis() as u64,
+                address: ([127, 0, 0, 1], 1).into(),
+                ..Introduction::client(1)
+            };
+            let versions = OLDEST_VERSION..=NEWEST_VERSION;
+            Dialler::shake(address, versions, &newcomer, &Secret::new("")).err()
+        };
+        std::thread::spawn(knock)
+            .join()
+            .unwrap()
+            .map(|it| it.reason)
+    };
+    assert_eq!(knock_as(65534), None);
+    cluster.client(0).expect_ok("CONFIG SET requirepass word");
+    assert_eq!([knock_as(65534), knock_as(0)], [Some(Reason::Secret), None]);
 }
 
 #[test]

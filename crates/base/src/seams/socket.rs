@@ -20,6 +20,13 @@ impl TcpStream {
         }
     }
 
+    pub fn local_addr(&self) -> io::Result<std::net::SocketAddr> {
+        match self {
+            TcpStream::Real(stream) => stream.local_addr(),
+            TcpStream::Simulated(..) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
         match self {
             TcpStream::Real(stream) => {

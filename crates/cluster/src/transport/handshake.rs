@@ -11,11 +11,11 @@ use coterie_protocol::{ClusterId, NodeId};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
-use super::Shared;
 use super::encryption::{self, ReadHalf, WriteHalf};
 use super::error::Ended;
 use super::stream::{FrameReader, Silence};
 use super::traffic::Traffic;
+use super::{Shared, account};
 use crate::config::doors;
 use crate::seams::TcpStream;
 
@@ -53,9 +53,12 @@ pub(super) async fn dial(
     let stream = timeout(limit, connect(shared, address))
         .await
         .map_err(|_| Ended::Handshake)??;
+    let ends = stream.local_addr().ok().zip(Some(address));
     let halves = encrypt(shared, stream, address, Side::Dialler).await?;
     shake(shared, halves, address, traffic, async |line| {
-        line.dial(shared, expected, purpose).await
+        let peer = line.dial(shared, expected, purpose).await?;
+        check_account(shared, ends).await?;
+        Ok(peer)
     })
     .await
 }
@@ -80,6 +83,14 @@ pub(super) async fn accept(
     traffic: &Traffic,
     admit: impl AsyncFnOnce(&PeerIdentity) -> Result<(), Ended>,
 ) -> Result<Opened, Ended> {
+    let ends = stream.local_addr().ok().zip(Some(address));
+    let admit = async |peer: &PeerIdentity| {
+        // A native client logs in like any other.
+        if !peer.who.is_client() {
+            check_account(shared, ends).await?;
+        }
+        admit(peer).await
+    };
     let halves = encrypt(shared, stream, address, Side::Acceptor).await?;
     shake(shared, halves, address, traffic, async |line| {
         if !shared.options.permits(address) {
@@ -88,6 +99,21 @@ pub(super) async fn accept(
         line.accept(shared, address, admit).await
     })
     .await
+}
+
+/// Checks the peer's account if nothing else shows that it may have the data. `ends` are the own address and the peer's.
+async fn check_account(
+    shared: &Shared,
+    ends: Option<(SocketAddr, SocketAddr)>,
+) -> Result<(), Ended> {
+    let has_proof = shared.options.secret.is_some() || shared.options.certificates.is_some();
+    if has_proof || !shared.handler().has_password() {
+        return Ok(());
+    }
+    let (own, peer) = ends.ok_or(Ended::Handshake)?;
+    account::check_peer(own, peer)
+        .await
+        .map_err(Ended::Refusing)
 }
 
 fn loopback_only() -> Refusal {
@@ -352,6 +378,7 @@ fn examine(shared: &Shared, who: &Introduction, sent_ms: u64, side: Side) -> Res
         };
         return Err(Refusal::new(Reason::Duplicate, detail));
     }
+    shared.copies.check(who)?;
     let ours = shared.cluster();
     let stranger = match side {
         Side::Dialler => who.cluster == ClusterId(0),

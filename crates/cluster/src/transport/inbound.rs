@@ -15,6 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::copies::Copies;
 use super::error::{Ended, SendError};
 use super::handshake::{self, Opened, PeerIdentity};
 use super::output::Output;
@@ -253,6 +254,7 @@ impl Inbound {
         frame: Frame,
         body: Bytes,
     ) -> Result<(), Ended> {
+        shared.copies.hear(self.peer.who.life);
         let refuse = |reason, detail| Err(Ended::Refusing(Refusal::new(reason, detail)));
         match (frame.kind, Service::new(frame.service)) {
             (Kind::Call | Kind::Send, Some(service)) => {
@@ -341,7 +343,7 @@ pub(super) struct Registry(Mutex<HashMap<NodeId, Vec<Arc<Inbound>>>, { place::TA
 
 impl Registry {
     /// Registers a connection and closes the one that it replaces. Refuses a second process with the same node id.
-    fn admit(&self, new: &Arc<Inbound>) -> Result<(), Refusal> {
+    fn admit(&self, new: &Arc<Inbound>, copies: &Copies) -> Result<(), Refusal> {
         let mut nodes = self.0.lock();
         let open = nodes.entry(new.node()).or_default();
         if new.is_client() {
@@ -352,7 +354,7 @@ impl Registry {
             .iter()
             .find(|other| other.is_alive() && is_duplicate(&other.peer, &new.peer))
         {
-            return Err(duplicate(&other.peer, &new.peer));
+            return Err(copies.refuse(&other.peer.who, &new.peer.who));
         }
         if new.peer.who.purpose == Purpose::Link {
             open.iter()
@@ -380,16 +382,6 @@ impl Registry {
 
 fn is_duplicate(one: &PeerIdentity, other: &PeerIdentity) -> bool {
     one.who.life != other.who.life && one.who.address != other.who.address
-}
-
-fn duplicate(one: &PeerIdentity, other: &PeerIdentity) -> Refusal {
-    Refusal::new(
-        Reason::Duplicate,
-        format!(
-            "two processes claim to be node {}, at {} and {}: was a data directory copied?",
-            one.who.node, one.who.address, other.who.address
-        ),
-    )
 }
 
 /// Limits on the number of connections, shared by all listeners.
@@ -473,10 +465,10 @@ async fn serve(shared: &Arc<Shared>, stream: TcpStream, address: SocketAddr, mut
             .and_then(|link| link.session())
             && is_duplicate(&session.peer, peer)
         {
-            return Err(duplicate(&session.peer, peer).into());
+            return Err(shared.copies.refuse(&session.peer.who, &peer.who).into());
         }
         let inbound = Arc::new(Inbound::new(peer.clone(), shared));
-        shared.inbound.admit(&inbound)?;
+        shared.inbound.admit(&inbound, &shared.copies)?;
         admitted = Some(Registered(shared, inbound));
         Ok(())
     })

@@ -3,7 +3,9 @@
 //! The wire format is documented in [`coterie_protocol::internal`]. Everything runs on one thread, `cluster`, with its
 //! own runtime, so that a node that is busy with clients still answers its peers at once.
 
+mod account;
 mod activity;
+mod copies;
 mod datagrams;
 mod encryption;
 mod error;
@@ -83,6 +85,11 @@ pub trait Handler: Send + Sync + 'static {
         true
     }
 
+    /// Whether clients need a password for anything. Without a cluster secret, other accounts of the machine are then refused as nodes.
+    fn has_password(&self) -> bool {
+        false
+    }
+
     /// Handles a message that the acceptor pushed on a connection that this node opened.
     fn pushed(&self, from: NodeId, service: Service, body: Bytes);
 
@@ -119,6 +126,7 @@ pub(crate) struct Shared {
     handler: RwLock<Option<Arc<dyn Handler>>>,
     links: RwLock<HashMap<NodeId, Arc<Link>>, { place::TABLE }>,
     inbound: Registry,
+    copies: copies::Copies,
     datagrams: Datagrams,
     traffic: Arc<Traffic>,
     counts: Counts,
@@ -145,6 +153,7 @@ impl Shared {
             handler: RwLock::new(Some(handler)),
             links: RwLock::default(),
             inbound: Registry::default(),
+            copies: copies::Copies::default(),
             datagrams,
             traffic: Arc::default(),
             counts: Counts::default(),
