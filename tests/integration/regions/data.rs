@@ -252,3 +252,23 @@ fn an_eventually_consistent_cluster_can_follow_a_standalone_server() {
     assert_same(&server, &cluster);
     assert_eq!(copies(&cluster), before);
 }
+
+#[test]
+fn a_standby_checks_the_name_in_the_certificate_of_its_primary() {
+    let (authority, ports) = (Authority::new("ours"), [free_port(), free_port()]);
+    let identity = authority.issue("node");
+    let [primary, standby] = ports.map(|port| Cluster::start(encrypted(&identity, &[port])));
+    let (mut here, line) = (
+        client(&standby),
+        format!("COTERIE.REGION FOLLOW 127.0.0.1 {}", ports[0]),
+    );
+    here.expect_ok("CONFIG SET tls-replication-server-name east.example");
+    let refusal = here.run(&line);
+    assert!(
+        refusal.is_error("") && refusal.text().contains("east.example"),
+        "{refusal}"
+    );
+    here.expect_ok("CONFIG SET tls-replication-server-name localhost");
+    here.expect_ok(&line);
+    caught_up(&primary);
+}

@@ -429,3 +429,38 @@ fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
         status(&west, "error").contains("majority")
     });
 }
+
+#[test]
+fn a_promotion_beside_a_live_primary_loses_no_write() {
+    let (primary, standby) = (side(1), side(1));
+    follow(&standby, &primary);
+    let mut writer = client(&primary);
+    writer.run("INCR counter");
+    let counting = thread::spawn(move || count_until_sealed(writer, 0));
+    wait_until("the writes flow", || {
+        client(&standby).run("STRLEN counter").integer() > Some(2)
+    });
+    standby.operate(0, &["region", "promote"]);
+    assert_eq!(
+        client(&standby).run("GET counter").text(),
+        counting.join().unwrap()
+    );
+}
+
+#[test]
+fn only_one_side_grants_a_lock_if_the_lag_is_limited() {
+    let [primary, standby] =
+        [(); 2].map(|()| Cluster::start(setup(1).flag("region-max-lag-ms", "5000")));
+    follow(&standby, &primary);
+    wait_until("the limit applies", || {
+        status(&primary, "lag-ms") != "(nil)"
+    });
+    // Freezing one side after the other stands for a cut link.
+    primary.stop(0);
+    standby.operate(0, &["region", "promote"]);
+    client(&standby).expect_ok("SET lock new NX");
+    standby.stop(0);
+    primary.cont(0);
+    let late = client(&primary).run("SET lock old NX");
+    assert!(late.is_error(""), "{late}");
+}

@@ -92,6 +92,7 @@ struct Status {
     generation: usize,
     peer: Option<String>,
     lag_ms: Option<usize>,
+    max_lag_ms: usize,
     partitions: usize,
     copied_partitions: Option<usize>,
     error: Option<String>,
@@ -110,6 +111,7 @@ impl Status {
             generation: number("generation").unwrap_or(0),
             peer: word("peer"),
             lag_ms: number("lag-ms"),
+            max_lag_ms: number("max-lag-ms").unwrap_or(0),
             partitions: number("partitions").unwrap_or(0),
             copied_partitions: number("copied-partitions"),
             error: word("error"),
@@ -228,8 +230,17 @@ fn send(target: &Target, words: &[&str]) -> Result<Client, ClientError> {
 }
 
 fn make_primary(target: &Target, word: &str, output: &mut dyn Write) -> Result<Status, Error> {
-    let mut client = Client::connect_within(target, PATIENCE)?;
-    let was_primary = Status::ask(&mut client)?.role == "primary";
+    let before = Status::ask(&mut Client::connect_within(target, PATIENCE)?)?;
+    let (was_primary, lag_limit) = (
+        before.role == "primary",
+        Duration::from_millis(before.max_lag_ms as u64),
+    );
+    if word == "PROMOTE" && !was_primary && !lag_limit.is_zero() {
+        eprintln!(
+            "Waiting about {lag_limit:?}, until region-max-lag-ms has stopped the old primary."
+        );
+    }
+    let mut client = Client::connect_within(target, PATIENCE + 2 * lag_limit)?;
     client.call(&["COTERIE.REGION", word])?;
     let (status, address) = (Status::ask(&mut client)?, &target.address);
     match was_primary {

@@ -397,6 +397,9 @@ parameters! {
         /// Connect to the replication source with TLS. Its certificate is verified against tls-ca-cert-file, and this
         /// node presents its own certificate if it has one.
         tls_replication: bool = "no", Kind::Bool, Live;
+        /// Host name that the certificates of the replication source and of the other region must have; empty accepts any
+        /// certificate of the CAs. Set it if these also sign certificates for others.
+        tls_replication_server_name: String = "", Kind::Text, Live;
         /// Seconds of silence after which the connection to a replication source or a Redis replica is closed.
         repl_timeout: u32 = "60", integer(1, i32::MAX as i64), Live;
         /// Milliseconds that a standby region may lag before its primary refuses writes; 0 is no limit. This bounds

@@ -24,7 +24,7 @@ pub use error::{CertificateError, Flaw};
 pub use failure::Failure;
 use files::{Contents, Settings};
 use sides::{Mutual, Sides};
-pub use tool::tool_side;
+pub use tool::{named_side, tool_side};
 
 /// The certificates in force. A connection keeps those that it was opened with.
 pub struct Certificates {

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coterie_protocol::tls::{client_builder, provider};
-use rustls::ClientConfig;
+use rustls::client::WantsClientCert;
 use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ConfigBuilder};
 
 use super::error::CertificateError;
 use super::files::{read_authorities, read_identity};
@@ -19,7 +20,29 @@ pub fn tool_side(
     authorities: (&'static str, &Path),
     identity: Option<[(&'static str, &Path); 2]>,
 ) -> Result<ClientConfig, CertificateError> {
-    let builder = client_builder(read_authorities(authorities)?)?;
+    with_identity(client_builder(read_authorities(authorities)?)?, identity)
+}
+
+/// The same for a client that also checks the name to which it connects.
+///
+/// # Errors
+/// A file is unfit.
+pub fn named_side(
+    authorities: (&'static str, &Path),
+    identity: Option<[(&'static str, &Path); 2]>,
+) -> Result<ClientConfig, CertificateError> {
+    let builder =
+        ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+    with_identity(
+        builder.with_root_certificates(read_authorities(authorities)?),
+        identity,
+    )
+}
+
+fn with_identity(
+    builder: ConfigBuilder<ClientConfig, WantsClientCert>,
+    identity: Option<[(&'static str, &Path); 2]>,
+) -> Result<ClientConfig, CertificateError> {
     Ok(match identity {
         Some(files) => {
             let own = SingleCertAndKey::from(read_identity(files, &provider())?);

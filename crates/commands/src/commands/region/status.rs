@@ -14,6 +14,10 @@ pub(super) fn status(call: &mut Control<'_, '_>) -> CommandResult {
         ("generation", Some(region.generation)),
         ("lag-ms", summary.lag_ms),
         (
+            "max-lag-ms",
+            Some(node.config.load().region_max_lag_ms.into()),
+        ),
+        (
             "partitions",
             Some(node.engine.store().layout().count().into()),
         ),

@@ -130,6 +130,10 @@ pub enum Refusal {
     NoFork,
     #[error("The node of the other side can't reach a majority of its cluster")]
     NoQuorum,
+    #[error(
+        "The primary is running, and has writes that this standby could not fetch in time. Try 'region switchover' again, or stop the primary to give them up"
+    )]
+    PrimaryIsAlive,
 }
 
 impl Region {

@@ -17,7 +17,7 @@ use super::trouble::{Trouble, shown};
 use crate::aside::try_aside;
 use crate::config::{Address, Config};
 use crate::node::Node;
-use crate::tls::{Failure, tool_side};
+use crate::tls::{Failure, named_side, tool_side};
 
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval at which a wait notices that its limit has changed.
@@ -254,9 +254,13 @@ async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Sock
     if !config.tls_replication {
         return Ok(Box::new(socket));
     }
-    let name = match ServerName::try_from(address.host.clone()) {
-        Ok(name) => name,
-        Err(_) => socket.peer_addr()?.ip().into(),
+    let name = match config.tls_replication_server_name.clone() {
+        name if !name.is_empty() => ServerName::try_from(name)
+            .map_err(|_| io::Error::other("'tls-replication-server-name' is no host name"))?,
+        _ => match ServerName::try_from(address.host.clone()) {
+            Ok(name) => name,
+            Err(_) => socket.peer_addr()?.ip().into(),
+        },
     };
     let connector = try_aside(move || connector(&config)).await??;
     let explain = |error| Failure::of(&error).map_or(error, io::Error::other);
@@ -275,6 +279,10 @@ fn connector(config: &Config) -> io::Result<TlsConnector> {
     let client =
         client.map(|(own, key)| [("tls-client-cert-file", own), ("tls-client-key-file", key)]);
     let identity = client.or(identity);
-    let side = tool_side(("tls-ca-cert-file", authorities), identity).map_err(io::Error::other)?;
+    let side = match config.tls_replication_server_name.is_empty() {
+        true => tool_side,
+        false => named_side,
+    };
+    let side = side(("tls-ca-cert-file", authorities), identity).map_err(io::Error::other)?;
     Ok(Arc::new(side).into())
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::message::{Question, Shape};
 use super::metadata::{Fingerprint, adopt};
@@ -20,6 +21,8 @@ use crate::regions::apply;
 
 /// Time that an operation spends on telling its outcome to a side that may be gone.
 const TOLD_WITHIN: Duration = Duration::from_secs(5);
+/// Time after which a promotion takes a silent primary for lost.
+const PROBED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Makes this side the standby of the primary at an address. The credentials are used only this once.
 pub async fn follow(
@@ -131,13 +134,63 @@ pub async fn abort(node: &Arc<Node>) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Makes this standby the primary with the data that it has. The former primary learns that from the next exchange.
+/// Makes this standby the primary with all the data that it can get. The former primary learns that from the next exchange.
 pub async fn promote(node: &Arc<Node>) -> Result<(), ControlError> {
-    if linked(node).await?.role == Role::Standby {
+    let before = linked(node).await?;
+    if before.role == Role::Standby {
         check_complete(node).await?;
+        // A primary that fails meanwhile is lost like any other. One that goes on answering has writes to be fetched.
+        if let Some(primary) = live_primary(node).await
+            && let Err(error) = drain_primary(node, &before, primary).await
+            && live_primary(node).await.is_some()
+        {
+            tracing::warn!(%error, "could not fetch the last writes of the primary");
+            let (epoch, aborts) = (before.epoch, before.aborts);
+            change(node, Step::Abort { epoch, aborts }).await?;
+            return Err(Refusal::PrimaryIsAlive.into());
+        }
     }
     change(node, Step::Promote).await?;
     finish_promotion(node).await
+}
+
+/// Returns a node of the other side that answers as this standby's primary, with a majority. All are asked at once, since
+/// some may be silent.
+async fn live_primary(node: &Arc<Node>) -> Option<Peer> {
+    let standby = current(node);
+    let probe = |address: &Address| {
+        let (node, standby, address) = (node.clone(), standby.clone(), address.clone());
+        async move {
+            let mut peer = Peer::at(&node, &address, standby.link.as_ref()?.credentials())
+                .await
+                .ok()?;
+            let answer = peer.ask(&node, &standby, Question::State).await.ok()?;
+            let is_primary = matches!(
+                answer.sender.report.role,
+                Role::Primary | Role::Sealed | Role::Opening
+            );
+            (is_primary && answer.has_quorum).then_some(peer)
+        }
+    };
+    let mut probes = JoinSet::from_iter(standby.link.as_ref()?.peer.iter().map(probe));
+    let deadline = Instant::now() + PROBED_WITHIN;
+    loop {
+        if let Ok(Some(peer)) = timeout_at(deadline, probes.join_next()).await.ok()?? {
+            return Some(peer);
+        }
+    }
+}
+
+/// Stops the writes of the primary, and waits until this standby has all of them.
+async fn drain_primary(
+    node: &Arc<Node>,
+    standby: &Region,
+    mut primary: Peer,
+) -> Result<(), ControlError> {
+    let mut known = Fingerprint::default();
+    let answer = primary.ask(node, standby, Question::Seal(known)).await?;
+    adopt(node, standby.epoch, answer.metadata.as_ref(), &mut known).await?;
+    catch_up(node).await
 }
 
 /// Ends the link. This side keeps its data and accepts writes.

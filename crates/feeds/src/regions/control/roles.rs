@@ -4,19 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::internal::REGIONS_VERSION;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::message::{Sender, encode};
 use super::storage::{change_log_size, current, latest};
+use super::upkeep::POLL_EVERY;
 use super::{ControlError, Refusal, Step, change, run};
 use crate::node::Node;
-use crate::node::region::{Fork, Role};
+use crate::node::region::{Fork, Region, Role};
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::{self, ApplyError};
 use crate::regions::link;
 
 /// Time that a standby is given to catch up.
 const REACHED_WITHIN: Duration = Duration::from_secs(10);
+/// A promotion waits one part in this many longer than `region-max-lag-ms`, since clocks run at different rates.
+const LEASE_MARGIN_FRACTION: u32 = 10;
 
 /// Checks that this side can be linked.
 pub(super) fn check_fit(node: &Node) -> Result<(), Refusal> {
@@ -77,7 +80,7 @@ pub(super) async fn settle(node: &Arc<Node>) -> Result<(), ControlError> {
         let region = current(node);
         let epoch = region.epoch;
         let step = match region.role {
-            Role::Promoting => stop(node, epoch)
+            Role::Promoting => stop(node, &region)
                 .await
                 .map(|fork| Step::Stopped { epoch, fork }),
             Role::Opening => apply::open(node, epoch)
@@ -102,17 +105,38 @@ pub(super) async fn settle(node: &Arc<Node>) -> Result<(), ControlError> {
 }
 
 /// Stops applying changes (S4). Returns how far they were applied, unless the copy is incomplete.
-async fn stop(node: &Arc<Node>, epoch: u64) -> Result<Option<Fork>, ApplyError> {
+async fn stop(node: &Arc<Node>, promoting: &Region) -> Result<Option<Fork>, ApplyError> {
     let applied_until_ms = apply::progress(node).await?.applied_until_ms;
-    match apply::fence(node, epoch).await {
-        Ok((applied, origin)) => Ok(Some(Fork {
-            applied: encode(&applied),
-            origin: encode(&origin),
-            applied_until_ms,
-            promoted_ms: node.now_ms(),
-            ..Fork::default()
-        })),
-        Err(ApplyError::Incomplete) => Ok(None),
-        Err(error) => Err(error),
+    let (applied, origin) = match apply::fence(node, promoting.epoch).await {
+        Err(ApplyError::Incomplete) => return Ok(None),
+        fenced => fenced?,
+    };
+    // A side that ends the link does not replace the other.
+    if !promoting.is_planned && promoting.link.is_some() {
+        wait_out_lag_limit(node).await;
+    }
+    Ok(Some(Fork {
+        applied: encode(&applied),
+        origin: encode(&origin),
+        applied_until_ms,
+        promoted_ms: node.now_ms(),
+        ..Fork::default()
+    }))
+}
+
+/// Waits until `region-max-lag-ms` has stopped a primary that is cut off. That limit is a lease, which this side has last
+/// renewed before it stopped applying changes.
+async fn wait_out_lag_limit(node: &Node) {
+    let began = Instant::now();
+    loop {
+        // An operator who knows that the primary is gone may lower it meanwhile.
+        let limit = Duration::from_millis(node.config.load().region_max_lag_ms.into());
+        let Some(left) = (limit + limit / LEASE_MARGIN_FRACTION)
+            .checked_sub(began.elapsed())
+            .filter(|it| !it.is_zero())
+        else {
+            return;
+        };
+        sleep(left.min(POLL_EVERY)).await;
     }
 }
