@@ -45,7 +45,7 @@ fn replayed(run: impl FnOnce(&mut Fixture) -> bool) -> bool {
     let start = fixture.node.engine.log().appended();
     let is_accepted = run(&mut fixture);
     let (mut replica, access) = (Partition::new(PARTITION, 2), AccessClock::new(NOW_MS, None));
-    replica.set_time(NOW_MS);
+    replica.set_change_time(Some(NOW_MS));
     fixture.records(start, |record| {
         for read in Stamped::new(
             record.database,

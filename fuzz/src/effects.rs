@@ -98,7 +98,7 @@ fn apply(changes: &[Change<'_>]) {
     assert_eq!(contents(&copy, 0), contents(&partition, 0));
 
     // A list takes another element, whatever positions it has.
-    copy.set_time(0);
+    copy.set_change_time(Some(0));
     for (database, entry) in entries(&partition) {
         let Some(list) = entry.list() else { continue };
         for change in insert_changes(Some(list), list.len(), &[b"new"], Actor(0)) {

@@ -3,7 +3,7 @@
 name: coterie
 
 x-node: &node
-  image: coterie:0.1.8
+  image: coterie:0.1.9
   restart: unless-stopped
   mem_limit: 2g
   environment:

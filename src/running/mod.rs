@@ -102,6 +102,8 @@ impl Prepared {
         crate::version::set_commit(coterie_commit::COMMIT);
         let known = commands::known_commands();
         let mut config = unsaved.settings_over(&configured.config);
+        let is_tier_configured = configured.config.disk_tier;
+        crate::engine::tiering::remembered::restore(&mut config);
         if descriptors::may_raise(&config) {
             descriptors::fit_clients(&mut config);
         }
@@ -154,7 +156,7 @@ impl Prepared {
         // Otherwise the next start would have to spill the same values again.
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
         node.checkpoint_scheduled.store(has_spilled, Relaxed);
-        tiering::start(&node)?;
+        tiering::start(&node, is_tier_configured)?;
         if let Some(first_start) = first_start {
             first_start.finish(&node)?;
         }

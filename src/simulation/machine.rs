@@ -21,7 +21,7 @@ use crate::wal::{self, simulated::Unsynced};
 use coterie_disk::tier::MemoryStore;
 
 /// Unix time at which a run begins.
-const BEGINNING: Ms = 1_800_000_000_000;
+pub const BEGINNING: Ms = 1_800_000_000_000;
 /// A process to which nothing comes runs this seldom, so its timers are late. That saves most of the work.
 const IDLE: Ms = 4;
 
@@ -46,7 +46,10 @@ pub struct Machine {
     /// The files of its disk tier, if it has one.
     pub values: Option<Arc<MemoryStore>>,
     wall: Arc<AtomicU64>,
-    wall_ahead: Ms,
+    /// How far its clock is ahead of the true time.
+    pub wall_ahead: Ms,
+    /// A time that goes on when the clock is set back, as the data directory keeps it.
+    life_ms: Ms,
     booted: Ms,
     has_run: bool,
     /// Data that the last process left in the page cache.
@@ -78,6 +81,7 @@ impl Machine {
             values: None,
             wall: Arc::default(),
             wall_ahead: random_range(0..200),
+            life_ms: 0,
             booted: 0,
             has_run: false,
             unsynced: None,
@@ -117,6 +121,7 @@ impl Machine {
         let _span = tracing::info_span!("at", ms = now, node = self.number + 1).entered();
         self.wall
             .store(BEGINNING + now + self.wall_ahead, Ordering::Relaxed);
+        self.life_ms = (self.life_ms + 1).max(self.wall.load(Ordering::Relaxed));
         simulated::set_uptime_ms(1000 + now - self.booted);
         let Some(process) = &mut self.process else {
             self.start(now, network);
@@ -186,7 +191,13 @@ impl Machine {
         let devices = (Clock::Manual(self.wall.clone()), network.plug(self.number));
         let is_back = std::mem::replace(&mut self.has_run, true);
         let settings = (&self.config, &self.view);
-        self.process = Some(Process::start(engine, settings, devices, is_back, now));
+        self.process = Some(Process::start(
+            engine,
+            settings,
+            devices,
+            is_back,
+            (now, self.life_ms),
+        ));
     }
 
     /// Has the process hand its partitions over, sync its log and end.

@@ -42,7 +42,7 @@ impl Process {
         (config, view): (&Config, &ClusterView),
         (clock, plug): (Clock, Plug),
         is_back: bool,
-        now: Ms,
+        (now, life_ms): (Ms, Ms),
     ) -> Process {
         let runtime = Builder::new_current_thread()
             .enable_time()
@@ -70,7 +70,7 @@ impl Process {
             clock,
             is_back,
         );
-        replication.begin_life(node.now_ms());
+        replication.begin_life(life_ms);
         replication.configure(config);
         let cluster = MadeUp {
             view: view.clone(),

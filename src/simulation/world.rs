@@ -1,7 +1,8 @@
 //! One run: clients work while things break, then everything heals, and what happened is judged.
 
+mod clocks;
 mod disk_tier;
-mod group;
+pub mod group;
 mod idle;
 pub mod layouts;
 pub mod regions;

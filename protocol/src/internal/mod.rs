@@ -87,6 +87,8 @@ pub const SIBLINGS_VERSION: u16 = 8;
 pub const TIER_VERSION: u16 = 9;
 /// First version with the change feed, standby clusters, and leases that state their duration.
 pub const REGIONS_VERSION: u16 = 10;
+/// The version from which nodes read the time that a change states.
+pub const TIME_VERSION: u16 = 11;
 /// The version from which a source of the change feed tells its consumer how much memory it holds.
 pub const HELD_BYTES_VERSION: u16 = 11;
 /// The version from which nodes execute a [`batch`] of forwarded requests.

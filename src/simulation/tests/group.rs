@@ -3,6 +3,7 @@
 use super::{
     DEFAULT_TIMEOUT, Flaw, Verdict, WAITS, World, few_seeds, is_found_by, simulate, three_nodes,
 };
+use crate::simulation::world::group::Partial;
 
 fn group() -> World {
     three_nodes(DEFAULT_TIMEOUT).in_single_layout()
@@ -10,7 +11,9 @@ fn group() -> World {
 
 fn partial_replica(seed: u64, flaw: Option<Flaw>) -> Verdict {
     simulate(seed, flaw, move || {
-        group().run_partial_replica(seed.is_multiple_of(2))
+        group().run_partial_replica(
+            [Partial::Forgets, Partial::Runs, Partial::Restarts][seed as usize % 3],
+        )
     })
 }
 
@@ -35,6 +38,14 @@ fn partial_replicas_and_torn_logs_do_no_harm() {
         assert_eq!(partial_replica(seed, None).err(), None, "seed {seed}");
         assert_eq!(torn_tail(seed, None).err(), None, "seed {seed}");
     }
+}
+
+#[test]
+fn a_stalled_election_is_noticed() {
+    assert_eq!(
+        simulate(0, None, || group().run_stalled_election()).err(),
+        None
+    );
 }
 
 #[test]

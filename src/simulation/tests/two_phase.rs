@@ -1,7 +1,7 @@
 //! Each rule of distributed transactions has a schedule that goes wrong without it.
 
 use super::{DEFAULT_TIMEOUT, Flaw, simulate};
-use crate::config::Layout;
+use crate::config::{Durability, Layout};
 use crate::node::distributed::Breakpoint::{Decided, Executed, Prepared};
 use crate::simulation::world::two_phase::{Schedule, Seen};
 
@@ -117,12 +117,17 @@ fn planted_decision_without_an_intent_loses_a_write() {
 }
 
 #[test]
-fn a_synced_transaction_is_whole_after_all_nodes_lose_power() {
-    for (point, expected) in [(Prepared, "0 0"), (Decided, "1 1")] {
+fn a_transaction_is_whole_after_all_nodes_lose_power() {
+    let points = [(Prepared, "0 0"), (Decided, "1 1")];
+    let durabilities = [Durability::Always, Durability::Everysec, Durability::Os];
+    for (durability, (point, expected)) in durabilities
+        .into_iter()
+        .flat_map(|it| points.map(|point| (it, point)))
+    {
         let verdict = simulate(0, None, move || {
-            let seen = Schedule::synced(DEFAULT_TIMEOUT)?.cut_all_power(point)?;
+            let seen = Schedule::with(durability, DEFAULT_TIMEOUT)?.cut_all_power(point)?;
             (seen == expected).then(Vec::new).ok_or(seen)
         });
-        assert_eq!(verdict.err(), None, "{point:?}");
+        assert_eq!(verdict.err(), None, "{durability:?}, {point:?}");
     }
 }

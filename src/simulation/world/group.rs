@@ -8,14 +8,24 @@ use crate::config::Layout;
 /// A transaction with a key in each partition.
 const MSET: &str = "MSET x{a} 1 x{b} 1 x{c} 1 x{d} 1";
 
+/// What becomes of a partial replica before the complete one returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Partial {
+    /// It no longer knows how it voted before the term, as after a possible log loss.
+    Forgets,
+    Runs,
+    /// It restarts from its log, and then from a checkpoint.
+    Restarts,
+}
+
 impl World {
     /// A leader fails with a transaction that only it has. It returns when its successor has failed too, and has left the
-    /// third replica partial. Unless that one `restarts`, the two must elect a leader.
-    pub fn run_partial_replica(mut self, restarts: bool) -> Result<Vec<Call>, String> {
-        let [first, second, _] = self.leave_partial(restarts)?;
+    /// third replica partial. Unless that one forgets its votes, the two must elect a leader.
+    pub fn run_partial_replica(mut self, fate: Partial) -> Result<Vec<Call>, String> {
+        let [first, second, _] = self.leave_partial(fate)?;
         self.bring_up(first)?;
         let engine = &self.running(first).node.engine;
-        if !restarts && !self.ids().all(|id| engine.copy_of(id).leads()) {
+        if fate != Partial::Forgets && !self.ids().all(|id| engine.copy_of(id).leads()) {
             return Err("stuck: the complete replica does not lead".to_owned());
         }
         self.finish_with(second)
@@ -23,14 +33,31 @@ impl World {
 
     /// The same, but the layout becomes sharded while the group has no leader.
     pub fn run_leaderless_layout_change(mut self) -> Result<Vec<Call>, String> {
-        let [first, second, _] = self.leave_partial(true)?;
+        let [first, second, _] = self.leave_partial(Partial::Forgets)?;
         self.consensus.set_layout(Layout::Sharded);
         self.bring_up(first)?;
         self.finish_with(second)
     }
 
+    /// The two that run can't elect a leader. Both must notice that, until the third returns.
+    pub fn run_stalled_election(mut self) -> Result<Vec<Call>, String> {
+        let [first, second, partial] = self.leave_partial(Partial::Forgets)?;
+        let stalled = |world: &World| {
+            [first, partial].map(|it| world.running(it).replication.stalled_partitions())
+        };
+        self.bring_up(first)?;
+        self.pass(4000)?;
+        let during = stalled(&self);
+        self.bring_up(second)?;
+        self.pass(1000)?;
+        match (during, stalled(&self)) {
+            ([4, 4], [0, 0]) => self.finish(),
+            counts => Err(format!("unnoticed: {counts:?} stalled partitions")),
+        }
+    }
+
     /// Returns the two leaders that have failed, and the partial replica.
-    fn leave_partial(&mut self, restarts: bool) -> Result<[usize; 3], String> {
+    fn leave_partial(&mut self, fate: Partial) -> Result<[usize; 3], String> {
         let [first, second, partial] = self.roles()?;
         self.take_down(partial)?;
         self.append_much(first)?;
@@ -49,9 +76,15 @@ impl World {
         self.pass(20)?;
         self.network.path(second, partial).lose_bytes();
         self.take_down(second)?;
-        if restarts {
-            self.take_down(partial)?;
-            self.bring_up(partial)?;
+        if fate == Partial::Forgets {
+            self.running(partial).node.engine.forget_prior_votes();
+        }
+        if fate != Partial::Runs {
+            self.restart(partial)?;
+        }
+        if fate == Partial::Restarts {
+            self.machines[partial].make_checkpoint();
+            self.restart(partial)?;
         }
         Ok([first, second, partial])
     }

@@ -204,6 +204,11 @@ impl World {
         self.pass(2 * SETTLED_AFTER)
     }
 
+    pub(super) fn restart(&mut self, machine: usize) -> Result<(), String> {
+        self.take_down(machine)?;
+        self.bring_up(machine)
+    }
+
     /// Sends each command from a client of its own, and leaves time for their commits.
     pub(super) fn send(&mut self, machine: usize, commands: &[&str]) -> Result<(), String> {
         for command in commands {

@@ -30,11 +30,11 @@ impl Schedule {
         Self::of(World::of(3, 4, 1, failure_timeout))
     }
 
-    /// The same with `durability always`.
-    pub fn synced(failure_timeout: Ms) -> Result<Self, String> {
+    /// The same with a given durability.
+    pub fn with(durability: Durability, failure_timeout: Ms) -> Result<Self, String> {
         let mut world = World::of(3, 4, 1, failure_timeout);
         for machine in &mut world.machines {
-            machine.config.durability = Durability::Always;
+            machine.config.durability = durability;
         }
         Self::of(world)
     }

@@ -230,3 +230,26 @@ fn a_long_stream_goes_in_parts_unless_their_subcommands_are_denied() {
     let statistics = target_client.run("INFO commandstats").text();
     assert!(statistics.contains("coterie.backup|append"), "{statistics}");
 }
+
+#[test]
+fn a_transaction_after_a_clock_was_set_back_is_restored_at_its_own_time() {
+    let (server, backup) = (server(), Backup::new());
+    let mut client = server.connect();
+    client.expect_ok("DEBUG CLOCK-OFFSET 3600000");
+    client.expect_ok("MSET {a}early 1 {b}early 1");
+    client.expect_ok("DEBUG CLOCK-OFFSET 0");
+    backup.run("backup", server.port());
+    for line in [
+        "HSET a one 1",
+        "EXPIRE a 600",
+        "MULTI",
+        "HSET a two 2",
+        "SET b 1",
+        "EXEC",
+    ] {
+        assert!(!client.run(line).is_error(""), "{line}");
+    }
+    backup.run("backup", server.port());
+    let restored = backup.restored("restore");
+    assert_eq!(restored.connect().run("HLEN a").integer(), Some(2));
+}

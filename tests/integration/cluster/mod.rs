@@ -1,6 +1,7 @@
 //! Clusters on loopback: commands through any node, failovers, and administration.
 
 mod blocking;
+mod clocks;
 mod costs;
 mod directories;
 mod doctor;
@@ -9,6 +10,7 @@ mod group;
 mod guarantees;
 mod intersections;
 mod layouts;
+mod members;
 mod messages;
 mod one_leader;
 mod pipelining;

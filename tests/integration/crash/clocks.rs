@@ -43,3 +43,27 @@ fn what_is_written_after_a_clock_was_set_back_outlives_restarts() {
         }
     }
 }
+
+#[test]
+fn keys_that_expired_by_a_wrong_clock_stay_gone() {
+    let mut server = Server::start(Options::new(Program::Subject));
+    let mut client = server.connect();
+    client.run("HSET {a}doomed old 1");
+    client.run("EXPIRE {a}doomed 600");
+    client.expect_ok("SET {a}unread 1 EX 600");
+    client.expect_ok(&format!("DEBUG CLOCK-OFFSET {HOUR_MS}"));
+    client.expect_ok("SET {a}traffic 1");
+    client.expect_ok("DEBUG CLOCK-OFFSET 0");
+    client.run("HSET {a}doomed new 1");
+    for is_saved in [false, true] {
+        if is_saved {
+            server.connect().expect_ok("SAVE");
+        }
+        server.kill();
+        server.restart();
+        let mut client = server.connect();
+        assert_eq!(client.run("HLEN {a}doomed"), Reply::Integer(1));
+        assert_eq!(client.run("TTL {a}doomed"), Reply::Integer(-1));
+        assert_eq!(client.run("GET {a}unread"), Reply::Null);
+    }
+}

@@ -88,6 +88,8 @@ fn the_tier_is_turned_on_for_existing_data_and_off_when_it_fits() {
     server.kill();
     let there = || options().dir(&server.dir());
     let refusal = |options| Server::try_start(options).err().expect("a refusal");
+    // As if flags had turned the tier on, and not `CONFIG SET`.
+    std::fs::remove_file(server.dir().join("DISK_TIER")).unwrap();
     assert!(refusal(there().flag("maxmemory", "24mb")).contains("raise maxmemory"));
     assert!(refusal(there().flag("disk-tier", "yes")).contains("needs maxmemory"));
     let server = Server::start(there().flag("disk-tier", "yes").flag("maxmemory", "24mb"));
@@ -135,4 +137,44 @@ fn a_new_scrub_rate_starts_a_pass_that_finds_damage() {
         admin.info("disk_tier_damaged_keys") == 1
     });
     client.check(1..2);
+}
+
+#[test]
+fn a_full_cache_evicts_little_at_a_time() {
+    let options = options().flag("disk-tier", "yes").flag("maxmemory", "24mb");
+    let server = Server::start(
+        options
+            .flag("disk-tier-max-size", "48mb")
+            .flag("maxmemory-policy", "allkeys-lru"),
+    );
+    let (mut client, mut most) = (Client::of(&server), 0);
+    for key in 0..1000 {
+        client.fill(key..key + 1);
+        let count = client.connection.run("DBSIZE").integer().unwrap();
+        most = most.max(count);
+        assert!(count >= most * 2 / 3, "{count} of {most} keys are left");
+    }
+    assert!(client.connection.info("evicted_keys") > 0);
+}
+
+#[test]
+fn a_tier_that_config_set_has_turned_on_stays_on_until_it_turns_it_off() {
+    let mut server = Server::start(options());
+    let mut client = Client::of(&server);
+    client
+        .connection
+        .expect_ok("CONFIG SET disk-tier yes maxmemory 24mb");
+    client.fill(0..400);
+    server.kill();
+    server.restart();
+    let mut client = Client::of(&server);
+    assert_eq!(client.connection.info("maxmemory"), 24 << 20);
+    assert!(client.connection.info("disk_tier_keys") > 100);
+    client.check(0..400);
+    client
+        .connection
+        .expect_ok("CONFIG SET disk-tier no maxmemory 0");
+    wait_until("the tier is forgotten", || {
+        !server.dir().join("DISK_TIER").exists()
+    });
 }

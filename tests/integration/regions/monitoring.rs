@@ -1,7 +1,7 @@
 //! The link between regions in `INFO`, in metrics, on the cluster page and in the doctor's findings.
 
 use coterie_harness::site::Site;
-use coterie_harness::{Cluster, free_port, wait_until};
+use coterie_harness::{Cluster, Setup, free_port, wait_until};
 
 use super::{client, follow, setup, side};
 
@@ -82,4 +82,31 @@ fn the_primary_reports_a_standby_that_is_stuck_in_a_new_copy() {
 
     client(&standby).expect_ok("CONFIG SET maxmemory 100mb");
     wait_for_finding(&primary, 0, "ms behind");
+}
+
+#[test]
+fn a_fenced_side_fails_all_checks() {
+    for is_cluster in ["yes", "no"] {
+        assert_fenced_fails(setup(1).flag("cluster-enabled", is_cluster));
+    }
+}
+
+fn assert_fenced_fails(primary: Setup) {
+    let (site, standby) = (Site::at(free_port()), side(1));
+    let mut primary = Cluster::empty(primary.flag("http-port", &site.port.to_string()));
+    primary.add();
+    follow(&standby, &primary);
+    assert_eq!(site.get("/health/ready").status, 200);
+    standby.operate(0, &["region", "promote"]);
+    wait_for_finding(&primary, 2, "its standby was promoted");
+    let (ready, status) = (
+        site.get("/health/ready"),
+        primary.ctl(0, &["cluster", "status"]),
+    );
+    assert!(
+        ready.status == 503 && ready.body.contains("fenced"),
+        "{ready:?}"
+    );
+    assert_eq!(status.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&status.stdout).contains("fenced"));
 }

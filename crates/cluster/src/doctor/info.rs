@@ -38,14 +38,19 @@ impl Info {
 
     /// Builds the same fields for a single server: it can read everything, and write if its log can.
     fn ask_alone<C: Connection>(client: &mut C) -> Result<Info, C::Error> {
-        let answer = client.call(&["INFO", "persistence"])?;
+        let answer = client.call(&["INFO", "persistence", "cluster"])?;
         let answer = text(&answer).ok_or_else(|| client.unexpected())?;
-        let writes = Info::read(&answer).text("aof_last_write_status") == "ok";
+        let info = Info::read(&answer);
+        let writes = info.text("aof_last_write_status") == "ok";
         let unwritable = if writes { 0 } else { SLOTS };
         let field = |name: &str, value: String| (name.to_owned(), value);
         Ok(Info(BTreeMap::from([
             field("coterie_partitions_unreadable", "0".into()),
             field("coterie_partitions_unwritable", unwritable.to_string()),
+            field(
+                "coterie_not_ready",
+                info.text("coterie_not_ready").to_owned(),
+            ),
         ])))
     }
 

@@ -21,7 +21,7 @@ use coterie_protocol::Frame;
 pub use facts::Facts;
 pub use facts::settings;
 pub use finding::{Finding, Severity};
-use text::{USE_AGAIN, short};
+use text::{USE_AGAIN, escaped, short};
 use topology::Topology;
 
 /// Answer or error of each member, in their order; `None` for members that are down, which are not asked.
@@ -55,6 +55,32 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
         findings.extend(node::examine(topology, member, answer.as_ref()));
     }
     findings.extend(cluster::examine(topology, answers));
+    if findings.iter().all(|it| it.severity != Severity::Failure) {
+        findings.extend(not_ready(topology, answers));
+    }
     findings.sort_by_key(|it| Reverse(it.severity));
     findings
+}
+
+/// Passes on the judgement of a node whose health check fails. The other checks have better advice, so this is for the rest.
+fn not_ready(topology: &Topology, answers: &Answers<Facts>) -> Option<Finding> {
+    let mut each = topology.members.iter().zip(answers);
+    let (member, reasons) = each.find_map(|(member, answer)| {
+        let reasons = answer
+            .as_ref()?
+            .as_ref()
+            .ok()?
+            .cluster
+            .text("coterie_not_ready");
+        (!reasons.is_empty()).then_some((member, reasons))
+    })?;
+    Some(Severity::Failure.of(
+        "not-ready",
+        format!(
+            "Node {} is not ready. {}",
+            short(&member.id),
+            escaped(reasons.as_bytes())
+        ),
+        "Check again. If this persists, start the nodes that are down, and read the node's log.",
+    ))
 }

@@ -51,6 +51,18 @@ pub fn load(
     accepted: Accepted,
     progress: Progress<'_>,
 ) -> Result<Report, ImportError> {
+    node.engine.set_importing(true);
+    let loaded = load_files(node, source, accepted, progress);
+    node.engine.set_importing(false);
+    loaded
+}
+
+fn load_files(
+    node: &Arc<Node>,
+    source: &Source,
+    accepted: Accepted,
+    progress: Progress<'_>,
+) -> Result<Report, ImportError> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let mut load = Load {
         node,

@@ -61,7 +61,7 @@ pub fn load_aside_within(
     let (engine, _) = Engine::open_tiered(options, None, TierOptions::of(&config))
         .map_err(ImportError::storage)?;
     let node = Node::new(engine, config, Clock::System, known_commands());
-    tiering::start(&node).map_err(ImportError::storage)?;
+    tiering::start(&node, true).map_err(ImportError::storage)?;
     let report = load::load(&node, source, accepted, progress);
     node.engine.close().map_err(ImportError::storage)?;
     Ok((node, report?))

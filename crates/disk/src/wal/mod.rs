@@ -54,7 +54,7 @@ mod tests;
 mod waiting;
 mod wakeups;
 
-pub use directory::{DirectoryLock, is_unused, replace as replace_file};
+pub use directory::{DirectoryLock, is_unused, replace as replace_file, untimed_end};
 pub use error::{NoRoom, OpenError};
 pub use files::{File, Files, SystemFiles};
 pub use inspect::{Inspection, inspect};

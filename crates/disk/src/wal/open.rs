@@ -67,6 +67,7 @@ impl Log {
         }
         .run(&listing, start)?;
         let reached = Arc::new(Reached::open(&*files, &directory, recovery.recovery.end)?);
+        directory::note_untimed(&*files, &directory, recovery.recovery.end)?;
         let loss = take_over(&options, log_id)?;
         let margin = MARGIN_BYTES.min(segment_bytes / 8) & !7;
         let takes_space = files.takes_space_again(

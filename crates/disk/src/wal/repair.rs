@@ -147,7 +147,7 @@ fn identify(directory: &Path, steps: &mut Vec<RepairStep>) -> Result<u128, OpenE
 
 /// Notes a loss before it happens. Older programs would overlook the note, so the format keeps them out.
 fn note_loss(directory: &Path, log_id: u128) -> Result<(), OpenError> {
-    directory::write_format(&SystemFiles, directory, log_id)?;
+    directory::raise_format_unopened(&SystemFiles, directory, log_id)?;
     Loss::Repair.write(&SystemFiles, directory)
 }
 

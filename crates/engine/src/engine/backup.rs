@@ -14,12 +14,12 @@ mod scratch;
 
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
 
-use super::records::{COORDINATED, EFFECTS, LAYOUT, Payload, effects_of};
+use super::records::{COORDINATED, EFFECTS, LAYOUT, PRIOR_VOTES, Payload, effects_of};
 use super::sections::{self, Section};
 use super::{Engine, MANY};
 use crate::order::State;
 use crate::store::Half;
-use crate::store::effect::{Stamped, encode_actor};
+use crate::store::effect::{Stamped, Timing, encode_actor};
 use crate::wal::checkpoint::CheckpointError;
 use crate::wal::{LogOffset, TailError};
 
@@ -207,7 +207,7 @@ impl Engine {
         let next = self.log.tail(from)?.read_up_to(until, |record| {
             outcome = sections::of(record).try_for_each(|section| {
                 let record = &section.map_err(|_| HistoryError::Malformed)?;
-                if record.partition == MANY && record.kind != LAYOUT {
+                if record.partition == MANY && !matches!(record.kind, LAYOUT | PRIOR_VOTES) {
                     self.share_out(record, &is_wanted, &mut changes)?;
                 } else if is_wanted(record.partition) {
                     let item = (!breaks_history(record)).then(|| Item::of_record(record));
@@ -245,8 +245,9 @@ impl Engine {
         {
             let (database, effect, stamp) = effect.map_err(|_| HistoryError::Malformed)?;
             payload.clear();
-            if kind == COORDINATED {
-                encode_actor(stamp.actor, &mut payload);
+            match kind {
+                COORDINATED => encode_actor(stamp.actor, &mut payload),
+                _ => Timing::of(effects).encode(&mut payload),
             }
             effect.encode(&mut payload);
             let item = Item {

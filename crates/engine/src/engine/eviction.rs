@@ -153,7 +153,7 @@ impl Engine {
         let mut evicted = 0;
         let mut payload = Vec::new();
         let mut tries = 0;
-        while self.is_over(settings) && tries < EVICTIONS_PER_CALL {
+        while self.is_over(settings) && !self.tiering.keeps_limit() && tries < EVICTIONS_PER_CALL {
             tries += 1;
             // The keys of long commands come last, since they have to be waited for.
             let locks: [Lock; 2] = [Engine::lock_available, |engine, id| {
@@ -194,6 +194,9 @@ impl Engine {
                 && !transaction.is_sealed()
                 && !transaction.is_key_locked(&candidate.key)
             {
+                if let Some(entry) = transaction.peek(candidate.database, &candidate.key) {
+                    self.tiering.note_evicted(entry);
+                }
                 transaction.delete_whole(candidate.database, &candidate.key);
                 transaction.notify(
                     candidate.database,

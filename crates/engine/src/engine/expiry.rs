@@ -51,10 +51,9 @@ impl ExpiryCycle {
                     .copy()
                     .is_some_and(|it| it.standing().filling.is_some());
                 if partition.due_at() < now_ms && !partition.is_sealed() && !is_filling {
-                    let now_ms = match partition.is_ordered() {
-                        true if is_logged && !partition.is_led() => self.earlier_time(&partition),
-                        true => engine.pass_time(&mut partition, now_ms),
-                        false => now_ms,
+                    let now_ms = match is_logged && !partition.is_led() {
+                        true => self.earlier_time(&partition),
+                        false => engine.pass_time(&mut partition, now_ms),
                     };
                     spent += partition.collect_due(SLICE, now_ms).max(1);
                     engine.tell_departed_in(&mut partition);
@@ -96,6 +95,10 @@ impl ExpiryCycle {
     /// do, since the time jumps after an outage.
     fn earlier_time(&mut self, partition: &PartitionGuard<'_>) -> u64 {
         let (earlier, last) = self.leader_times.entry(partition.id()).or_default();
+        if partition.time() < *last {
+            // The time was set back.
+            (*earlier, *last) = (0, 0);
+        }
         let is_busy = partition.time() < partition.expiries_followed_ms() + LEFT_TO_LEADER_MS;
         let wait_ms = match is_busy {
             true => LEFT_TO_BUSY_LEADER_MS,

@@ -3,7 +3,7 @@
 use coterie_protocol::Actor;
 
 use super::StartBody;
-use super::records::{Payload, SECTIONS, Shipped, effects_of};
+use super::records::{PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of};
 use super::sections::{self};
 use crate::order::{Position, State};
 use crate::store::effect::Effect;
@@ -30,6 +30,10 @@ pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
     if record.kind == SECTIONS {
         it.sections = sections_of(record)?;
         it.summary = format!("sections={}", it.sections.len());
+        return Some(it);
+    }
+    if record.kind == PRIOR_VOTES {
+        "prior-votes".clone_into(&mut it.summary);
         return Some(it);
     }
     match Payload::decode(record.kind, record.database, record.payload).ok()? {

@@ -37,7 +37,7 @@ pub struct Piece {
     pub position: Position,
     /// Its version.
     pub version: Version,
-    /// With the last part: effects that tell which requests were executed lately.
+    /// With the last part: effects that tell the time, and which requests were executed lately.
     pub operations: Option<Vec<u8>>,
 }
 
@@ -148,11 +148,7 @@ impl Engine {
             block.len() > SLICE_BYTES || !large.is_empty() || deferred.is_full()
         });
         let is_last = to.is_none() && u32::from(database.0) + 1 >= self.store.databases();
-        let operations = is_last.then(|| {
-            let mut operations = Vec::new();
-            guard.encode_requests(&mut operations);
-            operations
-        });
+        let operations = is_last.then(|| self.last_effects(guard));
         let piece = Piece {
             version: guard.version(),
             operations,
@@ -164,6 +160,15 @@ impl Engine {
             position: copy.position(),
         };
         Some((piece, deferred, large))
+    }
+
+    /// Returns the effects that end a resynchronization, at the partition's version.
+    pub(super) fn last_effects(&self, partition: &Partition) -> Vec<u8> {
+        let mut effects = Vec::new();
+        self.timing(partition.version(), partition.time())
+            .encode(&mut effects);
+        partition.encode_requests(&mut effects);
+        effects
     }
 
     /// Begins to fill a copy for the leader of a term.
@@ -184,7 +189,6 @@ impl Engine {
         }
         let mut guard = self.store.lock(partition);
         guard.change_copy(|copy| copy.fill(term))?;
-        guard.keep_to(Version::ZERO);
         self.log_copy(&mut guard);
         Ok(())
     }
@@ -209,7 +213,7 @@ impl Engine {
         // A piece without a range may continue a list that has been spilled meanwhile.
         let is_long = block.len() > LONG_PIECE_BYTES || from == to && guard.may_have_stubs();
         let held = is_long.then(|| self.hold_for_long(&guard));
-        let access = self.access_at(guard.version().millis());
+        let access = self.access_at(guard.time());
         crate::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
         replace_part(&mut guard, &payload, &access)?;
         let own = self.log_ordered(&mut guard, FILLED, &payload);

@@ -8,7 +8,7 @@ use super::records::FOLLOWED;
 use super::{Engine, LONG_PIECE_BYTES};
 use crate::order::{PartitionCopy, Term};
 use crate::store::effect::{
-    Effect, Effects, MalformedEffect, encode_actor, encode_database, is_expiry,
+    Effect, Effects, MalformedEffect, Timing, encode_actor, encode_database, is_expiry,
 };
 use crate::store::region::is_mark;
 use crate::store::{Half, Partition, PartitionGuard};
@@ -147,9 +147,14 @@ impl Engine {
         let before = guard.copy().map(PartitionCopy::position);
         let is_next = guard.change_copy(|copy| copy.take(change.from, change.end));
         let before = before.filter(|_| is_next)?;
-        guard.note_overwritten(change.database, effects, change.version.millis());
+        guard.note_overwritten(
+            change.database,
+            effects,
+            Timing::of(effects).time_or(change.version),
+        );
         let version = self.apply_effects(guard, (change.version, change.database), effects);
-        let kept = (change.end, version, change.database);
+        // With the leader's version, which may tell its time.
+        let kept = (change.end, change.version, change.database);
         guard.keep_change(before, kept, effects, change.everywhere);
         Some(version)
     }
@@ -209,12 +214,14 @@ impl Engine {
         effects: &[u8],
         is_selected: impl Fn(&Effect<'_>) -> bool,
     ) -> Version {
-        guard.keep_to(version);
+        let timing = Timing::of(effects);
+        let own = version.max(guard.next_version(0));
+        guard.begin_change(own, version, timing);
         if is_expiry(effects) {
             return guard.follow_expiries(version, database, effects);
         }
+        let access = self.access_at(timing.time_or(version));
         let version = guard.adopt(version);
-        let access = self.access_at(version.millis());
         let mut next = version;
         for (database, effect) in Effects::new(database, effects).flatten() {
             if is_selected(&effect) {
@@ -237,6 +244,7 @@ fn those_of(
         return effects.to_vec();
     }
     let (mut kept, mut last) = (Vec::new(), database);
+    Timing::of(effects).encode(&mut kept);
     for (database, effect) in Effects::new(database, effects).flatten() {
         if let Some(key) = effect.key()
             && !is_there(partition.place_of(database, key))

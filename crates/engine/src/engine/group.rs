@@ -98,7 +98,7 @@ impl Engine {
         self.log_sections(guards[0].version(), &payload);
     }
 
-    fn standings(&self) -> Vec<Standing> {
+    pub(super) fn standings(&self) -> Vec<Standing> {
         Vec::from_iter(self.store.ids().map(|id| self.copy_of(id).standing()))
     }
 
@@ -126,25 +126,6 @@ impl Engine {
         {
             self.mark_behind(term);
         }
-    }
-
-    /// Notes how the partitions stand before the leader of a grouped term changes any, by its start or by a resynchronization.
-    /// That needs the votes of all, without which they may go on acknowledging changes of an earlier leader.
-    pub(super) fn note_prior_votes(&self, term: Term) {
-        if self.store.ids().all(|id| self.store.promised(id).0 >= term) {
-            let standings = self.standings();
-            self.prior_votes.lock().note(term, &standings);
-        }
-    }
-
-    /// Returns what a partition with this standing tells with a vote.
-    pub fn vote_of(&self, partition: PartitionId, standing: Standing) -> Standing {
-        if self.prior_votes.lock().is_empty() {
-            return standing;
-        }
-        let standings = self.standings();
-        let prior = self.prior_votes.lock().vote(partition.index(), &standings);
-        prior.unwrap_or(standing)
     }
 
     /// Before a partition gets in sync in a grouped term: marks all that fell out of sync within it, by a gap or a vote. Their

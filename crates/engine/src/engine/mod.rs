@@ -25,6 +25,7 @@ mod modes_tests;
 mod ordered;
 mod past;
 pub mod preloading;
+mod prior_votes;
 mod reclaimer;
 mod records;
 mod recovery;
@@ -44,6 +45,7 @@ pub mod sections;
 mod siblings_tests;
 mod space;
 pub mod tiering;
+mod time;
 mod transaction;
 pub mod value_files;
 mod waited_keys;
@@ -184,7 +186,7 @@ pub struct Engine {
     long_commands: Arc<long_commands::LongCommands>,
     backlogs: backlog::Backlogs,
     /// See [`Engine::before_group_start`].
-    prior_votes: Mutex<PriorVotes>,
+    prior_votes: Mutex<PriorVotes, { place::ENTRY }>,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
     /// See [`Engine::set_peers_read_bulk`].
@@ -197,8 +199,7 @@ pub struct Engine {
     sibling_databases: ArcSwap<Databases>,
     /// Whether there are any, which is cheaper for each write to ask.
     has_sibling_databases: AtomicBool,
-    /// See [`Engine::hold_time`].
-    time_limit_ms: AtomicU64,
+    time: time::TimeSource,
     watch: Watch,
     /// Settings of LFU counters for changes from other nodes; `None` if the eviction policy does not use them.
     lfu: Mutex<Option<LfuSettings>>,
@@ -264,22 +265,6 @@ impl Engine {
     pub fn keeps_siblings(&self, database: DatabaseId) -> bool {
         self.has_sibling_databases.load(Ordering::Acquire)
             && self.sibling_databases.load().contains(database)
-    }
-
-    /// Keeps the time of transactions and of expiry from passing a limit, in Unix milliseconds; `None` frees it.
-    pub fn hold_time(&self, limit_ms: Option<u64>) {
-        let limit_ms = limit_ms.unwrap_or(u64::MAX);
-        self.time_limit_ms.store(limit_ms, Ordering::Relaxed);
-    }
-
-    /// Raises the limit of [`Engine::hold_time`].
-    pub fn let_time_pass(&self, until_ms: u64) {
-        self.time_limit_ms.fetch_max(until_ms, Ordering::Relaxed);
-    }
-
-    #[inline]
-    fn held(&self, now_ms: u64) -> u64 {
-        now_ms.min(self.time_limit_ms.load(Ordering::Relaxed))
     }
 
     fn access_at(&self, now_ms: u64) -> AccessClock {

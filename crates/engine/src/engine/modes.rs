@@ -13,7 +13,10 @@ use crate::order::{PartitionCopy, Position, Term};
 use crate::store::{Carry, Databases, Half, PartitionGuard};
 use crate::wal::{LogOffset, Record};
 
-/// Payload of a `MODES` record: whether the node's copy was good `u8`, the leader's version `u64`, the databases that
+const IS_GOOD: u8 = 1;
+const HAS_TIME: u8 = 2;
+
+/// Payload of a `MODES` record: flags `u8`, the leader's version `u64`, the time `u64` if that has its flag, the databases that
 /// merge and those of them that are closed as sets, then for each database that has one order from here on: its number `u16`, and a digest of what the
 /// leader has of it `u64`. Numbers are little-endian.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -22,6 +25,8 @@ pub struct Modes {
     pub is_good: bool,
     /// When they change over. Their keys are older than that.
     pub at: Version,
+    /// The time by which their keys expire, in Unix milliseconds; `None` if it is that of the version.
+    pub time_ms: Option<u64>,
     /// Databases that replicas merge.
     pub merged: Databases,
     /// Those of them that take no more writes.
@@ -33,8 +38,9 @@ pub struct Modes {
 impl Modes {
     /// Appends it.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(u8::from(self.is_good));
+        out.push(if self.is_good { IS_GOOD } else { 0 } | self.time_ms.map_or(0, |_| HAS_TIME));
         out.extend_from_slice(&self.at.to_bits().to_le_bytes());
+        out.extend(self.time_ms.into_iter().flat_map(u64::to_le_bytes));
         self.merged.encode(out);
         self.closed.encode(out);
         for (database, digest) in &self.digests {
@@ -45,8 +51,14 @@ impl Modes {
 
     /// Reads it; `None` if these bytes are none.
     pub fn decode(bytes: &[u8]) -> Option<Modes> {
-        let (is_good, rest) = bytes.split_first()?;
+        let (flags, rest) = bytes.split_first()?;
         let (at, rest) = rest.split_first_chunk()?;
+        let (time_ms, rest) = match flags & HAS_TIME {
+            0 => (None, rest),
+            _ => rest
+                .split_first_chunk()
+                .map(|(time, rest)| (Some(u64::from_le_bytes(*time)), rest))?,
+        };
         let (merged, rest) = Databases::decode(rest)?;
         let (closed, rest) = Databases::decode(rest)?;
         let digests = rest.chunks(10).map(|digest| {
@@ -55,7 +67,8 @@ impl Modes {
             Some((database, u64::from_le_bytes(digest.try_into().ok()?)))
         });
         Some(Modes {
-            is_good: *is_good != 0,
+            is_good: flags & IS_GOOD != 0,
+            time_ms,
             at: Version::from_bits(u64::from_le_bytes(*at)),
             merged,
             closed,
@@ -69,9 +82,13 @@ impl Modes {
             && Modes::decode(record.payload).is_some_and(|it| !it.is_good && !it.merged.is_empty())
     }
 
+    fn time(&self) -> u64 {
+        self.time_ms.unwrap_or(self.at.millis())
+    }
+
     fn carry(&self) -> Carry {
         match self.is_good {
-            true => Carry::As(self.at),
+            true => Carry::As(self.at, self.time()),
             false => Carry::Nothing(self.at),
         }
     }
@@ -173,15 +190,20 @@ impl Engine {
         guard.show(Half::Ordered);
         // Later than all that was merged.
         let at = guard.adopt(latest.successor());
+        let time_ms = self
+            .clock_behind(at.millis(), at.millis())
+            .filter(|_| self.can_state_time());
+        let expired_by = time_ms.unwrap_or(at.millis());
         guard.show(Half::Merging);
         let digests = ordered.iter();
-        let digests = digests.map(|database| (database, guard.digest_of(database, at)));
+        let digests = digests.map(|database| (database, guard.digest_of(database, expired_by)));
         let digests = digests.collect();
         guard.show(Half::Ordered);
-        self.expire_before_switch(&mut guard, at);
+        self.expire_before_switch(&mut guard, expired_by);
         let modes = Modes {
             is_good: true,
             at,
+            time_ms,
             merged,
             closed,
             digests,
@@ -215,7 +237,7 @@ impl Engine {
         }
         guard.show(Half::Merging);
         let mut told = modes.digests.iter();
-        let is_same = told.all(|(id, digest)| guard.digest_of(*id, modes.at) == *digest);
+        let is_same = told.all(|(id, digest)| guard.digest_of(*id, modes.time()) == *digest);
         guard.show(Half::Ordered);
         if !is_same || loaded.is_none() {
             // It stays as it is until the leader has filled it.
@@ -229,7 +251,7 @@ impl Engine {
         }
         guard.change_copy(|copy| copy.take(from, end));
         guard.adopt(version);
-        self.expire_before_switch(&mut guard, modes.at);
+        self.expire_before_switch(&mut guard, modes.time());
         Ok(Some(self.take_modes(guard, modes)))
     }
 
@@ -280,13 +302,14 @@ mod tests {
     proptest! {
         #[test]
         fn modes_round_trip(
-            (is_good, at) in any::<(bool, u64)>(),
+            (is_good, at, time_ms) in any::<(bool, u64, Option<u64>)>(),
             databases in prop::collection::vec(any::<u16>(), 0..4),
             digests in prop::collection::vec(any::<(u16, u64)>(), 0..4),
         ) {
             let modes = Modes {
                 is_good,
                 at: Version::from_bits(at),
+                time_ms,
                 merged: databases.iter().map(|number| DatabaseId(*number)).collect(),
                 closed: databases.first().map(|number| DatabaseId(*number)).into_iter().collect(),
                 digests: digests.iter().map(|(number, digest)| (DatabaseId(*number), *digest)).collect(),

@@ -11,7 +11,7 @@ use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
 
 use super::Engine;
 use super::modes::Modes;
-use super::records::{COPY, EFFECTS, START};
+use super::records::{COPY, START};
 use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
 use crate::store::{PartitionGuard, Store};
 use crate::wal::{LogOffset, Loss, RecordHeader};
@@ -274,41 +274,6 @@ impl Engine {
         guard.intents_mut().map(std::mem::take);
         self.log_copy(guard);
         self.store.departed().note_discarded(guard.id());
-    }
-
-    /// Before this node leads no more: records that keys have expired since the last change, if a read has removed any. The copy is
-    /// not the same as those that keep them.
-    pub(super) fn tell_time(&self, guard: &mut PartitionGuard<'_>) {
-        if guard.is_ordered() && guard.is_led() && (guard.is_time_untold() || guard.has_unlogged())
-        {
-            let now_ms = guard.version().millis();
-            self.pass_time(guard, now_ms);
-        }
-    }
-
-    /// Lets time pass in an ordered partition that this node leads, so that all replicas know which keys are gone. Returns the
-    /// time that is known here.
-    pub(super) fn pass_time(&self, guard: &mut PartitionGuard<'_>, now_ms: u64) -> u64 {
-        crate::seams::plant!(
-            FollowerExpires,
-            if !guard.is_led() {
-                return now_ms;
-            }
-        );
-        if guard.is_led() && self.log.room(64).is_ok() {
-            self.flush_expiries(guard);
-            let version = guard.next_version(now_ms);
-            guard.adopt(version);
-            let header = RecordHeader {
-                version,
-                partition: guard.id(),
-                database: DatabaseId::DEFAULT,
-                kind: EFFECTS,
-            };
-            let end = self.log.append(header, &[]);
-            self.wrote(guard, header, end, Some(&[]));
-        }
-        guard.time()
     }
 
     /// Notes a change that this node has logged as a partition's leader, and keeps its effects for replicas that lack it.

@@ -7,7 +7,7 @@ use super::Engine;
 use super::ordered::{StartBody, encode_copy};
 use super::records::JOINED;
 use crate::order::{Joined, Outdated, Position, Start};
-use crate::store::effect::MalformedEffect;
+use crate::store::effect::{MalformedEffect, Timing};
 use crate::store::{PREFETCH_KEYS, PastChange};
 use crate::wal::LogOffset;
 
@@ -109,11 +109,15 @@ impl Engine {
         let mut taken = lacking.to_vec();
         crate::seams::plant!(StartWithoutChanges, taken.clear());
         for change in &mut taken {
-            change.version = self.apply_effects(
-                &mut guard,
-                (change.version, change.database),
-                &change.effects,
-            );
+            let leader = change.version;
+            change.version =
+                self.apply_effects(&mut guard, (leader, change.database), &change.effects);
+            // The record has only the versions of this replica.
+            if Timing::of(&change.effects).time_ms.is_none() {
+                let mut effects = Vec::new();
+                Timing::of_change(change.version, leader.millis()).encode(&mut effects);
+                change.effects.splice(..0, effects);
+            }
         }
         let mut payload = Vec::new();
         if let Some(copy) = guard.copy() {

@@ -51,6 +51,8 @@ pub const SECTIONS: u8 = 13;
 pub const REPLAYED: u8 = 18;
 /// Kind of a record that abandons the changes after a position, and deletes their keys. It is laid out like [`REPLAYED`].
 pub const REWOUND: u8 = 19;
+/// Kind of a record with the votes of a group's replica from before a term (`prior_votes.rs`).
+pub const PRIOR_VOTES: u8 = 20;
 
 /// The decoded payload of a record or a section.
 pub(super) enum Payload<'a> {
@@ -83,8 +85,8 @@ pub(super) struct Shipped<'a> {
 }
 
 impl<'a> Payload<'a> {
-    /// Decodes the payload of a record whose header has this kind and database. The caller deals with [`LAYOUT`] and
-    /// [`SECTIONS`] first, which concern no single partition.
+    /// Decodes the payload of a record whose header has this kind and database. The caller deals with [`LAYOUT`],
+    /// [`PRIOR_VOTES`] and [`SECTIONS`] first, which concern no single partition.
     #[inline]
     pub fn decode(kind: u8, database: DatabaseId, bytes: &'a [u8]) -> Result<Self, Problem> {
         let decoded = match kind {

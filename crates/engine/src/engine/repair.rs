@@ -10,7 +10,7 @@ use super::checkpoint::restore_plain;
 use super::deferred::Deferred;
 use super::history::{History, LoggedChange};
 use crate::order::{Position, Term};
-use crate::store::effect::Effects;
+use crate::store::effect::{Effects, Timing};
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
 
 /// Returns the position of a replica if that determines the keys of a database.
@@ -113,6 +113,8 @@ impl Repair {
     fn apply(&mut self, change: &LoggedChange<'_>) -> Option<()> {
         crate::seams::plant!(RepairsWithoutReplay, return Some(()));
         let (access, mut version) = (AccessClock::new(0, None), change.version);
+        self.scratch
+            .begin_change(version, version, Timing::of(change.effects));
         for effect in Effects::new(change.database, change.effects) {
             let (database, effect) = effect.ok()?;
             if effect.needs_missing_key(database, |within, key| {

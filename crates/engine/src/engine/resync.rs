@@ -13,7 +13,7 @@ use super::long_commands::Needs;
 use super::records::{REPLAYED, REWOUND};
 use super::{Engine, Piece};
 use crate::order::{PartitionCopy, Position, State, Term};
-use crate::store::effect::{Effect, Effects, MalformedEffect, encode_database};
+use crate::store::effect::{Effect, Effects, MalformedEffect, Timing, encode_database};
 use crate::store::region::is_mark;
 use crate::wal::RecordHeader;
 
@@ -117,7 +117,7 @@ impl Engine {
             let divergence = Divergence {
                 position,
                 base: position.min(limit),
-                time_ms: guard.version().millis(),
+                time_ms: guard.time(),
                 keys: DivergedKeys::default(),
             };
             Some((partition, divergence))
@@ -130,11 +130,14 @@ impl Engine {
         let (end, mut budget) = (self.log.appended(), DIVERGED_BYTES_MAX);
         let mut collect = |partition, change: LoggedChange<'_>| {
             crate::seams::plant!(KeepsDivergedKeys, return);
+            // Setting the time back has removed keys without naming them.
+            let is_set_back = Timing::of(change.effects).set_back_from_ms.is_some();
             if let Some(divergence) = ahead.get_mut(&partition)
-                && divergence
-                    .keys
-                    .add(&change, |_| true, &mut budget)
-                    .is_none()
+                && (is_set_back
+                    || divergence
+                        .keys
+                        .add(&change, |_| true, &mut budget)
+                        .is_none())
             {
                 ahead.remove(&partition);
             }
@@ -157,7 +160,7 @@ impl Engine {
         limit_ms: u64,
     ) -> bool {
         let mut guard = self.store.lock(partition);
-        let is_reached = guard.version().millis() >= replica.time_ms;
+        let is_reached = guard.time() >= replica.time_ms;
         if is_reached && replica.base == replica.position {
             return true;
         }
@@ -224,8 +227,6 @@ impl Engine {
         let held = is_long.then(|| self.hold_for_long(&guard));
         let version =
             self.apply_selected(&mut guard, (change.version, database), effects, is_replayed);
-        // The leader's log has its own versions, which may be later than those of the changes: active expiry has to wait.
-        guard.keep_to(Version::ZERO);
         let (term, end) = change.position.to_bits();
         let origin = [term, end, change.version.to_bits()].map(u64::to_le_bytes);
         let header = RecordHeader {
@@ -285,11 +286,8 @@ impl Engine {
             at: self.log.appended(),
             position: copy.position(),
             version: guard.version(),
-            operations: keys.is_empty().then(Vec::new),
+            operations: keys.is_empty().then(|| self.last_effects(&guard)),
         };
-        if let Some(operations) = &mut piece.operations {
-            guard.encode_requests(operations);
-        }
         if !large.is_empty() {
             let running = self.long_commands.begin(Needs::Some(vec![partition]));
             running.enter();

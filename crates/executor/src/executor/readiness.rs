@@ -1,7 +1,8 @@
-//! Readiness of a node, for the health checks of all ports.
+//! Judges whether a node can serve now, for the health checks of all ports, the cluster page and `coterie-ctl`.
 
 use crate::executor::admission::region::check_complete;
-use crate::node::cluster_view::{ClusterView, Slots};
+use crate::node::cluster_view::{ClusterView, Liveness, Slots};
+use crate::node::region::Role;
 use crate::node::{Node, Phase};
 
 /// Returns what keeps the node from serving its clients, as sentences.
@@ -22,6 +23,9 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if check_complete(node).is_err() {
         found.push("The copy from the primary region has not finished.".to_owned());
     }
+    if node.region.role() == Role::Fenced {
+        found.push("This region is fenced, since its standby was promoted.".to_owned());
+    }
     if let Some(failure) = &view.log_failure {
         found.push(format!("The write-ahead log is not writable: {failure}."));
     }
@@ -36,6 +40,29 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
             "Too few replicas answer: of {all} partitions, {} can't be read and {} can't be written.",
             slots.unreadable, slots.unwritable
         ));
+    } else if let stalled @ 1.. = stalled_partitions(node, view) {
+        found.push(format!(
+            "The replicas that answer can't elect a leader for {stalled} of {all} partitions."
+        ));
     }
     found
+}
+
+/// Returns all of these sentences as one line, for a field of `INFO`.
+pub fn obstacles_line(node: &Node, view: &ClusterView) -> String {
+    obstacles(node, view).join(" ").replace(['\r', '\n'], " ")
+}
+
+/// Returns the number of partitions whose requests fail for lack of a leader.
+fn stalled_partitions(node: &Node, view: &ClusterView) -> usize {
+    // Requests may reach a leader through a third node (R15), and eventually consistent databases need none.
+    let is_relayed = view
+        .peers
+        .values()
+        .any(|it| !it.answers && it.liveness == Liveness::Up);
+    let stalled = node.others().map_or(0, |it| it.stalled_partitions());
+    match stalled == 0 || is_relayed || node.engine.store().merging_partitions() > 0 {
+        true => 0,
+        false => stalled,
+    }
 }

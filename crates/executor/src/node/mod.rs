@@ -238,7 +238,7 @@ impl Node {
         if config.change_log_size > 0 {
             engine.set_change_log_size(config.change_log_size);
         }
-        engine.tiering().set_clock(&clock);
+        engine.set_clock(&clock);
         let node = Arc::new(Node {
             distributed: distributed::Distributed::new(engine.store().layout().count()),
             blocked: BlockedClients::new(engine.waited_keys().clone()),

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::engine::tiering::{Scrub, Spilled, ThreadWaker, Tiering};
+use crate::engine::tiering::{Scrub, Spilled, ThreadWaker, Tiering, remembered};
 use crate::lasting::vital_thread;
 use crate::node::Node;
 use crate::node::memory::{self, ProcessMemory};
@@ -27,9 +27,14 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// Does some work, and returns how long to sleep.
 type Step = Box<dyn FnMut(&Node) -> Duration + Send>;
 
-/// Starts the threads, which sleep while the tier is unused and end with the node.
-pub fn start(node: &Arc<Node>) -> io::Result<()> {
-    let mut spilling = Spilling::default();
+/// Starts the threads, which sleep while the tier is unused and end with the node. `is_configured` says whether the node's files
+/// or flags turn the tier on.
+pub fn start(node: &Arc<Node>, is_configured: bool) -> io::Result<()> {
+    let mut spilling = Spilling {
+        is_configured,
+        remembered: remembered::read(&node.config.load().dir),
+        ..Spilling::default()
+    };
     let step = Box::new(move |node: &Node| spilling.step(node));
     spawn("tier-spill", node, Tiering::spiller_waker, step)?;
     let mut scrubbing = Scrubbing {
@@ -67,6 +72,9 @@ fn spawn(
 
 #[derive(Default)]
 struct Spilling {
+    is_configured: bool,
+    /// The memory limit in the record of [`remembered`].
+    remembered: Option<u64>,
     measured: Option<Instant>,
     /// The allocator's resident memory beside its active pages that a purge does not free.
     metadata_bytes: usize,
@@ -77,6 +85,7 @@ struct Spilling {
 impl Spilling {
     fn step(&mut self, node: &Node) -> Duration {
         let (tiering, began) = (node.engine.tiering(), Instant::now());
+        self.remember(node);
         if !tiering.is_on() {
             return SLEEP_MAX;
         }
@@ -98,6 +107,18 @@ impl Spilling {
             Spilled::Idle => return MEMORY_INTERVAL,
         }
         Duration::ZERO
+    }
+
+    /// Records whether the next start needs the tier without being told, before any value depends on it.
+    fn remember(&mut self, node: &Node) {
+        let settings = node.engine.tiering().settings();
+        let wanted = Some(settings.memory_bytes)
+            .filter(|bytes| settings.is_on && *bytes > 0 && !self.is_configured);
+        if std::mem::replace(&mut self.remembered, wanted) != wanted
+            && let Err(error) = remembered::write(&node.config.load().dir, wanted)
+        {
+            tracing::warn!(%error, "can't record whether the disk tier is on: set 'disk-tier' in the configuration");
+        }
     }
 
     fn spill_changes(&mut self, node: &Node) {

@@ -8,7 +8,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Version};
 use super::{Copied, Cursor, Item, Mark, Scope, Section};
 use crate::order::Position;
 use crate::store::Store;
-use crate::store::effect::{Effect, Effects, encode_database, encode_expiry, is_expiry};
+use crate::store::effect::{Effect, Effects, Timing, encode_database, encode_expiry, is_expiry};
 
 /// A `SWAPDB` would bring in keys that the consumer has not got.
 pub(super) struct Swapped;
@@ -47,7 +47,9 @@ impl Filter {
         sections: impl Iterator<Item = Section<'a>>,
     ) -> Result<(), Swapped> {
         let start = self.items.len();
-        for section in sections {
+        for mut section in sections {
+            // Consumers are told what has expired, so they need no time.
+            section.effects = Timing::split(section.effects).1;
             let Section {
                 partition,
                 position,

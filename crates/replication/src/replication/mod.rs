@@ -423,6 +423,9 @@ impl Replication {
                 *id == self.peers.own().id || version >= Some(least)
             })
         };
+        // Unlike those effects, times can't wait for a member that is away: versions may be far ahead of the clock.
+        self.engine
+            .set_peers_read_times(!self.has_peer_before(coterie_protocol::internal::TIME_VERSION));
         self.engine.set_peers_read_bulk(all_have(BULK_VERSION));
         self.engine
             .set_peers_copy_keys(all_have(coterie_protocol::internal::REGIONS_VERSION));

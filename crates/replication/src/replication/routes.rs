@@ -10,6 +10,7 @@ use super::peers::{NodeSet, OWN, Peer, Peers};
 use crate::order::Sets;
 use crate::store::Databases;
 use crate::store::effect::Effects;
+use crate::store::intents::Intent;
 use crate::topology::{self, Policy, Step, Topology};
 use crate::wal::Durability;
 
@@ -173,9 +174,12 @@ impl Routes {
         all.filter_map(|policy| policy.durability)
     }
 
-    /// Whether any of these effects is of a database that is only acknowledged when it is on the disk. `otherwise` is
-    /// the durability of databases that have none of their own.
+    /// Whether any of these effects is of a database that is only acknowledged when it is on the disk, or a phase of a
+    /// distributed transaction (X10). `otherwise` is the durability of databases that have none of their own.
     pub fn wants_sync(&self, otherwise: Durability, database: DatabaseId, effects: &[u8]) -> bool {
+        if !self.wants_group && Intent::is_among(effects) {
+            return true;
+        }
         if !self.has_durabilities {
             return otherwise == Durability::Always;
         }
@@ -184,6 +188,11 @@ impl Routes {
             let own = self.policy(database).durability;
             own.unwrap_or(otherwise) == Durability::Always
         })
+    }
+
+    /// Whether changes that a replica has missed may include any for which [`Routes::wants_sync`] holds.
+    pub fn may_want_sync(&self) -> bool {
+        self.has_durabilities || !self.wants_group
     }
 
     /// Whether any database has a durability of its own.

@@ -50,22 +50,25 @@ pub fn standing(partitions: &[Standing]) -> Standing {
 /// How a replica voted before the start of a grouped term.
 ///
 /// If it has been partial ever since, it has counted for nothing (G4), so a candidate needs no more than it had then. Without
-/// this knowledge, which a restart loses, the candidate needs that start.
+/// this knowledge, which only a possible log loss takes away, the candidate needs that start.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct PriorVotes {
-    term: Term,
-    votes: Vec<Standing>,
+    pub term: Term,
+    /// By partition.
+    pub votes: Vec<Standing>,
 }
 
 impl PriorVotes {
     /// Notes the standings of all partitions, which have voted for a term and are about to take in its start, or to be
-    /// resynchronized without it.
-    pub fn note(&mut self, term: Term, partitions: &[Standing]) {
-        if self.term < term && partitions.iter().all(|it| it.position.term < term) {
+    /// resynchronized without it. Returns whether that is news.
+    pub fn note(&mut self, term: Term, partitions: &[Standing]) -> bool {
+        let is_news = self.term < term && partitions.iter().all(|it| it.position.term < term);
+        if is_news {
             let vote = |id| self.vote(id, partitions).unwrap_or(partitions[id]);
             let votes = (0..partitions.len()).map(vote).collect();
             *self = PriorVotes { term, votes };
         }
+        is_news
     }
 
     /// Returns whether the partitions simply vote with their standings.
@@ -74,7 +77,7 @@ impl PriorVotes {
     }
 
     /// Forgets the votes if the replica may have counted for a commit since.
-    fn expire(&mut self, partitions: &[Standing]) {
+    pub fn expire(&mut self, partitions: &[Standing]) {
         let terms = || partitions.iter().map(|it| it.position.term);
         // A partition without a term may have been emptied after it was in sync.
         let lacks_start = terms().any(|it| Term::ZERO < it && it < self.term);

@@ -163,18 +163,20 @@ impl Halves {
                     merging.begin_unknown(database);
                 }
                 (_, None) => {}
-                (Carry::As(version), Some(keyspace)) => {
+                (Carry::As(version, _), Some(keyspace)) => {
                     merging.take_in(database, keyspace, Some(version));
                 }
                 (Carry::AsWritten, Some(keyspace)) => merging.take_in(database, keyspace, None),
             }
         }
         for database in before.without(&self.merged).iter() {
-            let version = match carry {
-                Carry::As(version) | Carry::Nothing(version) => version,
-                Carry::AsWritten => merging.version().successor(),
+            let (version, time_ms) = match carry {
+                Carry::As(version, time_ms) => (version, time_ms),
+                Carry::Nothing(version) => (version, 0),
+                // There is no other replica to agree with, so expired keys can be removed later.
+                Carry::AsWritten => (merging.version().successor(), 0),
             };
-            let entries = merging.give_out(database, version);
+            let entries = merging.give_out(database, version, time_ms);
             if !matches!(carry, Carry::Nothing(_)) {
                 self.ordered.put_entries(database, entries);
             }
@@ -192,8 +194,9 @@ impl Halves {
 /// What becomes of a database that changes over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Carry {
-    /// Its keys go with it, and count as written at this version, which is later than all of them.
-    As(Version),
+    /// Its keys go with it unless they have expired by this time. They count as written at this version, which is later than
+    /// all of them.
+    As(Version, u64),
     /// Its keys go with it, as they were written, on a node that is alone.
     AsWritten,
     /// This copy of it is not good: another one takes its place. What comes of it from before this version is not taken in.

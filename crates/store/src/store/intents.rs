@@ -9,7 +9,7 @@ use coterie_protocol::{Actor, DatabaseId};
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
-use super::effect::{Effect, OperationId, OperationKind, encode_database};
+use super::effect::{Effect, Effects, OperationId, OperationKind, encode_database};
 
 /// Origin and kind that no request has.
 const ORIGIN: Actor = Actor(u16::MAX);
@@ -179,6 +179,13 @@ impl Intent {
             } if id.origin == ORIGIN => Some((id.number, postcard::from_bytes(reply).ok())),
             _ => None,
         }
+    }
+
+    /// Returns whether a change logs a phase of any intent. Replicas sync such a change before they acknowledge it (X10).
+    pub fn is_among(effects: &[u8]) -> bool {
+        let is_phase = |effect| matches!(effect, Effect::Operation { id, kind: KIND, .. } if id.origin == ORIGIN);
+        let mut effects = Effects::new(DatabaseId::DEFAULT, effects).map_while(Result::ok);
+        effects.any(|(_, effect)| is_phase(effect))
     }
 
     /// Returns the effect that stores its encoded state, or removes it if that is empty.

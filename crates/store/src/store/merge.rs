@@ -100,13 +100,18 @@ impl Partition {
         self.swaps += 1;
     }
 
-    /// Removes a database, and returns its keys as they are where changes have one order. What comes of it later, from this
-    /// version or before, is not taken in.
-    pub(super) fn give_out(&mut self, database: DatabaseId, version: Version) -> Vec<Entry> {
+    /// Removes a database, and returns its keys that have not expired by a time, as they are where changes have one order.
+    /// What comes of it later, from this version or before, is not taken in.
+    pub(super) fn give_out(
+        &mut self,
+        database: DatabaseId,
+        version: Version,
+        time_ms: u64,
+    ) -> Vec<Entry> {
         let context = self.context(database);
         let entries = self.take_keyspace(database).into_iter();
         let entries = entries.flat_map(|keyspace| keyspace.into_entries());
-        let entries = entries.filter(|entry| !entry.is_expired(version.millis()));
+        let entries = entries.filter(|entry| !entry.is_expired(time_ms));
         let plain = entries.filter_map(|entry| {
             let key = entry.key().to_vec();
             KeyState::of(entry, true).into_plain(&key, context)
@@ -120,13 +125,13 @@ impl Partition {
     }
 
     /// Returns a digest of what clients will see of a database at a time, which is the same on replicas that know the same.
-    pub fn digest_of(&self, database: DatabaseId, at: Version) -> u64 {
+    pub fn digest_of(&self, database: DatabaseId, time_ms: u64) -> u64 {
         let Some(replica) = &self.replica else {
             return 0;
         };
         let entries = self.keyspace(database).into_iter();
         let entries = entries.flat_map(|keyspace| keyspace.iter());
-        let entries = entries.filter(|entry| !entry.is_expired(at.millis()));
+        let entries = entries.filter(|entry| !entry.is_expired(time_ms));
         entries.fold(0, |digest, entry| {
             let sums = replica.sums(database, Some(entry), true);
             digest ^ sums.live_digest(name_of(database, entry.key()))

@@ -56,6 +56,11 @@ struct Report {
     under_replicated: usize,
     /// Number of nodes that are not up, or did not answer.
     absent: usize,
+    /// Number of nodes that have answered, and of those among them whose health check fails.
+    answering: usize,
+    not_ready: usize,
+    /// How many more nodes may fail, at the node where that is lowest; `None` if none has told.
+    tolerated_failures: Option<usize>,
     /// Whether the topology can change: a majority of the members is connected.
     has_quorum: bool,
 }
@@ -77,16 +82,22 @@ impl Report {
             report.unwritable = report.unwritable.max(unwritable);
             let short = info.number("coterie_partitions_under_replicated");
             report.under_replicated = report.under_replicated.max(short);
+            report.answering += 1;
+            report.not_ready += usize::from(!info.text("coterie_not_ready").is_empty());
+            let tolerated = info.text("coterie_tolerated_failures").parse().ok();
+            report.tolerated_failures =
+                tolerated.into_iter().chain(report.tolerated_failures).min();
         }
         report
     }
 
     fn is_failing(&self) -> bool {
         self.unreadable + self.unwritable > 0
+            || self.not_ready > 0 && self.not_ready == self.answering
     }
 
     fn is_impaired(&self) -> bool {
-        self.under_replicated + self.absent > 0 || !self.has_quorum
+        self.under_replicated + self.absent + self.not_ready > 0 || !self.has_quorum
     }
 
     fn state(&self) -> &'static str {
@@ -117,6 +128,9 @@ fn summary(topology: &Topology, report: &Report, answers: &Answers) -> Table {
     let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);
     let (nodes, partitions) = (topology.members.len(), topology.partitions.len());
     let refused = |failing: usize| match failing {
+        0 if report.is_failing() && report.unreadable + report.unwritable == 0 => {
+            "no node is ready".to_owned()
+        }
         0 => "all partitions".to_owned(),
         _ => format!("{failing} of {partitions} partitions fail"),
     };
@@ -132,6 +146,9 @@ fn summary(topology: &Topology, report: &Report, answers: &Answers) -> Table {
         },
     );
     row("nodes", format!("{nodes}, {} not up", report.absent));
+    if let Some(count) = report.tolerated_failures {
+        row("tolerates", format!("the failure of {count} more"));
+    }
     if let Some(layout) = layout(topology, answers) {
         row("layout", layout.to_string());
     }
@@ -169,7 +186,7 @@ fn nodes(topology: &Topology, answers: &Answers) -> Table {
                 let [unreadable, unwritable] = info.failing(partitions);
                 let failure = info.text("coterie_log_failure");
                 let remark = match (failure, info.text("coterie_topology_failure")) {
-                    ("", "") => String::new(),
+                    ("", "") => info.text("coterie_not_ready").to_owned(),
                     ("", reason) => format!("stale topology: {reason}"),
                     _ => format!("write-ahead log not writable: {failure}"),
                 };
@@ -213,6 +230,7 @@ fn as_json(topology: &Topology, report: &Report, answers: &Answers) -> Value {
             "behind_bytes": behind(answers, &member.id),
             "log_failure": log_failure.filter(|it| !it.is_empty()),
             "topology_failure": topology_failure.filter(|it| !it.is_empty()),
+            "not_ready": info.map(|it| it.text("coterie_not_ready")).filter(|it| !it.is_empty()),
             "error": answer.as_ref().and_then(|it| it.as_ref().err()),
         })
     };
@@ -227,6 +245,7 @@ fn as_json(topology: &Topology, report: &Report, answers: &Answers) -> Value {
         "unreadable": report.unreadable,
         "unwritable": report.unwritable,
         "under_replicated": report.under_replicated,
+        "tolerated_failures": report.tolerated_failures,
         "moving": topology.moves.len(),
         "waits": topology.waits(),
         "nodes": topology.members.iter().zip(answers).map(node).collect::<Value>(),

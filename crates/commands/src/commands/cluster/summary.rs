@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::NodeId;
 
+use crate::executor::readiness::obstacles_line;
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, LayoutStatus, Liveness, Slots};
 
@@ -89,6 +90,9 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
     field("coterie_log_failure", &failure.replace(['\r', '\n'], " "));
     let failure = node.and_then(Node::topology_failure).unwrap_or_default();
     field("coterie_topology_failure", &failure);
+    let obstacles = node.map(|it| obstacles_line(it, view));
+    field("coterie_not_ready", &obstacles.unwrap_or_default());
+    field("coterie_tolerated_failures", &view.tolerated_failures());
     for (id, peer) in &view.peers {
         let answers = u8::from(peer.answers);
         let behind = peer.behind_bytes.map_or(-1, |bytes| bytes as i64);

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::value::{Field, Value};
 use crate::commands::sentinel::replica::{ReplicaRole, has_one_master};
 use crate::config::Config;
+use crate::executor::readiness::obstacles_line;
 use crate::node::Node;
 use crate::node::cluster_view::{ClusterView, LayoutStatus, is_cluster};
 use crate::node::ports::PortKind;
@@ -103,6 +104,11 @@ pub(super) fn cluster(node: &Node) -> Vec<Field> {
     if node.others().is_some() {
         let layout = LayoutStatus::of(node, &ClusterView::of(node)).fields();
         fields.extend(layout.map(|(name, value)| Field::new(name, Value::text(value))));
+    } else {
+        // `CLUSTER INFO` may be refused here.
+        let obstacles =
+            Some(obstacles_line(node, &ClusterView::of(node))).filter(|it| !it.is_empty());
+        fields.extend(obstacles.map(|it| Field::new("coterie_not_ready", Value::text(it))));
     }
     fields
 }

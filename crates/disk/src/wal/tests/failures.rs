@@ -192,14 +192,18 @@ fn a_newer_format_is_refused() {
     drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
     let path = directory.path().join("FORMAT");
     let format = fs::read_to_string(&path).unwrap();
-    fs::write(&path, format.replace("version 8", "version 9\nnew: things")).unwrap();
+    fs::write(
+        &path,
+        format.replace("version 9", "version 10\nnew: things"),
+    )
+    .unwrap();
     let error = Log::open(options(directory.path(), Durability::Os), START).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 9,
-                supported: 8,
+                found: 10,
+                supported: 9,
                 ..
             }
         ),
@@ -226,6 +230,7 @@ fn an_older_format_is_raised_so_that_its_program_refuses_the_directory() {
         fs::write(&path, older).unwrap();
         drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
         assert_eq!(fs::read_to_string(&path).unwrap(), format);
+        assert!(crate::wal::untimed_end(directory.path()).unwrap().is_some());
     }
 }
 

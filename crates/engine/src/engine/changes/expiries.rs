@@ -6,7 +6,7 @@ use coterie_protocol::{Actor, DatabaseId, Version};
 
 use crate::engine::Engine;
 use crate::engine::records::{EFFECTS, RECEIVED};
-use crate::store::effect::{encode_database, encode_expiry};
+use crate::store::effect::{Timing, encode_database, encode_expiry};
 use crate::store::{Expired, Half, PartitionGuard};
 use crate::wal::{LogOffset, RecordHeader};
 
@@ -24,7 +24,7 @@ impl Engine {
         if guard.has_unlogged() {
             let version = guard.adopt(Version::ZERO);
             let expired = guard.take_unlogged(version);
-            self.log_expiries(guard, version, &expired);
+            self.log_expiries(guard, (version, guard.time()), &expired);
         }
     }
 
@@ -32,28 +32,29 @@ impl Engine {
     pub(in crate::engine) fn expire_before_switch(
         &self,
         guard: &mut PartitionGuard<'_>,
-        at: Version,
+        time_ms: u64,
     ) {
         if self.keeps_changes() && !guard.merged().is_empty() {
             guard.show(Half::Merging);
-            guard.collect_due(usize::MAX, at.millis());
+            guard.collect_due(usize::MAX, time_ms);
             self.flush_expiries(guard);
             guard.show(Half::Ordered);
         }
     }
 
-    /// Logs expiries at a version, which the next record may have too: recovery gives it to no key.
+    /// Logs expiries at a version and a time. The next record may have that version too: recovery gives it to no key.
     pub(in crate::engine) fn log_expiries(
         &self,
         guard: &mut PartitionGuard<'_>,
-        version: Version,
+        (version, time_ms): (Version, u64),
         expired: &[Expired],
     ) {
         // Replicas that merge each log their own expiries, as deletions that lose to everything and go to no peer.
-        let (kind, stamped) = match guard.is_replicated() {
-            true => (RECEIVED, Version::ZERO),
-            false => (EFFECTS, version),
+        let (kind, stamped, timing) = match guard.is_replicated() {
+            true => (RECEIVED, Version::ZERO, Timing::default()),
+            false => (EFFECTS, version, self.timing(version, time_ms)),
         };
+        guard.reach_time(timing.time_or(version));
         let header = RecordHeader {
             version,
             partition: guard.id(),
@@ -63,6 +64,7 @@ impl Engine {
         let mut rest = expired.iter().peekable();
         while rest.peek().is_some() {
             let (mut effects, mut database) = (Vec::with_capacity(RECORD_BYTES), header.database);
+            timing.encode(&mut effects);
             encode_expiry(stamped, &mut effects);
             while let Some(next) = rest.next_if(|_| effects.len() < RECORD_BYTES) {
                 if std::mem::replace(&mut database, next.database) != next.database {

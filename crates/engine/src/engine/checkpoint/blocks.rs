@@ -17,7 +17,7 @@
 use coterie_protocol::{Actor, DatabaseId, Epoch, Stamp, Version};
 
 use crate::engine::modes::{Modes, replay_modes};
-use crate::engine::ordered::{decode_copy, encode_copy};
+use crate::engine::ordered::{decode_copy, encode_copy, numbers};
 use crate::engine::past::COPY_BYTES;
 use crate::engine::recovery::Problem;
 use crate::order::PartitionCopy;
@@ -46,6 +46,8 @@ const STAMPED_STUBS: u8 = 7;
 const COMPRESSED: u8 = 8;
 /// Form of a block whose entries are the stubs of the next shelves of a list or stream.
 const SHELVES: u8 = 9;
+/// Form of a block with the time of a partition `u64`. Without one, that is the time of the version at which its walk began.
+const TIME: u8 = 10;
 /// Size of the largest block that is compressed.
 const COMPRESSED_BYTES_MAX: usize = 16 << 20;
 
@@ -135,6 +137,13 @@ pub(super) fn encode_ordered(copy: &PartitionCopy, block: &mut Vec<u8>) {
     block.push(COPY);
     block.extend_from_slice(&[0; 2]);
     encode_copy(copy, block);
+}
+
+/// Appends the block with a partition's time, which follows that of [`encode_ordered`].
+pub(super) fn encode_time(time_ms: u64, block: &mut Vec<u8>) {
+    block.push(TIME);
+    block.extend_from_slice(&[0; 2]);
+    block.extend_from_slice(&time_ms.to_le_bytes());
 }
 
 /// State of a replicated partition as a whole.
@@ -277,6 +286,11 @@ pub(in crate::engine) fn restore_block(
             {
                 *index = LogIndex::decode(encoded).ok_or(Problem::Block)?;
             }
+            Ok(0)
+        }
+        TIME => {
+            let [time_ms] = rest.get(2..).and_then(numbers).ok_or(Problem::Block)?;
+            partition.restore_time(time_ms);
             Ok(0)
         }
         MODES => {

@@ -228,6 +228,7 @@ impl Engine {
         let id = self.checkpoints.next_id.fetch_add(1, Ordering::Relaxed);
         // Everything in the log before this point is applied when its partition can be locked, so the walk will see it.
         let log_start = self.log.appended();
+        self.renew_prior_votes();
         let metadata = self.checkpoint_metadata();
         let mut writer =
             CheckpointWriter::create(&self.checkpoints.directory, id, log_start, &metadata)?;

@@ -70,7 +70,7 @@ struct Walk<'a, 'r> {
 
 /// Why a walk was interrupted.
 enum Interruption {
-    /// Databases were swapped or a key was copied, so a replay would depend on entries that were written at other times.
+    /// Databases were swapped, a key was copied or the time was set back, so a replay would depend on entries that were written at other times.
     Swapped,
     File(FileError),
 }
@@ -125,7 +125,8 @@ pub(super) fn write_listing(
         partition.show(half);
         partition.set_walking(walker, false);
         // After a crash, nothing else would name the expired keys that the walk has missed.
-        if partition.has_unlogged() && engine.has_room_for_expiries() {
+        if engine.has_room_for_expiries() {
+            engine.tell_time(&mut partition);
             engine.flush_expiries(&mut partition);
         }
         garbage.append(&mut partition.take_garbage());
@@ -163,6 +164,11 @@ impl<'a> Walk<'a, '_> {
         {
             index.encode(&mut copy);
         }
+        // A restore goes by the clock of its target.
+        let mut time = Vec::new();
+        if self.walker == Walker::Checkpoint && partition.time() != start.millis() {
+            blocks::encode_time(partition.time(), &mut time);
+        }
         let mut requests = Vec::new();
         partition.encode_requests(&mut requests);
         if !requests.is_empty() {
@@ -187,7 +193,7 @@ impl<'a> Walk<'a, '_> {
         drop(partition);
         self.writer.begin(self.partition, start, is_begun)?;
         // Before all keys: it must not change what is known of them.
-        for block in [copy, modes, requests] {
+        for block in [copy, time, modes, requests] {
             self.block = block;
             self.write_block()?;
         }

@@ -4,7 +4,7 @@ use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use super::{Change, Loader, Loading, Problem};
 use crate::engine::sections::Section;
-use crate::store::effect::{Effect, Stamped};
+use crate::store::effect::{Effect, Stamped, Timing};
 use crate::store::{AccessClock, Half};
 
 /// The versions of a change. A replica's own are ahead if it has had uncommitted changes, or has led with a fast clock.
@@ -34,14 +34,13 @@ impl Loading<'_> {
     /// Replays the selected effects of a leader's change.
     pub(super) fn replay_followed(
         &mut self,
-        Versions { own, leader }: Versions,
+        versions: Versions,
         (database, effects): (DatabaseId, &[u8]),
         is_selected: fn(&Effect<'_>) -> bool,
         access: &AccessClock,
     ) -> Result<(), Problem> {
-        self.partition.show(Half::Ordered);
-        let is_ahead = leader.millis() < own.millis();
-        let limit = is_ahead.then(|| self.partition.limit_time(leader.millis()));
+        self.begin_change(versions, Timing::of(effects));
+        let own = versions.own;
         let stamp = Stamp::new(own, Actor::default());
         for effect in Stamped::new(database, stamp, effects).of(Half::Ordered) {
             let (database, effect, stamp) = effect?;
@@ -51,9 +50,6 @@ impl Loading<'_> {
                 Some(_) => {}
                 None => self.replay_everywhere(change, access),
             }
-        }
-        if let Some(before) = limit {
-            self.partition.limit_time(before);
         }
         Ok(())
     }

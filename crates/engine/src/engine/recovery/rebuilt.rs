@@ -12,7 +12,7 @@ use crate::engine::checkpoint::restore_block;
 use crate::engine::past::decode_changes;
 use crate::engine::records::{COORDINATED, EFFECTS, JOINED, Payload, RECEIVED};
 use crate::engine::replicated::Marks;
-use crate::store::effect::{Effect, encode_database};
+use crate::store::effect::{Effect, Timing, encode_database};
 use crate::store::intents::{Intent, Phase};
 use crate::store::{AccessClock, Entry, Half};
 use crate::wal::{LogOffset, Record};
@@ -109,6 +109,7 @@ impl Rebuilt {
             .intents_mut()
             .map(|it| std::mem::take(&mut it.all));
         let version = partition.version().successor();
+        let timing = Timing::of_change(version, partition.time());
         drop(partition);
         let mut payload = Vec::new();
         for (id, intent) in intents.unwrap_or_default() {
@@ -117,8 +118,10 @@ impl Rebuilt {
         if payload.is_empty() {
             return Ok(());
         }
-        let mut item = Vec::new();
-        Item::of_base(EFFECTS, version, &payload).encode(&mut item);
+        let (mut timed, mut item) = (Vec::new(), Vec::new());
+        timing.encode(&mut timed);
+        timed.append(&mut payload);
+        Item::of_base(EFFECTS, version, &timed).encode(&mut item);
         self.tracer.limit = None;
         self.take_in_bridge(&item, u64::MAX)
     }
@@ -160,8 +163,6 @@ impl Rebuilt {
         let loading = loader.loading(ONLY).ok_or(HistoryError::Malformed)?;
         loading.start = self.start;
         loading.skips_nothing = skips_nothing;
-        // A history goes on after `at_ms`. Each change must find expired what had expired at its own time.
-        loading.partition.set_time(u64::MAX);
         for _ in 0..BATCH_ITEMS {
             if items.is_empty() {
                 break;

@@ -5,10 +5,10 @@ use std::iter::Peekable;
 
 use coterie_protocol::{PartitionId, Stamp, Version};
 
-use super::{Loader, Loading, RecoveryError};
+use super::{Loader, Loading, RecoveryError, Untimed};
 use crate::engine::changes::Retention;
 use crate::engine::checkpoint::{has_shelves, restore_block};
-use crate::engine::records::{LAYOUT, Payload};
+use crate::engine::records::{LAYOUT, PRIOR_VOTES, Payload};
 use crate::engine::sections::{self, Section};
 use crate::engine::{Engine, MANY};
 use crate::lock::{RwLock, place};
@@ -30,6 +30,7 @@ pub(super) struct Load<'a> {
     pub access: AccessClock,
     pub checkpoint: Option<&'a Checkpoint>,
     pub log: &'a Recovery,
+    pub untimed: Option<Untimed>,
     pub threads: usize,
     /// Shared while a thread holds partitions, and exclusive for spilling, which passes over locked ones.
     pub gate: RwLock<(), { place::SETTINGS }>,
@@ -65,10 +66,10 @@ impl Load<'_> {
                 entries += self.restore(checkpoint, id)?;
             }
         }
-        let records = self.log.records().inspect(|record| {
-            if record.kind == LAYOUT && turn == 0 {
-                *self.engine.retention.lock() = Retention::of(record);
-            }
+        let records = self.log.records().inspect(|record| match record.kind {
+            LAYOUT if turn == 0 => *self.engine.retention.lock() = Retention::of(record),
+            PRIOR_VOTES if turn == 0 => self.engine.replay_prior_votes(record.payload),
+            _ => {}
         });
         let (mut records, mut indexed) = (records.peekable(), LogOffset::ZERO);
         loop {
@@ -87,11 +88,31 @@ impl Load<'_> {
         if self.engine.tiering.must_wait() {
             let _alone = self.gate.write();
             self.engine.make_room_in_recovery(self.first_file);
+            self.return_unused_pages();
         }
         result
     }
 
+    /// The allocator would keep the pages of spilled values for seconds, and can't use them for values of other sizes.
+    fn return_unused_pages(&self) {
+        let memory = self.engine.tiering.settings().memory_bytes;
+        if let Some(allocator) = crate::allocator::controls()
+            && allocator
+                .statistics()
+                .is_some_and(|it| it.resident as u64 > memory)
+            && let Err(error) = allocator.purge()
+        {
+            tracing::debug!(%error, "can't return unused pages");
+        }
+    }
+
     fn restore(&self, checkpoint: &Checkpoint, id: PartitionId) -> Result<u64, RecoveryError> {
+        let untimed = self.untimed.filter(|it| checkpoint.log_start() <= it.end);
+        let time_ms = self
+            .start(id)
+            .millis()
+            .min(untimed.map_or(u64::MAX, |it| it.left_ms));
+        self.step(|| self.engine.store.lock(id).restore_time(time_ms));
         let mut entries = 0;
         checkpoint.visit(id, |block| {
             if has_shelves(block) {
@@ -134,6 +155,7 @@ impl Load<'_> {
             turn,
             self.threads,
         );
+        loader.untimed = self.untimed;
         for loading in loader.partitions.iter_mut().flatten() {
             loading.start = self.start(loading.partition.id());
         }

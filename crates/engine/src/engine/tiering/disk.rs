@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{Spilled, Tiering};
 use crate::engine::Engine;
 use crate::engine::space::SEGMENTS_AHEAD;
+use crate::store::Entry;
 use crate::tier::{Address, FILE_BYTES_MAX, FileId, Writer};
 
 /// Number of files whose space only garbage collection may use.
@@ -81,10 +82,30 @@ impl Tiering {
 
     /// Notes that values can't be written.
     pub fn note_full(&self, error: &io::Error) -> Spilled {
+        self.evictable_bytes.store(self.file_bytes(), Relaxed);
         if !self.is_full.swap(true, Relaxed) {
             tracing::warn!(%error, "values can't be moved to disk; maxmemory-policy applies");
         }
         Spilled::Stuck
+    }
+
+    /// Notes that an entry is being evicted. A cold one frees almost no memory, but garbage collection can turn it into room
+    /// for spilling. After about a file of these, writers therefore wait for that instead of evicting more.
+    pub(in crate::engine) fn note_evicted(&self, entry: &Entry) {
+        if !self.is_full() {
+            return;
+        }
+        let cold = entry.value_bytes().saturating_sub(entry.allocated_bytes()) as u64;
+        let take = |left: u64| Some(left.saturating_sub(cold));
+        if cold > 0
+            && self
+                .evictable_bytes
+                .fetch_update(Relaxed, Relaxed, take)
+                .is_ok_and(|left| left <= cold)
+        {
+            self.pressure.set_stuck(None);
+            self.spiller_waker().wake();
+        }
     }
 }
 

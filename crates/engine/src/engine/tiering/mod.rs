@@ -10,6 +10,7 @@ mod disk;
 mod drain;
 mod numbers;
 mod pressure;
+pub mod remembered;
 mod replicas;
 mod retired;
 mod settings;
@@ -77,6 +78,8 @@ pub struct Tiering {
     /// Whether checkpoints write values back.
     pub(super) writes_back: AtomicBool,
     is_full: AtomicBool,
+    /// Bytes of cold values that eviction may remove from a full tier before garbage collection has its turn.
+    evictable_bytes: AtomicU64,
     is_closed: AtomicBool,
     spilled_values: AtomicU64,
     reclaimed_bytes: AtomicU64,
@@ -136,6 +139,7 @@ impl Tiering {
             delay_micros: AtomicU64::new(0),
             writes_back: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
+            evictable_bytes: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             spilled_values: AtomicU64::new(0),
             reclaimed_bytes: AtomicU64::new(0),
@@ -169,7 +173,7 @@ impl Tiering {
     }
 
     /// Sets the clock by which entries record their last access.
-    pub fn set_clock(&self, clock: &Clock) {
+    pub(super) fn set_clock(&self, clock: &Clock) {
         self.clock.get_or_init(|| clock.clone());
     }
 

@@ -22,25 +22,25 @@ impl Transaction<'_> {
         let Some(mut guard) = self.engine.store.try_lock(id) else {
             return false;
         };
-        if let Some(term) = self.group() {
-            let Moment {
-                now_ms, database, ..
-            } = self.moment;
-            // All partitions must see one time, and none goes back.
-            if group_of(&guard) != Some(term)
-                || guard.merged().contains(database)
-                || guard.next_version(now_ms).millis() > now_ms
-            {
-                return false;
-            }
-        } else if guard.is_ordered() || !guard.merged().is_empty() {
+        let Moment {
+            now_ms, database, ..
+        } = self.moment;
+        let is_alike = match self.group() {
+            Some(term) => group_of(&guard) == Some(term) && !guard.merged().contains(database),
+            None => !guard.is_ordered() && guard.merged().is_empty(),
+        };
+        // All partitions must see one time, and none goes back.
+        if !is_alike || self.engine.time_in(&mut guard, now_ms) > now_ms {
             return false;
-        } else if self.version != Version::ZERO {
-            guard.set_time(self.moment.now_ms);
-            // Recovery would take an effect that is not newer than its partition for part of a checkpoint.
-            if guard.clock().next(self.moment.now_ms) > self.next {
-                return false;
-            }
+        }
+        if self.version != Version::ZERO {
+            let version = match guard.is_ordered() {
+                true => guard.next_version(now_ms),
+                // Recovery would take an effect that is not newer than its partition for part of a checkpoint.
+                false if guard.clock().next(now_ms) > self.next => return false,
+                false => self.version,
+            };
+            guard.set_change_time(self.engine.timing(version, now_ms).time_ms);
         }
         self.guards.insert(index, guard);
         for undo in self.undo.iter_mut().flatten() {

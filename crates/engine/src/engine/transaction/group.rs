@@ -82,6 +82,9 @@ impl Transaction<'_> {
             };
             let start = payload.len() + sections::HEADER_BYTES;
             sections::encode(header, &mut payload, |out| {
+                self.engine
+                    .timing(header.version, self.moment.now_ms)
+                    .encode(out);
                 for (_, next, effect) in effects {
                     if std::mem::replace(&mut database, *next) != *next {
                         encode_database(database, out);
@@ -101,6 +104,7 @@ impl Transaction<'_> {
             _ => self.engine.log_sections(self.version, &payload),
         };
         for (index, header, effects) in written {
+            self.guards[index].reach_time(self.moment.now_ms);
             self.engine.wrote(
                 &mut self.guards[index],
                 header,

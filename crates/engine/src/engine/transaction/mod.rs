@@ -333,8 +333,9 @@ fn adapt(
         }
     }
     moment.now_ms = engine.held(moment.now_ms);
-    for guard in guards.iter().filter(|guard| guard.is_ordered()) {
-        moment.now_ms = guard.next_version(moment.now_ms).millis();
+    let now_ms = moment.now_ms;
+    for guard in guards.iter_mut().filter(|guard| !guard.is_replicated()) {
+        moment.now_ms = moment.now_ms.max(engine.time_in(guard, now_ms));
     }
     (actor, moment)
 }

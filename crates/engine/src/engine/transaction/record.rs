@@ -107,18 +107,23 @@ impl Transaction<'_> {
         }
         if self.version == Version::ZERO {
             let (now_ms, has_sections) = (self.moment.now_ms, self.has_sections());
-            let guards = self.guards.iter_mut().map(|guard| {
-                guard.set_time(now_ms);
-                match has_sections {
-                    // Followers learn the time only of the partitions that change.
-                    true => guard.next_version(now_ms),
-                    false => guard.clock().next(now_ms),
-                }
+            let guards = self.guards.iter_mut().map(|guard| match has_sections {
+                // Followers learn the time only of the partitions that change.
+                true => guard.next_version(now_ms),
+                false => guard.clock().next(now_ms),
             });
             self.version = guards.max().unwrap_or(Version::ZERO);
             self.next = self.version;
-            if let Some(actor) = self.actor {
-                encode_actor(actor, self.payload);
+            let timing = self.engine.timing(self.version, now_ms);
+            for guard in &mut self.guards {
+                // Each section has a version of its own, and so states its own time.
+                let own =
+                    has_sections.then(|| self.engine.timing(guard.next_version(now_ms), now_ms));
+                guard.set_change_time(own.unwrap_or(timing).time_ms);
+            }
+            match self.actor {
+                Some(actor) => encode_actor(actor, self.payload),
+                None => timing.encode(self.payload),
             }
             self.record_database = database;
         } else if database != self.last_database {
@@ -201,8 +206,11 @@ impl Transaction<'_> {
                 expired.iter_mut().for_each(|it| it.swap(one, other));
             }
         }
-        self.engine
-            .log_expiries(&mut self.guards[index], version, &expired);
+        self.engine.log_expiries(
+            &mut self.guards[index],
+            (version, self.moment.now_ms),
+            &expired,
+        );
     }
 
     fn append(&mut self) -> LogOffset {
@@ -239,9 +247,12 @@ impl Transaction<'_> {
             header,
             [self.payload, large.as_ref().map_or(&[], |value| value)],
         );
-        for guard in self.guards.iter_mut().filter(|guard| guard.is_ordered()) {
-            let kept = (partition != MANY && large.is_none()).then_some(&self.payload[..]);
-            self.engine.wrote(guard, header, offset, kept);
+        for guard in &mut self.guards {
+            guard.reach_time(self.moment.now_ms);
+            if guard.is_ordered() {
+                let kept = (partition != MANY && large.is_none()).then_some(&self.payload[..]);
+                self.engine.wrote(guard, header, offset, kept);
+            }
         }
         self.give_payload_back();
         offset

@@ -32,9 +32,10 @@ impl Transaction<'_> {
     pub fn show_ordered(&mut self) {
         debug_assert!(!self.has_changes());
         self.actor = None;
+        let now_ms = self.moment.now_ms;
         for guard in &mut self.guards {
             guard.show(Half::Ordered);
-            self.moment.now_ms = guard.next_version(self.moment.now_ms).millis();
+            self.moment.now_ms = self.moment.now_ms.max(self.engine.time_in(guard, now_ms));
         }
     }
 

@@ -285,7 +285,7 @@ fn run_locked(
         out.extend_from_slice(&reply);
         return Ok(Unlocked::Logged {
             end: node.engine.log().appended(),
-            synced: node.is_synced(&batch.config, database),
+            synced: is_logged_phase(spec) || node.is_synced(&batch.config, database),
         });
     }
     if levels.is_some_and(|it| it.term.is_some()) && transaction.has_intents() {
@@ -338,10 +338,10 @@ fn run_locked(
     }
     let outstanding = &mut session.outstanding;
     // A change of several databases is as durable as the strictest of them requires.
-    let is_wide = spec.locks.is_all()
-        || spec.flags.contains(Flags::TWO_PHASE | Flags::WRITE)
-        || !transaction.changes_only(database);
-    let synced = if is_wide {
+    let is_wide = spec.locks.is_all() || !transaction.changes_only(database);
+    let synced = if is_logged_phase(spec) {
+        true
+    } else if is_wide {
         node.has_synced(&batch.config)
     } else {
         node.is_synced(&batch.config, database)
@@ -429,4 +429,10 @@ fn digests(
         quorum,
     })
     .collect()
+}
+
+/// Returns whether a command is a phase of two-phase commit whose reply waits for syncs, at any durability (X10).
+#[inline]
+fn is_logged_phase(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flags::TWO_PHASE | Flags::WRITE)
 }

@@ -110,6 +110,31 @@ impl ClusterView {
         topology.placements.iter().filter(is_needing).count()
     }
 
+    /// Returns how many more nodes can fail, whichever they are, before a partition has no majority in the database
+    /// with the fewest replicas.
+    pub fn tolerated_failures(&self) -> usize {
+        let policies = self
+            .topology
+            .policies
+            .values()
+            .chain([&self.topology.default_policy]);
+        let count = policies
+            .map(|it| usize::from(it.replicas))
+            .min()
+            .unwrap_or(1);
+        let spare = |placement: &Placement| {
+            let replicas = placement.read_set(count);
+            self.answering(replicas)
+                .saturating_sub(Quorum::Majority.of(replicas.len()))
+        };
+        self.topology
+            .placements
+            .iter()
+            .map(spare)
+            .min()
+            .unwrap_or(0)
+    }
+
     /// Returns the number of partitions with fewer answering replicas than the policy asks for, as far as there are
     /// enough members to hold them.
     pub fn under_replicated(&self) -> usize {
@@ -147,10 +172,16 @@ mod tests {
     fn a_node_without_its_quorum_serves_nothing_whatever_it_thinks_of_the_others() {
         let mut three = view(3, 4);
         assert_eq!(served(&three), [[true; 4], [true; 4]]);
-        assert_eq!(three.under_replicated(), 0);
+        assert_eq!(
+            (three.under_replicated(), three.tolerated_failures()),
+            (0, 1)
+        );
         silence(&mut three, 2);
         assert_eq!(served(&three), [[true; 4], [true; 4]]);
-        assert_eq!(three.under_replicated(), 4);
+        assert_eq!(
+            (three.under_replicated(), three.tolerated_failures()),
+            (4, 0)
+        );
         silence(&mut three, 3);
         assert_eq!(served(&three), [[false; 4], [false; 4]]);
         let policy = &mut topology(&mut three).default_policy;

@@ -14,6 +14,7 @@ use crate::engine::changes::{ChangeRange, ChangeReader, ChangeRecord, ChangeSlic
 use crate::order::Position;
 use crate::seams::batch_limit;
 use crate::store::PartitionGuard;
+use crate::store::effect::Timing;
 use crate::wal::LogOffset;
 
 /// Limits of one round.
@@ -239,8 +240,9 @@ impl Reader {
     fn leave_grouped(&mut self, slice: &ChangeSlice) -> bool {
         let last_of = |slice: &ChangeSlice| {
             let sections = slice.records.iter().flat_map(|it| it.sections.iter());
-            let grouped =
-                sections.filter(|it| it.position.term.is_grouped() && !it.effects.is_empty());
+            let grouped = sections.filter(|it| {
+                it.position.term.is_grouped() && !Timing::split(&it.effects).1.is_empty()
+            });
             grouped.map(|it| (it.position, it.partition)).max()
         };
         let Some(mut last) = last_of(slice) else {

@@ -9,11 +9,13 @@ use super::wire::{self, About, Item};
 use crate::aside::aside;
 use crate::engine::sections::{self, Section};
 use crate::engine::{CHANGED_OVER, EFFECTS, MANY, SECTIONS, START};
+use crate::engine::{Modes, StartBody};
 use crate::order::Term;
-use crate::replication::outflow::BATCH_BYTES;
+use crate::replication::outflow::{BATCH_BYTES, Ended};
 use crate::replication::peers::NodeSet;
 use crate::replication::{Replication, Routes};
-use crate::wal::{Durability, LogOffset, Record, TailError, TailReader};
+use crate::store::effect::Timing;
+use crate::wal::{Durability, LogOffset, Record, TailReader};
 
 /// Distance to the log's end from which the next record may be so large that another thread reads it.
 const FAR_BYTES: u32 = 4 << 20;
@@ -35,6 +37,8 @@ pub(super) struct Batches {
     pub reader: TailReader,
     /// Partitions whose changes a partial resynchronization brings instead, for as long as these terms last.
     pub replayed: BTreeMap<PartitionId, Term>,
+    /// Whether the peer's version reads the time that a change states.
+    pub reads_times: bool,
 }
 
 impl Batches {
@@ -42,7 +46,7 @@ impl Batches {
     pub async fn next(
         mut self: Box<Self>,
         limit: LogOffset,
-    ) -> Result<(Box<Self>, Option<Unsent>), TailError> {
+    ) -> Result<(Box<Self>, Option<Unsent>), Ended> {
         let from = self.reader.position();
         let is_near = limit.segment() == from.segment()
             && limit.position().saturating_sub(from.position()) < FAR_BYTES;
@@ -50,7 +54,7 @@ impl Batches {
         if is_near { read() } else { aside(read).await }
     }
 
-    fn read(&mut self, limit: LogOffset) -> Result<Option<Unsent>, TailError> {
+    fn read(&mut self, limit: LogOffset) -> Result<Option<Unsent>, Ended> {
         // Loaded after the limit: see `merging::send`.
         let routes = self.replication.routes();
         let mut body = Vec::with_capacity(4096);
@@ -62,7 +66,12 @@ impl Batches {
             let is_replayed = kind == EFFECTS && self.replayed.get(&partition).is_some_and(lasts);
             routes.route(partition).all_holders() & self.peer != 0 && !is_replayed
         };
+        let mut is_too_new = false;
         let end = self.reader.read_up_to(limit, |record| {
+            if !self.reads_times && states_time(record) {
+                is_too_new = true;
+                return false;
+            }
             if record.kind == SECTIONS {
                 about.synced |=
                     put_sections(&self.replication, &routes, is_sent, record, &mut body);
@@ -78,8 +87,7 @@ impl Batches {
             let (end, version, partition) = (record.end(), record.version, record.partition);
             let item = match record.kind {
                 START => {
-                    // It may bring changes of a database that is only acknowledged when it is on the disk.
-                    about.synced |= routes.has_durabilities();
+                    about.synced |= start_wants_sync(&routes, record.payload);
                     Item::Start {
                         end,
                         partition,
@@ -107,8 +115,30 @@ impl Batches {
             item.put(&mut body);
             body.len() < BATCH_BYTES
         })?;
+        if is_too_new {
+            return Err(Ended::TooNew);
+        }
         Ok((body.len() > head).then_some(Unsent { body, end, about }))
     }
+}
+
+/// Returns whether a record of this node's own states the time of a change.
+fn states_time(record: &Record<'_>) -> bool {
+    let is_timed = |effects: &[u8]| Timing::of(effects).time_ms.is_some();
+    sections::of(record).flatten().any(|it| match it.kind {
+        EFFECTS => is_timed(it.payload),
+        START => StartBody::decode(it.payload)
+            .is_some_and(|it| it.past.iter().any(|it| is_timed(&it.effects))),
+        CHANGED_OVER => Modes::decode(it.payload).is_some_and(|it| it.time_ms.is_some()),
+        _ => false,
+    })
+}
+
+/// Returns whether a start record may bring changes that are only acknowledged when they are on the disk.
+fn start_wants_sync(routes: &Routes, body: &[u8]) -> bool {
+    let past = || StartBody::decode(body).into_iter().flat_map(|it| it.past);
+    routes.has_durabilities()
+        || past().any(|it| routes.wants_sync(Durability::Os, it.database, &it.effects))
 }
 
 /// Appends the sections of a record that concern a peer, as one item. Returns whether the peer must sync them.
@@ -140,7 +170,7 @@ fn put_sections(
     for section in sent {
         section.encode(&mut payload);
         synced |= match kind {
-            START => routes.has_durabilities(),
+            START => start_wants_sync(routes, section.payload),
             _ => routes.wants_sync(Durability::Os, section.database, section.payload),
         };
     }

@@ -19,6 +19,7 @@ use crate::clock;
 
 use super::apart::Apart;
 use super::group::FIRST;
+use super::leaderless::Leaderless;
 use crate::engine::Takeover;
 use crate::lock::Mutex;
 use crate::order::{Choice, NodeSet, Position, Sets, Standing, Term, choose, is_hasty};
@@ -59,6 +60,7 @@ pub(super) struct Elections {
     told: AtomicU64,
     /// Terms that have begun, for the next [`Ask::Leading`].
     pub untold: Mutex<Vec<(PartitionId, u64, u64)>>,
+    pub leaderless: Mutex<Leaderless>,
 }
 
 impl Elections {
@@ -118,6 +120,7 @@ pub async fn run(replication: Arc<Replication>) {
         apart.look(&replication);
         replication.hand_over().await;
         replication.review_lacking();
+        replication.note_leaderless();
         let advised = std::mem::take(&mut *replication.ordered.elections.advised.lock());
         let (released, others): (Vec<_>, Vec<_>) = advised
             .into_iter()

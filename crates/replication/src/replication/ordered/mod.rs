@@ -34,6 +34,7 @@ mod follow;
 mod group;
 mod health;
 mod lacking;
+mod leaderless;
 mod leaders;
 mod lease_limit;
 mod leases;

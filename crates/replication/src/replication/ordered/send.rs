@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::internal::PARTS_VERSION;
+use coterie_protocol::internal::{PARTS_VERSION, TIME_VERSION};
 use coterie_protocol::{Actor, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
@@ -53,6 +53,9 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
                 let Err(ended) = open(&replication, &peer, link, &mut first_told, sound_from).await;
                 if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
                     tracing::error!(peer = %peer.id, %error, "the write-ahead log is damaged: the peer gets a full resynchronization instead");
+                    sound_from = sendable(replication.engine.log());
+                }
+                if let Ended::TooNew = ended {
                     sound_from = sendable(replication.engine.log());
                 }
                 tracing::debug!(peer = %peer.id, reason = %ended, "log stream ended");
@@ -97,6 +100,7 @@ async fn open(
     peer.ordered.acknowledge(followed.min(from));
     replication.waiters.marks_moved();
     let reader = log.tail(if gap { oldest } else { from })?;
+    let reads_times = link.status().version >= TIME_VERSION;
     let sending = Sending {
         replication,
         peer,
@@ -120,6 +124,7 @@ async fn open(
         peer: peer.bit(),
         reader,
         replayed: BTreeMap::new(),
+        reads_times,
     };
     sending.follow(Box::new(batches)).await
 }
@@ -266,7 +271,7 @@ impl Sending<'_> {
         };
         (self.replication.ordered.resyncs.bytes).fetch_add(body.len() as u64, Relaxed);
         let about = About {
-            synced: routes.has_durabilities(),
+            synced: routes.may_want_sync(),
             ..About::default()
         };
         self.send(body, end, about, true).await

@@ -79,13 +79,13 @@ struct Node {
     /// A record ends at its index plus one.
     log: Rc<Vec<(Partitions, Record)>>,
     followed: [usize; NODES],
+    prior: PriorVotes,
     memory: Memory,
 }
 
 /// What a restart loses.
 #[derive(Clone, Hash, Debug, Default)]
 struct Memory {
-    prior: PriorVotes,
     /// The latest terms that are known to have begun.
     begun: [Term; 2],
     dissolved: Term,
@@ -154,7 +154,7 @@ impl Node {
                 filling: Some(Term::ZERO),
                 ..all[id]
             },
-            _ => self.memory.prior.clone().vote(id, &all).unwrap_or(all[id]),
+            _ => self.prior.clone().vote(id, &all).unwrap_or(all[id]),
         }
     }
 
@@ -296,7 +296,7 @@ impl World {
                     .iter()
                     .for_each(|id| node.promise(*id, term, self.bug));
                 if term.is_grouped() {
-                    node.memory.prior.note(term, &node.standings());
+                    node.prior.note(term, &node.standings());
                 }
                 if node.copies.iter().any(|it| group::awaits_start(it, term))
                     && self.bug != Some(Bug::HidesVoteAtStart)
@@ -336,7 +336,7 @@ impl World {
         }
         node.give_way(id, term);
         if term.is_grouped() && node.copies.iter().all(|it| it.promised() >= term) {
-            node.memory.prior.note(term, &node.standings());
+            node.prior.note(term, &node.standings());
         }
         if self.bug != Some(Bug::HidesGap) {
             node.mark_behind(term);

@@ -58,7 +58,7 @@ impl Partition {
     pub fn repair_from(&mut self, database: DatabaseId, key: &[u8], scratch: &mut Partition) {
         // A running checkpoint has to learn of an expired key, so that is left to expiry.
         if !self
-            .find(database, key, self.time())
+            .find(database, key, self.expiry_time())
             .is_some_and(|it| it.is_damaged())
         {
             return;

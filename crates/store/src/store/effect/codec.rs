@@ -32,12 +32,14 @@
 //! | 24 | `Anew` | version (8 bytes), key |
 //! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`); with kind 0, the database (2 bytes) and key to copy |
 //! | 26 | `RangeDelete` | kind byte, key, first, last |
+//! | 27 | states the [time](Timing) of all effects; only at the start | time (8 bytes) |
+//! | 28 | sets the partition's time back to that; only after 27 | the time before (8 bytes) |
 //!
 //! A stamp is the version in 8 little-endian bytes and the actor as a varint.
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
-use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding};
+use super::{Effect, Kind, MalformedEffect, OperationId, OperationKind, StringEncoding, Timing};
 use crate::store::Half;
 use crate::store::blocks::BlockView;
 
@@ -260,11 +262,8 @@ impl<'a> Stamped<'a> {
     /// Reads the effects of a record's payload.
     pub fn new(database: DatabaseId, stamp: Stamp, payload: &'a [u8]) -> Self {
         Stamped(Effects {
-            payload,
-            at: 0,
-            half: None,
-            database,
             stamp,
+            ..Effects::new(database, payload)
         })
     }
 
@@ -293,10 +292,11 @@ impl<'a> Iterator for Stamped<'a> {
 
 impl<'a> Effects<'a> {
     /// Reads the effects of a record's payload.
+    #[inline]
     pub fn new(database: DatabaseId, payload: &'a [u8]) -> Self {
         Effects {
             payload,
-            at: 0,
+            at: payload.len() - Timing::split(payload).1.len(),
             half: None,
             database,
             stamp: Stamp::ZERO,
@@ -573,7 +573,11 @@ pub fn encode_actor(actor: Actor, out: &mut Vec<u8>) {
 
 /// Splits off the actor at the beginning of a payload.
 pub fn split_actor(payload: &[u8]) -> Option<(Actor, &[u8])> {
-    let mut reader = Effects::new(DatabaseId(0), payload);
+    // The first byte is no tag here, whatever it looks like.
+    let mut reader = Effects {
+        at: 0,
+        ..Effects::new(DatabaseId(0), payload)
+    };
     let actor = Actor(u16::try_from(reader.varint()?).ok()?);
     Some((actor, &payload[reader.at..]))
 }

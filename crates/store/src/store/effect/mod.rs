@@ -8,6 +8,7 @@
 mod codec;
 #[cfg(test)]
 mod tests;
+mod timing;
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
@@ -15,6 +16,7 @@ use super::Half;
 
 pub use codec::{EXPIRY, encode_expiry, is_expiry};
 pub use codec::{Effects, Stamped, encode_actor, encode_database, encode_stamp, split_actor};
+pub use timing::Timing;
 
 /// Encoding that Redis would use for a string, as reported by `OBJECT ENCODING`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -219,3 +219,13 @@ proptest! {
         let _ = Effects::new(DatabaseId(0), &payload).count();
     }
 }
+
+#[test]
+fn no_actor_is_taken_for_the_time_of_a_change() {
+    for actor in (0..=u16::MAX).map(Actor) {
+        let mut payload = Vec::new();
+        encode_actor(actor, &mut payload);
+        payload.extend([7; 20]);
+        assert_eq!(split_actor(&payload), Some((actor, &[7; 20][..])));
+    }
+}

@@ -228,7 +228,8 @@ impl Partition {
         if let Some(entry) = expired.flatten() {
             self.note_expired(database, key, None, entry.version());
             (self.tap.iter_mut()).for_each(|tap| tap.expired(database, key));
-            note_gone(&mut self.walks, &mut self.clock, (database, &entry), now_ms);
+            self.note_removal(now_ms);
+            note_gone(&mut self.walks, database, &entry);
             discard(&mut self.garbage, entry);
         }
         self.lapse_fields(database, key, hash, now_ms);

@@ -72,8 +72,8 @@ impl Partition {
                 self.allocated_bytes = self.allocated_bytes.wrapping_add_signed(grown);
             }
             None => {
-                let gone = (database, &entry);
-                note_gone(&mut self.walks, &mut self.clock, gone, now_ms);
+                self.note_removal(now_ms);
+                note_gone(&mut self.walks, database, &entry);
                 discard(&mut self.garbage, entry);
             }
         }

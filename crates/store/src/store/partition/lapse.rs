@@ -3,7 +3,7 @@
 //! As for keys, this needs no log record: the time is stored in the field, so that every replica and every
 //! recovery comes to the same result. Expired fields are removed before a lookup of the hash.
 
-use coterie_protocol::{DatabaseId, Version};
+use coterie_protocol::DatabaseId;
 
 use super::Partition;
 use crate::store::departed::Departure;
@@ -57,9 +57,8 @@ impl Partition {
                 }
                 change.map_or(0, |(count, _)| count)
             });
-            // As for whole keys: see `note_gone`.
-            self.clock.observe(Version::new(now_ms, 0));
-            self.is_time_untold = true;
+            self.note_removal(now_ms);
+            self.time.is_untold = true;
             change.unwrap_or(0)
         };
         self.expired_fields += count as u64;

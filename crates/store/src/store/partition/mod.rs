@@ -7,6 +7,7 @@ mod lapse;
 mod ordered;
 mod parts;
 mod tapped;
+mod time;
 mod undo;
 mod unlogged;
 mod walked;
@@ -27,6 +28,7 @@ use super::replica::Replica;
 use super::state::Context;
 use super::tap::Tap;
 use ordered::Ordered;
+use time::{Time, note_removal};
 use unlogged::Unlogged;
 use walked::{Walks, note_gone};
 
@@ -61,11 +63,7 @@ pub struct Partition {
     id: PartitionId,
     pub(super) seed: u64,
     pub(super) clock: HybridClock,
-    /// Wall-clock time of the latest change, Unix milliseconds. After the clock was set back, versions are
-    /// ahead of it.
-    wall_ms: u64,
-    /// Whether a read has removed keys that had expired since the last change, so that replicas still have them.
-    is_time_untold: bool,
+    time: Time,
     pub(super) databases: SmallVec<[Option<Box<Keyspace>>; 2]>,
     /// Number of swaps of databases and copies of keys. A checkpoint that is walking the partition starts over when it changes.
     pub(super) swaps: u64,
@@ -114,8 +112,7 @@ impl Partition {
             id,
             seed,
             clock: HybridClock::default(),
-            wall_ms: u64::MAX,
-            is_time_untold: false,
+            time: Time::ZERO,
             databases: SmallVec::new(),
             swaps: 0,
             expired: 0,
@@ -158,6 +155,7 @@ impl Partition {
         let clock = std::mem::take(&mut self.clock);
         *self = Partition {
             clock,
+            time: self.time,
             joined: self.joined,
             cold: std::mem::take(&mut self.cold),
             unlogged: self.unlogged.split_off(&[]),
@@ -185,26 +183,6 @@ impl Partition {
         &mut self.clock
     }
 
-    /// Sets the wall-clock time for changes applied from now on. It is used for expiry if a version is ahead of
-    /// it.
-    pub fn set_time(&mut self, now_ms: u64) {
-        // All replicas of an ordered partition see the time of its versions.
-        self.wall_ms = if self.is_ordered() { u64::MAX } else { now_ms };
-    }
-
-    /// Lets changes find nothing expired after a time, in Unix milliseconds. Returns the limit before.
-    pub fn limit_time(&mut self, at_ms: u64) -> u64 {
-        std::mem::replace(&mut self.wall_ms, at_ms)
-    }
-
-    /// Time of a change for the purpose of expiry, Unix milliseconds.
-    fn time_of(&self, version: Version) -> u64 {
-        match self.is_sealed() {
-            true => 0,
-            false => version.millis().min(self.wall_ms),
-        }
-    }
-
     /// Whether only another region's changes may remove keys, even expired ones.
     #[inline]
     pub fn is_sealed(&self) -> bool {
@@ -214,11 +192,6 @@ impl Partition {
     /// Version of the partition's last change.
     pub fn version(&self) -> Version {
         self.clock.last()
-    }
-
-    /// Returns whether keys have expired here since the last change.
-    pub fn is_time_untold(&self) -> bool {
-        self.is_time_untold
     }
 
     /// Number of swaps of databases so far.
@@ -388,7 +361,7 @@ impl Partition {
             departed,
             walks,
             clock,
-            is_time_untold,
+            time,
             tap,
             unlogged,
             ..
@@ -415,8 +388,9 @@ impl Partition {
                         *allocated_bytes = allocated_bytes.wrapping_add_signed(grown);
                     }
                     None => {
-                        *is_time_untold = true;
-                        note_gone(walks, clock, (database, &entry), now_ms);
+                        time.is_untold = true;
+                        note_removal((clock, time), now_ms);
+                        note_gone(walks, database, &entry);
                         discard(garbage, entry);
                     }
                 }

@@ -1,12 +1,11 @@
 //! Partitions whose changes have one order: see `order/`. Their state is that of a single node, so each replica comes to
 //! the same one by applying the same changes.
 //!
-//! Expiry is not a change: the time of the next change says which keys are gone. So time is the partition's own, which is
-//! that of its last change, or later. Only the leader lets it pass.
+//! Expiry is not a change: the partition's time says which keys are gone (`time.rs`). Only the leader lets it pass.
 
 use coterie_protocol::{DatabaseId, Version};
 
-use super::{Partition, discard};
+use super::{Partition, Time, discard};
 use crate::order::{PartitionCopy, Position, State, Term};
 use crate::store::Departure;
 use crate::store::effect::{Effect, Effects, OperationId};
@@ -51,9 +50,6 @@ impl Partition {
 
     /// Changes the replica's copy as such. Makes the partition an ordered one if it is not.
     pub fn change_copy<R>(&mut self, change: impl FnOnce(&mut PartitionCopy) -> R) -> R {
-        if self.ordered.is_none() {
-            self.wall_ms = u64::MAX;
-        }
         let ordered = self.ordered.get_or_insert_default();
         assert!(!ordered.is_read_only, "only one part of a copy changes");
         let (before, standing) = (ordered.copy.state(), ordered.copy.standing());
@@ -66,6 +62,8 @@ impl Partition {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
             ordered.operations = Operations::default();
             self.region = Default::default();
+            // The same goes for their time.
+            self.time = Time::ZERO;
         } else if after == State::Apart
             && standing.filling.is_some()
             && ordered.copy.position().term == Term::ZERO
@@ -74,9 +72,7 @@ impl Partition {
             self.region = Default::default();
         }
         self.follows = !ordered.copy.leads();
-        if !self.follows {
-            self.wall_ms = u64::MAX;
-        } else {
+        if self.follows {
             ordered.operations.intents.abort_active();
             self.unlogged.all.clear();
         }
@@ -91,7 +87,7 @@ impl Partition {
         effects: &[u8],
         everywhere: LogOffset,
     ) {
-        self.is_time_untold = false;
+        self.time.is_untold = false;
         if let Some(ordered) = &mut self.ordered {
             ordered.past.forget_until(everywhere);
             ordered.past.push(before, change, effects);
@@ -194,7 +190,7 @@ impl Partition {
         !self.follows
     }
 
-    /// Returns the version of the next change if that is made now. It is also the time that lookups must see.
+    /// Returns the version of the next change if that is made now.
     pub fn next_version(&self, now_ms: u64) -> Version {
         Version::new(now_ms, 0).max(self.clock.last().successor())
     }
@@ -205,13 +201,6 @@ impl Partition {
         let version = version.max(self.clock.last().successor());
         self.clock.observe(version);
         version
-    }
-
-    /// Lets nothing expire after the time of this version of the leader. The own versions may be ahead of it, since
-    /// changes that were not chosen.
-    pub fn keep_to(&mut self, leader: Version) {
-        let is_ahead = leader.millis() < self.version().millis();
-        self.wall_ms = if is_ahead { leader.millis() } else { u64::MAX };
     }
 
     /// Records the expired keys that a leader's change is about to replace, if expiries are recorded. Active expiry will
@@ -234,11 +223,6 @@ impl Partition {
                     .push((database, key.into(), Departure::Key, deadline));
             }
         }
-    }
-
-    /// Returns the time up to which keys have expired, in Unix milliseconds.
-    pub fn time(&self) -> u64 {
-        self.time_of(self.version())
     }
 
     pub(super) fn note_operation(

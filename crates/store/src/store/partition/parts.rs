@@ -10,6 +10,7 @@ impl Partition {
         debug_assert!(!self.is_replicated() && self.is_led() && !self.is_tapped());
         let mut part = Partition {
             clock: self.clock,
+            time: self.time,
             notes_departed: self.notes_departed,
             walks: self.walks.split_off(),
             births: self.births.clone(),
@@ -51,7 +52,7 @@ impl Partition {
             self.ordered = part.ordered.take();
         }
         self.clock.observe(part.version());
-        self.is_time_untold |= part.is_time_untold;
+        self.time.join(part.time);
         self.cold.join(&part.cold);
         self.swaps += part.swaps;
         self.expired += part.expired;

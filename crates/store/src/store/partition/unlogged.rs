@@ -109,7 +109,7 @@ impl Partition {
         for (database, effect) in Effects::new(database, effects).flatten() {
             self.remove_expired(database, effect.key().unwrap_or_default(), leader);
         }
-        self.unlogged.followed_ms = leader.millis();
+        self.unlogged.followed_ms = self.time();
         self.clock = clock;
         self.clock
             .observe(Version::from_bits(version.to_bits() - 1));

@@ -5,7 +5,7 @@
 //! the log over that checkpoint could take an earlier change of an element for the creation of a key without an
 //! expiry. The checkpoint therefore records such keys.
 
-use coterie_protocol::{DatabaseId, HybridClock, Version};
+use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
 use crate::store::collection::{Reader, Slice, Told};
@@ -69,16 +69,9 @@ impl Walks {
     }
 }
 
-/// Notes that a key was removed by expiry. The next change gets a later version than that, so that a replay finds the key
-/// gone, too. Records the key if a checkpoint needs to know; not strings, since only effects that add elements create a
-/// missing key.
-pub(super) fn note_gone(
-    walks: &mut Walks,
-    clock: &mut HybridClock,
-    (database, entry): (DatabaseId, &Entry),
-    now_ms: u64,
-) {
-    clock.observe(Version::new(now_ms, 0));
+/// Records a key that was removed by expiry, if a checkpoint needs to know. Strings don't matter, since only effects that add
+/// elements create a missing key.
+pub(super) fn note_gone(walks: &mut Walks, database: DatabaseId, entry: &Entry) {
     let Some(expire_at) = entry.expire_at().filter(|_| entry.kind() != Kind::String) else {
         return;
     };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_protocol::PartitionId;
+use coterie_protocol::internal::TIME_VERSION;
 
 use super::wire::{Action, Divergences, put_step};
 use crate::engine::Piece;
@@ -17,7 +18,7 @@ use crate::engine::resync::{DIVERGED_BYTES_MAX, Divergence};
 use crate::order::Term;
 use crate::replication::Replication;
 use crate::replication::outflow::BATCH_BYTES;
-use crate::store::effect::{Effect, Effects};
+use crate::store::effect::{Effect, Effects, Timing};
 use crate::wal::{LogOffset, TailError};
 
 /// A replay may read this much more than a full resynchronization would, since it starts at an earlier anchor.
@@ -42,7 +43,7 @@ impl Replica {
             return None;
         }
         crate::seams::plant!(IgnoresEarlyExpiry, return Some(()));
-        if change.version.millis() >= *time_ms {
+        if Timing::of(change.effects).time_or(change.version) >= *time_ms {
             return Some(());
         }
         // The value that the change builds on may have expired on the replica (R19).
@@ -66,6 +67,8 @@ pub struct Replay {
     /// Those that are neither finished nor given up.
     replicas: BTreeMap<PartitionId, Replica>,
     is_begun: bool,
+    /// Whether all peers read the time that a change states.
+    reads_times: bool,
     /// No change after this offset is earlier than the time of a replica, so all diverged keys are known there.
     keys_known_at: LogOffset,
     /// Memory left for further diverged keys, in bytes.
@@ -108,6 +111,7 @@ impl Replay {
             history,
             replicas: replicas.collect(),
             is_begun: false,
+            reads_times: !replication.has_peer_before(TIME_VERSION),
             keys_known_at: replication.engine.log().appended(),
             budget: DIVERGED_BYTES_MAX,
             pieces: VecDeque::new(),
@@ -197,7 +201,11 @@ impl Replay {
                 return;
             };
             self.replication.announce(change.effects.len());
-            match replica.examine(&change, &mut self.budget) {
+            let is_readable = self.reads_times || Timing::of(change.effects).time_ms.is_none();
+            match replica
+                .examine(&change, &mut self.budget)
+                .filter(|()| is_readable)
+            {
                 Some(()) => put_step((id, replica.term), Action::Replay, change, out),
                 None => _ = self.replicas.remove(&id),
             }

@@ -230,6 +230,6 @@ fn a_partial_replica_elects_a_complete_one_that_lacks_only_starts() {
         let world = play(scene, None);
         assert!(can_elect(&world, Some(0)), "{scene:?}");
         let restarted = world.after(Restart(2)).expect("always possible");
-        assert!(!can_elect(&restarted, Some(0)), "{scene:?}");
+        assert!(can_elect(&restarted, Some(0)), "{scene:?}");
     }
 }

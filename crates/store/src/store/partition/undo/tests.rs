@@ -35,7 +35,7 @@ fn change(partition: &mut Partition, effect: &Effect<'_>) -> Aside {
 
 fn with_large_keys(is_replicated: bool) -> Partition {
     let mut partition = Partition::new(PartitionId(0), 7);
-    partition.set_time(NOW_MS);
+    partition.set_change_time(Some(NOW_MS));
     partition.set_replicated(is_replicated);
     let put = Effect::Put {
         key: TEXT,

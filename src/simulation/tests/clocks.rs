@@ -1,0 +1,15 @@
+//! Keys expire by the true time again once wrong clocks are corrected, and none comes back.
+
+use super::{DEFAULT_TIMEOUT, Flaw, Layouts, SEEDS, Verdict, World, seeds, simulate, sweep};
+
+fn wrong_clocks(seed: u64, flaw: Option<Flaw>) -> Verdict {
+    simulate(seed, flaw, || {
+        let layouts = Layouts::choose();
+        World::with_layouts(layouts, DEFAULT_TIMEOUT).run_wrong_clocks(layouts)
+    })
+}
+
+#[test]
+fn expiry_follows_the_true_time_after_clocks_are_corrected() {
+    sweep(wrong_clocks, seeds(SEEDS / 16));
+}
