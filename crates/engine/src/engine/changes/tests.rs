@@ -186,16 +186,20 @@ fn copy_log(engine: &Engine, from: &Path, to: &Path) {
 fn an_older_copy_refuses_a_later_position_with_the_same_term_and_offset() {
     let [original, one, other] = [(); 3].map(|()| tempdir().unwrap());
     let engine = retaining(original.path());
+    let mut kept = now(&engine);
+    copy_log(&engine, original.path(), one.path());
+    copy_log(&engine, one.path(), other.path());
     let [first, second] = [(&one, "a"), (&other, "d")].map(|(directory, key)| {
-        copy_log(&engine, original.path(), directory.path());
         let copy = open(directory.path());
         write(&copy, NOW_MS, &[put(key, b"", None)]);
         copy
     });
     assert_eq!(now(&first)[0].term, now(&second)[0].term);
-    assert_eq!(first.log.appended(), second.log.appended());
-    assert_eq!(read(&second, &mut now(&first)), "0 Lost, 1 Lost");
-    assert_eq!(read(&second, &mut now(&engine)), "d");
+    // The two logs need not end at one offset, since each gets its sync markers in its own time.
+    let start = first.retention.lock().terms.last();
+    let mut foreign = [start.position_of(second.log.appended()); 2];
+    assert_eq!(read(&second, &mut foreign), "0 Lost, 1 Lost");
+    assert_eq!(read(&second, &mut kept), "d");
 }
 
 #[test]
