@@ -8,7 +8,7 @@ use crate::config::Layout;
 /// A transaction with a key in each partition.
 const MSET: &str = "MSET x{a} 1 x{b} 1 x{c} 1 x{d} 1";
 
-/// What becomes of a partial replica before the complete one returns.
+/// The fate of a partial replica before the complete one returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Partial {
     /// It no longer knows how it voted before the term, as after a possible log loss.

@@ -2,15 +2,14 @@
 //!
 //! The payload of a [`PRIOR_VOTES`] record is their term `u64`, and each vote in the form of a replica's state.
 
-use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_protocol::PartitionId;
 
+use super::Engine;
 use super::ordered::{decode_copy, encode_copy};
 use super::past::COPY_BYTES;
-use super::records::PRIOR_VOTES;
-use super::{Engine, MANY};
+use super::records::{PRIOR_VOTES, node_header};
 use crate::order::group::PriorVotes;
 use crate::order::{PartitionCopy, Standing, State, Term};
-use crate::wal::RecordHeader;
 
 impl Engine {
     /// Notes how the partitions stand before the leader of a grouped term changes any, by its start or by a resynchronization.
@@ -74,13 +73,7 @@ impl Engine {
             let copy = PartitionCopy::restored(prior.term, vote.position, state, vote.is_short);
             encode_copy(&copy, &mut payload);
         }
-        let header = RecordHeader {
-            version: Version::ZERO,
-            partition: MANY,
-            database: DatabaseId::DEFAULT,
-            kind: PRIOR_VOTES,
-        };
-        self.log.append(header, &payload);
+        self.log.append(node_header(PRIOR_VOTES), &payload);
     }
 }
 

@@ -5,6 +5,7 @@
 
 use coterie_protocol::{Actor, DatabaseId, Epoch, Version};
 
+use super::MANY;
 use super::history::LoggedChange;
 use super::modes::Modes;
 use super::ordered::{StartBody, decode_copy, numbers};
@@ -12,7 +13,7 @@ use super::past::COPY_BYTES;
 use super::recovery::Problem;
 use crate::order::{PartitionCopy, Position};
 use crate::store::effect::{MalformedEffect, split_actor};
-use crate::wal::LogOffset;
+use crate::wal::{LogOffset, RecordHeader};
 
 /// Kind of a record with a change of a single node or a leader: a sequence of effects.
 pub const EFFECTS: u8 = 1;
@@ -53,6 +54,16 @@ pub const REPLAYED: u8 = 18;
 pub const REWOUND: u8 = 19;
 /// Kind of a record with the votes of a group's replica from before a term (`prior_votes.rs`).
 pub const PRIOR_VOTES: u8 = 20;
+
+/// Returns the header of a record that concerns the whole node, and changes no key.
+pub(super) fn node_header(kind: u8) -> RecordHeader {
+    RecordHeader {
+        version: Version::ZERO,
+        partition: MANY,
+        database: DatabaseId::DEFAULT,
+        kind,
+    }
+}
 
 /// The decoded payload of a record or a section.
 pub(super) enum Payload<'a> {

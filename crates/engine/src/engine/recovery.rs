@@ -14,22 +14,22 @@ mod values;
 use std::path::Path;
 use std::sync::Arc;
 
-use coterie_protocol::{DatabaseId, PartitionId, Partitions, Version};
+use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
 use super::eviction::Pool;
 use super::reclaimer::Reclaimer;
-use super::records::LAYOUT;
+use super::records::{LAYOUT, node_header};
 use super::replicated::Marks;
 use super::space::Expected;
 use super::tiering::{TierOptions, Tiering};
-use super::{Engine, EngineOptions, FORMAT, MANY, Watch};
+use super::{Engine, EngineOptions, FORMAT, Watch};
 use crate::clock::Clock;
 use crate::store::access::LfuSettings;
 use crate::store::effect::MalformedEffect;
 use crate::store::{AccessClock, Store};
 use crate::wal::checkpoint::{Checkpoint, CheckpointError};
-use crate::wal::{Log, LogOffset, Loss, OpenError, RecordHeader};
+use crate::wal::{Log, LogOffset, Loss, OpenError};
 use replay::{Change, Loader, Loading, Untimed};
 use share::Load;
 
@@ -137,13 +137,7 @@ pub(super) fn open(
     if let Some(checkpoint) = &checkpoint {
         check_layout(options.partitions, checkpoint.metadata())?;
     } else if recovery.record_count() == 0 {
-        let header = RecordHeader {
-            version: Version::ZERO,
-            partition: MANY,
-            database: DatabaseId::DEFAULT,
-            kind: LAYOUT,
-        };
-        log.append(header, &layout_payload(options.partitions));
+        log.append(node_header(LAYOUT), &layout_payload(options.partitions));
     }
     let marks = Marks::default();
     if let Some(checkpoint) = &checkpoint {

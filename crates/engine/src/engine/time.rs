@@ -19,7 +19,7 @@ const AHEAD_MS_MAX: u64 = 1000;
 /// Size of a record that has only a time.
 const RECORD_BYTES: usize = 64;
 
-/// What decides about the time of changes, besides their moment.
+/// The clock and the limits that determine the time of a change, besides its moment.
 pub(super) struct TimeSource {
     clock: OnceLock<Clock>,
     /// See [`Engine::hold_time`].

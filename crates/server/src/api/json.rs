@@ -62,7 +62,7 @@ impl Encoding {
 /// A text under construction. As an iterator, it yields the text in chunks.
 #[derive(Default)]
 pub struct Json {
-    /// What comes before `tail`.
+    /// The parts of the output that precede `tail`.
     deferred: VecDeque<(Encoding, Bytes)>,
     deferred_bytes: usize,
     tail: Vec<u8>,

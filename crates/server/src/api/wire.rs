@@ -32,7 +32,7 @@ enum Head {
     Begun,
 }
 
-/// What is known of the input that hyper has not asked for yet.
+/// The state of the input that hyper has not asked for yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ahead {
     Unknown,

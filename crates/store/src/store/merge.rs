@@ -101,7 +101,7 @@ impl Partition {
     }
 
     /// Removes a database, and returns its keys that have not expired by a time, as they are where changes have one order.
-    /// What comes of it later, from this version or before, is not taken in.
+    /// Its changes that arrive later are ignored if they have this version or an earlier one.
     pub(super) fn give_out(
         &mut self,
         database: DatabaseId,

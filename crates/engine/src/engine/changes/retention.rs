@@ -4,18 +4,18 @@
 
 use std::io;
 
-use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_protocol::PartitionId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::standalone::{Boundary, Terms};
+use crate::engine::Engine;
 use crate::engine::checkpoint::{LAYOUT_BYTES, layout_payload};
 use crate::engine::history::history_start;
 use crate::engine::ordered::numbers;
-use crate::engine::records::LAYOUT;
-use crate::engine::{Engine, MANY};
+use crate::engine::records::{LAYOUT, node_header};
 use crate::order::Position;
 use crate::store::PartitionGuard;
-use crate::wal::{LogOffset, Loss, Record, RecordHeader};
+use crate::wal::{LogOffset, Loss, Record};
 
 /// The state of retention, as a [`LAYOUT`] record and the metadata of a checkpoint end with it: little-endian `u64`s.
 #[derive(Clone, Default)]
@@ -156,13 +156,7 @@ impl Engine {
     fn log_retention(&self, retention: &Retention) {
         let mut payload = layout_payload(self.store.layout());
         retention.encode(&mut payload);
-        let header = RecordHeader {
-            version: Version::ZERO,
-            partition: MANY,
-            database: DatabaseId::DEFAULT,
-            kind: LAYOUT,
-        };
-        self.log.append(header, &payload);
+        self.log.append(node_header(LAYOUT), &payload);
         self.log.request_sync();
     }
 

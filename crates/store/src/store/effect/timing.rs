@@ -8,7 +8,7 @@ use coterie_protocol::Version;
 const TIME: u8 = 27;
 const SET_BACK: u8 = 28;
 
-/// What a payload says about time. All times are Unix milliseconds.
+/// The time markers of a payload. All times are Unix milliseconds.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Timing {
     /// The time at which its effects find keys expired; `None` if that is the time of their version at the leader.
