@@ -219,6 +219,12 @@ impl World {
         // Both have the same, as after they have closed the database and were compared.
         self.deliver(1);
         self.deliver(0);
+        // A replica that alone has dropped an expired key would differ, and be resynchronized.
+        for store in self.nodes.iter().map(|it| it.engine.store()) {
+            for id in store.ids().filter(|_| self.is_merging) {
+                store.lock_merging(id).collect_due(1000, self.now_ms);
+            }
+        }
         self.is_merging = !self.is_merging;
         let merged = match self.is_merging {
             true => std::iter::once(DatabaseId::DEFAULT).collect(),
