@@ -3,7 +3,7 @@
 name: coterie
 
 x-node: &node
-  image: coterie:0.1.9
+  image: coterie:0.1.10
   restart: unless-stopped
   mem_limit: 2g
   environment:

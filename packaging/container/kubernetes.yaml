@@ -31,7 +31,7 @@ spec:
             matchLabels: {app: coterie}
       containers:
         - name: coterie
-          image: coterie:0.1.9
+          image: coterie:0.1.10
           command:
             - start-member
             - $(POD_NAME).coterie-nodes:6379

@@ -190,6 +190,36 @@ impl Path {
             .retain(|(_, packet)| !matches!(packet.content, Content::Bytes(_, Some(_))));
     }
 
+    /// Ends the connection with the most bytes under way after half of them.
+    pub fn break_halfway(&mut self) {
+        let mut sizes = std::collections::BTreeMap::<u64, usize>::new();
+        for (_, packet) in &self.under_way {
+            if let Content::Bytes(pipe, Some(bytes)) = &packet.content {
+                *sizes.entry(pipe.lock().name).or_default() += bytes.len();
+            }
+        }
+        let largest = sizes.into_iter().max_by_key(|(_, bytes)| *bytes);
+        let (name, bytes) = largest.expect("bytes are under way");
+        let mut left = bytes / 2;
+        for (_, packet) in &mut self.under_way {
+            if let Content::Bytes(pipe, bytes) = &mut packet.content
+                && pipe.lock().name == name
+                && let Some(sent) = bytes.take().filter(|_| left > 0)
+            {
+                *bytes = Some(sent[..sent.len().min(left)].to_vec());
+                left = left.saturating_sub(sent.len());
+            }
+        }
+        let pipe = self.pipes.iter().filter_map(Weak::upgrade);
+        let pipe = pipe.into_iter().find(|it| it.lock().name == name);
+        let (due, last) = self.under_way.last().expect("bytes are under way");
+        let end = Packet {
+            content: Content::Bytes(pipe.expect("it is open"), None),
+            ..*last
+        };
+        self.under_way.push((*due, end));
+    }
+
     fn carry(&mut self, packet: Packet, now: Ms, mut due: Ms) {
         let is_lossy = now < self.lossy_until;
         if is_lossy && one_in(5) {

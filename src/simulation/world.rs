@@ -6,7 +6,7 @@ pub mod group;
 mod idle;
 pub mod layouts;
 pub mod regions;
-mod resync;
+pub mod resync;
 mod series;
 mod stretch;
 mod subscriptions;

@@ -60,7 +60,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 11;
+pub const NEWEST_VERSION: u16 = 12;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
@@ -91,6 +91,8 @@ pub const REGIONS_VERSION: u16 = 10;
 pub const TIME_VERSION: u16 = 11;
 /// The version from which a source of the change feed tells its consumer how much memory it holds.
 pub const HELD_BYTES_VERSION: u16 = 11;
+/// The version from which a leader sends all that the replica of a group lacks in one batch, if it is small enough.
+pub const WHOLE_REPLAY_VERSION: u16 = 12;
 /// The version from which nodes execute a [`batch`] of forwarded requests.
 pub const PIPELINE_VERSION: u16 = 7;
 

@@ -41,6 +41,16 @@ fn partial_replicas_and_torn_logs_do_no_harm() {
 }
 
 #[test]
+fn two_nodes_elect_a_leader_whenever_the_third_is_lost_while_they_catch_up() {
+    let run = |after, flaw| simulate(after, flaw, move || group().run_second_failure(after));
+    for after in 0..20 {
+        assert_eq!(run(after, None).err(), None, "after {after} ms");
+    }
+    let wrong = (0..20).find_map(|after| run(after, Some(Flaw::JoinsInPart)).err());
+    assert!(wrong.expect("the bug shows").starts_with("stuck"));
+}
+
+#[test]
 fn a_stalled_election_is_noticed() {
     assert_eq!(
         simulate(0, None, || group().run_stalled_election()).err(),

@@ -1,6 +1,7 @@
 //! Partial resynchronizations succeed, unless one of their rules is broken.
 
 use super::{DEFAULT_TIMEOUT, Fault, Flaw, Verdict, World, few_seeds, simulate};
+use crate::simulation::world::resync::Interruption;
 
 fn fails_only_with(flaw: Flaw, scenario: fn(World) -> Verdict) {
     let run = |seed: u64, flaw| {
@@ -29,6 +30,19 @@ fn followers_catch_up_across_terms_and_restarts() {
 #[test]
 fn a_returning_leader_loses_its_uncommitted_writes() {
     fails_only_with(Flaw::KeepsDivergedKeys, World::run_rewind);
+}
+
+#[test]
+fn an_interrupted_resynchronization_resumes() {
+    let scenarios: [fn(World) -> Verdict; 4] = [
+        |world| world.run_resumption(Interruption::Reconnection),
+        |world| world.run_resumption(Interruption::Restart),
+        |world| world.run_resumption(Interruption::RestartFromCheckpoint),
+        |world| world.run_resumption(Interruption::Failover),
+    ];
+    for scenario in scenarios {
+        fails_only_with(Flaw::ResumesWithoutDivergedKeys, scenario);
+    }
 }
 
 #[test]

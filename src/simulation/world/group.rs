@@ -1,8 +1,9 @@
 //! Scenarios in which a replica of a group of four partitions could end up with half of a transaction.
 
 use coterie_protocol::DatabaseId;
+use coterie_protocol::internal::WHOLE_REPLAY_VERSION;
 
-use super::{Call, Fault, Process, World};
+use super::{Call, Fault, Ms, Process, World};
 use crate::config::Layout;
 
 /// A transaction with a key in each partition.
@@ -56,8 +57,44 @@ impl World {
         }
     }
 
+    /// A leader returns with uncommitted changes, is elected again, and is lost for good after a time. The follower that has all
+    /// committed changes must be able to lead, whenever that happens (G6).
+    pub fn run_second_failure(mut self, after: Ms) -> Result<Vec<Call>, String> {
+        let [leader, near, far] = self.roles()?;
+        self.take_down(far)?;
+        self.send(leader, &["SET committed{b} 1"])?;
+        self.isolate(leader, 100);
+        // Without the transaction, the follower has all of some partitions.
+        if after % 2 == 1 {
+            self.send(leader, &[MSET])?;
+        }
+        self.append_much(leader)?;
+        self.network.path(leader, near).lose_bytes();
+        self.take_down(leader)?;
+        self.machines[leader].down_until = 0;
+        self.network.delay = 2;
+        let id = self.partition_of(MSET);
+        let leads = |it: &Process| it.node.engine.copy_of(id).leads();
+        self.faults.over_at = self.now;
+        while !self.machines[leader].process.as_ref().is_some_and(leads) && !self.is_overdue() {
+            self.step()?;
+        }
+        self.pass(after)?;
+        self.network.path(leader, near).lose_bytes();
+        self.take_down(leader)?;
+        self.bring_up(far)?;
+        self.pass(1000)?;
+        if !leads(self.running(near)) {
+            return Err("stuck: two of three nodes have no leader".to_owned());
+        }
+        self.check_atomic(near)?;
+        self.finish_with(leader)
+    }
+
     /// Returns the two leaders that have failed, and the partial replica.
     fn leave_partial(&mut self, fate: Partial) -> Result<[usize; 3], String> {
+        // With a later version, it takes a lag of many megabytes.
+        self.network.newest_version = WHOLE_REPLAY_VERSION - 1;
         let [first, second, partial] = self.roles()?;
         self.take_down(partial)?;
         self.append_much(first)?;

@@ -18,6 +18,15 @@ const TAG: &str = "{a}";
 /// Time for a failover or a restart.
 const SETTLED_AFTER: Ms = 400;
 
+/// The event that follows a broken connection in the middle of a resynchronization.
+#[derive(Clone, Copy, Debug)]
+pub enum Interruption {
+    Reconnection,
+    Restart,
+    RestartFromCheckpoint,
+    Failover,
+}
+
 impl World {
     /// Both followers fall behind. One catches up from the leader, restarts, and passes the history on to the other.
     pub fn run_catch_up(mut self) -> Result<Vec<Call>, String> {
@@ -42,34 +51,74 @@ impl World {
 
     /// A leader writes what no other node receives, and returns after they have changed some of the same keys.
     pub fn run_rewind(mut self) -> Result<Vec<Call>, String> {
-        let [leader, other, _] = self.roles()?;
-        self.send(
-            leader,
-            &[
-                "SET deleted{a} 1",
-                "RPUSH retyped{a} a",
-                "RPUSH list{a} a b",
-            ],
-        )?;
-        self.isolate(leader, 100);
-        self.send(
-            leader,
-            &[
-                "DEL deleted{a}",
-                "SET retyped{a} x",
-                "LPOP list{a}",
-                "SET new{a} 1",
-            ],
-        )?;
-        (0..3).for_each(|to| self.network.path(leader, to).lose_bytes());
-        self.take_down(leader)?;
-        self.send(other, &["RPUSH retyped{a} b", "RPUSH list{a} c"])?;
+        let [leader, ..] = self.diverge()?;
         self.bring_up(leader)?;
         self.check_equal()?;
         // Its log must lead to the same data.
         self.take_down(leader)?;
         self.bring_up(leader)?;
         self.compare()
+    }
+
+    /// The same, but it has missed much more, and its resynchronization is interrupted halfway.
+    pub fn run_resumption(mut self, interruption: Interruption) -> Result<Vec<Call>, String> {
+        let [former, one, other] = self.diverge()?;
+        let id = self.partition_of(TAG);
+        let leads = |it: &usize| self.running(*it).node.engine.copy_of(id).leads();
+        let leader = [one, other].into_iter().find(leads).expect("a failover");
+        (0..10).try_for_each(|_| self.append_much(leader))?;
+        let replication = self.running(leader).replication.clone();
+        let sent = || replication.ordered.resyncs.bytes.load(Relaxed);
+        let before = sent();
+        self.machines[former].down_until = 0;
+        self.pass_until(|| sent() > before)?;
+        drop(replication);
+        self.network.collect(self.now);
+        self.network.path(leader, former).break_halfway();
+        self.step()?;
+        if self
+            .running(former)
+            .node
+            .engine
+            .copy_of(id)
+            .standing()
+            .is_complete()
+        {
+            return Err("stuck: the resynchronization was not interrupted".to_owned());
+        }
+        match interruption {
+            Interruption::Reconnection => {}
+            Interruption::Restart => self.restart(former)?,
+            Interruption::RestartFromCheckpoint => {
+                self.machines[former].make_checkpoint();
+                self.restart(former)?;
+            }
+            Interruption::Failover => self.restart(leader)?,
+        }
+        self.compare()
+    }
+
+    /// Returns a leader that is down with uncommitted changes, and the other machines.
+    fn diverge(&mut self) -> Result<[usize; 3], String> {
+        let roles @ [leader, other, _] = self.roles()?;
+        let committed = [
+            "SET deleted{a} 1",
+            "RPUSH retyped{a} a",
+            "RPUSH list{a} a b",
+        ];
+        self.send(leader, &committed)?;
+        self.isolate(leader, 100);
+        let lost = [
+            "DEL deleted{a}",
+            "SET retyped{a} x",
+            "LPOP list{a}",
+            "SET new{a} 1",
+        ];
+        self.send(leader, &lost)?;
+        (0..3).for_each(|to| self.network.path(leader, to).lose_bytes());
+        self.take_down(leader)?;
+        self.send(other, &["RPUSH retyped{a} b", "RPUSH list{a} c"])?;
+        Ok(roles)
     }
 
     /// A frozen leader wakes up and lets a key expire, which the next leader has made persistent meanwhile.

@@ -138,27 +138,59 @@ fn replicas_with_different_damaged_keys_repair_each_other() {
     cluster.wait_until_replicas_agree(3);
 }
 
-#[test]
-fn a_replica_salvages_the_values_that_it_gets_as_damaged_and_is_repaired_later() {
+/// Returns a cluster with a string and a long list, and a node that is down and needs a full resynchronization.
+fn after_uncommitted_swap() -> (Cluster, usize) {
     let mut cluster = Cluster::start(tiered_cluster(nodes(3, "single")));
-    let (mut client, string) = (writer(&cluster, 0), noise(100, 200));
-    write(&mut client, "SET", "string", &string);
+    let mut client = writer(&cluster, 0);
+    write(&mut client, "SET", "string", &noise(100, 200));
     (0..10).for_each(|it| write(&mut client, "RPUSH", "list", &noise(it, 200_000)));
     client.run("EXPIREAT list 9000000000");
-    let digest = |node: &mut Connection| node.run("DEBUG DIGEST").text();
-    let expected = digest(&mut client);
-
     client.expect_ok("SELECT 1");
     client.expect_ok("SET other x");
-    // An uncommitted swap needs a full resynchronization.
     let returning = fail_over_during(&mut cluster, "SWAPDB 1 2");
+    (cluster, returning)
+}
+
+/// Damages both values at the leader, and replaces its follower by the returning node. Returns that follower.
+fn damage_and_return(cluster: &mut Cluster, returning: usize) -> usize {
     let leader = cluster.only_leader();
     let absent = 3 - leader - returning;
     spill(&mut cluster.client(leader));
     cluster.kill(absent);
-    damage(&cluster.dir(leader), &string);
+    damage(&cluster.dir(leader), &noise(100, 200));
     damage(&cluster.dir(leader), &noise(8, 32));
     cluster.restart(returning);
+    absent
+}
+
+#[test]
+fn a_replica_keeps_its_copies_of_damaged_values_and_repairs_the_leader() {
+    let (mut cluster, returning) = after_uncommitted_swap();
+    let mut leader = cluster.client(cluster.only_leader());
+    let expected = leader.run("DEBUG DIGEST").text();
+    let absent = damage_and_return(&mut cluster, returning);
+    wait_until("the repairs", || leader.info("repaired_keys") == 2);
+    assert!(leader.info("resync_full") > 0);
+    assert_eq!(leader.run("DEBUG DIGEST").text(), expected);
+    assert!(!cluster.dir(returning).join("salvaged").exists());
+
+    // Its log must lead to the same data.
+    cluster.kill(returning);
+    cluster.restart(returning);
+    cluster.restart(absent);
+    cluster.wait_until_replicas_agree(3);
+    assert_eq!(cluster.client(returning).info("repaired_keys"), 0);
+}
+
+#[test]
+fn a_replica_salvages_other_versions_of_damaged_values_and_is_repaired_later() {
+    let (mut cluster, returning) = after_uncommitted_swap();
+    let mut leader = cluster.client(cluster.only_leader());
+    let digests = |node: &mut Connection| node.run("DEBUG DIGEST-VALUE string list").to_string();
+    let outdated = digests(&mut leader);
+    write(&mut leader, "APPEND", "string", b"x");
+    write(&mut leader, "RPUSH", "list", b"x");
+    let absent = damage_and_return(&mut cluster, returning);
     let mut returned = cluster.client(returning);
     wait_until("the copy", || returned.info("disk_tier_damaged_keys") == 2);
 
@@ -171,12 +203,12 @@ fn a_replica_salvages_the_values_that_it_gets_as_damaged_and_is_repaired_later()
     }
     loader.send(b"PING\r\n").unwrap();
     while loader.read().is_ok() {}
-    assert_eq!(digest(&mut loader), expected);
+    assert_eq!(digests(&mut loader), outdated);
 
     cluster.restart(absent);
     wait_until("the repairs", || returned.info("repaired_keys") == 2);
     cluster.wait_until_replicas_agree(3);
-    assert_eq!(returned.run("GET string").bytes(), Some(&string[..]));
+    assert_eq!(returned.run("STRLEN string").integer(), Some(201));
 }
 
 #[test]

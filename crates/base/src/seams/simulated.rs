@@ -39,6 +39,8 @@ pub enum Flaw {
     KeepsDivergedExpiries,
     /// R20: a damaged key gets the value of another replica without the later changes.
     RepairsWithoutReplay,
+    /// R21: a replica resumes its resynchronization without the keys that it has deleted.
+    ResumesWithoutDivergedKeys,
     /// R8: a leader answers reads without a lease.
     ReadsWithoutLease,
     /// R9: a node promises while its lease to another one lasts.
@@ -94,6 +96,8 @@ pub enum Flaw {
     CountsPartialReplica,
     /// G5: a group counts as dissolved as soon as the topology asks for that.
     DissolvesByTopology,
+    /// G6: a complete replica follows a new leader in some partitions before it has what the others lack.
+    JoinsInPart,
     /// C3: a source does not wait for the commit.
     DeliversUncommitted,
     /// C5: each link begins with a new copy.

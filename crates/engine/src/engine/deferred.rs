@@ -175,7 +175,12 @@ impl Deferred {
             return Ok(());
         };
         let in_bulk = engine.peers_read_bulk.load(Relaxed);
-        let has_more = encode_entry((long.header.version, long.header.access), block, |block| {
+        // A receiver must never take a part for the value of that version (R22).
+        let version = match long.shelves.has_several() {
+            true => Version::ZERO,
+            false => long.header.version,
+        };
+        let has_more = encode_entry((version, long.header.access), block, |block| {
             let has_more = long.shelves.encode_next(&long.header.key, in_bulk, block);
             if has_more == Ok(false) {
                 block.append(&mut long.tail);

@@ -181,6 +181,19 @@ impl Engine {
         Ok(())
     }
 
+    /// Returns a block that deletes the keys which an interrupted partial resynchronization has left wrong, if there are any.
+    /// Their versions are those of the leader, so they could pass for intact values later.
+    pub fn deletions_of_diverged(&self, partition: PartitionId) -> Option<Vec<u8>> {
+        let guard = self.store.lock(partition);
+        let keys = &guard.progress().filter(|it| !it.keys.is_empty())?.keys;
+        let mut block = Vec::new();
+        begin_plain(DatabaseId::DEFAULT, &mut block);
+        encode_entry((Version::ZERO, 0), &mut block, |block| {
+            block.append(&mut keys.deletions())
+        });
+        Some(block)
+    }
+
     /// Begins a full or partial resynchronization.
     pub(super) fn begin_resync(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
         if term.is_grouped() && self.copy_of(partition).fill(term).is_ok() {

@@ -7,7 +7,7 @@ use super::followed::{Change, Checked};
 use super::ordered::{encode_copy, next_header, start_of};
 use super::records::{COPY, EFFECTS, START};
 use super::sections::{self, Section};
-use super::{Engine, TakesLong};
+use super::{Engine, StartBody, TakesLong};
 use crate::order::{PartitionCopy, Position, Standing, Term, group};
 use crate::seams::has_threads;
 use crate::store::PartitionGuard;
@@ -126,6 +126,20 @@ impl Engine {
         {
             self.mark_behind(term);
         }
+    }
+
+    /// Returns whether the starts of a grouped term would bring only some partitions of a complete replica in sync (G6).
+    pub fn would_become_partial(&self, starts: &[(PartitionId, StartBody)]) -> bool {
+        crate::seams::plant!(JoinsInPart, return false);
+        let standings = self.standings();
+        let position = |id: &PartitionId| standings[id.index()].position;
+        // Partitions that were never in a term would need a full resynchronization.
+        let is_earlier = |(id, start): &(PartitionId, StartBody)| {
+            Term::ZERO < position(id).term && position(id).term < start.term
+        };
+        group::standing(&standings).is_complete()
+            && starts.iter().all(is_earlier)
+            && !starts.iter().all(|(id, it)| it.continues(position(id)))
     }
 
     /// Before a partition gets in sync in a grouped term: marks all that fell out of sync within it, by a gap or a vote. Their

@@ -39,6 +39,11 @@ impl<'a> LoggedChange<'a> {
             effects,
         }
     }
+
+    /// Returns the database of its first effect, and the effects.
+    pub fn payload(&self) -> (DatabaseId, &'a [u8]) {
+        (self.database, self.effects)
+    }
 }
 
 /// How far the history of one partition has been read.

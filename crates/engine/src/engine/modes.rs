@@ -94,8 +94,11 @@ impl Modes {
     }
 }
 
-/// Replays a [`MODES`] record.
+/// Applies the payload of a [`MODES`] record.
 pub(super) fn replay_modes(partition: &mut PartitionGuard<'_>, modes: Modes) {
+    if !modes.is_good {
+        partition.set_progress(None);
+    }
     let carry = modes.carry();
     partition.change_over(modes.merged, carry);
     partition.close(modes.closed);
@@ -212,9 +215,7 @@ impl Engine {
         modes.encode(&mut payload);
         let end = self.log_ordered(&mut guard, CHANGED_OVER, &payload);
         guard.change_copy(|copy| copy.wrote(end));
-        let carry = modes.carry();
-        guard.change_over(modes.merged, carry);
-        guard.close(modes.closed);
+        replay_modes(&mut guard, modes);
         self.free(guard);
         Some(end)
     }
@@ -268,9 +269,7 @@ impl Engine {
 
     fn take_modes(&self, mut guard: PartitionGuard<'_>, modes: Modes) -> LogOffset {
         self.log_modes(&mut guard, &modes);
-        let carry = modes.carry();
-        guard.change_over(modes.merged, carry);
-        guard.close(modes.closed);
+        replay_modes(&mut guard, modes);
         let own = self.log_copy(&mut guard);
         self.free(guard);
         own

@@ -144,6 +144,11 @@ impl StartBody {
             .filter(move |it| own.term == self.after.term && it.end > own.end)
     }
 
+    /// Returns whether it brings a complete replica at a position in sync.
+    pub fn continues(&self, own: Position) -> bool {
+        self.history().contains(&own)
+    }
+
     /// Returns the positions from which a copy can go on.
     fn history(&self) -> Vec<Position> {
         let first = match self.past.is_empty() {

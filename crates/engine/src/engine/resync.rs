@@ -1,7 +1,7 @@
 //! The data side of a partial resynchronization: finds the keys in which a replica has diverged, rewinds it, replays the
-//! leader's history on it, and copies single keys (R17 to R19).
+//! leader's history on it, and copies single keys (R17 to R19, R21).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
@@ -13,75 +13,10 @@ use super::long_commands::Needs;
 use super::records::{REPLAYED, REWOUND};
 use super::{Engine, Piece};
 use crate::order::{PartitionCopy, Position, State, Term};
-use crate::store::effect::{Effect, Effects, MalformedEffect, Timing, encode_database};
-use crate::store::region::is_mark;
+use crate::store::Partition;
+use crate::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys, Progress, is_replayed};
+use crate::store::effect::{Effect, MalformedEffect, Timing};
 use crate::wal::RecordHeader;
-
-/// Memory for the names of diverged keys in all partitions together, in bytes.
-pub const DIVERGED_BYTES_MAX: usize = 32 << 20;
-
-/// Returns whether a replay applies an effect. The request table comes whole at the end instead.
-pub(super) fn is_replayed(effect: &Effect<'_>) -> bool {
-    !matches!(effect, Effect::Operation { .. }) || is_mark(effect)
-}
-
-/// Names of keys that have to be copied from the leader.
-#[derive(Default)]
-pub struct DivergedKeys(BTreeSet<(DatabaseId, Box<[u8]>)>);
-
-impl DivergedKeys {
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Adds the keys of the effects that `counts` selects, and deducts their memory from a budget. Returns `None` if that is
-    /// used up, or if such an effect concerns a whole database.
-    pub fn add(
-        &mut self,
-        change: &LoggedChange<'_>,
-        counts: impl Fn(&Effect<'_>) -> bool,
-        budget: &mut usize,
-    ) -> Option<()> {
-        for effect in Effects::new(change.database, change.effects) {
-            let (database, effect) = effect.ok()?;
-            if is_replayed(&effect) && counts(&effect) {
-                let name: (_, Box<[u8]>) = (database, effect.key()?.into());
-                let bytes = 2 * size_of_val(&name) + name.1.len();
-                if self.0.insert(name) {
-                    *budget = budget.checked_sub(bytes)?;
-                }
-            }
-        }
-        Some(())
-    }
-
-    /// Returns effects that delete the keys, the first of them in database 0.
-    pub fn deletions(&self) -> Vec<u8> {
-        let (mut effects, mut last) = (Vec::new(), DatabaseId::DEFAULT);
-        for (database, key) in &self.0 {
-            if std::mem::replace(&mut last, *database) != *database {
-                encode_database(*database, &mut effects);
-            }
-            Effect::Delete { key }.encode(&mut effects);
-        }
-        effects
-    }
-
-    pub fn into_names(self) -> impl Iterator<Item = (DatabaseId, Vec<u8>)> {
-        self.0
-            .into_iter()
-            .map(|(database, key)| (database, key.into_vec()))
-    }
-
-    fn pop_in(&mut self, database: DatabaseId) -> Option<Box<[u8]>> {
-        self.0.first().filter(|(first, _)| *first == database)?;
-        self.0.pop_first().map(|(_, key)| key)
-    }
-}
 
 /// How a replica differs from an earlier point of its history.
 pub struct Divergence {
@@ -91,17 +26,22 @@ pub struct Divergence {
     pub base: Position,
     /// Keys may have expired there up to this time, in Unix milliseconds.
     pub time_ms: u64,
-    /// The keys that were changed after `base`.
+    /// The keys that were changed after `base`, and those that an interrupted resynchronization has yet to copy.
     pub keys: DivergedKeys,
 }
 
-/// Returns the position from which the leader of a term can resynchronize a replica. The vote keeps it from changing.
-fn resumable_position(copy: &PartitionCopy, term: Term) -> Option<Position> {
-    let is_waiting = copy.promised() == term && copy.state() == State::Apart;
+/// Returns from where the leader of a term can resynchronize a replica. The vote keeps that from changing.
+fn resumable(partition: &Partition, term: Term) -> Option<Progress> {
+    let copy = partition.copy().filter(|copy| copy.promised() == term)?;
     let is_shared = copy.position().term > Term::ZERO && copy.standing().is_complete();
-    // A group that fell out of sync within the term loses its positions when the resynchronization begins (G3).
-    let is_kept = !term.is_grouped() || copy.position().term < term;
-    (is_waiting && is_shared && is_kept).then(|| copy.position())
+    match copy.state() {
+        State::Apart if is_shared => Some(Progress::at(copy.position(), partition.time())),
+        State::Filling(_) => partition.progress().map(|progress| Progress {
+            time_ms: progress.time_ms.max(partition.time()),
+            ..progress.clone()
+        }),
+        State::Apart | State::InStep => None,
+    }
 }
 
 impl Engine {
@@ -111,14 +51,15 @@ impl Engine {
         &self,
         wanted: &BTreeMap<PartitionId, (Term, Position)>,
     ) -> BTreeMap<PartitionId, Divergence> {
+        let mut budget = DIVERGED_BYTES_MAX;
         let current = wanted.iter().filter_map(|(&partition, &(term, limit))| {
-            let guard = self.store.lock(partition);
-            let position = resumable_position(guard.copy()?, term)?;
+            let progress = resumable(&self.store.lock(partition), term)?;
+            budget = budget.checked_sub(progress.keys.bytes())?;
             let divergence = Divergence {
-                position,
-                base: position.min(limit),
-                time_ms: guard.time(),
-                keys: DivergedKeys::default(),
+                position: progress.position,
+                base: progress.position.min(limit),
+                time_ms: progress.time_ms,
+                keys: progress.keys,
             };
             Some((partition, divergence))
         });
@@ -127,7 +68,7 @@ impl Engine {
         let Ok(mut history) = self.history(ahead.iter().map(|(id, it)| (*id, it.base))) else {
             return all;
         };
-        let (end, mut budget) = (self.log.appended(), DIVERGED_BYTES_MAX);
+        let end = self.log.appended();
         let mut collect = |partition, change: LoggedChange<'_>| {
             crate::seams::plant!(KeepsDivergedKeys, return);
             // Setting the time back has removed keys without naming them.
@@ -136,7 +77,7 @@ impl Engine {
                 && (is_set_back
                     || divergence
                         .keys
-                        .add(&change, |_| true, &mut budget)
+                        .add(change.payload(), |_| true, &mut budget)
                         .is_none())
             {
                 ahead.remove(&partition);
@@ -180,8 +121,8 @@ impl Engine {
         from: Position,
         deletions: &LoggedChange<'_>,
     ) -> Result<bool, MalformedEffect> {
-        let has_begun = resumable_position(&self.copy_of(partition), term) == Some(from)
-            && self.begin_resync(partition, term).is_ok();
+        let position = resumable(&self.store.lock(partition), term).map(|it| it.position);
+        let has_begun = position == Some(from) && self.begin_resync(partition, term).is_ok();
         if has_begun && deletions.position != from {
             self.store.departed().note_discarded(partition);
         }
@@ -238,8 +179,9 @@ impl Engine {
         let end = self
             .log
             .append_parts(header, [origin.as_flattened(), effects]);
-        if kind == REWOUND {
-            guard.index_rewind(change.position, end);
+        match kind {
+            REWOUND => guard.rewound(change.position, change.payload(), end),
+            _ => guard.replayed(change.position, (change.version, change.payload())),
         }
         self.waited_keys.changed(database, effects);
         drop(held);
@@ -259,7 +201,7 @@ impl Engine {
         let copy = guard
             .copy()
             .filter(|copy| copy.leads() && copy.promised() == term)?;
-        let database = keys.0.first().map_or(DatabaseId::DEFAULT, |name| name.0);
+        let database = keys.first_database().unwrap_or(DatabaseId::DEFAULT);
         let (mut block, mut large) = (Vec::new(), Vec::new());
         begin_plain(database, &mut block);
         let mut deferred = Deferred::new(database);

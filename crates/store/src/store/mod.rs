@@ -13,6 +13,7 @@ mod databases;
 mod deadlines;
 mod departed;
 mod digest;
+pub mod divergence;
 pub mod effect;
 mod entry;
 mod halves;

@@ -192,20 +192,14 @@ fn a_newer_format_is_refused() {
     drop(Log::open(options(directory.path(), Durability::Os), START).unwrap());
     let path = directory.path().join("FORMAT");
     let format = fs::read_to_string(&path).unwrap();
-    fs::write(
-        &path,
-        format.replace("version 9", "version 10\nnew: things"),
-    )
-    .unwrap();
+    let (own, next) = (crate::wal::FORMAT_VERSION, crate::wal::FORMAT_VERSION + 1);
+    let newer = format!("version {next}\nnew: things");
+    fs::write(&path, format.replace(&format!("version {own}"), &newer)).unwrap();
     let error = Log::open(options(directory.path(), Durability::Os), START).unwrap_err();
     assert!(
         matches!(
             error,
-            OpenError::NewerFormat {
-                found: 10,
-                supported: 9,
-                ..
-            }
+            OpenError::NewerFormat { found, supported, .. } if (found, supported) == (next, own)
         ),
         "{error}"
     );

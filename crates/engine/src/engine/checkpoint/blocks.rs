@@ -21,6 +21,7 @@ use crate::engine::ordered::{decode_copy, encode_copy, numbers};
 use crate::engine::past::COPY_BYTES;
 use crate::engine::recovery::Problem;
 use crate::order::PartitionCopy;
+use crate::store::divergence::Progress;
 use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped};
 use crate::store::log_index::LogIndex;
 use crate::store::{AccessClock, Half, Partition, PartitionGuard};
@@ -48,6 +49,8 @@ const COMPRESSED: u8 = 8;
 const SHELVES: u8 = 9;
 /// Form of a block with the time of a partition `u64`. Without one, that is the time of the version at which its walk began.
 const TIME: u8 = 10;
+/// Form of a block with the [`Progress`] of a resynchronization, which follows that of form [`COPY`].
+const PROGRESS: u8 = 11;
 /// Size of the largest block that is compressed.
 const COMPRESSED_BYTES_MAX: usize = 16 << 20;
 
@@ -146,6 +149,13 @@ pub(super) fn encode_time(time_ms: u64, block: &mut Vec<u8>) {
     block.extend_from_slice(&time_ms.to_le_bytes());
 }
 
+/// Appends the block with the progress of a resynchronization.
+pub(super) fn encode_progress(progress: &Progress, block: &mut Vec<u8>) {
+    block.push(PROGRESS);
+    block.extend_from_slice(&[0; 2]);
+    progress.encode(block);
+}
+
 /// State of a replicated partition as a whole.
 struct Marks {
     horizon: Version,
@@ -196,18 +206,14 @@ pub(in crate::engine) fn restore_plain(
     })
 }
 
-/// Returns the keys that a plain block has as [`DAMAGED`], as far as it is well-formed.
-pub(in crate::engine) fn damaged_keys_in(block: &[u8]) -> Vec<(DatabaseId, Vec<u8>)> {
-    let mut keys = Vec::new();
+/// Returns the entries of a plain block, as far as it is well-formed.
+pub(in crate::engine) fn entries_of(block: &[u8]) -> Vec<Saved<'_>> {
+    let mut entries = Vec::new();
     let _ = decode_block(block.get(1..).unwrap_or_default(), |saved| {
-        if saved.access == DAMAGED
-            && let Some(Ok((_, effect))) = Effects::new(saved.database, saved.effects).next()
-        {
-            keys.extend(effect.key().map(|key| (saved.database, key.to_vec())));
-        }
+        entries.push(saved);
         Ok(())
     });
-    keys
+    entries
 }
 
 /// Returns the effects of a plain block that this node has just encoded. They stay in its memory, since they may be large.
@@ -288,6 +294,11 @@ pub(in crate::engine) fn restore_block(
             }
             Ok(0)
         }
+        PROGRESS => {
+            let progress = rest.get(2..).and_then(Progress::decode);
+            partition.set_progress(Some(progress.ok_or(Problem::Block)?));
+            Ok(0)
+        }
         TIME => {
             let [time_ms] = rest.get(2..).and_then(numbers).ok_or(Problem::Block)?;
             partition.restore_time(time_ms);
@@ -309,17 +320,23 @@ pub(in crate::engine) fn restore_block(
 }
 
 /// State of one key in a block.
-struct Saved<'a> {
-    database: DatabaseId,
-    version: Version,
-    access: u32,
-    effects: &'a [u8],
+pub(in crate::engine) struct Saved<'a> {
+    pub database: DatabaseId,
+    pub version: Version,
+    pub access: u32,
+    pub effects: &'a [u8],
+}
+
+impl<'a> Saved<'a> {
+    pub fn first_effect(&self) -> Option<Effect<'a>> {
+        Some(Effects::new(self.database, self.effects).next()?.ok()?.1)
+    }
 }
 
 /// Reads the entries of a block without its form. Returns their number.
-fn decode_block(
-    block: &[u8],
-    mut restore: impl FnMut(Saved<'_>) -> Result<(), MalformedEffect>,
+fn decode_block<'a>(
+    block: &'a [u8],
+    mut restore: impl FnMut(Saved<'a>) -> Result<(), MalformedEffect>,
 ) -> Result<u64, Problem> {
     let (database, mut rest) = block.split_first_chunk::<2>().ok_or(Problem::Block)?;
     let database = DatabaseId(u16::from_le_bytes(*database));

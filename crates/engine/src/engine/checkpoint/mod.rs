@@ -39,8 +39,8 @@ const MARK_BYTES: usize = 10;
 const BEFORE_RETENTION: [u8; MARK_BYTES] = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
 
 pub(super) use blocks::{
-    DAMAGED, begin_plain, damaged_keys_in, encode_entry, has_shelves, into_effects, restore_block,
-    restore_plain,
+    DAMAGED, Saved, begin_plain, encode_entry, entries_of, has_shelves, into_effects,
+    restore_block, restore_plain,
 };
 pub(super) use manifest::Manifest;
 pub(super) use walk::{Sink, write_partition};

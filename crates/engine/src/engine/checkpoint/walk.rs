@@ -164,6 +164,10 @@ impl<'a> Walk<'a, '_> {
         {
             index.encode(&mut copy);
         }
+        let mut progress = Vec::new();
+        if let Some(known) = partition.progress() {
+            blocks::encode_progress(known, &mut progress);
+        }
         // A restore goes by the clock of its target.
         let mut time = Vec::new();
         if self.walker == Walker::Checkpoint && partition.time() != start.millis() {
@@ -193,7 +197,7 @@ impl<'a> Walk<'a, '_> {
         drop(partition);
         self.writer.begin(self.partition, start, is_begun)?;
         // Before all keys: it must not change what is known of them.
-        for block in [copy, time, modes, requests] {
+        for block in [copy, progress, time, modes, requests] {
             self.block = block;
             self.write_block()?;
         }

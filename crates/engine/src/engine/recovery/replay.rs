@@ -295,10 +295,13 @@ impl<'a> Loading<'a> {
                 let copy = PartitionCopy::restored(start.term, position, State::InStep, false);
                 self.partition.change_copy(|own| *own = copy);
             }
-            Payload::Replayed(change) => self.replay_history(record, &change, access)?,
+            Payload::Replayed(change) => {
+                self.replay_history(record, &change, access)?;
+                (self.partition).replayed(change.position, (change.version, change.payload()));
+            }
             Payload::Rewound(change) => {
                 self.replay_history(record, &change, access)?;
-                self.partition.index_rewind(change.position, record.end);
+                (self.partition).rewound(change.position, change.payload(), record.end);
             }
             Payload::Alone => {
                 self.partition.go_alone();

@@ -5,9 +5,9 @@ use super::{Loader, Loading, Problem};
 use crate::engine::history::LoggedChange;
 use crate::engine::history::index_interval_bytes;
 use crate::engine::records::COPY;
-use crate::engine::resync::is_replayed;
 use crate::engine::sections::Section;
 use crate::store::AccessClock;
+use crate::store::divergence::is_replayed;
 use crate::wal::{LogOffset, Record};
 
 impl Loader<'_> {
@@ -52,11 +52,6 @@ impl Loading<'_> {
             own: record.version,
             leader: logged.version,
         };
-        self.replay_followed(
-            versions,
-            (logged.database, logged.effects),
-            is_replayed,
-            access,
-        )
+        self.replay_followed(versions, logged.payload(), is_replayed, access)
     }
 }

@@ -6,9 +6,7 @@ use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 
 use super::counted;
 use crate::changes::{Batch, ChangesError, Cursor, Item};
-use crate::engine::history::LoggedChange;
-use crate::engine::resync::{DIVERGED_BYTES_MAX, DivergedKeys};
-use crate::order::Position;
+use crate::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
 use crate::store::effect::Effects;
 
 /// Reasons to copy a whole partition.
@@ -76,12 +74,10 @@ impl Differences {
         let Some((keys, bytes)) = self.partitions.get_mut(&partition) else {
             return;
         };
-        let change = LoggedChange {
-            database,
-            ..LoggedChange::untimed(Position::ZERO, effects)
-        };
         let before = self.budget;
-        let is_added = keys.add(&change, |_| true, &mut self.budget).is_some();
+        let is_added = keys
+            .add((database, effects), |_| true, &mut self.budget)
+            .is_some();
         *bytes += before - self.budget;
         if !is_added {
             let is_flushed = Effects::new(database, effects)

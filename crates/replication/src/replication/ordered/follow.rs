@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
+use coterie_protocol::{Actor, Epoch, NodeId, PartitionId, Version};
 
 use super::parts::{self, Added, Parts};
 use super::wire::{self, Batch, Item, News};
@@ -42,7 +42,7 @@ pub(in crate::replication) struct Follower {
     /// Whether its stream has brought everything that earlier connections may have brought.
     is_caught_up: bool,
     /// Copies that are being filled, and up to where they are.
-    filled: HashMap<PartitionId, (Term, (DatabaseId, u64))>,
+    filled: HashMap<PartitionId, filling::Filled>,
     /// Up to where all nodes have the log, as its sender has told last.
     everywhere: LogOffset,
     parts: Parts,
@@ -262,13 +262,17 @@ impl Follower {
                 };
                 match self.filled.get(&partition) {
                     None => self.take_change(change, (batch, effects), news).await,
-                    Some(&filled) => {
+                    Some(filled) => {
+                        let filled = (filled.term, filled.next);
                         let effects = batch.slice_ref(effects);
                         Box::pin(self.take_while_filled(change, effects, filled, news)).await
                     }
                 }
             }
-            Item::Start { end, body, .. } => self.take_start((epoch, partition), end, body, news),
+            Item::Start { end, body, .. } => {
+                let start = StartBody::decode(body).ok_or(Malformed)?;
+                self.take_start((epoch, partition), end, &start, news)
+            }
             Item::Modes {
                 end, version, body, ..
             } if end > LogOffset::ZERO => {
@@ -278,7 +282,7 @@ impl Follower {
             Item::Modes { body, .. } => self.copy_modes(partition, body),
             Item::Fill(_, term) => {
                 self.begin_filling((epoch, partition), term, news);
-                Ok(None)
+                Box::pin(self.delete_diverged(partition)).await
             }
             Item::Piece {
                 term,
@@ -388,12 +392,11 @@ impl Follower {
         &mut self,
         sent @ (_, partition): (Epoch, PartitionId),
         end: LogOffset,
-        body: &[u8],
+        start: &StartBody,
         news: &mut Vec<News>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let replication = &self.source.replication;
         let engine = &replication.engine;
-        let start = StartBody::decode(body).ok_or(Malformed)?;
         replication.give_way_to(partition, start.term);
         if self.is_outdated(sent) {
             // Its leader hears that the copy is apart in this term, or of a later one.
@@ -401,7 +404,7 @@ impl Follower {
             news.push(news_of(partition, &engine.copy_of(partition)));
             return Ok(None);
         }
-        let joined = engine.join_term(partition, &start, end);
+        let joined = engine.join_term(partition, start, end);
         if let Err(NotJoined::Malformed(_)) = joined {
             return Err(Malformed);
         }

@@ -91,6 +91,9 @@ pub struct Ordered {
     symptoms: Symptoms,
     pub(super) followers: Intakes,
     pub resyncs: resync::Counters,
+    /// Shared by each stream while it applies the first batch of a replay, which may be all of it. A vote for the group would
+    /// stop that halfway (G6).
+    replays: Arc<()>,
 }
 
 impl Ordered {
@@ -103,6 +106,7 @@ impl Ordered {
             symptoms: Symptoms::default(),
             followers: Intakes::default(),
             resyncs: resync::Counters::default(),
+            replays: Arc::default(),
         }
     }
 }

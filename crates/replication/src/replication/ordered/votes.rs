@@ -48,7 +48,7 @@ impl Replication {
         };
         // A promise would block this thread at the partition's lock. The candidate asks again.
         let is_held = match self.engine.store().promised(partition).0.is_grouped() {
-            true => self.engine.has_any_backlog(),
+            true => self.engine.has_any_backlog() || Arc::strong_count(&self.ordered.replays) > 1,
             false => self.engine.has_backlog(partition),
         };
         let peer = self.peer_of(to);

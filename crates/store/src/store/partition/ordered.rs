@@ -6,8 +6,9 @@
 use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, Time, discard};
-use crate::order::{PartitionCopy, Position, State, Term};
+use crate::order::{PartitionCopy, Position, Standing, State, Term};
 use crate::store::Departure;
+use crate::store::divergence::Progress;
 use crate::store::effect::{Effect, Effects, OperationId};
 use crate::store::entry::Entry;
 use crate::store::intents::Intents;
@@ -27,6 +28,8 @@ pub(super) struct Ordered {
     past: Past,
     last_writes: Option<Box<LastWrites>>,
     index: LogIndex,
+    /// Only while the replica is being resynchronized, and until a full resynchronization changes it.
+    progress: Option<Box<Progress>>,
     /// Whether this is one of two parts, of which the other has all of the above and makes the changes.
     is_read_only: bool,
 }
@@ -38,6 +41,20 @@ impl Ordered {
             copy: self.copy.clone(),
             is_read_only: true,
             ..Ordered::default()
+        }
+    }
+
+    /// Begins or ends the progress after a change of a copy that is, or was, being resynchronized.
+    #[cold]
+    fn review_progress(&mut self, before: Standing, time_ms: u64) {
+        let now = self.copy.standing();
+        if before.filling.is_none() {
+            let is_shared = before.is_complete() && before.position.term > Term::ZERO;
+            self.progress = is_shared.then(|| Box::new(Progress::at(before.position, time_ms)));
+        } else if now.filling.is_none() || now.position != before.position {
+            self.progress = None;
+        } else if let Some(progress) = &mut self.progress {
+            progress.time_ms = progress.time_ms.max(time_ms);
         }
     }
 }
@@ -57,6 +74,9 @@ impl Partition {
         let after = ordered.copy.state();
         if after != before {
             ordered.index.state_changed(after);
+        }
+        if standing.filling.is_some() || matches!(after, State::Filling(_)) {
+            ordered.review_progress(standing, self.time.reached());
         }
         if after != before && matches!(after, State::Filling(_)) {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
@@ -156,8 +176,15 @@ impl Partition {
         }
     }
 
-    /// Notes that the records after an offset continue from an earlier position.
-    pub fn index_rewind(&mut self, position: Position, offset: LogOffset) {
+    /// Notes that it was taken back to a position by some deletions, and that the records after an offset continue from there.
+    pub fn rewound(
+        &mut self,
+        position: Position,
+        deletions: (DatabaseId, &[u8]),
+        offset: LogOffset,
+    ) {
+        let time_ms = self.time();
+        self.change_progress(|it| it.rewind(position, deletions, time_ms));
         if let Some(index) = self.log_index() {
             index.add(Anchor {
                 position,
@@ -165,6 +192,30 @@ impl Partition {
                 offset,
                 is_rewind: true,
             });
+        }
+    }
+
+    /// Notes that it has applied the change of a leader's history that ends at a position.
+    pub fn replayed(&mut self, position: Position, change: (Version, (DatabaseId, &[u8]))) {
+        self.change_progress(|it| it.advance(position, change));
+    }
+
+    /// Drops the progress unless `change` succeeds.
+    fn change_progress(&mut self, change: impl FnOnce(&mut Progress) -> Option<()>) {
+        if let Some(ordered) = &mut self.ordered {
+            ordered.progress.take_if(|it| change(it).is_none());
+        }
+    }
+
+    /// Returns from where its resynchronization can be resumed.
+    pub fn progress(&self) -> Option<&Progress> {
+        self.ordered.as_ref()?.progress.as_deref()
+    }
+
+    /// Sets that from a checkpoint, or drops it when the keys are replaced.
+    pub fn set_progress(&mut self, progress: Option<Progress>) {
+        if let Some(ordered) = &mut self.ordered {
+            ordered.progress = progress.map(Box::new);
         }
     }
 
@@ -284,6 +335,9 @@ impl Partition {
     pub fn clear_range(&mut self, database: DatabaseId, from: u64, to: Option<u64>) {
         self.break_tap();
         let end = to.unwrap_or(u64::MAX);
+        if from < end {
+            self.set_progress(None);
+        }
         let mut keys = Vec::new();
         if let Some(keyspace) = self.keyspace(database) {
             keyspace.scan_until(from, |entry| {

@@ -27,6 +27,10 @@ impl Time {
         is_untold: false,
     };
 
+    pub fn reached(&self) -> u64 {
+        self.reached_ms
+    }
+
     #[inline]
     pub fn reach(&mut self, time_ms: u64) {
         self.reached_ms = self.reached_ms.max(time_ms);

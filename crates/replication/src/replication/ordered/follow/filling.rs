@@ -1,12 +1,12 @@
 //! Takes in the keys with which a leader fills a copy, and its changes meanwhile.
 
 use bytes::Bytes;
-use coterie_protocol::{DatabaseId, Epoch, PartitionId};
+use coterie_protocol::{DatabaseId, Epoch, PartitionId, Version};
 
 use super::{Follower, news_of};
 use crate::aside::aside;
 use crate::engine::preloading::edits;
-use crate::engine::salvage::Salvage;
+use crate::engine::salvage::has_damage;
 use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
 use crate::order::{Position, Term};
 use crate::replication::ordered::wire::News;
@@ -14,8 +14,18 @@ use crate::replication::wire::Malformed;
 use crate::store::effect::Effects;
 use crate::wal::LogOffset;
 
+/// The state of a copy's full resynchronization.
+#[derive(Clone, Copy)]
+pub(super) struct Filled {
+    pub term: Term,
+    /// Where the next piece begins.
+    pub next: (DatabaseId, u64),
+    /// The version of the copy's last change before it began.
+    latest: Version,
+}
+
 impl Follower {
-    /// Empties a copy that the leader of a term is about to fill.
+    /// Begins the full resynchronization of a copy for the leader of a term.
     pub(super) fn begin_filling(
         &mut self,
         sent @ (_, partition): (Epoch, PartitionId),
@@ -31,9 +41,29 @@ impl Follower {
         match replication.engine.begin_filling(partition, term) {
             // The new move has begun just now.
             Ok(()) if self.is_outdated(sent) => self.source.disconnect(),
-            Ok(()) => _ = self.filled.insert(partition, (term, (DatabaseId(0), 0))),
+            Ok(()) => {
+                let latest = replication.engine.store().lock(partition).version();
+                let next = (DatabaseId(0), 0);
+                self.filled.insert(partition, Filled { term, next, latest });
+            }
             Err(_) => news.push(news_of(partition, &replication.engine.copy_of(partition))),
         }
+    }
+
+    /// Deletes the keys that an earlier, partial resynchronization has left wrong. Returns the end of the record in the own log.
+    pub(super) async fn delete_diverged(
+        &mut self,
+        partition: PartitionId,
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let engine = &self.source.replication.engine;
+        let Some(&Filled { term, .. }) = self.filled.get(&partition) else {
+            return Ok(None);
+        };
+        let Some(block) = engine.deletions_of_diverged(partition) else {
+            return Ok(None);
+        };
+        self.source.wait_for_room(block.len()).await;
+        self.replace((partition, term), (0, 0), block.into()).await
     }
 
     /// Takes in which databases of the partition merge. Returns the end of the record in the own log.
@@ -106,6 +136,20 @@ impl Follower {
         .await
     }
 
+    /// Replaces the keys in a range by those of a block. Returns the end of the record in the own log.
+    async fn replace(
+        &mut self,
+        (partition, term): (PartitionId, Term),
+        range: (u64, u64),
+        block: Bytes,
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let bytes = block.len();
+        let may_read = self.source.replication.engine.store().may_have_stubs();
+        let take = move |engine: &Engine| engine.take_piece(partition, term, range, &block);
+        let logged = self.fill(partition, bytes, may_read, take).await;
+        logged.map_err(|_| Malformed)
+    }
+
     /// Takes in the keys of a database from one position up to another, for a copy that is being filled.
     pub(super) async fn take_piece(
         &mut self,
@@ -113,31 +157,29 @@ impl Follower {
         term: Term,
         (database, range, block): (DatabaseId, (u64, u64), Bytes),
     ) -> Result<Option<LogOffset>, Malformed> {
-        let filling = self.filled.remove(&partition);
-        if filling.is_none_or(|(filling, _)| filling != term) {
+        let Some(filled) = self.filled.remove(&partition).filter(|it| it.term == term) else {
             return Ok(None);
-        }
+        };
         // In a piece without a range, the own value would be a part of the leader's.
-        if range.0 != range.1
-            && let Some(salvage) = Salvage::of(&block)
-        {
+        let mut logged = None;
+        if range.0 != range.1 && has_damage(&block) {
             self.source.acknowledge().await;
             let engine = self.source.replication.engine.clone();
-            aside(move || salvage.save(&engine, partition)).await;
+            let own = (partition, filled.latest);
+            let pieces = aside(move || engine.salvage(own, database, (range, &block))).await;
+            for (range, block) in pieces {
+                self.source.wait_for_room(block.len()).await;
+                logged = self.replace((partition, term), range, block.into()).await?;
+            }
+        } else {
+            logged = self.replace((partition, term), range, block).await?;
         }
-        let bytes = block.len();
-        let may_read = self.source.replication.engine.store().may_have_stubs();
-        let take = move |engine: &Engine| engine.take_piece(partition, term, range, &block);
-        let logged = self
-            .fill(partition, bytes, may_read, take)
-            .await
-            .map_err(|_| Malformed)?;
         if logged.is_some() {
             let next = match range.1 {
                 u64::MAX => (DatabaseId(database.0 + 1), 0),
                 to => (database, to),
             };
-            self.filled.insert(partition, (term, next));
+            self.filled.insert(partition, Filled { next, ..filled });
         }
         Ok(logged)
     }

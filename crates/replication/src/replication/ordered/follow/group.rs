@@ -1,6 +1,7 @@
 //! Takes in the records of a group's leader that have a section for each partition.
 
 use bytes::Bytes;
+use coterie_protocol::internal::WHOLE_REPLAY_VERSION;
 use coterie_protocol::{Actor, Epoch};
 
 use super::{Follower, news_of};
@@ -55,24 +56,38 @@ impl Follower {
         for partition in partitions.iter() {
             self.await_backlog(partition).await;
         }
-        let first = sections::decode(body, end).flatten().next();
-        let first = first
-            .and_then(|it| StartBody::decode(it.payload))
-            .ok_or(Malformed)?;
-        for partition in partitions.iter() {
-            self.source.replication.give_way_to(partition, first.term);
-        }
-        self.source
-            .replication
-            .engine
-            .before_group_start(first.term);
-        let mut logged = None;
-        for start in sections::decode(body, end) {
+        let decode = |section: Result<Section<'_>, _>| {
             let is_start =
                 |it: &Section<'_>| it.kind == START && it.partition.0 < partitions.count();
-            let start = start.ok().filter(is_start).ok_or(Malformed)?;
-            logged =
-                logged.max(self.take_start((epoch, start.partition), end, start.payload, news)?);
+            let section = section.ok().filter(is_start)?;
+            Some((section.partition, StartBody::decode(section.payload)?))
+        };
+        let starts: Option<Vec<_>> = sections::decode(body, end).map(decode).collect();
+        let starts = starts.ok_or(Malformed)?;
+        let (replication, term) = (
+            &self.source.replication,
+            starts.first().ok_or(Malformed)?.1.term,
+        );
+        for partition in partitions.iter() {
+            replication.give_way_to(partition, term);
+        }
+        let engine = &replication.engine;
+        engine.before_group_start(term);
+        if engine.would_become_partial(&starts)
+            && !replication.has_peer_before(WHOLE_REPLAY_VERSION)
+        {
+            for (partition, _) in starts {
+                let copy = engine.copy_of(partition);
+                if copy.promised() == term {
+                    replication.ordered.leaders.heard(partition, term);
+                }
+                news.push(news_of(partition, &copy));
+            }
+            return Ok(Some(engine.log().appended()));
+        }
+        let mut logged = None;
+        for (partition, start) in starts {
+            logged = logged.max(self.take_start((epoch, partition), end, &start, news)?);
         }
         Ok(logged)
     }

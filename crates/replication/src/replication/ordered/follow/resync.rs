@@ -1,5 +1,7 @@
 //! Applies the steps of a partial resynchronization, on another thread.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use coterie_protocol::{Epoch, PartitionId};
 
@@ -7,7 +9,7 @@ use super::{Follower, news_of};
 use crate::aside::aside;
 use crate::engine::Engine;
 use crate::engine::preloading::Window;
-use crate::replication::ordered::resync::wire::{Action, Step, read_steps};
+use crate::replication::ordered::resync::wire::{Action, Step, begin_replay, read_steps};
 use crate::replication::ordered::wire::News;
 use crate::replication::wire::Malformed;
 use crate::store::PREFETCH_KEYS;
@@ -34,7 +36,8 @@ impl Follower {
         steps: Bytes,
         news: &mut Vec<News>,
     ) -> Result<bool, Malformed> {
-        let mut first = 0;
+        let replays = &self.source.replication.ordered.replays;
+        let (mut first, mut delays_votes) = (0, begin_replay(&steps).then(|| Arc::clone(replays)));
         loop {
             let (engine, steps, mut told) = (
                 self.source.replication.engine.clone(),
@@ -48,6 +51,7 @@ impl Follower {
                 Progress::Done => return Ok(true),
                 Progress::Full { index, bytes } => {
                     first = index;
+                    delays_votes.take_if(|_| !self.source.replication.engine.log().can_grow());
                     self.source.wait_for_room(bytes).await;
                 }
                 Progress::Refused => {

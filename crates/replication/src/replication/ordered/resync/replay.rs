@@ -14,15 +14,18 @@ use super::wire::{Action, Divergences, put_step};
 use crate::engine::Piece;
 use crate::engine::deferred::{Deferred, OnDamage};
 use crate::engine::history::{History, LoggedChange};
-use crate::engine::resync::{DIVERGED_BYTES_MAX, Divergence};
+use crate::engine::resync::Divergence;
 use crate::order::Term;
 use crate::replication::Replication;
 use crate::replication::outflow::BATCH_BYTES;
-use crate::store::effect::{Effect, Effects, Timing};
+use crate::store::divergence::DIVERGED_BYTES_MAX;
+use crate::store::effect::{Effects, Timing};
 use crate::wal::{LogOffset, TailError};
 
 /// A replay may read this much more than a full resynchronization would, since it starts at an earlier anchor.
 const EXCESS_BYTES: u64 = 32 << 20;
+/// Size up to which the replay for a whole group is one batch.
+const WHOLE_BYTES_MAX: usize = 32 << 20;
 
 /// A replica that is being resynchronized.
 struct Replica {
@@ -42,21 +45,7 @@ impl Replica {
         if keys.len() + self.copied_keys > 0 && effects.any(|(_, effect)| effect.moves_values()) {
             return None;
         }
-        crate::seams::plant!(IgnoresEarlyExpiry, return Some(()));
-        if Timing::of(change.effects).time_or(change.version) >= *time_ms {
-            return Some(());
-        }
-        // The value that the change builds on may have expired on the replica (R19).
-        let edits = |effect: &Effect<'_>| {
-            !matches!(
-                effect,
-                Effect::Put { .. }
-                    | Effect::PutPadded { .. }
-                    | Effect::Delete { .. }
-                    | Effect::Clear
-            )
-        };
-        keys.add(change, edits, budget)
+        keys.add_early_edits((change.version, change.payload()), *time_ms, budget)
     }
 }
 
@@ -75,6 +64,8 @@ pub struct Replay {
     budget: usize,
     /// Pieces that wait for the changes before them.
     pieces: VecDeque<(PartitionId, Piece, Deferred)>,
+    /// The steps so far, for as long as they may still become one batch (G6).
+    withheld: Option<Vec<u8>>,
 }
 
 impl Replay {
@@ -97,6 +88,10 @@ impl Replay {
         agreed.retain(|id, _| {
             unread <= data + engine.log_bytes_since(leaders.started_at(*id)) + EXCESS_BYTES
         });
+        // Once a majority has the start of the term, another replica is complete and could lead.
+        let is_needed =
+            |(id, term): (&PartitionId, &Term)| term.is_grouped() && !leaders.is_ready(*id);
+        let is_whole = agreed.len() == engine.store().ids().count() && terms.iter().all(is_needed);
         let replicas = agreed.into_iter().map(|(id, divergence)| {
             (
                 id,
@@ -115,6 +110,7 @@ impl Replay {
             keys_known_at: replication.engine.log().appended(),
             budget: DIVERGED_BYTES_MAX,
             pieces: VecDeque::new(),
+            withheld: is_whole.then(Vec::new),
             replication,
         })
     }
@@ -139,8 +135,24 @@ impl Replay {
             || self.next_piece_at().unwrap_or(self.keys_known_at) <= stream
     }
 
-    /// Appends the next steps. Returns the partitions that they finish. Blocks.
+    /// Appends the next steps, unless they have to wait for the rest. Returns the partitions that they finish. Blocks.
     pub fn advance(&mut self, stream: LogOffset, out: &mut Vec<u8>) -> Vec<PartitionId> {
+        let Some(mut steps) = self.withheld.take() else {
+            return self.put_steps(stream, out);
+        };
+        let (count, mut finished) = (self.replicas.len(), Vec::new());
+        while !self.replicas.is_empty() && steps.len() < WHOLE_BYTES_MAX && self.is_ready(stream) {
+            finished.append(&mut self.put_steps(stream, &mut steps));
+        }
+        // The stream has the next changes of a partition that is finished or given up, and must not overtake its steps.
+        match self.replicas.len() == count && steps.len() < WHOLE_BYTES_MAX {
+            true => self.withheld = Some(steps),
+            false => out.append(&mut steps),
+        }
+        finished
+    }
+
+    fn put_steps(&mut self, stream: LogOffset, out: &mut Vec<u8>) -> Vec<PartitionId> {
         self.drop_failed();
         if !std::mem::replace(&mut self.is_begun, true) {
             self.put_rewinds(out);
@@ -153,7 +165,7 @@ impl Replay {
         if self.pieces.is_empty() {
             self.read_pieces();
         }
-        let mut finished = Vec::new();
+        let (mut finished, full_at) = (Vec::new(), out.len() + BATCH_BYTES);
         while let Some((partition, piece, deferred)) =
             self.pieces.pop_front_if(|(_, it, _)| it.at <= stream)
         {
@@ -161,7 +173,7 @@ impl Replay {
             if self.put_piece(partition, piece, deferred, out) {
                 finished.push(partition);
             }
-            if was_deferred && out.len() >= BATCH_BYTES {
+            if was_deferred && out.len() >= full_at {
                 break;
             }
         }

@@ -11,9 +11,10 @@ use std::collections::BTreeMap;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use crate::engine::history::LoggedChange;
-use crate::engine::resync::{DIVERGED_BYTES_MAX, DivergedKeys, Divergence};
+use crate::engine::resync::Divergence;
 use crate::order::{Position, Term};
 use crate::replication::wire::{Malformed, Reader, put_bytes};
+use crate::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
 
 /// First byte of a question. No `Ask` begins with it.
 pub const QUESTION: u8 = 0x62;
@@ -79,12 +80,7 @@ pub fn read_answer(body: &[u8], partitions: u16) -> Result<Divergences, Malforme
     let mut budget = DIVERGED_BYTES_MAX;
     read_list(body, partitions, |from| {
         let (position, base, time_ms) = (read_position(from)?, read_position(from)?, from.u64()?);
-        let (mut keys, deletions) = (
-            DivergedKeys::default(),
-            LoggedChange::untimed(base, from.bytes()?),
-        );
-        keys.add(&deletions, |_| true, &mut budget)
-            .ok_or(Malformed)?;
+        let keys = DivergedKeys::decode(from.bytes()?, &mut budget).ok_or(Malformed)?;
         Ok(Divergence {
             position,
             base,
@@ -138,6 +134,12 @@ pub fn put_step(
     put_bytes(out, change.effects);
 }
 
+/// Returns whether steps without their tag are the first of a replay.
+pub fn begin_replay(body: &[u8]) -> bool {
+    const ACTION_AT: usize = size_of::<u16>() + size_of::<u64>();
+    body.get(ACTION_AT) == Some(&0)
+}
+
 /// Reads steps without their tag.
 pub fn read_steps(body: &[u8], partitions: u16) -> Result<Vec<(PartitionId, Step<'_>)>, Malformed> {
     read_list(body, partitions, |from| {
@@ -188,6 +190,7 @@ mod tests {
                     }
                 )])
             );
+            assert_eq!(begin_replay(&body), action == rewind);
             assert_eq!(read_steps(&body, 3), Err(Malformed));
             assert!((1..body.len()).all(|length| read_steps(&body[..length], 4).is_err()));
         }
