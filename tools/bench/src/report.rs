@@ -40,9 +40,11 @@ pub struct Outcome {
     pub case: String,
     pub description: String,
     pub metrics: &'static [Metric],
-    /// Labels and samples of the contenders, one sample per round. References first, the subject
+    /// Labels and samples of the contenders, one sample per round. References first, the subjects
     /// last.
     pub contenders: Vec<(String, Vec<Sample>)>,
+    /// Number of subjects.
+    pub subjects: usize,
 }
 
 pub struct Table {
@@ -100,11 +102,16 @@ impl Outcome {
             .collect()
     }
 
-    /// Returns, for each reference, the ratios of the subject's medians to its medians.
+    /// Returns the ratios of each subject's medians to those of each contender before it.
     fn ratios(&self) -> Vec<(String, Vec<Option<f64>>)> {
-        let Some(((subject, samples), references)) = self.contenders.split_last() else {
-            return Vec::new();
-        };
+        let count = self.contenders.len();
+        let subjects = count.saturating_sub(self.subjects)..count;
+        subjects.flat_map(|it| self.ratios_of(it)).collect()
+    }
+
+    fn ratios_of(&self, subject: usize) -> Vec<(String, Vec<Option<f64>>)> {
+        let (references, (subject, samples)) =
+            (&self.contenders[..subject], &self.contenders[subject]);
         if self.metrics.iter().all(|metric| !metric.ratio) {
             return Vec::new();
         }
@@ -288,6 +295,7 @@ mod tests {
                 ),
                 ("Coterie".into(), vec![vec![500.0, 1.0]]),
             ],
+            subjects: 1,
         };
         let markdown = combined(&[outcome])[0].to_markdown();
         let lines: Vec<&str> = markdown.lines().collect();

@@ -351,6 +351,11 @@ impl Case for Cluster {
         self.sides.iter().map(Side::label).collect()
     }
 
+    fn subjects(&self) -> usize {
+        let is_follower = |side: &&Side| matches!(side.entrance, Entrance::Follower);
+        1 + self.sides.iter().filter(is_follower).count()
+    }
+
     fn prepare(&mut self, settings: &Settings) -> Result<()> {
         for side in self.sides.clone() {
             if self.group(side).is_some() {

@@ -81,8 +81,12 @@ impl Settings {
 /// A running case, which holds its servers between rounds.
 pub trait Case {
     fn metrics(&self) -> &'static [Metric];
-    /// Labels of the contenders: references first, the subject last.
+    /// Labels of the contenders: references first, the subjects last.
     fn labels(&self) -> Vec<String>;
+    /// Number of contenders that are compared with those before them.
+    fn subjects(&self) -> usize {
+        1
+    }
     /// Prepares the case before the first round.
     fn prepare(&mut self, _settings: &Settings) -> Result<()> {
         Ok(())
@@ -142,6 +146,7 @@ impl Entry {
             description: self.description.clone(),
             metrics: case.metrics(),
             contenders: labels.into_iter().zip(samples).collect(),
+            subjects: case.subjects(),
         })
     }
 }

@@ -70,6 +70,7 @@ fn run_with(coterie_cpu: f64) -> Run {
             description: String::new(),
             metrics: METRICS,
             contenders: contenders.map(samples).into(),
+            subjects: 1,
         }],
         without: Vec::new(),
         keys: 1,
