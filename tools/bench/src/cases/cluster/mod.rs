@@ -1,8 +1,12 @@
 //! Cost of replicated writes and of reads on three servers that hold the same data, summed over all
 //! of them.
 
+mod applications;
+mod commands;
+
 use std::time::Duration;
 
+use self::commands::Commands;
 use crate::{
     cases::{Case, Entry, Settings, expect_keys},
     error::Result,
@@ -12,7 +16,7 @@ use crate::{
     report::{Metric, OTHER_CPU, Sample, compared},
     server::{Contender, Durability, Product},
     sockets::Traffic,
-    workload::{Expected, KEY, Mix, Random, Routed, Sequence, Template, Wait, Workload},
+    workload::Sequence,
 };
 
 const METRICS: &[Metric] = &[
@@ -30,24 +34,8 @@ const KEYS: u64 = 100_000;
 const VALUE: usize = 64;
 const CONNECTIONS: usize = 50;
 const NODES: usize = 3;
-const LIST: &[u8] = b"list";
 
 type Command = &'static [&'static [u8]];
-
-#[derive(Debug, Clone, Copy)]
-enum Commands {
-    Get,
-    Set,
-    /// GETs and SETs that are sent to the leaders of their keys.
-    GetAtLeader,
-    SetAtLeader,
-    /// SETs, with a WAIT for one replica after each group of this many.
-    SetWait(usize),
-    /// MGETs of ten keys.
-    Mget,
-    /// RPUSHes to one list.
-    Push,
-}
 
 /// Where clients connect.
 #[derive(Debug, Clone, Copy)]
@@ -70,42 +58,6 @@ impl Entrance {
                 vec![other.unwrap_or(master)]
             }
         })
-    }
-}
-
-impl Commands {
-    fn workload(self, group: &Group, keys: u64) -> Result<Box<dyn Workload>> {
-        let routed = |random| {
-            group
-                .shares(keys as u32)
-                .map(|shares| Box::new(Routed::new(random, shares)))
-        };
-        Ok(match self {
-            Commands::GetAtLeader => routed(Random::get(keys, VALUE))?,
-            Commands::SetAtLeader => routed(Random::set(keys, VALUE))?,
-            Commands::Get => Box::new(Random::get(keys, VALUE)),
-            Commands::Set => Box::new(Random::set(keys, VALUE)),
-            Commands::Mget => {
-                let words = [&[&b"MGET"[..]][..], &[KEY; 10]].concat();
-                Box::new(Random::new(Template::new(&words), keys, Expected::Answer))
-            }
-            Commands::Push => {
-                let push = Template::new(&[b"RPUSH", LIST, b"element"]);
-                Box::new(Random::new(push, keys, Expected::Integer))
-            }
-            Commands::SetWait(every) => {
-                let set = Random::new(Template::set(VALUE), keys, Expected::Unconfirmed);
-                Box::new(Mix::new(every as u32, set, Wait::after(every as u64)))
-            }
-        })
-    }
-
-    /// Returns the number of requests in a pipeline of this many operations.
-    fn requests(self, operations: usize) -> usize {
-        match self {
-            Commands::SetWait(every) => operations + operations / every,
-            _ => operations,
-        }
     }
 }
 
@@ -199,28 +151,23 @@ pub fn entries() -> Vec<Entry> {
         }
     }
     entries.extend([
-        by_sentinel("cluster-sentinel-get-p1", "GET", Commands::Get, 1),
-        by_sentinel("cluster-sentinel-get-p30", "GET", Commands::Get, 30),
-        by_sentinel("cluster-sentinel-set-p1", "SET", Commands::Set, 1),
-        by_sentinel("cluster-sentinel-set-p30", "SET", Commands::Set, 30),
-        by_sentinel(
-            "cluster-sentinel-mget-p1",
-            "MGET of 10 keys",
-            Commands::Mget,
-            1,
-        ),
-        by_sentinel(
-            "cluster-sentinel-rpush-p100",
-            "RPUSH to one key",
-            Commands::Push,
-            100,
-        ),
+        by_sentinel("cluster-sentinel-get-p1", Commands::Get, 1),
+        by_sentinel("cluster-sentinel-get-p30", Commands::Get, 30),
+        by_sentinel("cluster-sentinel-set-p1", Commands::Set, 1),
+        by_sentinel("cluster-sentinel-set-p30", Commands::Set, 30),
+        by_sentinel("cluster-sentinel-mget-p1", Commands::Mget, 1),
+        by_sentinel("cluster-sentinel-rpush-p100", Commands::Push, 100),
+        by_sentinel("cluster-sentinel-add-job-p1", Commands::AddJob, 1),
+        by_sentinel("cluster-sentinel-push-script-p1", Commands::PushScript, 1),
+        by_sentinel("cluster-sentinel-push-multi-p1", Commands::PushMulti, 1),
+        by_sentinel("cluster-sentinel-limiter-p1", Commands::Limiter, 1),
     ]);
     entries
 }
 
 /// Clients that know one address, beside a Redis master with asynchronous replicas.
-fn by_sentinel(name: &'static str, what: &str, commands: Commands, pipeline: usize) -> Entry {
+fn by_sentinel(name: &'static str, commands: Commands, pipeline: usize) -> Entry {
+    let what = commands.label();
     let description = format!(
         "{what} at the address that Sentinel gives and at another node, logs synced each second, \
          {CONNECTIONS} connections, pipeline {pipeline}; CPU of all servers"
@@ -377,7 +324,6 @@ impl Case for Cluster {
         let Some(group) = self.group(side) else {
             unreachable!("every side has its servers since the case was prepared")
         };
-        group.servers()[0].control()?.integer(&[b"DEL", LIST])?;
         let ports = side.entrance.ports(group)?;
         let mut generator = Generator::connect_to(&ports, CONNECTIONS, side.greeting)?;
         let mut workload = side.commands.workload(group, keys(settings))?;

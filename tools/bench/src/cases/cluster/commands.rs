@@ -1,0 +1,85 @@
+//! The requests that the cases with several servers send.
+
+use super::{VALUE, applications};
+use crate::{
+    error::Result,
+    group::Group,
+    workload::{Expected, KEY, Mix, Random, Routed, Template, Wait, Workload},
+};
+
+const LIST: &[u8] = b"list";
+
+#[derive(Debug, Clone, Copy)]
+pub enum Commands {
+    Get,
+    Set,
+    /// GETs and SETs that are sent to the leaders of their keys.
+    GetAtLeader,
+    SetAtLeader,
+    /// SETs, with a WAIT for one replica after each group of this many.
+    SetWait(usize),
+    /// MGETs of ten keys.
+    Mget,
+    /// RPUSHes to one list.
+    Push,
+    AddJob,
+    PushScript,
+    PushMulti,
+    Limiter,
+}
+
+impl Commands {
+    pub fn label(self) -> &'static str {
+        match self {
+            Commands::Get | Commands::GetAtLeader => "GET",
+            Commands::Set | Commands::SetAtLeader | Commands::SetWait(_) => "SET",
+            Commands::Mget => "MGET of 10 keys",
+            Commands::Push => "RPUSH to one key",
+            Commands::AddJob => "A script that adds a job as BullMQ does (9 keys, 8 calls)",
+            Commands::PushScript => "A script of SADD and LPUSH",
+            Commands::PushMulti => "MULTI of SADD and LPUSH",
+            Commands::Limiter => "A rate limiter's script",
+        }
+    }
+
+    /// Prepares the servers for a round, and returns its requests.
+    pub fn workload(self, group: &Group, keys: u64) -> Result<Box<dyn Workload>> {
+        let routed = |random| {
+            group
+                .shares(keys as u32)
+                .map(|shares| Box::new(Routed::new(random, shares)))
+        };
+        Ok(match self {
+            Commands::GetAtLeader => routed(Random::get(keys, VALUE))?,
+            Commands::SetAtLeader => routed(Random::set(keys, VALUE))?,
+            Commands::Get => Box::new(Random::get(keys, VALUE)),
+            Commands::Set => Box::new(Random::set(keys, VALUE)),
+            Commands::Mget => {
+                let words = [&[&b"MGET"[..]][..], &[KEY; 10]].concat();
+                Box::new(Random::new(Template::new(&words), keys, Expected::Answer))
+            }
+            Commands::Push => {
+                group.servers()[0].control()?.integer(&[b"DEL", LIST])?;
+                let push = Template::new(&[b"RPUSH", LIST, b"element"]);
+                Box::new(Random::new(push, keys, Expected::Integer))
+            }
+            Commands::AddJob => Box::new(applications::add_job(group)?),
+            Commands::PushScript => Box::new(applications::push_script(group)?),
+            Commands::PushMulti => Box::new(applications::push_multi()),
+            Commands::Limiter => Box::new(applications::limiter(group)?),
+            Commands::SetWait(every) => {
+                let set = Random::new(Template::set(VALUE), keys, Expected::Unconfirmed);
+                Box::new(Mix::new(every as u32, set, Wait::after(every as u64)))
+            }
+        })
+    }
+
+    /// Returns the number of requests in a pipeline of this many operations.
+    pub fn requests(self, operations: usize) -> usize {
+        match self {
+            Commands::SetWait(every) => operations + operations / every,
+            Commands::PushMulti => operations * applications::PUSH_MULTI.len(),
+            _ => operations,
+        }
+    }
+}
