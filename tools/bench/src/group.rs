@@ -1,4 +1,6 @@
-//! Servers that hold the same data: the nodes of a Coterie cluster, or a Redis master and replicas.
+//! Servers that hold the same data: the nodes of a Coterie cluster, or Redis masters and replicas.
+
+mod redis_cluster;
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -6,18 +8,24 @@ use std::time::{Duration, Instant};
 use coterie_protocol::Slot;
 
 use crate::{
-    control::{Control, PATIENCE, POLL},
+    control::{PATIENCE, POLL},
     error::{Error, Result},
     interrupt,
     proc::CpuTime,
     server::{Contender, Launcher, Product, Role, Server},
     sockets::{Traffic, dialled_traffic},
-    workload::{key_name, value},
+    workload::{Words, key_name, value},
 };
 
+/// Number of servers that hold each key, if the group has that many.
+pub const COPIES: usize = 3;
+const CLUSTER_INFO: Words = &[b"CLUSTER", b"INFO"];
+
 pub struct Group {
-    /// Servers of the group; of Redis, the first is the master.
+    /// Servers of the group; of Redis, the masters come first.
     servers: Vec<Server>,
+    /// Number of servers, from the first on, that accept writes.
+    writable: usize,
 }
 
 impl Group {
@@ -25,7 +33,10 @@ impl Group {
     pub fn start(launcher: &Launcher, contender: Contender, count: usize) -> Result<Self> {
         if count == 1 {
             let servers = vec![launcher.start(contender)?];
-            return Ok(Self { servers });
+            return Ok(Self {
+                servers,
+                writable: 1,
+            });
         }
         let first = launcher.start_as(contender, Role::First)?;
         let of = first.port();
@@ -33,13 +44,22 @@ impl Group {
         while servers.len() < count {
             servers.push(launcher.start_as(contender, Role::Follower { of })?);
         }
-        let group = Self { servers };
+        let writable = match contender.product {
+            Product::Coterie | Product::Echo => count,
+            Product::Redis | Product::Valkey | Product::Kvrocks => 1,
+        };
+        let group = Self { servers, writable };
         group.wait_until_complete()?;
         Ok(group)
     }
 
     pub fn servers(&self) -> &[Server] {
         &self.servers
+    }
+
+    /// Returns the servers that accept writes.
+    pub fn writable(&self) -> &[Server] {
+        &self.servers[..self.writable]
     }
 
     pub fn server_mut(&mut self, index: usize) -> &mut Server {
@@ -50,14 +70,10 @@ impl Group {
         self.servers.iter().map(Server::pid).collect()
     }
 
-    /// Returns the ports at which clients connect: those of all nodes of a cluster, or that of the
-    /// Redis master.
+    /// Returns the ports at which clients connect: those of all nodes of a cluster, or those of the
+    /// Redis masters.
     pub fn entrances(&self) -> Vec<u16> {
-        let used = match self.servers[0].product() {
-            Product::Coterie | Product::Echo => &self.servers[..],
-            Product::Redis | Product::Valkey | Product::Kvrocks => &self.servers[..1],
-        };
-        used.iter().map(Server::port).collect()
+        self.writable().iter().map(Server::port).collect()
     }
 
     /// Returns the port that Sentinel gives to clients.
@@ -70,7 +86,7 @@ impl Group {
 
     /// Returns for each entrance those of the first `keys` keys that its server is the master of.
     pub fn shares(&self, keys: u32) -> Result<Vec<Vec<u32>>> {
-        if self.entrances().len() == 1 {
+        if self.writable == 1 {
             return Ok(vec![(0..keys).collect()]);
         }
         let share = |server: &Server| {
@@ -78,12 +94,12 @@ impl Group {
             let is_own = |key: &u32| slots.contains(&Slot::of(&key_name((*key).into())).number());
             Ok((0..keys).filter(is_own).collect())
         };
-        self.servers.iter().map(share).collect()
+        self.writable().iter().map(share).collect()
     }
 
     /// Returns the server that is the master of a key.
     pub fn master_of(&self, key: &[u8]) -> Result<&Server> {
-        for server in &self.servers[1..self.entrances().len()] {
+        for server in &self.writable()[1..] {
             if slots_of(server)?.contains(&Slot::of(key).number()) {
                 return Ok(server);
             }
@@ -108,14 +124,14 @@ impl Group {
     /// Waits until all servers have all writes so far, so that a measurement includes the cost of
     /// replicating them.
     pub fn settle(&self, value_len: usize) -> Result<()> {
-        let others = self.servers.len() - 1;
+        let others = self.servers.len().min(COPIES) - 1;
         if others == 0 {
             return Ok(());
         }
-        for port in self.entrances() {
-            let mut control = Control::connect(port)?;
+        for server in self.writable() {
+            let (mut control, key) = (server.control()?, self.key_at(server)?);
             // Writes are replicated in order: once the last one has arrived, all have.
-            control.status(&[b"SET", &key_name(0), &value(value_len)])?;
+            control.status(&[b"SET", &key, &value(value_len)])?;
             let have = control.integer(&[b"WAIT", others.to_string().as_bytes(), b"60000"])?;
             if usize::try_from(have).is_ok_and(|have| have >= others) {
                 continue;
@@ -127,10 +143,27 @@ impl Group {
         Ok(())
     }
 
+    /// Returns one of the first keys that a server holds.
+    fn key_at(&self, server: &Server) -> Result<Vec<u8>> {
+        if self.servers.len() <= COPIES {
+            return Ok(key_name(0));
+        }
+        let slots = slots_of(server)?;
+        let is_own = |key: &Vec<u8>| slots.contains(&Slot::of(key).number());
+        let own = (0..1000).map(key_name).find(is_own);
+        // A node that leads nothing forwards any key.
+        Ok(own.unwrap_or_else(|| key_name(0)))
+    }
+
     /// Waits until all servers are connected to each other.
     pub fn wait_until_complete(&self) -> Result<()> {
+        self.wait_while(|| self.incomplete())
+    }
+
+    /// Waits for as long as `unready` returns the status text of a server.
+    fn wait_while(&self, unready: impl Fn() -> Result<Option<String>>) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
-        while let Some(state) = self.incomplete()? {
+        while let Some(state) = unready()? {
             if Instant::now() > deadline {
                 return Err(Error::NoGroup {
                     nodes: self.servers.len(),
@@ -150,23 +183,30 @@ impl Group {
         let count = self.servers.len();
         match self.servers[0].product() {
             Product::Redis | Product::Valkey | Product::Kvrocks => {
-                let text = self.servers[0]
-                    .control()?
-                    .text(&[b"INFO", b"replication"])?;
-                let online = text.matches("state=online").count();
-                Ok((online + 1 < count).then_some(text))
+                let replicas = count / self.writable - 1;
+                let is_ready = |info: &str| info.matches("state=online").count() >= replicas;
+                first_unready(self.writable(), &[b"INFO", b"replication"], is_ready)
             }
             Product::Coterie | Product::Echo => {
-                for server in &self.servers {
-                    let text = server.control()?.text(&[b"CLUSTER", b"INFO"])?;
-                    if !is_complete(&text, count) {
-                        return Ok(Some(text));
-                    }
-                }
-                Ok(None)
+                first_unready(&self.servers, CLUSTER_INFO, |info| is_complete(info, count))
             }
         }
     }
+}
+
+/// Sends a command to each server, and returns the first reply that `is_ready` rejects.
+fn first_unready(
+    servers: &[Server],
+    command: Words,
+    is_ready: impl Fn(&str) -> bool,
+) -> Result<Option<String>> {
+    for server in servers {
+        let text = server.control()?.text(command)?;
+        if !is_ready(&text) {
+            return Ok(Some(text));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether a node's `CLUSTER INFO` shows this many healthy nodes, which all have their replicas.

@@ -25,7 +25,7 @@ use crate::{
     generator::{Generator, Pacing, Until},
     report::{Metric, OTHER_CPU, Outcome, Sample},
     server::{Contender, Durability, Launcher, Product, Server},
-    workload::Sequence,
+    workload::{Sequence, Workload},
 };
 
 /// Settings for all cases.
@@ -227,7 +227,7 @@ fn fill(server: &Server, keys: u64, value_len: usize) -> Result<()> {
     expect_keys(server, keys)
 }
 
-fn send_all(server: &Server, mut requests: Sequence) -> Result<()> {
+fn send_all(server: &Server, mut requests: impl Workload) -> Result<()> {
     const CONNECTIONS: usize = 16;
     const PIPELINE: Pacing = Pacing::Closed { pipeline: 64 };
     Generator::connect(server.port(), CONNECTIONS)?

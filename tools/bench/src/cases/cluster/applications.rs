@@ -79,7 +79,7 @@ pub fn limiter(group: &Group) -> Result<Random> {
 /// Loads a script wherever clients connect, and returns its call.
 fn evalsha(group: &Group, script: &str, keys: Words, arguments: Words) -> Result<Template> {
     let mut digest = String::new();
-    for server in &group.servers()[..group.entrances().len()] {
+    for server in group.writable() {
         let mut control = server.control()?;
         digest = control.text(&[b"SCRIPT", b"LOAD", script.as_bytes()])?;
     }

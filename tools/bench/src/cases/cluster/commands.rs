@@ -4,7 +4,7 @@ use super::{VALUE, applications};
 use crate::{
     error::Result,
     group::Group,
-    workload::{Expected, KEY, Mix, Random, Routed, Template, Wait, Workload},
+    workload::{Expected, KEY, Mix, Random, Routed, Template, Wait, Workload, value},
 };
 
 const LIST: &[u8] = b"list";
@@ -20,6 +20,8 @@ pub enum Commands {
     SetWait(usize),
     /// MGETs of ten keys.
     Mget,
+    /// MSETs of two keys, which share a partition only by chance.
+    Mset,
     /// RPUSHes to one list.
     Push,
     AddJob,
@@ -34,6 +36,7 @@ impl Commands {
             Commands::Get | Commands::GetAtLeader => "GET",
             Commands::Set | Commands::SetAtLeader | Commands::SetWait(_) => "SET",
             Commands::Mget => "MGET of 10 keys",
+            Commands::Mset => "MSET of 2 random keys",
             Commands::Push => "RPUSH to one key",
             Commands::AddJob => "A script that adds a job as BullMQ does (9 keys, 8 calls)",
             Commands::PushScript => "A script of SADD and LPUSH",
@@ -57,6 +60,11 @@ impl Commands {
             Commands::Mget => {
                 let words = [&[&b"MGET"[..]][..], &[KEY; 10]].concat();
                 Box::new(Random::new(Template::new(&words), keys, Expected::Answer))
+            }
+            Commands::Mset => {
+                let value = value(VALUE);
+                let mset = Template::new(&[b"MSET", KEY, &value, KEY, &value]);
+                Box::new(Random::new(mset, keys, Expected::Ok))
             }
             Commands::Push => {
                 group.servers()[0].control()?.integer(&[b"DEL", LIST])?;

@@ -1,5 +1,4 @@
-//! Cost of replicated writes and of reads on three servers that hold the same data, summed over all
-//! of them.
+//! Cost of replicated writes and of reads on several servers, summed over all of them.
 
 mod applications;
 mod commands;
@@ -8,15 +7,15 @@ use std::time::Duration;
 
 use self::commands::Commands;
 use crate::{
-    cases::{Case, Entry, Settings, expect_keys},
+    cases::{Case, Entry, Settings, expect_keys, send_all},
     error::Result,
     generator::{Generator, Pacing, Until},
-    group::Group,
+    group::{COPIES, Group},
     proc::Others,
     report::{Metric, OTHER_CPU, Sample, compared},
     server::{Contender, Durability, Product},
     sockets::Traffic,
-    workload::Sequence,
+    workload::{Incompressible, Sequence},
 };
 
 const METRICS: &[Metric] = &[
@@ -34,6 +33,8 @@ const KEYS: u64 = 100_000;
 const VALUE: usize = 64;
 const CONNECTIONS: usize = 50;
 const NODES: usize = 3;
+/// Number of nodes, or of Redis Cluster's masters, in the cases sharded-*.
+const SHARDS: usize = 5;
 
 type Command = &'static [&'static [u8]];
 
@@ -66,6 +67,7 @@ impl Entrance {
 struct Side {
     product: Product,
     nodes: usize,
+    is_redis_cluster: bool,
     commands: Commands,
     entrance: Entrance,
     /// First command on each connection.
@@ -80,6 +82,7 @@ impl Side {
         Self {
             product: Product::Redis,
             nodes: NODES,
+            is_redis_cluster: false,
             commands,
             entrance: Entrance::Everywhere,
             greeting: None,
@@ -96,10 +99,18 @@ impl Side {
         Self {
             product: settings.subject,
             nodes: NODES,
+            is_redis_cluster: false,
             commands,
             entrance: Entrance::Everywhere,
             greeting: greeting.filter(|_| settings.subject == Product::Coterie),
             manner,
+        }
+    }
+
+    fn sharded(settings: &Settings, commands: Commands, manner: &'static str) -> Self {
+        Self {
+            nodes: SHARDS,
+            ..Self::cluster(settings, commands, None, manner)
         }
     }
 
@@ -116,6 +127,20 @@ impl Side {
             1 => format!("{product} x1"),
             nodes => format!("{product} x{nodes}, {}", self.manner),
         }
+    }
+
+    /// Starts the servers, and gives them their data.
+    fn start(&self, settings: &Settings) -> Result<Group> {
+        let launcher = match self.entrance {
+            Entrance::Everywhere => settings.launcher.clone(),
+            Entrance::Master | Entrance::Follower => settings.launcher.with_default_layout(),
+        };
+        if self.is_redis_cluster {
+            let group = Group::start_redis_cluster(&launcher, self.contender(), self.nodes)?;
+            return fill_shards(&group, keys(settings)).map(|()| group);
+        }
+        let group = Group::start(&launcher, self.contender(), self.nodes)?;
+        fill(&group, keys(settings)).map(|()| group)
     }
 
     /// All servers write logs that are synced once a second.
@@ -161,6 +186,13 @@ pub fn entries() -> Vec<Entry> {
         by_sentinel("cluster-sentinel-push-script-p1", Commands::PushScript, 1),
         by_sentinel("cluster-sentinel-push-multi-p1", Commands::PushMulti, 1),
         by_sentinel("cluster-sentinel-limiter-p1", Commands::Limiter, 1),
+        through_any_shard("sharded-mset-p1", Commands::Mset),
+        through_any_shard("sharded-add-job-p1", Commands::AddJob),
+        through_any_shard("sharded-push-script-p1", Commands::PushScript),
+        by_slot("sharded-get-leader-p1", Commands::GetAtLeader, 1),
+        by_slot("sharded-get-leader-p30", Commands::GetAtLeader, 30),
+        by_slot("sharded-set-leader-p1", Commands::SetAtLeader, 1),
+        by_slot("sharded-set-leader-p30", Commands::SetAtLeader, 30),
     ]);
     entries
 }
@@ -190,6 +222,42 @@ fn by_sentinel(name: &'static str, commands: Commands, pipeline: usize) -> Entry
             pipeline,
             groups: Vec::new(),
         }
+    })
+}
+
+/// Clients that take a sharded cluster for one Redis, beside a Redis master with asynchronous replicas.
+fn through_any_shard(name: &'static str, commands: Commands) -> Entry {
+    let description = format!(
+        "{} through any of {SHARDS} sharded nodes, no hash tags, logs synced each second, \
+         {CONNECTIONS} connections, pipeline 1; CPU of all servers",
+        commands.label()
+    );
+    Entry::new(name, description, move |settings| Cluster {
+        sides: vec![
+            Side::redis(commands, "no WAIT"),
+            Side::sharded(settings, commands, "at any node"),
+        ],
+        pipeline: 1,
+        groups: Vec::new(),
+    })
+}
+
+/// Cluster clients, beside a Redis Cluster with as many shards and copies.
+fn by_slot(name: &'static str, commands: Commands, pipeline: usize) -> Entry {
+    let description = format!(
+        "{} at each key's leader among {SHARDS} sharded nodes, against Redis Cluster with {SHARDS} shards of \
+         {COPIES} servers, logs synced each second, {CONNECTIONS} connections, pipeline {pipeline}; CPU of all servers",
+        commands.label()
+    );
+    let redis = Side {
+        nodes: SHARDS * COPIES,
+        is_redis_cluster: true,
+        ..Side::redis(commands, "Cluster, no WAIT")
+    };
+    Entry::new(name, description, move |settings| Cluster {
+        sides: vec![redis, Side::sharded(settings, commands, "at the leader")],
+        pipeline,
+        groups: Vec::new(),
     })
 }
 
@@ -308,12 +376,7 @@ impl Case for Cluster {
             if self.group(side).is_some() {
                 continue;
             }
-            let launcher = match side.entrance {
-                Entrance::Everywhere => settings.launcher.clone(),
-                Entrance::Master | Entrance::Follower => settings.launcher.with_default_layout(),
-            };
-            let group = Group::start(&launcher, side.contender(), side.nodes)?;
-            fill(&group, keys(settings))?;
+            let group = side.start(settings)?;
             self.groups.push((side.product, side.nodes, group));
         }
         Ok(())
@@ -375,4 +438,13 @@ fn fill(group: &Group, keys: u64) -> Result<()> {
         expect_keys(server, keys)?;
     }
     Ok(())
+}
+
+/// Writes the data set to servers that refuse each other's keys.
+fn fill_shards(group: &Group, keys: u64) -> Result<()> {
+    for (server, share) in group.writable().iter().zip(group.shares(keys as u32)?) {
+        let share = share.into_iter().map(u64::from);
+        send_all(server, Incompressible::new(share, VALUE, 0))?;
+    }
+    group.settle(VALUE)
 }
