@@ -84,6 +84,13 @@ impl Group {
         }
     }
 
+    /// Returns the servers, beginning with the one that Sentinel gives to clients.
+    pub fn leader_first(&self) -> Result<Vec<&Server>> {
+        let (mut servers, leader) = (Vec::from_iter(&self.servers), self.sentinel_master()?);
+        servers.sort_by_key(|server| server.port() != leader);
+        Ok(servers)
+    }
+
     /// Returns for each entrance those of the first `keys` keys that its server is the master of.
     pub fn shares(&self, keys: u32) -> Result<Vec<Vec<u32>>> {
         if self.writable == 1 {

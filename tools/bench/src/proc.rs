@@ -1,7 +1,9 @@
 //! CPU time, memory and processor affinity of processes, and facts about the machine, from Linux.
 
 use std::{
+    collections::HashMap,
     fs,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -15,20 +17,41 @@ use crate::error::{Error, Result};
 /// Returns the CPU time of all living threads of a process, to the nanosecond
 /// (`/proc/PID/task/*/schedstat`). Threads that have ended are not included.
 pub fn threads_cpu(pid: u32) -> Duration {
-    let mut total = 0;
-    for task in fs::read_dir(format!("/proc/{pid}/task"))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        let text = fs::read_to_string(task.path().join("schedstat")).unwrap_or_default();
-        total += text
-            .split(' ')
-            .next()
-            .and_then(|ns| ns.parse().ok())
-            .unwrap_or(0);
-    }
-    Duration::from_nanos(total)
+    tasks(pid).map(|task| task_cpu(&task)).sum()
+}
+
+/// A thread with its CPU time.
+pub struct Thread {
+    /// At most 15 bytes of the name.
+    pub name: String,
+    pub cpu: Duration,
+}
+
+/// Begins to count the CPU time of each thread of a process. The function returns the living threads with their time since.
+pub fn count_threads(pid: u32) -> impl Fn() -> Vec<Thread> {
+    let start = |task: PathBuf| (task.clone(), task_cpu(&task));
+    let starts: HashMap<_, _> = tasks(pid).map(start).collect();
+    let since = move |task: PathBuf| {
+        let name = fs::read_to_string(task.join("comm")).unwrap_or_default();
+        let start = starts.get(&task).copied().unwrap_or_default();
+        Thread {
+            name: name.trim_end().to_owned(),
+            cpu: task_cpu(&task).saturating_sub(start),
+        }
+    };
+    move || tasks(pid).map(&since).collect()
+}
+
+/// Returns the directory of each thread of a process.
+fn tasks(pid: u32) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(format!("/proc/{pid}/task"));
+    entries.into_iter().flatten().flatten().map(|it| it.path())
+}
+
+fn task_cpu(task: &Path) -> Duration {
+    let text = fs::read_to_string(task.join("schedstat")).unwrap_or_default();
+    let nanoseconds = text.split(' ').next().and_then(|it| it.parse().ok());
+    Duration::from_nanos(nanoseconds.unwrap_or(0))
 }
 
 /// A reading of the CPU time that a process has used.
@@ -176,12 +199,8 @@ pub fn proportional_with_children(pid: u32) -> Memory {
 
 fn children(pid: u32) -> Vec<u32> {
     let mut found = Vec::new();
-    for task in fs::read_dir(format!("/proc/{pid}/task"))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        let text = fs::read_to_string(task.path().join("children")).unwrap_or_default();
+    for task in tasks(pid) {
+        let text = fs::read_to_string(task.join("children")).unwrap_or_default();
         found.extend(
             text.split_whitespace()
                 .filter_map(|pid| pid.parse::<u32>().ok()),

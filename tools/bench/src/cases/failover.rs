@@ -97,9 +97,9 @@ impl Case for Failover {
             NODES,
         )?;
         let keys = settings.many_keys;
-        fill(leader_first(&group)?[0], keys, VALUE)?;
+        fill(group.leader_first()?[0], keys, VALUE)?;
         group.settle(VALUE)?;
-        let servers = leader_first(&group)?;
+        let servers = group.leader_first()?;
         let mut client = servers[1].control()?;
         let mut generator = Generator::connect(servers[0].port(), CONNECTIONS)?;
         let mut workload = Random::set(keys, VALUE);
@@ -124,12 +124,6 @@ impl Case for Failover {
             errors.into(),
         ])
     }
-}
-
-fn leader_first(group: &Group) -> Result<Vec<&Server>> {
-    let (mut servers, leader) = (Vec::from_iter(group.servers()), group.sentinel_master()?);
-    servers.sort_by_key(|server| server.port() != leader);
-    Ok(servers)
 }
 
 /// Sends one write at a time. Returns the longest wait for a success, and the number of errors.

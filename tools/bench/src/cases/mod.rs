@@ -13,6 +13,7 @@ mod memory;
 pub mod regions;
 mod restart;
 mod scenarios;
+mod serial;
 mod sizes;
 mod stalls;
 pub mod tier;
@@ -193,6 +194,7 @@ pub fn all() -> Vec<Entry> {
     cases.extend(checkpoint::entries());
     cases.extend(stalls::entries());
     cases.extend(cluster::entries());
+    cases.push(serial::entry());
     cases.extend(api::entries());
     cases.push(embedded::entry());
     cases.push(bullmq::entry());
