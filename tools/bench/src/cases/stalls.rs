@@ -14,7 +14,7 @@ use crate::{
     group::Group,
     proc::{peak_resident, resident},
     report::{Metric, Sample, compared, hint},
-    server::{Contender, Durability},
+    server::{Contender, Durability, Launcher},
     workload::{Expected, KEY, Random, Sequence, Template, Words, value},
 };
 
@@ -26,6 +26,7 @@ const METRICS: &[Metric] = &[
 ];
 const RATE: f64 = 5000.0;
 const POOL: usize = 200;
+const NODES: usize = 3;
 /// Requests are measured for this long after the command, too: it may leave work behind.
 const AFTERMATH: Duration = Duration::from_millis(500);
 
@@ -37,8 +38,18 @@ enum Work {
     Expiry,
     /// A checkpoint of all keys.
     Checkpoint,
-    /// A SET of 100 bytes for each key.
-    LargeValue,
+    /// A SET of this many bytes for each key.
+    LargeValue(usize),
+}
+
+/// The servers of each contender.
+#[derive(Clone, Copy, PartialEq)]
+enum Setup {
+    Standalone,
+    /// Three sharded nodes, with clients at all of them.
+    Sharded,
+    /// Three nodes with the default layout, with clients at the leader.
+    Single,
 }
 
 pub fn entries() -> Vec<Entry> {
@@ -54,21 +65,27 @@ pub fn entries() -> Vec<Entry> {
         (SADD, &[b"SMEMBERS", b"set"]),
     ];
     let mut works = Vec::from(commands.map(|(fill, words)| Work::Command(fill, words)));
-    works.extend([Work::Expiry, Work::Checkpoint, Work::LargeValue]);
-    let mut entries = Vec::from_iter(works.into_iter().map(|work| entry(work, 1, false)));
+    works.extend([Work::Expiry, Work::Checkpoint, Work::LargeValue(100)]);
+    let mut entries = Vec::from_iter(
+        works
+            .into_iter()
+            .map(|work| entry(work, Setup::Standalone, false)),
+    );
+    let union = Work::Command(SADD, &[b"SUNIONSTORE", b"{set}copy", b"set"]);
     let in_cluster = [
-        Work::Command(SADD, &[b"SUNIONSTORE", b"{set}copy", b"set"]),
+        union,
         Work::Command(SADD, &[b"SINTERCARD", b"2", b"set", b"set"]),
         Work::Command(SADD, &[b"SMEMBERS", b"set"]),
-        Work::LargeValue,
+        Work::LargeValue(100),
     ];
     for work in in_cluster {
-        entries.extend([false, true].map(|writes| entry(work, 3, writes)));
+        entries.extend([false, true].map(|writes| entry(work, Setup::Sharded, writes)));
     }
+    entries.extend([union, Work::LargeValue(64)].map(|work| entry(work, Setup::Single, true)));
     entries
 }
 
-fn entry(work: Work, nodes: usize, writes: bool) -> Entry {
+fn entry(work: Work, setup: Setup, writes: bool) -> Entry {
     let (name, what) = match work {
         Work::Command(_, words) => (
             String::from_utf8_lossy(words[0]).to_lowercase(),
@@ -76,24 +93,37 @@ fn entry(work: Work, nodes: usize, writes: bool) -> Entry {
         ),
         Work::Expiry => ("expiry".into(), "the expiry of all keys".into()),
         Work::Checkpoint => ("checkpoint".into(), "BGSAVE".into()),
-        Work::LargeValue => ("value".into(), "one SET of 100 bytes times --keys".into()),
+        Work::LargeValue(len) => (
+            "value".into(),
+            format!("one SET of {len} bytes times --keys"),
+        ),
     };
     let small = if writes { "SET" } else { "GET" };
     let description =
         format!("{RATE} {small}s a second from a pool of {POOL} connections beside {what}");
-    let (name, description) = match nodes {
-        1 => (format!("stall-{name}"), description),
-        _ => (
+    let (name, description) = match setup {
+        Setup::Standalone => (format!("stall-{name}"), description),
+        Setup::Sharded => (
             format!("cluster-{}-beside-{name}", small.to_lowercase()),
             format!(
-                "{description}, through any of {nodes} nodes; Redis has as many servers, and waits for no replica"
+                "{description}, through any of {NODES} nodes; Redis has as many servers, and waits for no replica"
+            ),
+        ),
+        Setup::Single => (
+            format!("cluster-sentinel-{}-beside-{name}", small.to_lowercase()),
+            format!(
+                "{description}, at the leader of {NODES} nodes; Redis has as many servers, and waits for no replica"
             ),
         ),
     };
+    let peers = match setup {
+        Setup::Standalone | Setup::Sharded => Durability::None,
+        Setup::Single => Durability::Everysec,
+    };
     Entry::new(name, description, move |settings| Stall {
-        contenders: settings.contenders(&[Durability::None], Durability::Everysec),
+        contenders: settings.contenders(&[peers], Durability::Everysec),
         work,
-        nodes,
+        setup,
         writes,
     })
 }
@@ -101,9 +131,25 @@ fn entry(work: Work, nodes: usize, writes: bool) -> Entry {
 struct Stall {
     contenders: Vec<Contender>,
     work: Work,
-    nodes: usize,
+    setup: Setup,
     /// Whether the small requests are SETs.
     writes: bool,
+}
+
+impl Setup {
+    /// Starts the servers. Returns the ports for the small requests, too.
+    fn start(self, launcher: &Launcher, contender: Contender) -> Result<(Group, Vec<u16>)> {
+        let group = match self {
+            Setup::Standalone => Group::start(launcher, contender, 1)?,
+            Setup::Sharded => Group::start(launcher, contender, NODES)?,
+            Setup::Single => Group::start(&launcher.with_default_layout(), contender, NODES)?,
+        };
+        let ports = match self {
+            Setup::Standalone | Setup::Sharded => group.entrances(),
+            Setup::Single => vec![group.sentinel_master()?],
+        };
+        Ok((group, ports))
+    }
 }
 
 impl Case for Stall {
@@ -116,10 +162,12 @@ impl Case for Stall {
     }
 
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample> {
-        let group = Group::start(&settings.launcher, self.contenders[contender], self.nodes)?;
+        let (group, ports) = self
+            .setup
+            .start(&settings.launcher, self.contenders[contender])?;
         let (server, keys) = (group.master_of(b"set")?, settings.many_keys);
-        let (mut control, entrances) = (server.control()?, group.entrances());
-        let mut generator = Generator::connect_to(&entrances, POOL, None)?;
+        let mut control = server.control()?;
+        let mut generator = Generator::connect_to(&ports, POOL, None)?;
         let mut small = match self.writes {
             true => Random::set(keys, 64),
             false => Random::new(Template::get(), keys, Expected::Answer),
@@ -139,7 +187,7 @@ impl Case for Stall {
                 control.background_save()?;
                 &[]
             }
-            Work::LargeValue => &[b"SET", b"large", &value(100 * keys as usize)],
+            Work::LargeValue(len) => &[b"SET", b"large", &value(len * keys as usize)],
             Work::Expiry => {
                 let due = SystemTime::now() + Duration::from_micros(5 * keys);
                 let due_ms = due
@@ -167,7 +215,7 @@ impl Case for Stall {
                 };
                 let took = done.map(|()| began.elapsed());
                 // Replicas may take as long again to apply it.
-                let applying = began.elapsed() * u32::from(self.nodes > 1);
+                let applying = began.elapsed() * u32::from(self.setup != Setup::Standalone);
                 std::thread::sleep(AFTERMATH + applying);
                 is_over.store(true, Ordering::Release);
                 took
