@@ -20,10 +20,13 @@ use crate::{
     proc::on_cpus,
     report::{Metric, Sample, compared},
     server::Product,
+    workload::Random,
 };
 
 const METRICS: &[Metric] = &[compared("reads/s", 0), compared("CPU us/op", 2)];
 const DEPTH: usize = 32;
+/// So few that the first reads, which bring them into memory, do not show in the result.
+const HOT_KEYS: u64 = 100;
 /// Interval at which the files of Kvrocks, which has no direct reads, are dropped from the page cache.
 const UNCACHE_EVERY: Duration = Duration::from_millis(500);
 
@@ -38,6 +41,8 @@ pub fn entry(name: &str, dataset: Dataset) -> Entry {
 
 enum Reader {
     Fio(TempDir),
+    /// The least that a cold read can cost: a read by `fio`, plus a GET of a hot value at the last reader.
+    FioAndHot,
     Server(Group, u16),
 }
 
@@ -55,6 +60,7 @@ impl Case for Reads {
     fn labels(&self) -> Vec<String> {
         let label = |reader: &Reader| match reader {
             Reader::Fio(_) => "fio".into(),
+            Reader::FioAndHot => "fio + hot GET".into(),
             Reader::Server(group, _) => group.servers()[0].product().name().into(),
         };
         self.readers.iter().map(label).collect()
@@ -73,7 +79,8 @@ impl Case for Reads {
         for server in group.servers() {
             server.control()?.background_save()?;
         }
-        self.readers.push(Reader::Server(group, port));
+        self.readers
+            .extend([Reader::FioAndHot, Reader::Server(group, port)]);
         Ok(())
     }
 
@@ -81,14 +88,33 @@ impl Case for Reads {
         self.runs += 1;
         match &self.readers[contender] {
             Reader::Fio(directory) => self.read_file(settings, directory.path()),
-            Reader::Server(group, port) => self.read_keys(settings, group, *port),
+            Reader::FioAndHot => self.read_file_and_hot_keys(settings),
+            Reader::Server(group, port) => {
+                let requests = self.dataset.reads(settings, self.runs);
+                Self::read_keys(settings, group, *port, requests)
+            }
         }
     }
 }
 
 impl Reads {
-    fn read_keys(&self, settings: &Settings, group: &Group, port: u16) -> Result<Sample> {
-        let mut requests = self.dataset.reads(settings, self.runs);
+    fn read_file_and_hot_keys(&self, settings: &Settings) -> Result<Sample> {
+        let [Reader::Fio(directory), .., Reader::Server(group, port)] = &self.readers[..] else {
+            unreachable!("fio is the first reader, and Coterie the last")
+        };
+        let file = self.read_file(settings, directory.path())?;
+        let requests = Random::get(HOT_KEYS, self.dataset.value_len);
+        let hot = Self::read_keys(settings, group, *port, requests)?;
+        let per_second = 1.0 / (1.0 / file[0] + 1.0 / hot[0]);
+        Ok(vec![per_second, file[1] + hot[1]])
+    }
+
+    fn read_keys(
+        settings: &Settings,
+        group: &Group,
+        port: u16,
+        mut requests: Random,
+    ) -> Result<Sample> {
         let mut generator = Generator::connect(port, DEPTH)?;
         let (mut tally, cpu) = (generator.drain()?, group.count_cpu());
         while tally.elapsed.as_secs_f64() < settings.seconds {
