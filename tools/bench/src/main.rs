@@ -121,7 +121,7 @@ struct Args {
     /// Directory with the configuration files of the cases scenario-*.
     #[arg(long, value_name = "DIR", default_value = "scenarios")]
     scenarios: PathBuf,
-    /// Directory in which `npm install bullmq ioredis` was run. Without it, the case bullmq is left out.
+    /// Directory in which `npm install bullmq ioredis` was run. Without it, the cases bullmq* are left out.
     #[arg(long, value_name = "DIR")]
     bullmq: Option<PathBuf>,
     /// Size of the dataset in the cases tier-*, which run only if --case selects them and need four times as much
@@ -195,7 +195,7 @@ fn run(args: &Args) -> Result<()> {
 fn is_wanted(args: &Args, settings: &Settings, name: &str) -> bool {
     match name {
         _ if args.cases.iter().any(|it| it == name) => true,
-        bullmq::NAME => args.bullmq.is_some(),
+        _ if name.starts_with(bullmq::NAME) => args.bullmq.is_some(),
         embedded::NAME => embedded::program(settings).exists(),
         _ if name.starts_with(tier::PREFIX) || name.starts_with(regions::PREFIX) => {
             !args.cases.is_empty()

@@ -18,13 +18,22 @@ const CONCURRENCY: u64 = 50;
 /// There is one job for this many of `--keys`.
 const KEYS_PER_JOB: u64 = 50;
 
-pub fn entry() -> Entry {
+pub fn entries() -> Vec<Entry> {
+    vec![entry(NAME, false), entry("bullmq-follower", true)]
+}
+
+fn entry(name: &str, is_forwarded: bool) -> Entry {
+    let place = match is_forwarded {
+        true => "at a follower (Redis: at the master)",
+        false => "at the leader",
+    };
     let description = format!(
-        "BullMQ adds and completes empty jobs, {CONCURRENCY} at a time, at the leader of {NODES} servers, \
+        "BullMQ adds and completes empty jobs, {CONCURRENCY} at a time, {place} of {NODES} servers, \
          logs synced each second; CPU of all servers; needs --bullmq"
     );
-    Entry::new(NAME, description, |settings| BullMq {
+    Entry::new(name, description, move |settings| BullMq {
         contenders: settings.contenders(&[Durability::Everysec], Durability::Everysec),
+        is_forwarded,
     })
 }
 
@@ -38,6 +47,7 @@ pub fn packages(settings: &Settings) -> Result<&Path> {
 
 struct BullMq {
     contenders: Vec<Contender>,
+    is_forwarded: bool,
 }
 
 impl Case for BullMq {
@@ -57,7 +67,9 @@ impl Case for BullMq {
         let launcher = settings.launcher.with_default_layout();
         let group = Group::start(&launcher, self.contenders[contender], NODES)?;
         group.settle(1)?;
-        let port = group.master_of(b"bull:jobs:wait")?.port();
+        let leader = group.master_of(b"bull:jobs:wait")?.port();
+        let follower = group.entrances().into_iter().find(|port| *port != leader);
+        let port = follower.filter(|_| self.is_forwarded).unwrap_or(leader);
         let jobs = settings.many_keys.div_ceil(KEYS_PER_JOB);
         let mut node = Command::new("node");
         node.args(["--input-type=module", "--eval", include_str!("bullmq.mjs")]);

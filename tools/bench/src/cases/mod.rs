@@ -197,7 +197,7 @@ pub fn all() -> Vec<Entry> {
     cases.push(serial::entry());
     cases.extend(api::entries());
     cases.push(embedded::entry());
-    cases.push(bullmq::entry());
+    cases.extend(bullmq::entries());
     cases.extend(timeline::entries());
     cases.extend(failover::entries());
     cases.extend(scenarios::entries());
