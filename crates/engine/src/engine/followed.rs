@@ -6,7 +6,7 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 
 use super::records::FOLLOWED;
 use super::{Engine, LONG_PIECE_BYTES};
-use crate::order::{PartitionCopy, Term};
+use crate::order::{PartitionCopy, Position, Term};
 use crate::store::effect::{
     Effect, Effects, MalformedEffect, Timing, encode_actor, encode_database, is_expiry,
 };
@@ -144,9 +144,18 @@ impl Engine {
         change: &Change,
         effects: &[u8],
     ) -> Option<Version> {
-        let before = guard.copy().map(PartitionCopy::position);
-        let is_next = guard.change_copy(|copy| copy.take(change.from, change.end));
-        let before = before.filter(|_| is_next)?;
+        let before = take(guard, change)?;
+        Some(self.apply_taken(guard, before, change, effects))
+    }
+
+    /// Applies a change that a copy has taken at a position.
+    pub(super) fn apply_taken(
+        &self,
+        guard: &mut Partition,
+        before: Position,
+        change: &Change,
+        effects: &[u8],
+    ) -> Version {
         guard.note_overwritten(
             change.database,
             effects,
@@ -156,7 +165,7 @@ impl Engine {
         // With the leader's version, which may tell its time.
         let kept = (change.end, change.version, change.database);
         guard.keep_change(before, kept, effects, change.everywhere);
-        Some(version)
+        version
     }
 
     /// Appends a change with the version that it has here.
@@ -198,7 +207,7 @@ impl Engine {
     /// Applies effects of another node that were checked. Returns the version that they have here.
     pub(super) fn apply_effects(
         &self,
-        guard: &mut PartitionGuard<'_>,
+        guard: &mut Partition,
         first: (Version, DatabaseId),
         effects: &[u8],
     ) -> Version {
@@ -209,7 +218,7 @@ impl Engine {
     #[inline]
     pub(super) fn apply_selected(
         &self,
-        guard: &mut PartitionGuard<'_>,
+        guard: &mut Partition,
         (version, database): (Version, DatabaseId),
         effects: &[u8],
         is_selected: impl Fn(&Effect<'_>) -> bool,
@@ -231,6 +240,13 @@ impl Engine {
         }
         version
     }
+}
+
+/// Advances a copy to a change if that is its next one. Returns its position before.
+pub(super) fn take(guard: &mut PartitionGuard<'_>, change: &Change) -> Option<Position> {
+    let before = guard.copy().map(PartitionCopy::position);
+    let is_next = guard.change_copy(|copy| copy.take(change.from, change.end));
+    before.filter(|_| is_next)
 }
 
 /// Returns those of a record's effects that concern keys which a copy has already.

@@ -1,6 +1,6 @@
 //! Changes the replicas of a group's partitions together. `order/group.rs` has the rules.
 
-use coterie_protocol::{Actor, PartitionId};
+use coterie_protocol::{Actor, PartitionId, Version};
 
 use super::backlog::{BYTES_MAX, EFFECTS_MAX};
 use super::followed::{Change, Checked};
@@ -10,8 +10,8 @@ use super::sections::{self, Section};
 use super::{Engine, StartBody, TakesLong};
 use crate::order::{PartitionCopy, Position, Standing, Term, group};
 use crate::seams::has_threads;
-use crate::store::PartitionGuard;
 use crate::store::effect::{Effects, MalformedEffect};
+use crate::store::{Partition, PartitionGuard};
 use crate::wal::LogOffset;
 
 /// Size of the earlier changes from which a start record takes no more. Followers apply it in one go, and grant no lease
@@ -36,10 +36,27 @@ pub struct Followed {
 }
 
 /// The section of one partition, once it is checked.
-struct Part<'a> {
-    change: Change,
-    effects: &'a [u8],
-    checked: Checked,
+pub(super) struct Part<'a> {
+    pub change: Change,
+    pub effects: &'a [u8],
+    pub checked: Checked,
+}
+
+impl Part<'_> {
+    /// Returns whether one of its effects would hold up a thread.
+    pub fn takes_long(&self, partition: &Partition) -> bool {
+        let mut effects = Effects::new(self.change.database, self.effects).flatten();
+        self.checked.may_take_long
+            && effects.any(|(database, it)| partition.takes_long(database, &it))
+    }
+
+    /// Appends it as a section of a follower's record, with the version that it has here.
+    pub fn encode(&self, version: Version, payload: &mut Vec<u8>) {
+        sections::encode(self.change.header(version), payload, |out| {
+            self.change.encode_origin(version, out);
+            out.extend_from_slice(self.effects);
+        });
+    }
 }
 
 impl Engine {
@@ -192,11 +209,6 @@ impl Engine {
             return Err(TakesLong);
         }
         let mut guards = self.lock_parts(&parts);
-        let has_long_effect = |(part, guard): (&Part<'_>, &PartitionGuard<'_>)| {
-            let mut effects = Effects::new(part.change.database, part.effects).flatten();
-            part.checked.may_take_long
-                && effects.any(|(database, it)| guard.takes_long(database, &it))
-        };
         let effects: u64 = parts.iter().map(|part| part.checked.effects).sum();
         let pinned: Option<Vec<_>> = (parts.iter().zip(&guards))
             .filter(|_| self.store.may_have_stubs() && effects <= EFFECTS_MAX)
@@ -205,7 +217,10 @@ impl Engine {
         if has_threads()
             && (effects > EFFECTS_MAX
                 || pinned.is_none()
-                || parts.iter().zip(&guards).any(has_long_effect))
+                || parts
+                    .iter()
+                    .zip(&guards)
+                    .any(|(it, guard)| it.takes_long(guard)))
         {
             return Err(TakesLong);
         }
@@ -233,7 +248,7 @@ impl Engine {
         Ok(followed)
     }
 
-    fn check_sections<'a>(
+    pub(super) fn check_sections<'a>(
         &self,
         record: Change,
         payload: &'a [u8],
@@ -287,21 +302,13 @@ impl Engine {
             .iter()
             .map(|it| 2 * sections::HEADER_BYTES + it.effects.len());
         let (mut payload, mut skipped) = (Vec::with_capacity(bytes.sum()), Vec::new());
-        for (
-            Part {
-                change, effects, ..
-            },
-            guard,
-        ) in parts.iter().zip(guards)
-        {
+        for (part, guard) in parts.iter().zip(guards) {
+            let (change, effects) = (&part.change, part.effects);
             let Some(version) = self.apply_next(guard, change, effects) else {
                 skipped.push(change.partition);
                 continue;
             };
-            sections::encode(change.header(version), &mut payload, |out| {
-                change.encode_origin(version, out);
-                out.extend_from_slice(effects);
-            });
+            part.encode(version, &mut payload);
             crate::seams::plant!(
                 LogsSectionsApart,
                 self.log_sections(version, &std::mem::take(&mut payload))

@@ -23,6 +23,7 @@ mod modes;
 #[cfg(test)]
 mod modes_tests;
 mod ordered;
+mod parallel;
 mod past;
 pub mod preloading;
 mod prior_votes;
@@ -123,7 +124,7 @@ pub struct EngineOptions {
     /// Seed of the keys' hashes; `None` for one that belongs to the directory. It determines the order of `SCAN`, so it
     /// must not change once there are keys, and must be the same on all nodes of a cluster.
     pub seed: Option<u64>,
-    /// Number of threads for recovery.
+    /// Number of threads for recovery, and for applying a leader's changes.
     pub threads: usize,
     /// Settings of the log.
     pub log: wal::Options,
@@ -185,6 +186,7 @@ pub struct Engine {
     waited_keys: Arc<WaitedKeys>,
     long_commands: Arc<long_commands::LongCommands>,
     backlogs: backlog::Backlogs,
+    appliers: parallel::Appliers,
     /// See [`Engine::before_group_start`].
     prior_votes: Mutex<PriorVotes, { place::ENTRY }>,
     /// See [`Engine::set_everywhere`].

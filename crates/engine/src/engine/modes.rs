@@ -232,7 +232,7 @@ impl Engine {
         let modes = Modes::decode(body).ok_or(Problem::Block)?;
         let loaded = self.load_collections(partition, &modes.merged);
         let mut guard = self.store.lock(partition);
-        let is_next = |copy: &PartitionCopy| copy.clone().take(from, end);
+        let is_next = |copy: &PartitionCopy| copy.would_take(from, end);
         if !guard.copy().is_some_and(is_next) {
             return Ok(None);
         }

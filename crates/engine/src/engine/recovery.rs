@@ -167,6 +167,7 @@ pub(super) fn open(
         waited_keys: Arc::default(),
         long_commands: Arc::default(),
         backlogs: Default::default(),
+        appliers: super::parallel::Appliers::new(options.threads),
         prior_votes: Default::default(),
         everywhere: Default::default(),
         sibling_databases: Default::default(),

@@ -228,14 +228,19 @@ impl PartitionCopy {
     /// Takes in a change of the leader that ends there in its log (R2). Returns whether it has to be applied: not if the copy
     /// has it already, or is not in step.
     pub fn take(&mut self, from: Actor, end: LogOffset) -> bool {
-        let is_next = self.is_in_step()
-            && !self.leads
-            && self.position.term.leader() == from
-            && self.position.end < end;
+        let is_next = self.would_take(from, end);
         if is_next {
             self.position.end = end;
         }
         is_next
+    }
+
+    /// Returns what [`PartitionCopy::take`] would.
+    pub fn would_take(&self, from: Actor, end: LogOffset) -> bool {
+        self.is_in_step()
+            && !self.leads
+            && self.position.term.leader() == from
+            && self.position.end < end
     }
 
     /// Records that changes of the leader were missed.

@@ -19,6 +19,8 @@ use crate::wal::{Durability, LogOffset, Record, TailReader};
 
 /// Distance to the log's end from which the next record may be so large that another thread reads it.
 const FAR_BYTES: u32 = 4 << 20;
+/// The same for a node with many workers, whose `cluster` thread would otherwise limit their writes.
+const BUSY_BYTES: u32 = 16 * 1024;
 
 /// A batch whose head is not complete yet.
 pub(super) struct Unsent {
@@ -48,8 +50,12 @@ impl Batches {
         limit: LogOffset,
     ) -> Result<(Box<Self>, Option<Unsent>), Ended> {
         let from = self.reader.position();
+        let far = match self.replication.engine.has_many_workers() {
+            true => BUSY_BYTES,
+            false => FAR_BYTES,
+        };
         let is_near = limit.segment() == from.segment()
-            && limit.position().saturating_sub(from.position()) < FAR_BYTES;
+            && limit.position().saturating_sub(from.position()) < far;
         let read = move || self.read(limit).map(|batch| (self, batch));
         if is_near { read() } else { aside(read).await }
     }

@@ -32,9 +32,9 @@ fn apply_leading(engine: &Engine, body: &[u8]) -> (usize, Option<LogOffset>) {
     crate::allocator::arena::join();
     let (changes, log) = (leading_changes(body), engine.log());
     let exists = |change: &Change| change.partition.0 < engine.store().layout().count();
-    let mut logged: Option<LogOffset> = None;
+    let (first, mut logged) = engine.follow_in_parallel(&changes).unzip();
     let mut window = Window::default();
-    for (index, &(change, effects)) in changes.iter().enumerate() {
+    for (index, &(change, effects)) in changes.iter().enumerate().skip(first.unwrap_or(0)) {
         if window.advance() {
             let next = engine.next_window(changes[index..].iter(), |missing, (it, effects)| {
                 engine.find_missing(missing, it.partition, it.database, effects)
