@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use coterie_protocol::{Frame, OwnedRequest, Quorum, frame};
+use coterie_protocol::{Frame, OwnedRequest, RespVersion, frame};
 
 use super::judge::{Call, Outcome, Value};
 use super::{Ms, one_in, one_of};
@@ -15,8 +15,9 @@ use crate::executor::commit::settle;
 use crate::executor::local::pipelined::execute_series;
 use crate::executor::offload::Haste;
 use crate::executor::prefetch::locate;
+use crate::executor::reply::Reply;
 use crate::executor::session::{Origin, Session};
-use crate::executor::{Pipeline, execute, execute_one};
+use crate::executor::{Pipeline, attempt, execute, execute_one};
 use crate::lock::Mutex;
 use crate::lua::digest_of;
 use crate::node::Node;
@@ -189,9 +190,8 @@ impl Visitor {
 
     /// Reads the node's own copy of a key.
     pub async fn read_copy(&self, key: &str) -> Value {
-        let mut session = self.session();
-        session.origin.consistency.read = Some(Quorum::Count(1));
-        value_of(key, self.ask(&mut session, &["GET", key]).await)
+        let reply = read_copy(&self.node, RespVersion::Resp3, &request(&["GET", key])).await;
+        value_of(key, reply.value())
     }
 
     async fn ask(&self, session: &mut Session, words: &[&str]) -> Frame {
@@ -257,6 +257,19 @@ impl Visitor {
             call.outcome
         );
     }
+}
+
+/// Executes a read on a node's own data, as if it had no cluster.
+pub async fn read_copy(node: &Arc<Node>, resp: RespVersion, request: &OwnedRequest) -> Reply {
+    let (mut session, mut out) = (Session::of(Origin::of_caller(node, "")), Vec::new());
+    session.set_resp(resp);
+    while let attempt::Outcome::Later(delay) = Batch::with(node, |batch| {
+        batch.routes = None;
+        attempt::attempt(node, &mut session, request.request(), &mut out, batch)
+    }) {
+        delay.over(node).await;
+    }
+    Reply::to(request.request(), out)
 }
 
 fn request(words: &[&str]) -> OwnedRequest {

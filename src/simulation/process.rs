@@ -21,7 +21,7 @@ use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::cluster_view::made_up::{self, MadeUp};
 use crate::replication::ordered::wire::LEASE;
-use crate::replication::{Replication, ordered, watch_silence};
+use crate::replication::{Replication, ordered, used_keys, watch_silence};
 use crate::server::forwarded::Executors;
 use crate::transport::{CallId, Handler, Inbound, Options, Service, Transport};
 use crate::wal::simulated::Disk;
@@ -85,6 +85,7 @@ impl Process {
         tokio::spawn(ordered::renew_leases(replication.clone()));
         tokio::spawn(ordered::store_lease_limit(replication.clone()));
         tokio::spawn(ordered::index_log(replication.clone()));
+        tokio::spawn(used_keys::run(replication.clone()));
         if config.disk_tier {
             tokio::spawn(crate::replication::repair::run(replication.clone()));
         }

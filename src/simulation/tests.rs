@@ -2,6 +2,7 @@
 
 mod clocks;
 mod disk_tier;
+mod follower_reads;
 mod group;
 mod idle;
 mod regions;

@@ -93,6 +93,8 @@ pub const TIME_VERSION: u16 = 11;
 pub const HELD_BYTES_VERSION: u16 = 11;
 /// The version from which a leader sends all that the replica of a group lacks in one batch, if it is small enough.
 pub const WHOLE_REPLAY_VERSION: u16 = 12;
+/// The version from which a leader gives its followers a read index, and hears which keys they have read.
+pub const READ_INDEX_VERSION: u16 = 12;
 /// The version from which nodes execute a [`batch`] of forwarded requests.
 pub const PIPELINE_VERSION: u16 = 7;
 

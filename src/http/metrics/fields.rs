@@ -92,6 +92,7 @@ const ROWS: &[Row] = &[
     ("used_cpu_user", Counter, "redis_cpu_user_seconds_total", "User CPU time."),
     ("cluster_enabled", Gauge, "redis_cluster_enabled", "Whether the node reports cluster mode to clients."),
     ("merging_partitions", Gauge, "coterie_partitions_merging", "Partitions with an eventually consistent database."),
+    ("follower_reads", Counter, "coterie_follower_reads_total", "Reads that this node has answered as a follower."),
     ("repaired_keys", Counter, "coterie_repaired_keys_total", "Keys repaired from another replica."),
     ("resync_partial", Counter, "coterie_resync_partial_total", "Partition replicas that this node has resynchronized from its WAL."),
     ("resync_full", Counter, "coterie_resync_full_total", "Partition replicas to which this node has sent all keys."),

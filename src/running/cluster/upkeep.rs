@@ -51,6 +51,9 @@ impl Upkeep {
         });
         self.keep("repair", |it| replication::repair::run(it.replication));
         self.keep("hot-keys", |it| replication::hot_keys::run(it.replication));
+        self.keep("used-keys", |it| {
+            replication::used_keys::run(it.replication)
+        });
         self.keep("log-index", |it| ordered::index_log(it.replication));
         self.keep("log-retention", |it| {
             background::retain_log(it.cluster.node(), it.replication)

@@ -73,7 +73,9 @@ impl World {
         self.machines[former].down_until = 0;
         self.pass_until(|| sent() > before)?;
         drop(replication);
-        self.network.collect(self.now);
+        // Lets the batches pile up.
+        self.network.path(leader, former).cut_until = self.now + 6;
+        self.pass(5)?;
         self.network.path(leader, former).break_halfway();
         self.step()?;
         if self

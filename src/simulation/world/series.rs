@@ -9,7 +9,7 @@ use super::{Call, World};
 /// The replies of a series with spaces between them, once they may be sent. An error is shown by its code.
 type Answer = Arc<OnceLock<String>>;
 
-fn text_of(reply: &Frame) -> String {
+pub(super) fn text_of(reply: &Frame) -> String {
     match reply {
         Frame::Number { data, .. } => data.to_string(),
         Frame::BlobString { data, .. } => String::from_utf8_lossy(data).into_owned(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_protocol::{OwnedRequest, Quorum, RespVersion};
+use coterie_protocol::{OwnedRequest, RespVersion};
 use coterie_torture::transactions::Bank;
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
 
@@ -14,7 +14,7 @@ use crate::executor::session::{Origin, Session};
 use crate::lock::Mutex;
 use crate::node::Node;
 use crate::seams::random_range;
-use crate::simulation::clients::Visitor;
+use crate::simulation::clients::{self, Visitor};
 use crate::simulation::judge::Call;
 use crate::simulation::process::Process;
 use crate::simulation::{one_in, one_of};
@@ -131,13 +131,13 @@ async fn transact(Visitor { machine, node, .. }: Visitor, books: Shared, seed: O
 
 /// Reads the node's own copy of a key.
 fn read_copy(process: &Process, words: &[String]) -> Option<OwnedFrame> {
-    let mut session = session(&process.node);
-    session.origin.consistency.read = Some(Quorum::Count(1));
-    let read = ask(&process.node, &mut session, words);
+    let request = OwnedRequest::new(words);
+    let read = clients::read_copy(&process.node, RespVersion::Resp2, &request);
     let reply = process
         .runtime
         .block_on(async { tokio::time::timeout(Duration::from_secs(1), read).await });
-    reply.ok().filter(|it| !matches!(it, OwnedFrame::Error(_)))
+    let (reply, _) = decode(&reply.ok()?.bytes).ok()??;
+    Some(reply).filter(|it| !matches!(it, OwnedFrame::Error(_)))
 }
 
 pub(super) fn session(node: &Arc<Node>) -> Session {

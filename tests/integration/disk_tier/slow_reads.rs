@@ -18,6 +18,9 @@ use tokio::sync::RwLock;
 
 use super::{assert_never_blocked, reads, spill};
 
+/// Keeps a follower from answering reads by itself.
+const AT_THE_LEADER: &str = "COTERIE.CONSISTENCY READ all";
+
 /// Files in memory, whose asynchronous reads wait while the gate is locked.
 #[derive(Clone, Default)]
 struct Disk {
@@ -128,6 +131,9 @@ fn wait_until_followed(leader: &mut Connection, follower: &mut Connection) {
 
 fn check_requests(disk: &Disk, port: u16, leader: &mut Connection) {
     let (mut client, mut other) = (connect(port), connect(port));
+    if client.info("led_partitions") == 0 && client.info("cluster_enabled") == 1 {
+        client.expect_ok(AT_THE_LEADER);
+    }
     for (lines, count, reply) in [
         // Reading ahead skips a partition that happens to be locked.
         ("GET a\nGET b\nGET c\n", 2, "3"),
@@ -194,6 +200,7 @@ fn cold_requests_read_together_and_hold_up_nobody() {
 
 /// Returns a key that a node reads from its own disk, or one that it doesn't.
 fn key_read_by(node: &mut Connection, is_read: bool) -> u32 {
+    node.expect_ok(AT_THE_LEADER);
     let found = (0..100).find(|key| {
         node.expect_ok(&format!("SET {key} value"));
         spill(node);
@@ -201,6 +208,7 @@ fn key_read_by(node: &mut Connection, is_read: bool) -> u32 {
         node.run(&format!("GET {key}"));
         (node.info("disk_tier_misses") > before) == is_read
     });
+    node.expect_ok("COTERIE.CONSISTENCY DEFAULT");
     found.unwrap()
 }
 

@@ -138,6 +138,8 @@ async fn replies_are_limited_on_every_path_through_a_cluster() {
             c.expect_ok("MSET a 1 b 2");
             let values = c.run("MGET b a b b a").items();
             assert_eq!(String::from_iter(values.iter().map(Reply::text)), "21221");
+            // Otherwise the follower would answer by itself.
+            c.expect_ok("COTERIE.CONSISTENCY READ all");
             let replies = c.pipeline(&vec![vec!["GET", "k"]; 20]);
             whole_replies.push(replies.iter().filter(|it| !it.is_error(TOO_LARGE)).count());
         });

@@ -98,6 +98,16 @@ pub enum Flaw {
     DissolvesByTopology,
     /// G6: a complete replica follows a new leader in some partitions before it has what the others lack.
     JoinsInPart,
+    /// F1: a read takes a read index that was requested before it arrived.
+    ReusesReadIndex,
+    /// F2: a replica answers from changes that may be undone.
+    ShowsUncommitted,
+    /// F3: a follower expires keys for its reads by its own clock.
+    ReadsByOwnClock,
+    /// F4: a follower answers although it is out of sync, or has a prepared intent.
+    ReadsPastIntents,
+    /// F5: a read keeps its read index past a forwarded write of its connection.
+    OvertakesOwnWrite,
     /// C3: a source does not wait for the commit.
     DeliversUncommitted,
     /// C5: each link begins with a new copy.

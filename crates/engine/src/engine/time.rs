@@ -24,6 +24,8 @@ pub(super) struct TimeSource {
     clock: OnceLock<Clock>,
     /// See [`Engine::hold_time`].
     limit_ms: AtomicU64,
+    /// See [`Engine::latest_time`].
+    latest_ms: AtomicU64,
     /// See [`Engine::set_importing`].
     is_importing: AtomicBool,
     /// See [`Engine::set_peers_read_times`].
@@ -35,6 +37,7 @@ impl Default for TimeSource {
         TimeSource {
             clock: OnceLock::new(),
             limit_ms: u64::MAX.into(),
+            latest_ms: 0.into(),
             is_importing: false.into(),
             peers_read_times: true.into(),
         }
@@ -70,8 +73,23 @@ impl Engine {
         self.time.peers_read_times.store(all_do, Relaxed);
     }
 
+    /// Returns the latest time by which a transaction may have found a key expired. The clock may have been set back since.
+    pub fn latest_time(&self) -> u64 {
+        self.time.latest_ms.load(Relaxed)
+    }
+
+    /// Notes the time of a transaction.
+    #[inline(always)]
+    pub(super) fn note_time(&self, time_ms: u64) {
+        // Most transactions only read the shared cache line.
+        if time_ms > self.latest_time() {
+            self.time.latest_ms.fetch_max(time_ms, Relaxed);
+        }
+    }
+
+    /// Returns a time of the clock, within the limit of [`Engine::hold_time`].
     #[inline]
-    pub(super) fn held(&self, now_ms: u64) -> u64 {
+    pub fn held(&self, now_ms: u64) -> u64 {
         now_ms.min(self.time.limit_ms.load(Relaxed))
     }
 

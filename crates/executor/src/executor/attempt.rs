@@ -17,7 +17,7 @@ use super::prefetch::Prepared;
 use super::reply::{write_error, write_failure};
 use super::retry::delay_after;
 use super::routing::router::{Levels, Way};
-use super::routing::{Routed, route};
+use super::routing::{Routed, follower, route};
 use super::session::{Session, multi, track_read};
 use super::spec::{Flags, Handler, Parts};
 use super::statistics::{self, Pending};
@@ -142,6 +142,14 @@ fn execute_here(
         }
         Err(error) => {
             out.truncate(start);
+            // The leader also takes what is long, or damaged here.
+            if let Some(freshness) = here.and_then(|(_, levels)| levels.follower)
+                && (matches!(error, CommandError::NotLed)
+                    || freshness == follower::Freshness::Linearizable && !error.is_miss())
+            {
+                follower::decline(session, freshness);
+                return Outcome::Later(Delay::EarlierReplies);
+            }
             if let Some(delay) = delay_after(&error, node, session, (spec, request)) {
                 return Outcome::Later(delay);
             }

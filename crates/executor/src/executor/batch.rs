@@ -12,6 +12,7 @@ use crate::node::Node;
 use crate::node::long_commands::Running;
 use crate::node::statistics::Tally;
 use crate::order::Term;
+use crate::replication::ordered::ReadIndex;
 use crate::replication::{EpochGuard, ReadKey, Routes};
 
 /// State that the commands of one batch share.
@@ -34,6 +35,8 @@ pub struct Batch {
     pub(crate) unsure: Option<Term>,
     /// In a cluster: when it began, by the clock of leases. All its requests were received before.
     pub(crate) began_ns: u64,
+    /// The read index that a follower has used last.
+    pub(crate) read_index: Option<Arc<ReadIndex>>,
     /// Partition of the current request's only key, if that is known.
     pub(crate) partition: Option<PartitionId>,
     /// The long commands in the current request's partitions, beside which it is executed.
@@ -57,6 +60,7 @@ impl Batch {
             began_ns: replication.map_or(u64::MAX, |_| crate::clock::now_ns()),
             seen: Vec::new(),
             unsure: None,
+            read_index: None,
             partition: None,
             held: None,
             running: None,

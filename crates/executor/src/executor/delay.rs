@@ -1,5 +1,6 @@
 //! Conditions that a request waits for before it can be executed. Nothing of it has been done until then.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::PartitionId;
@@ -7,6 +8,8 @@ use coterie_protocol::PartitionId;
 use crate::engine::loads::Load;
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
+use crate::replication::Peer;
+use crate::replication::ordered::Ticket;
 
 /// Pause before a request is tried again whose partition is moving.
 const MOVING_PAUSE: Duration = Duration::from_millis(10);
@@ -32,6 +35,8 @@ pub enum Delay {
     Leader,
     /// This partition has no leader.
     Election(PartitionId),
+    /// This leader must tell how far a follower has to be for a read.
+    ReadIndex(Arc<Peer>, Ticket),
     /// A long command must end, or a distributed transaction that has locked a key, or a load of cold values.
     Behind(End),
     /// A large record is being appended.
@@ -49,6 +54,11 @@ impl Delay {
     /// Returns whether the request waits for cold values.
     pub fn is_load(&self) -> bool {
         matches!(self, Delay::Behind(end) if end.is_of_load())
+    }
+
+    /// Returns whether the wait is part of a usual read, so that its client does not count as blocked.
+    pub fn is_for_data(&self) -> bool {
+        self.is_load() || matches!(self, Delay::ReadIndex(..))
     }
 
     /// Returns whether the request waits for the disk tier, which the requests of other clients need not do.
@@ -83,6 +93,13 @@ impl Delay {
                     let pause = LEADER_PAUSE
                         + it.transport.request_tolerance() / u32::from(LEADER_WAITS_MAX);
                     it.ordered.leaders.news_of(partition, pause).await;
+                }
+            }
+            Delay::ReadIndex(leader, ticket) => {
+                // The reads of the thread's other connections share the request.
+                tokio::task::yield_now().await;
+                if let Some(it) = node.replication() {
+                    it.await_read_index(leader, ticket).await;
                 }
             }
             Delay::Leader => tokio::time::sleep(LEADER_PAUSE).await,

@@ -18,6 +18,7 @@ use super::offload::{Haste, attempt_offloaded};
 use super::reply::{Refusal, Replies, Reply, Status};
 use super::reply_limit::{self, Budget, Held};
 use super::retry::{Retry, Thread, retry};
+use super::routing::follower::FollowerReads;
 use super::session::Session;
 use super::spec::Flags;
 use super::statistics::Pending;
@@ -127,6 +128,11 @@ pub fn begin<'a>(
     };
     let earlier = std::mem::replace(&mut session.haste, haste);
     session.outstanding.awaited_wakeups = 0;
+    session.follower_reads = match turn {
+        // The caller's next pipeline would overtake a read that waits for a read index.
+        Some(_) => FollowerReads::Forwarded,
+        None => FollowerReads::Unasked,
+    };
     replies.bytes.clear();
     replies.ends.clear();
     let mut execution = Execution {

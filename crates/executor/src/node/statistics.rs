@@ -129,6 +129,8 @@ pub struct Statistics {
     pub commands_processed: AtomicU64,
     /// Requests that other nodes have forwarded here, and count as well.
     pub forwarded_here: AtomicU64,
+    /// Reads that this node has answered for partitions that it does not lead.
+    pub follower_reads: AtomicU64,
     /// Bytes read from clients.
     pub input_bytes: AtomicU64,
     /// Bytes sent to clients.
@@ -189,6 +191,7 @@ impl Statistics {
             rejected_connections: zero(),
             commands_processed: zero(),
             forwarded_here: zero(),
+            follower_reads: zero(),
             input_bytes: zero(),
             output_bytes: zero(),
             keyspace_hits: zero(),
@@ -267,6 +270,7 @@ impl Statistics {
             &self.rejected_connections,
             &self.commands_processed,
             &self.forwarded_here,
+            &self.follower_reads,
             &self.input_bytes,
             &self.output_bytes,
             &self.keyspace_hits,
@@ -308,6 +312,8 @@ pub struct Tally {
     pub misses: u64,
     /// Number of transactions that changed something.
     pub changes: u64,
+    /// See [`Statistics::follower_reads`].
+    pub follower_reads: u64,
 }
 
 /// Executions of one command.
@@ -392,6 +398,7 @@ impl Tally {
             (&mut self.hits, &statistics.keyspace_hits),
             (&mut self.misses, &statistics.keyspace_misses),
             (&mut self.changes, &statistics.changes),
+            (&mut self.follower_reads, &statistics.follower_reads),
         ];
         for (count, counter) in pairs {
             if *count > 0 {

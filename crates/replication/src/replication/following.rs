@@ -14,6 +14,8 @@ pub struct Following {
     answers: AtomicU64,
     /// Bytes that it was sent and has not acknowledged.
     under_way: AtomicUsize,
+    /// The number of its latest request for the read index. Numbers begin with 1.
+    pub(super) read_request: AtomicU64,
     changed: Notify,
 }
 

@@ -1,4 +1,4 @@
-//! Tells followers which keys are hot, so that the next leader has their values in memory. Only leaders see reads.
+//! Tells followers which keys are hot, so that the next leader has their values in memory. Only leaders know of all reads.
 //!
 //! A message is [`HOT_KEYS`], then for each key its database `u16` and its name as `u32` and bytes.
 
@@ -73,11 +73,17 @@ impl Replication {
         let (engine, now_ms) = (self.engine.clone(), self.clock.now_ms());
         let (from, body) = (from.clone(), body.to_vec());
         tokio::spawn(aside(move || {
-            let mut reader = Reader::new(&body);
-            let keys =
-                std::iter::from_fn(|| Some((DatabaseId(reader.u16().ok()?), reader.bytes().ok()?)));
-            engine.warm(&Vec::from_iter(keys.take(HotKeys::KEYS_MAX)), now_ms);
+            engine.warm(
+                &Vec::from_iter(keys_of(&body).take(HotKeys::KEYS_MAX)),
+                now_ms,
+            );
             from.reply(call, &[]);
         }));
     }
+}
+
+/// Returns the keys of a message, given without its first byte.
+pub(super) fn keys_of(body: &[u8]) -> impl Iterator<Item = (DatabaseId, &[u8])> {
+    let mut reader = Reader::new(body);
+    std::iter::from_fn(move || Some((DatabaseId(reader.u16().ok()?), reader.bytes().ok()?)))
 }

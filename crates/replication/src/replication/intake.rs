@@ -72,12 +72,17 @@ pub(super) struct Intakes(
 impl Intakes {
     /// Returns whether the log of a node comes here.
     pub fn hears(&self, node: NodeId) -> bool {
+        self.connection(node).is_some()
+    }
+
+    /// Returns the connection on which the log of a node comes.
+    pub fn connection(&self, node: NodeId) -> Option<Arc<Inbound>> {
         let current = self
             .0
             .lock()
             .get(&node)
             .and_then(|(_, current)| current.load_full());
-        current.is_some_and(|from| from.is_open())
+        current.filter(|from| from.is_open())
     }
 
     /// Queues a message behind the others of its sender.

@@ -17,6 +17,7 @@
 //! | `repair` | replaces damaged values with those of other replicas |
 //! | `consumers` | delays the end of a drain for consumers of the change feed |
 //! | `hot_keys` | keeps the leader's hot values in memory on its followers |
+//! | `used_keys` | tells leaders which keys were read at this follower |
 //! | `thrift` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
 //! | `ordered` | partitions with a leader |
@@ -46,6 +47,7 @@ pub mod routes;
 mod silence;
 mod staleness;
 mod thrift;
+pub mod used_keys;
 mod vouch;
 mod waiters;
 pub mod wire;
@@ -115,6 +117,8 @@ pub struct Replication {
     window: outflow::Window,
     transfers: repair::Transfers,
     consumers: consumers::Consumers,
+    /// Told when clients have read at this node what it does not lead.
+    used_keys: used_keys::Pending,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
     /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
@@ -197,6 +201,7 @@ impl Replication {
             window: outflow::Window::default(),
             transfers: repair::Transfers::default(),
             consumers: consumers::Consumers::default(),
+            used_keys: used_keys::Pending::default(),
             sync_bytes_per_second: AtomicU64::new(0),
             round_interval_ms: AtomicU64::new(10_000),
             repaired_keys: AtomicU64::new(0),
@@ -476,6 +481,7 @@ impl Replication {
             peer.set_back_at(self.engine.log().appended());
         } else {
             self.doubt(&peer);
+            self.give_up_read_index(&peer);
         }
         peer.notify();
         // When it is up again, too: what the peer did meanwhile is not here yet.
@@ -506,6 +512,7 @@ impl Replication {
             (Service::Order, Some(call)) => match &message.body[..] {
                 [repair::FETCH, body @ ..] => self.answer_fetch(from, call, body),
                 [hot_keys::HOT_KEYS, body @ ..] => self.take_sample(from, call, body),
+                [used_keys::USED_KEYS, ..] => self.take_uses(from, call, message.body.slice(1..)),
                 body => self.received_order(from, call, body),
             },
             (Service::Order, None) => self.lease_message(from.node(), Some(from), &message.body),
@@ -524,7 +531,10 @@ impl Replication {
         };
         match service {
             Service::Changes => self.followed(&peer, body),
-            Service::Order => self.lease_message(from, None, body),
+            Service::Order => match body {
+                [ordered::read_index::REQUEST, rest @ ..] => self.read_index_requested(&peer, rest),
+                _ => self.lease_message(from, None, body),
+            },
             Service::Execute => peer.heard_of_late(),
             _ => self.pushed_for_merging(&peer, service, body),
         }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::following::Following;
 use super::grace::Grace;
 use super::hearing::Hearing;
-use super::ordered::{Fitness, Health, Lacking, Lease};
+use super::ordered::{Fitness, Health, Lacking, Lease, ReadRequests};
 use super::staleness::TopologyReport;
 use crate::clock::now_ns;
 use crate::transport::Link;
@@ -67,6 +67,8 @@ pub struct Peer {
     pub lacks: Lacking,
     /// Its lease.
     pub lease: Lease,
+    /// This node's requests for its read index.
+    pub(super) read_index: ReadRequests,
     pub(super) grace: Grace,
     health: Mutex<Health>,
     /// When it last reported its health, which it does with each request for a lease, in nanoseconds.
@@ -102,6 +104,7 @@ impl Peer {
             rests: AtomicBool::new(true),
             lacks: Lacking::default(),
             lease: Lease::default(),
+            read_index: ReadRequests::default(),
             grace: Grace::default(),
             health: Mutex::default(),
             reported_ns: AtomicU64::new(0),

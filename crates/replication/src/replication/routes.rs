@@ -143,12 +143,13 @@ impl Routes {
             .map(|(index, route)| (PartitionId(index as u16), route))
     }
 
-    /// Whether this node alone answers every read of a database, at this level or at the database's own.
+    /// Whether this node alone answers every read of an eventually consistent database, at this level or at the database's own.
     pub fn answers_all_reads(&self, database: DatabaseId, level: Option<topology::Quorum>) -> bool {
         let policy = self.policy(database);
         let level = level.unwrap_or(policy.read_quorum);
         self.all_here_from
             .is_some_and(|from| policy.replicas >= from)
+            && policy.merges()
             && level.of(usize::from(policy.replicas)) <= 1
     }
 

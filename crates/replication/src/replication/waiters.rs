@@ -14,7 +14,8 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::barrier::{Barrier, Condition};
-use super::peers::{OWN, Peers};
+use super::ordered::Ticket;
+use super::peers::{OWN, Peer, Peers};
 use super::thrift::Thrift;
 use crate::transport::Activity;
 use crate::wal::Log;
@@ -53,9 +54,16 @@ struct Line {
     herald: Option<u64>,
 }
 
+#[derive(Clone)]
+enum Awaited {
+    Marks(SmallVec<[Condition; 2]>),
+    /// The end of a request for this leader's read index.
+    ReadIndex(Arc<Peer>, Ticket),
+}
+
 struct Waiter {
     number: u64,
-    conditions: SmallVec<[Condition; 2]>,
+    awaited: Awaited,
     deadline: Instant,
     waker: Waker,
 }
@@ -152,8 +160,11 @@ impl Waiters {
         false
     }
 
-    fn are_met(&self, conditions: &[Condition]) -> bool {
-        conditions.iter().all(|condition| self.is_met(condition))
+    fn is_reached(&self, awaited: &Awaited) -> bool {
+        match awaited {
+            Awaited::Marks(conditions) => conditions.iter().all(|it| self.is_met(it)),
+            Awaited::ReadIndex(leader, ticket) => leader.read_index.is_over(*ticket),
+        }
     }
 
     /// Waits until enough nodes have everything a barrier asks for. [`Waiters::expire`] must be called now and then.
@@ -168,14 +179,29 @@ impl Waiters {
         if conditions.iter().any(|it| it.quorum.terms.synced) {
             self.log.request_shared_sync();
         }
-        self.activity.keep_awake();
         self.thrift.require(&self.peers, conditions);
+        self.wait_for(Awaited::Marks(conditions.into()), deadline)
+            .await
+    }
+
+    /// Waits until a leader has answered a request for its read index, or that is given up.
+    pub(super) async fn wait_for_read_index(
+        &self,
+        (leader, ticket): (Arc<Peer>, Ticket),
+        deadline: Instant,
+    ) -> Result<(), TimedOut> {
+        self.wait_for(Awaited::ReadIndex(leader, ticket), deadline)
+            .await
+    }
+
+    async fn wait_for(&self, awaited: Awaited, deadline: Instant) -> Result<(), TimedOut> {
+        self.activity.keep_awake();
         let mut entry = Entry {
             waiters: self,
             line: thread_number(),
             number: None,
         };
-        poll_fn(|context| entry.poll(conditions, deadline, context)).await
+        poll_fn(|context| entry.poll(&awaited, deadline, context)).await
     }
 
     /// Wakes those whose marks are reached; called when one has moved.
@@ -184,7 +210,7 @@ impl Waiters {
         for line in &mut self.waiting.lock().lines {
             if line.herald.is_none() {
                 let mut all = line.all.iter();
-                if let Some(first) = all.find(|waiter| self.are_met(&waiter.conditions)) {
+                if let Some(first) = all.find(|waiter| self.is_reached(&waiter.awaited)) {
                     line.herald = Some(first.number);
                     heralds.push(first.waker.clone());
                 }
@@ -221,7 +247,7 @@ struct Entry<'a> {
 impl Entry<'_> {
     fn poll(
         &mut self,
-        conditions: &[Condition],
+        awaited: &Awaited,
         deadline: Instant,
         context: &Context<'_>,
     ) -> Poll<Result<(), TimedOut>> {
@@ -229,7 +255,7 @@ impl Entry<'_> {
         // Looked at under the lock: who moves a mark takes it afterwards.
         let mut waiting = waiters.waiting.lock();
         let Some(number) = self.number else {
-            if waiters.are_met(conditions) {
+            if waiters.is_reached(awaited) {
                 return Poll::Ready(Ok(()));
             }
             waiting.next += 1;
@@ -239,7 +265,7 @@ impl Entry<'_> {
             }
             waiting.lines[self.line].all.push_back(Waiter {
                 number,
-                conditions: conditions.into(),
+                awaited: awaited.clone(),
                 deadline,
                 waker: context.waker().clone(),
             });
@@ -251,7 +277,7 @@ impl Entry<'_> {
             self.number = None;
             return Poll::Ready(Ok(()));
         };
-        let is_met = waiters.are_met(conditions);
+        let is_met = waiters.is_reached(awaited);
         if !is_met && Instant::now() < deadline {
             line.all[index].waker.clone_from(context.waker());
             // Marks go back when the durability is raised. Those of others may be reached all the same.
@@ -283,7 +309,7 @@ impl Entry<'_> {
             line.herald.take_if(|herald| *herald == number);
         }
         let reached = if line.herald == Some(number) {
-            line.sweep(|waiter| waiters.are_met(&waiter.conditions))
+            line.sweep(|waiter| waiters.is_reached(&waiter.awaited))
         } else {
             Wakers::new()
         };

@@ -306,7 +306,7 @@ impl<S: Stream> Connection<S> {
 
     /// Waits until a request can be executed or answered.
     async fn resume(&mut self, outcome: Outcome) -> Result<(), End> {
-        if matches!(&outcome, Outcome::Later(delay) if delay.is_load()) {
+        if matches!(&outcome, Outcome::Later(delay) if delay.is_for_data()) {
             return self.wait_for(outcome).await;
         }
         self.session.set_blocked(true);

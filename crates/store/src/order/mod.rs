@@ -19,6 +19,7 @@
 //! | R9 | A node promises nothing to others while its lease lasts. | [`Lender::may_promise`] |
 //! | R11 | A copy that may lack what it acknowledged gives no promise that counts. | [`PartitionCopy::set_short`], [`choose`] |
 //! | R12 | While a partition moves, majorities of both sets of replicas are needed. | [`Sets`] |
+//! | F1, F2, F4 | A follower answers reads from what its leader had after they arrived, and only if that is committed. | [`Permit`] |
 //!
 //! `model` checks all but the leases in every order of events, within bounds, and in long random runs; and that it finds what
 //! goes wrong when one of them is broken.
@@ -29,10 +30,12 @@ pub mod group;
 mod lease;
 #[cfg(test)]
 mod model;
+mod reads;
 mod term;
 
 pub use choice::{Choice, NodeSet, Sets, choose, is_hasty};
 pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
 pub use lease::Bitmap;
 pub use lease::{EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, leased_until};
+pub use reads::{Committed, Permit, commit_offset};
 pub use term::{Position, Term};

@@ -8,6 +8,7 @@
 mod changes;
 mod checks;
 mod group;
+mod reads;
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::wal::LogOffset;
 
-const NODES: usize = 3;
+const NODES_MAX: usize = 5;
 
 /// A rule that is broken on purpose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,6 +39,14 @@ enum Fault {
     CountShort,
     /// Promises are given while another leader has a lease (R9).
     IgnoreLease,
+    /// A follower does not wait until it has followed its leader up to the read index (F1).
+    ReadsBeforeIndex,
+    /// A leader gives a read index without a lease, although it has no majority with the follower (F1).
+    IndexWithoutLease,
+    /// A follower shows changes beyond the commit offset (F2).
+    ShowsUncommitted,
+    /// A follower answers although it has voted since (F4).
+    ReadsAfterVote,
 }
 
 /// One entry of a partition's history: the start of a term, or a change.
@@ -65,13 +74,13 @@ struct Node {
     /// Its own log. A record ends at its index plus one.
     log: Vec<(Term, Record)>,
     /// How far it has followed the logs of the others.
-    followed: [usize; NODES],
+    followed: [usize; NODES_MAX],
     /// As a candidate: the term, and who has promised it.
     candidate: Option<(Term, Vec<(NodeSet, Standing)>)>,
     /// As a leader: up to where others have its log, in step.
-    acknowledged: [usize; NODES],
+    acknowledged: [usize; NODES_MAX],
     /// As a leader: whether it counts on the lease of others.
-    leases: [bool; NODES],
+    leases: [bool; NODES_MAX],
     /// The leader to whom it has given a lease that is not over.
     lease: Option<usize>,
 }
@@ -129,6 +138,7 @@ struct World {
     takeovers: u8,
     restarts: u8,
     losses: u8,
+    reads: reads::Reads,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -152,11 +162,13 @@ enum Action {
     LenderLetsGo(usize),
     Restart(usize),
     PowerLoss(usize),
+    FollowerRead(reads::Step),
 }
 
 /// The model, with its bounds.
 #[derive(Clone)]
 struct Partition {
+    nodes: usize,
     fault: Fault,
     /// Whether leaders answer reads by leases. If not, they ask a majority whether their term still holds.
     leases: bool,
@@ -164,6 +176,7 @@ struct Partition {
     takeovers: u8,
     restarts: u8,
     losses: u8,
+    follower_reads: u8,
 }
 
 fn bit(node: usize) -> NodeSet {
@@ -175,8 +188,8 @@ fn actor(node: usize) -> Actor {
 }
 
 impl Partition {
-    fn sets() -> Sets {
-        Sets::new((1 << NODES) - 1, None)
+    fn sets(&self) -> Sets {
+        Sets::new((1 << self.nodes) - 1, None)
     }
 
     fn choose(&self, node: usize, promises: &[(NodeSet, Standing)]) -> Choice {
@@ -185,10 +198,10 @@ impl Partition {
             promises
                 .iter_mut()
                 .for_each(|(_, standing)| change(standing));
-            choose(&Self::sets(), &promises)
+            choose(&self.sets(), &promises)
         };
         match self.fault {
-            Fault::AnyCopy => match choose(&Self::sets(), promises) {
+            Fault::AnyCopy => match choose(&self.sets(), promises) {
                 Choice::Best(_, position) => Choice::Best(bit(node), position),
                 wait => wait,
             },
@@ -199,7 +212,7 @@ impl Partition {
                 }
             }),
             Fault::CountShort => changed(&|standing| standing.is_short = false),
-            _ => choose(&Self::sets(), promises),
+            _ => choose(&self.sets(), promises),
         }
     }
 
@@ -235,8 +248,8 @@ impl Partition {
                 let at = Position::new(term, node.end());
                 node.copy.lead(at);
                 node.history.push(Entry { at, change: None });
-                node.acknowledged = [0; NODES];
-                node.leases = [false; NODES];
+                node.acknowledged = [0; NODES_MAX];
+                node.leases = [false; NODES_MAX];
             }
         }
     }
@@ -270,7 +283,7 @@ impl Partition {
             }
         }
         if !node.copy.leads() {
-            node.leases = [false; NODES];
+            node.leases = [false; NODES_MAX];
         }
         Some(())
     }
@@ -325,10 +338,10 @@ impl Partition {
                 Fault::NoStart if end == start => 1,
                 _ => end.max(start),
             };
-            let holders =
-                (0..NODES).filter(|other| *other == leader || node.acknowledged[*other] >= end);
+            let holders = (0..self.nodes)
+                .filter(|other| *other == leader || node.acknowledged[*other] >= end);
             let holders = holders.fold(0, |set, node| set | bit(node));
-            if Self::sets().have_majority(holders) {
+            if self.sets().have_majority(holders) {
                 told.extend(entry.change);
             }
         }
@@ -358,7 +371,7 @@ impl Partition {
         copy.set_short();
         node.copy = copy;
         node.candidate = None;
-        node.leases = [false; NODES];
+        node.leases = [false; NODES_MAX];
         Some(())
     }
 
@@ -436,6 +449,7 @@ impl Partition {
                 let before = node.history.iter().filter(|entry| entry.at.term < term);
                 world.told.extend(before.filter_map(|entry| entry.change));
             }
+            Action::FollowerRead(step) => self.read(&mut world, step)?,
             Action::Follow(node, from) => self.follow(&mut world, node, from)?,
             Action::Fill(leader, node) => Self::fill(&mut world, leader, node)?,
             Action::Acknowledge(leader, from) => self.acknowledge(&mut world, leader, from)?,
@@ -450,7 +464,7 @@ impl Partition {
                 let node = &mut world.nodes[node];
                 node.copy = node.restored();
                 node.candidate = None;
-                node.leases = [false; NODES];
+                node.leases = [false; NODES_MAX];
             }
             Action::PowerLoss(node) => {
                 world.losses += 1;
@@ -461,9 +475,10 @@ impl Partition {
     }
 
     fn all(&self, world: &World, actions: &mut Vec<Action>) {
+        actions.extend(self.read_steps(world).into_iter().map(Action::FollowerRead));
         for message in &world.network {
             let to = match message {
-                Message::Prepare { from, .. } => (0..NODES).filter(|to| to != from).collect(),
+                Message::Prepare { from, .. } => (0..self.nodes).filter(|to| to != from).collect(),
                 Message::Promise { term, .. } => vec![usize::from(term.leader().0) - 1],
             };
             actions.extend(
@@ -487,7 +502,7 @@ impl Partition {
             {
                 actions.push(Action::LenderLetsGo(number));
             }
-            for other in (0..NODES).filter(|other| *other != number) {
+            for other in (0..self.nodes).filter(|other| *other != number) {
                 actions.push(Action::Follow(number, other));
                 if node.copy.leads() {
                     actions.push(Action::Fill(number, other));
@@ -518,7 +533,7 @@ impl Partition {
     fn answers_reads(&self, world: &World, number: usize) -> bool {
         let node = &world.nodes[number];
         let holders = |holds: &dyn Fn(usize) -> bool| {
-            let others = (0..NODES).filter(|other| *other == number || holds(*other));
+            let others = (0..self.nodes).filter(|other| *other == number || holds(*other));
             others.fold(0, |set, node| set | bit(node))
         };
         let start = node.start();
@@ -527,24 +542,25 @@ impl Partition {
             true => node.leases[other],
             false => world.nodes[other].copy.promised() == node.copy.promised(),
         });
-        let is_started = Self::sets().have_majority(started) || self.fault == Fault::NoStart;
-        node.copy.leads() && is_started && Self::sets().have_majority(leased)
+        let is_started = self.sets().have_majority(started) || self.fault == Fault::NoStart;
+        node.copy.leads() && is_started && self.sets().have_majority(leased)
     }
 
     /// A mistake that a client would notice: a node that may answer reads lacks a change that was told of.
     fn is_right(&self, world: &World) -> bool {
-        (0..NODES).all(|number| {
-            let has = |change: &u8| {
-                let mut history = world.nodes[number].history.iter();
-                history.any(|entry| entry.change == Some(*change))
-            };
-            !self.answers_reads(world, number) || world.told.iter().all(has)
-        })
+        !world.reads.was_stale
+            && (0..self.nodes).all(|number| {
+                let has = |change: &u8| {
+                    let mut history = world.nodes[number].history.iter();
+                    history.any(|entry| entry.change == Some(*change))
+                };
+                !self.answers_reads(world, number) || world.told.iter().all(has)
+            })
     }
 
-    fn first() -> World {
+    fn first(&self) -> World {
         World {
-            nodes: vec![Node::default(); NODES],
+            nodes: vec![Node::default(); self.nodes],
             ..World::default()
         }
     }

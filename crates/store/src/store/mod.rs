@@ -104,8 +104,7 @@ pub struct Store {
     due: Box<[AtomicU64]>,
     /// The node's actor plus one; 0 when it is not part of a cluster.
     actor: AtomicU32,
-    /// Number of partitions with databases that merge.
-    merging: AtomicUsize,
+    counts: Counts,
     /// For each partition, the highest term that its copy has promised, and in the highest bit whether this node leads.
     promised: Box<[AtomicU64]>,
     departed: Departed,
@@ -152,6 +151,14 @@ impl View for Store {
     }
 }
 
+#[derive(Default)]
+struct Counts {
+    /// Partitions with databases that merge.
+    merging: AtomicUsize,
+    /// Times that a copy has changed its state or the term of its position.
+    transitions: AtomicU64,
+}
+
 /// Bit beside a promised term that tells that this node leads.
 const LEADS: u64 = 1 << 63;
 
@@ -180,7 +187,7 @@ impl Account {
 pub struct PartitionGuard<'a> {
     halves: MutexGuard<'a, Halves>,
     half: Half,
-    merging: &'a AtomicUsize,
+    counts: &'a Counts,
     promised: &'a AtomicU64,
     databases: u32,
     allocated: &'a Account,
@@ -216,7 +223,7 @@ impl Store {
             allocated: Account::default(),
             due: layout.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
             actor: AtomicU32::new(0),
-            merging: AtomicUsize::new(0),
+            counts: Counts::default(),
             promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
             departed: Departed::new(layout.count()),
             logs_expiry,
@@ -294,7 +301,7 @@ impl Store {
         PartitionGuard {
             halves,
             half: Half::Ordered,
-            merging: &self.merging,
+            counts: &self.counts,
             promised: &self.promised[usize::from(id.0)],
             databases: self.databases,
             allocated: &self.allocated,
@@ -322,7 +329,7 @@ impl Store {
 
     /// Returns the number of partitions in which replicas merge any database.
     pub fn merging_partitions(&self) -> u64 {
-        self.merging.load(Ordering::Acquire) as u64
+        self.counts.merging.load(Ordering::Acquire) as u64
     }
 
     /// Returns the highest term that a partition's copy has promised, and whether this node leads it. Does not lock the
@@ -333,10 +340,16 @@ impl Store {
         (Term::from_bits(promised & !LEADS), promised & LEADS != 0)
     }
 
+    /// Returns a number that grows whenever a copy changes its state, or the term of its position.
+    #[inline]
+    pub fn transitions(&self) -> u64 {
+        self.counts.transitions.load(Ordering::Acquire)
+    }
+
     /// Whether replicas merge any database.
     #[inline]
     pub fn is_merging(&self) -> bool {
-        self.merging.load(Ordering::Acquire) > 0
+        self.counts.merging.load(Ordering::Acquire) > 0
     }
 
     /// Returns a time before which nothing in a partition expires, Unix milliseconds. Does not lock the partition.
@@ -424,7 +437,12 @@ impl PartitionGuard<'_> {
     /// Changes the replica's copy as such: see [`Partition::change_copy`].
     pub fn change_copy<R>(&mut self, change: impl FnOnce(&mut PartitionCopy) -> R) -> R {
         let ordered = self.halves.get_mut(Half::Ordered);
+        let phase = |it: &Partition| it.copy().map(|copy| (copy.state(), copy.position().term));
+        let before = phase(ordered);
         let result = ordered.change_copy(change);
+        if phase(ordered) != before {
+            self.counts.transitions.fetch_add(1, Ordering::AcqRel);
+        }
         if let Some(copy) = ordered.copy() {
             let leads = if copy.leads() { LEADS } else { 0 };
             self.promised
@@ -489,6 +507,7 @@ impl PartitionGuard<'_> {
     pub fn empty(&mut self) {
         self.half = Half::Ordered;
         self.halves.empty();
+        self.counts.transitions.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Drops what is left of databases that replicas merge no more: records from before are replayed after a restart.
@@ -531,7 +550,7 @@ impl PartitionGuard<'_> {
     /// Has replicas merge exactly these databases from now on. Shows the other half.
     pub fn change_over(&mut self, merged: Databases, carry: Carry) {
         self.half = Half::Ordered;
-        self.halves.change_over(merged, carry, self.merging);
+        self.halves.change_over(merged, carry, &self.counts.merging);
     }
 }
 

@@ -15,6 +15,7 @@ use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespV
 
 use super::value::kind_name;
 use crate::executor::call::at_once;
+use crate::executor::commit::walked::Walked;
 use crate::executor::forward::scatter;
 use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::reply::error;
@@ -84,11 +85,9 @@ fn keys(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = control.session.origin.resp;
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(names(walk.over(transaction), filter, resp, limit)),
-        None => leased(
-            control,
-            asked(control),
-            names(walk.over(control.node.clone()), filter, resp, limit),
-        ),
+        None => leased(control, asked(control), |data| {
+            names(walk.over(data), filter, resp, limit)
+        }),
     })
 }
 
@@ -171,11 +170,9 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     }
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(slice.of(walk.over(transaction))),
-        None => leased(
-            control,
-            walk.partition().into_iter().collect(),
-            slice.of(walk.over(control.node.clone())),
-        ),
+        None => leased(control, walk.partition().into_iter().collect(), |data| {
+            slice.of(walk.over(data))
+        }),
     })
 }
 
@@ -282,24 +279,21 @@ fn randomkey(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     );
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(choice.of(transaction, walk.over(transaction))),
-        None => {
-            let node = control.node.clone();
-            leased(
-                control,
-                asked(control),
-                choice.of(node.clone(), walk.over(node)),
-            )
-        }
+        None => leased(control, asked(control), |data| {
+            choice.of(data.clone(), walk.over(data))
+        }),
     })
 }
 
 /// Has a reply made from this node's data once it is sure that no other node has taken its partitions over (R8). It can't
 /// do without those that are `needed`.
-fn leased(
+fn leased<F: Future<Output = Vec<u8>> + Send + 'static>(
     control: &Control<'_, '_>,
     needed: Vec<PartitionId>,
-    reply: impl Future<Output = Vec<u8>> + Send + 'static,
+    reply: impl FnOnce(Arc<Walked>) -> F,
 ) -> Deferred {
+    let data = Walked::new(control.node, &control.session.origin);
+    let reply = reply(data.clone());
     let Some(whole) = WholePartitions::new(control.node, &control.session.origin) else {
         return Box::pin(reply);
     };
@@ -307,7 +301,7 @@ fn leased(
     Box::pin(async move {
         // In this order: a partition that this node has just lost takes no lease.
         match whole.confirm_leases(asked).await && whole.is_still_here(&needed) {
-            true => reply.await,
+            true => data.confirm(reply.await).await,
             false => error(resp, &MOVING.to_line()),
         }
     })
@@ -420,11 +414,9 @@ fn dbsize(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (database, partitions) = (control.session.origin.database, asked(control));
     Ok(match control.transaction.as_deref() {
         Some(transaction) => at_once(size(transaction, database, partitions, resp)),
-        None => leased(
-            control,
-            asked(control),
-            size(control.node.clone(), database, partitions, resp),
-        ),
+        None => leased(control, asked(control), |data| {
+            size(data, database, partitions, resp)
+        }),
     })
 }
 

@@ -106,6 +106,26 @@ impl Engine {
         }
     }
 
+    /// Counts reads at other replicas as uses of these keys. Blocks only with the disk tier.
+    pub fn note_uses(&self, keys: &[(DatabaseId, &[u8])], now_ms: u64) {
+        if self.tiering.is_on() && !self.tiering.spills_always() && !self.tiering.must_wait() {
+            return self.warm(keys, now_ms);
+        }
+        let (store, clock) = (&self.store, self.access_at(now_ms));
+        let partition = |(_, key): &(DatabaseId, &[u8])| store.partition_of(key);
+        for keys in keys.chunk_by(|one, next| partition(one) == partition(next)) {
+            for keys in keys.chunks(crate::store::PREFETCH_KEYS) {
+                let Some(mut guard) = store.lock_briefly(partition(&keys[0])) else {
+                    break;
+                };
+                keys.iter().for_each(|it| guard.prefetch(it.0, it.1));
+                for &(database, key) in keys {
+                    guard.get(database, key, 0, Some(&clock));
+                }
+            }
+        }
+    }
+
     /// Spills the inner shelves of a long list or stream that is being built outside the store. Blocks.
     pub(in crate::engine) fn spill_scratch(
         &self,

@@ -29,6 +29,12 @@ impl Transaction<'_> {
         self.guards[self.guard(key)].find(database, key, self.moment.now_ms)
     }
 
+    /// Returns whether a key, or one of its fields, expires by a time although no logged change has said so.
+    #[inline]
+    pub fn is_due(&self, database: DatabaseId, key: &[u8], by_ms: u64) -> bool {
+        self.guards[self.guard(key)].is_due(database, key, by_ms)
+    }
+
     /// Returns whether a key exists that is about to be replaced. Does not count as a lookup. Removes the key if it has
     /// expired.
     pub fn is_there(&mut self, database: DatabaseId, key: &[u8]) -> bool {

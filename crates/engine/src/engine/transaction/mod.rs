@@ -337,6 +337,7 @@ fn adapt(
     for guard in guards.iter_mut().filter(|guard| !guard.is_replicated()) {
         moment.now_ms = moment.now_ms.max(engine.time_in(guard, now_ms));
     }
+    engine.note_time(moment.now_ms);
     (actor, moment)
 }
 

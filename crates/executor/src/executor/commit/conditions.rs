@@ -106,6 +106,9 @@ fn await_replicas(
             .filter(|term| record.is_none() && !is_leased(*term));
         return;
     }
+    if levels.follower.is_some() {
+        return await_own_log(node, outstanding, synced);
+    }
     let barrier = &mut outstanding.barrier;
     let offset = || record.unwrap_or_else(|| node.engine.log().appended());
     for quorum in &levels.write {
@@ -113,6 +116,15 @@ fn await_replicas(
     }
     if synced && levels.write.is_empty() {
         barrier.add_local(offset(), true);
+    }
+}
+
+/// Makes the reply of a follower wait for its own log, by which it counts toward the majority (F2).
+#[inline]
+pub(crate) fn await_own_log(node: &Node, outstanding: &mut Outstanding, synced: bool) {
+    let (log, end) = (node.engine.log(), node.engine.log().appended());
+    if synced || !log.acknowledged_when(end) {
+        outstanding.barrier.add_local(end, synced);
     }
 }
 

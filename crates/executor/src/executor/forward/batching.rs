@@ -13,8 +13,9 @@ use crate::config::Redirect;
 use crate::executor::admission::permissions;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
+use crate::executor::routing::follower::{FollowerReads, accepts_stale};
 use crate::executor::routing::subject_of;
-use crate::executor::session::{Origin, Session};
+use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags, Handler, Locks};
 use crate::node::Node;
 use crate::node::forward_batch::{Batched, ForwardBatch};
@@ -117,14 +118,16 @@ fn push(
 }
 
 /// Returns whether another node is likely to execute all data commands of a client, so that a prefetch here is wasted.
-pub fn forwards_all(node: &Node, origin: &Origin, batch: &Batch) -> bool {
+pub fn forwards_all(node: &Node, session: &Session, batch: &Batch) -> bool {
+    let origin = &session.origin;
     let (Some((routes, _)), Some(replication)) = (&batch.routes, node.replication()) else {
         return false;
     };
     !replication.ordered.leaders.is_ready(PartitionId(0))
         && is_sequential(routes, origin.database)
         && origin.consistency == Default::default()
-        && !routes.answers_all_reads(origin.database, None)
+        && !matches!(session.follower_reads, FollowerReads::Asked(_))
+        && !accepts_stale(routes, session)
 }
 
 /// Fast path for a read of one key behind another read in an open sequential batch: it takes the same way, without routing.

@@ -67,13 +67,27 @@ impl WholePartitions {
             let leads = || matches!(replication.leader(partition), Leader::Own(_));
             // Only the leader writes, whatever is good enough for reads.
             let takes_any = self.takes_any && self.pass.is_none();
-            return takes_any && route.is_local(&self.policy) || leads();
+            return leads() || takes_any && self.shows_committed(replication, partition);
         }
         route.is_local(&self.policy)
             && (self.takes_any
                 || self.is_sent
                 || !self.is_behind(partition)
                 || self.other(route).is_none())
+    }
+
+    /// Returns whether a walk over this node's copy meets only committed changes (F2).
+    fn shows_committed(&self, replication: &Replication, partition: PartitionId) -> bool {
+        let route = self.routes.route(partition);
+        // Among more replicas, the leader's next change is not committed when it is applied here.
+        let stays_so = || {
+            route.all_holders().count_ones() <= 3
+                || matches!(replication.leader(partition), Leader::Nobody)
+        };
+        replication.review_group();
+        route.is_local(&self.policy)
+            && stays_so()
+            && replication.is_known_committed(partition, &replication.engine.copy_of(partition))
     }
 
     /// Confirms the lease of each of these partitions that this node leads. Returns whether all held at the call.

@@ -15,6 +15,7 @@ use super::batch::Batch;
 use super::blocking::{self, Patience, Wait};
 use super::commit::conditions::{await_record, seen_by};
 use super::offload::narrowing::{self, Named};
+use super::routing::follower;
 use super::routing::router::{Levels, NO_KEY, may_execute, may_lock_any, not_led};
 use super::session::{Origin, Session, track_read};
 use super::spec::{CommandSpec, Flags, Handler, Locks, ScriptHandler};
@@ -255,7 +256,11 @@ fn run_locked(
     };
     let database = session.origin.database;
     let start = out.len();
-    let moment = moment_of(session, batch);
+    let mut moment = moment_of(session, batch);
+    let freshness = levels.and_then(|it| it.follower);
+    if let Some(freshness) = freshness {
+        moment.now_ms = follower::time_of(freshness, batch);
+    }
     let named = || Named {
         keys: (!spec.locks.covers_everything(request) && !spec.flags.contains(Flags::TWO_PHASE))
             .then(|| spec.keys.of(request).collect()),
@@ -277,6 +282,18 @@ fn run_locked(
     ) && !may_execute_as_leader(&mut transaction, data)
     {
         return Err(not_led(&session.origin));
+    }
+    if let Some(freshness) = freshness
+        && let Some(replication) = node.replication()
+    {
+        let (read, keys) = (
+            (freshness, batch.read_index.as_ref()),
+            spec.keys.of(request),
+        );
+        if !follower::may_read(replication, read, &transaction, keys) {
+            return Err(CommandError::NotLed);
+        }
+        batch.tally.follower_reads += 1;
     }
     if let Some(once) = &once
         && let Some(reply) = once.reply(&transaction)?

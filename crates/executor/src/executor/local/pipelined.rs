@@ -3,7 +3,7 @@
 //! Neighbours in one partition share its lock and one log record, such as many pushes to a queue. A series ends before the
 //! first request that needs anything else, and leaves that one to [`attempt`](crate::executor::attempt).
 //!
-//! A single node and a leader run the same loop. They differ in their [`Role`].
+//! A single node, a leader and a follower run the same loop. They differ in their [`Role`].
 
 mod role;
 
@@ -26,7 +26,7 @@ use crate::executor::statistics::finish;
 use crate::executor::table::Command;
 use crate::executor::{Call, CommandResult};
 use crate::node::Node;
-use role::{Leader, Role, Standalone};
+use role::{Follower, Leader, Role, Standalone};
 
 /// Size of the longest request in a series. It is far from that of a long command.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
@@ -88,6 +88,12 @@ pub fn execute_series<'r>(
     };
     // Only other nodes and native clients send request ids.
     debug_assert!(session.request.operation.is_none());
+    let mut requests = requests.peekable();
+    let first = requests.peek().and_then(|(_, it)| it.partition);
+    if first.is_some_and(|it| !replication.ordered.leaders.is_ready(it)) {
+        let role = Follower::new(node, replication, session, batch);
+        return role.map_or(0, |it| execute_as(it, node, session, requests, out, batch));
+    }
     let executed = execute_as(
         Leader::new(replication),
         node,
@@ -198,14 +204,15 @@ impl<R: Role> Series<'_, R> {
         payload: &mut Vec<u8>,
     ) -> Option<Keyed<'r>> {
         let (node, partition) = (self.node, current.partition);
-        let (scope, moment) = (
+        let (scope, mut moment) = (
             Scope::Partition(partition),
             moment_of(self.session, self.batch),
         );
+        moment.now_ms = self.role.time(self.batch);
         let synced = node.is_synced(&self.batch.config, moment.database);
         let (last, record) = {
             let mut transaction = node.engine.begin_inline(scope, moment, payload);
-            if !self.role.may_execute(&transaction, self.batch) {
+            if !self.role.may_execute(&transaction, self.batch, &current) {
                 return None;
             }
             let last = loop {
@@ -285,13 +292,14 @@ impl<R: Role> Series<'_, R> {
             Ok(written) => written.enforce(node, origin),
             Err(error) => {
                 self.out.truncate(start);
-                if error.restarts() {
+                if error.restarts() || R::IS_FOLLOWER {
                     debug_assert_eq!(transaction.changed_bytes(), changed_before);
                     return None;
                 }
                 write_failure(node, command, origin.resp, &error, self.out);
             }
         }
+        self.batch.tally.follower_reads += u64::from(R::IS_FOLLOWER);
         self.batch.tally.changes += u64::from(transaction.changed_bytes() > changed_before);
         Some(self.out.len() - start)
     }

@@ -2,9 +2,10 @@
 
 use coterie_protocol::{OwnedRequest, PartitionId};
 
+use super::follower::{Freshness, accepts_stale, is_plain_read};
 use super::router::{Levels, NO_KEY, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way, uses_any_key};
 use crate::executor::session::Origin;
-use crate::executor::{CommandError, table};
+use crate::executor::{CommandError, CommandSpec, table};
 use crate::node::Node;
 use crate::order::NodeSet;
 use crate::replication::Replication;
@@ -13,6 +14,28 @@ use crate::replication::routes::{self, Route, WriteQuorums};
 use crate::topology;
 
 impl Router<'_> {
+    /// Routes a read of a client that accepts stale data to this replica. A leader answers it like any other, since it may
+    /// have changes that are not committed (F2).
+    pub(super) fn route_stale(&self, spec: &CommandSpec, partition: PartitionId) -> Option<Way> {
+        let (replication, routes) = (self.replication, self.routes);
+        let policy = routes.policy(self.session.origin.database);
+        if !accepts_stale(routes, self.session)
+            || !routes.route(partition).is_local(&policy)
+            || replication.ordered.leaders.is_ready(partition)
+        {
+            return None;
+        }
+        replication.review_group();
+        let levels = Levels {
+            follower: Some(Freshness::Committed),
+            ..Levels::default()
+        };
+        // A plain read is checked under its locks, and routed again if that fails.
+        let copy = || replication.engine.copy_of(partition);
+        (is_plain_read(spec) || replication.is_known_committed(partition, &copy()))
+            .then_some(Way::Here(partition, levels))
+    }
+
     /// Routes a command on an ordered partition.
     ///
     /// # Errors
@@ -25,13 +48,6 @@ impl Router<'_> {
         let route = self.routes.route(partition);
         let policy = self.routes.policy(self.session.origin.database);
         let consistency = &self.session.origin.consistency;
-        let one = Some(topology::Quorum::Count(1));
-        let takes_any = consistency.read == one
-            || consistency.read.is_none()
-                && (consistency.local_reads || policy.read_quorum == topology::Quorum::Count(1));
-        if reads && takes_any && route.is_local(&policy) {
-            return Ok(Way::Here(partition, Levels::default()));
-        }
         let sees_all = consistency.read.unwrap_or(policy.read_quorum) == topology::Quorum::All;
         if reads && sees_all && !self.are_connected(route.sets().all()) {
             return Err(NO_REPLICAS_TO_READ);

@@ -1,5 +1,6 @@
 //! Decides how a request is executed in a cluster: on this node, on others, or after a delay.
 
+pub mod follower;
 pub(crate) mod leader;
 mod messages;
 pub mod router;
@@ -55,7 +56,7 @@ pub(crate) fn route(
     session: &mut Session,
     spec: &CommandSpec,
     request: Request<'_>,
-    batch: &Batch,
+    batch: &mut Batch,
 ) -> Result<Routed, CommandError> {
     let (Some((routes, guard)), Some(replication)) = (&batch.routes, node.replication()) else {
         session.request.routed();
@@ -76,7 +77,20 @@ pub(crate) fn route(
         };
         return Ok(Routed::Here(Some((partition, levels))));
     }
+    if let Some(routed) = follower::route((node, replication), session, (spec, request), batch) {
+        return Ok(routed);
+    }
+    let (routes, guard) = batch
+        .routes
+        .as_ref()
+        .expect("a batch in a cluster has routes");
     let routed = route_in_cluster(node, session, spec, request, (replication, routes, guard));
+    // Commands without keys and reads on this node take effect nowhere else.
+    let stays = matches!(spec.handler, Handler::Control(_))
+        || follower::is_plain_read(spec) && matches!(routed, Ok(Routed::Here(_)));
+    if !stays {
+        session.follower_reads.interrupt();
+    }
     if !matches!(routed, Ok(Routed::Later(_))) {
         session.request.routed();
     }
@@ -212,14 +226,14 @@ pub(super) fn as_leader(
     let (store, origin) = (replication.engine.store(), &session.origin);
     let (consistency, policy) = (&origin.consistency, || routes.policy(origin.database));
     let writes = spec.flags.contains(Flags::WRITE);
-    let level = if writes {
-        consistency.write.unwrap_or_else(|| policy().write_quorum)
-    } else if spec.flags.contains(Flags::READONLY) && !consistency.local_reads {
-        consistency.read.unwrap_or_else(|| policy().read_quorum)
+    let is_usual_level = if writes {
+        consistency.write.unwrap_or_else(|| policy().write_quorum) == topology::Quorum::Majority
+    } else if spec.flags.contains(Flags::READONLY) {
+        consistency.read.unwrap_or_else(|| policy().read_quorum) != topology::Quorum::All
     } else {
         return None;
     };
-    let is_usual = level == topology::Quorum::Majority
+    let is_usual = is_usual_level
         && !spec.flags.contains(Flags::BEFORE_WRITE)
         && matches!(spec.handler, Handler::Data(_))
         && !spec.locks.is_all()

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coterie_protocol::{PartitionId, Request, Slot};
 
+use super::follower::Freshness;
 use crate::config::Redirect;
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
@@ -51,6 +52,8 @@ pub struct Levels {
     pub read: Option<Quorum>,
     /// Term in which this node leads the partition, if the partition is an ordered one.
     pub term: Option<Term>,
+    /// What it has to see, if it reads an ordered partition that this node does not lead.
+    pub follower: Option<Freshness>,
 }
 
 /// Returns whether a request may be executed in a transaction that has begun: the partition may have got another leader since
@@ -138,7 +141,8 @@ impl Router<'_> {
             && !matches!(spec.handler, Handler::Script(_) | Handler::Unit(_))
             && !spec.flags.contains(Flags::BEFORE_WRITE);
         let way = if self.half(partition) == Half::Ordered || spec.flags.is_for_leader() {
-            self.route_led(partition, reads)
+            let stale = reads.then(|| self.route_stale(spec, partition)).flatten();
+            stale.map_or_else(|| self.route_led(partition, reads), Ok)
         } else if is_spread {
             // The database is about to become linearizable.
             Err(CommandError::NotLed)

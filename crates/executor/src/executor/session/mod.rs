@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use coterie_protocol::{DatabaseId, PartitionId, Request, RespVersion};
 
 use super::offload::Haste;
+use super::routing::follower::FollowerReads;
 use super::spec::{CommandSpec, Flags};
 use crate::acl::Account;
 use crate::node::clients::Client;
@@ -49,6 +50,8 @@ pub struct Session {
     pub request: RequestState,
     /// Conditions that the replies so far wait for.
     pub outstanding: Outstanding,
+    /// How a follower treats the reads that have arrived. Its front end renews this when more arrive.
+    pub follower_reads: FollowerReads,
     /// Whether it may use commands that need authentication.
     pub authenticated: bool,
     /// Whether replies are sent.
@@ -90,6 +93,8 @@ pub struct RequestState {
     pub waits: u8,
     /// Number of times that this node did not lead any more when it was to be executed.
     pub refusals: u16,
+    /// Whether it accepts stale data, but this replica may have uncommitted changes.
+    pub needs_latest: bool,
     /// Whether it has waited for a long command.
     pub has_given_way: bool,
     /// Number of times that it has waited for a large record of another client.
@@ -140,6 +145,7 @@ impl Session {
             origin,
             request: RequestState::default(),
             outstanding: Outstanding::default(),
+            follower_reads: FollowerReads::default(),
             authenticated: true,
             reply_mode: ReplyMode::On,
             last_command: "NULL",
@@ -226,6 +232,7 @@ impl Session {
     #[inline]
     pub fn end_command(&mut self) -> bool {
         self.request.refusals = 0;
+        self.request.needs_latest = false;
         self.request.has_given_way = false;
         self.request.log_waits = 0;
         self.outstanding.loads.request = Default::default();
@@ -340,6 +347,7 @@ impl Session {
             handshake: _,
             // Used only while a request is executed.
             request: _,
+            follower_reads: _,
             payload: _,
             haste: _,
         } = self;

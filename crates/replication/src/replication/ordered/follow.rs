@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_protocol::{Actor, Epoch, NodeId, PartitionId, Version};
 
+use super::ReadIndex;
 use super::parts::{self, Added, Parts};
 use super::wire::{self, Batch, Item, News};
 use crate::aside::aside;
@@ -74,8 +75,11 @@ impl Intake for Follower {
     }
 
     /// Also tells how the copies stand.
-    fn begin(&mut self, _: NodeId, followed: LogOffset) -> Vec<u8> {
-        let engine = &self.source.replication.engine;
+    fn begin(&mut self, from: NodeId, followed: LogOffset) -> Vec<u8> {
+        let (replication, engine) = (&self.source.replication, &self.source.replication.engine);
+        if let Some(leader) = replication.peers.find(from) {
+            replication.give_up_read_index(&leader);
+        }
         let mut news = Vec::new();
         for partition in engine.store().ids() {
             let copy = engine.copy_of(partition);
@@ -142,6 +146,11 @@ impl Follower {
         if !replication.has_reached(batch.epoch) {
             self.source.acknowledge().await;
             replication.reached(batch.epoch).await;
+        }
+        if let Some(index) = batch.take_read_index() {
+            let leader = replication.peers.find(from.node()).ok_or(Malformed)?;
+            replication.take_read_index(&leader, ReadIndex::decode(index)?);
+            return Ok(());
         }
         let (actor, end, about, epoch) = (batch.actor, batch.end, batch.about, batch.epoch);
         if about.gap {

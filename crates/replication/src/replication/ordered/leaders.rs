@@ -357,11 +357,14 @@ impl Leaders {
         let place = self.place(partition);
         let is_current =
             place.term.load(Ordering::Acquire) == term.to_bits() && self.is_ready(partition);
-        is_current || {
-            let settled = place.settled.lock();
-            let mut settled = settled.iter();
-            settled.any(|(until_term, until)| *until_term == term && end <= *until)
-        }
+        is_current || self.was_settled(partition, term, end)
+    }
+
+    /// Returns whether a change was committed when this node handed its term over.
+    pub(super) fn was_settled(&self, partition: PartitionId, term: Term, end: LogOffset) -> bool {
+        let settled = self.place(partition).settled.lock();
+        let mut settled = settled.iter();
+        settled.any(|(until_term, until)| *until_term == term && end <= *until)
     }
 
     /// Waits until there is news of a partition's leader, but not for longer than a limit.

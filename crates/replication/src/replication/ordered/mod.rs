@@ -24,10 +24,13 @@
 //! | `resync` | brings copies that differ in sync from the log |
 //! | `flow_control` | bounds the lag of the slower follower |
 //! | `follow` | takes in the logs of others |
+//! | `read_index` | lets followers answer linearizable reads |
+//! | `committed` | whether a copy has only committed changes |
 //! | `wire` | bodies of frames |
 
 mod apart;
 mod batches;
+mod committed;
 mod elections;
 mod flow_control;
 mod follow;
@@ -43,6 +46,7 @@ mod modes;
 mod moves;
 mod parts;
 mod prepare;
+pub(super) mod read_index;
 mod resync;
 mod send;
 mod starts;
@@ -64,15 +68,16 @@ pub use leaders::{Leader, Leaders};
 pub use lease_limit::run as store_lease_limit;
 pub use leases::{Lease, renew as renew_leases};
 pub use modes::run as run_modes;
+pub use read_index::{Asked, ReadIndex, ReadRequests, Ticket};
 pub use resync::index_log;
 pub use send::run as send_log;
 
 use super::Replication;
 use super::barrier::{Barrier, Condition, Quorum};
 use super::intake::Intakes;
-use super::peers::Peer;
+use super::peers::{OWN, Peer};
 pub use crate::clock::now_ns;
-use crate::order::Term;
+use crate::order::{Term, commit_offset};
 use crate::topology::Topology;
 use crate::transport::{CallId, Inbound};
 use crate::wal::LogOffset;
@@ -94,6 +99,9 @@ pub struct Ordered {
     /// Shared by each stream while it applies the first batch of a replay, which may be all of it. A vote for the group would
     /// stop that halfway (G6).
     replays: Arc<()>,
+    /// Number of requests for a read index, to all leaders.
+    read_requests: AtomicU64,
+    completeness: committed::Completeness,
 }
 
 impl Ordered {
@@ -107,6 +115,8 @@ impl Ordered {
             followers: Intakes::default(),
             resyncs: resync::Counters::default(),
             replays: Arc::default(),
+            read_requests: AtomicU64::new(0),
+            completeness: committed::Completeness::default(),
         }
     }
 }
@@ -302,8 +312,12 @@ impl Replication {
     /// Has this node lead no partition any more whose leader another node is, or that it can't lead.
     pub(super) fn give_up(&self, partition: PartitionId, promised: Term) {
         let (group, leaders) = (self.group_of(partition), &self.ordered.leaders);
+        let (routes, acknowledged) = (self.routes(), self.acknowledged_in_sync());
         // Replies on other threads must not take the term for current once the copy has stepped down.
         for &partition in group.iter().filter(|id| leaders.is_ready(**id)) {
+            // Clients that accept stale reads are still shown that much (F2).
+            let sets = routes.route(partition).sets();
+            leaders.committed(partition, commit_offset(&sets, OWN, &acknowledged));
             leaders.lost(partition);
         }
         for partition in group {

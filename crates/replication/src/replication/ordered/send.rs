@@ -9,7 +9,7 @@ mod filling;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use coterie_protocol::internal::{PARTS_VERSION, TIME_VERSION};
 use coterie_protocol::{Actor, PartitionId};
@@ -77,6 +77,8 @@ async fn open(
         return Err(Ended::Link);
     };
     let connection = link.connects();
+    // The peer gives up its requests when a stream begins, and after a restart it numbers them anew.
+    peer.ordered.read_request.store(0, Relaxed);
     let answer = link.call(Service::Changes, &actor.0.to_le_bytes()).await?;
     let (mut followed, news) = wire::read_acknowledgement(&answer)?;
     let log = replication.engine.log();
@@ -117,6 +119,8 @@ async fn open(
         filling: None,
         piece: None,
         paused_until: None,
+        read_request: 0,
+        read_index_at: None,
     };
     let batches = Batches {
         replication: replication.clone(),
@@ -152,6 +156,10 @@ struct Sending<'a> {
     piece: Option<Piece>,
     /// When the next batch is due if the peer is spare; `None` after a large one.
     paused_until: Option<Instant>,
+    /// The number of the last request for a read index that was taken up.
+    read_request: u64,
+    /// Until it is answered: how far the log has to be sent first.
+    read_index_at: Option<LogOffset>,
 }
 
 impl Sending<'_> {
@@ -171,6 +179,10 @@ impl Sending<'_> {
             }
             if !self.is_current() {
                 return Err(Ended::Link);
+            }
+            if self.is_read_index_due(reader.position()) {
+                self.send_read_index(reader.position()).await?;
+                continue;
             }
             self.resync.poll(self.replication, self.peer, &self.link)?;
             self.read_piece().await;
@@ -216,6 +228,28 @@ impl Sending<'_> {
         }
     }
 
+    /// Takes up the latest request for a read index. Returns whether the peer was sent all that its answer has to follow (F1).
+    fn is_read_index_due(&mut self, sent: LogOffset) -> bool {
+        let latest = self.peer.ordered.read_request.load(Acquire);
+        if self.read_index_at.is_none() && latest > self.read_request {
+            self.read_request = latest;
+            // No client has seen more, since no other replica can have it.
+            self.read_index_at = Some(sendable(self.replication.engine.log()));
+        }
+        // Before it is caught up, the peer may not know that it has missed changes.
+        self.sent_before.is_none() && self.read_index_at.is_some_and(|at| at <= sent)
+    }
+
+    async fn send_read_index(&mut self, sent: LogOffset) -> Result<(), Ended> {
+        let (mut index, mut body) = (Vec::new(), Vec::new());
+        (self.replication).put_read_index((self.peer, self.read_request), sent, &mut index);
+        // Read afterwards, so that the peer has at least the topology of the answer.
+        wire::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
+        body.append(&mut index);
+        self.read_index_at = None;
+        outflow::send(&self.link, Service::Changes, &body).await
+    }
+
     /// Returns until when changes are collected for a peer that no reply waits for, or that is too far ahead of another.
     fn pause(&mut self) -> Option<Instant> {
         let Replication {
@@ -227,6 +261,7 @@ impl Sending<'_> {
         // Small batches would use up the window early in a long round trip, and the stream would stall for the rest.
         let is_crowded = self.in_flight.len() >= WINDOW_BATCHES / 2 && transport.is_stretched();
         let collects = self.piece.is_none()
+            && self.read_index_at.is_none()
             && self.resync.active().is_empty()
             && (is_crowded || waiters.thrift.is_spare(self.peer));
         (self.paused_until)

@@ -69,7 +69,7 @@ impl<S: Stream> Connection<S> {
         while executed < BATCH_REQUESTS {
             let limits = self.limits(batch);
             let data = (self.node.engine.store(), self.session.origin.database);
-            let are_forwarded = || batching::forwards_all(&self.node, &self.session.origin, batch);
+            let are_forwarded = || batching::forwards_all(&self.node, &self.session, batch);
             let count =
                 match window.fill(&mut self.scanner, &self.input, &limits, data, are_forwarded) {
                     Ok(0) => return Progress::NeedInput,

@@ -44,6 +44,7 @@ impl<S: Stream> Connection<S> {
 
     pub(super) fn count_read(&mut self, bytes: usize) {
         self.last_read_bytes = bytes;
+        self.session.follower_reads.renew();
         self.session.origin.client.set_silent(false);
         note_read(self.session.origin.client.id);
         // The limit of a subscriber does not bound its replies at once.

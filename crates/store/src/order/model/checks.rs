@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
+use super::reads::Step;
 use super::{Action, Fault, Message, Partition, World};
 
 /// Visits every state within the bounds, in order of the number of steps. Returns how many there are, and one in which
@@ -41,12 +42,22 @@ const BOUNDS: Partition = Partition {
     takeovers: 2,
     restarts: 0,
     losses: 0,
+    follower_reads: 0,
+    nodes: 3,
 };
 
 /// Runs at random for some steps. Returns the steps if something goes wrong.
 fn run_at_random(model: &Partition, seed: u64, steps: usize) -> Result<World, Vec<Action>> {
+    run_from(model, model.first(), seed, steps)
+}
+
+fn run_from(
+    model: &Partition,
+    mut world: World,
+    seed: u64,
+    steps: usize,
+) -> Result<World, Vec<Action>> {
     let mut random = StdRng::seed_from_u64(seed);
-    let mut world = Partition::first();
     let mut taken = Vec::new();
     let mut actions = Vec::new();
     for _ in 0..steps {
@@ -60,6 +71,12 @@ fn run_at_random(model: &Partition, seed: u64, steps: usize) -> Result<World, Ve
                     Action::Campaign(_) | Action::Restart(_) | Action::PowerLoss(_)
                 )
         });
+        // A read takes three steps, and would mostly be overtaken by the next election.
+        let reads =
+            |it: &Action| matches!(it, Action::FollowerRead(step) if *step != Step::Forward);
+        if actions.iter().any(reads) && random.random_range(0..3) == 0 {
+            actions.retain(reads);
+        }
         let Some(action) = actions.choose(&mut random) else {
             continue;
         };
@@ -87,6 +104,7 @@ fn deep(fault: Fault) -> Partition {
         takeovers: 12,
         restarts: 6,
         losses: 4,
+        ..BOUNDS
     }
 }
 
@@ -117,10 +135,11 @@ impl Scene {
             takeovers: 0,
             restarts: 0,
             losses: u8::from(matches!(fault, Fault::ForgetPromise | Fault::CountShort)),
+            ..BOUNDS
         };
         Scene {
+            world: model.first(),
             model,
-            world: Partition::first(),
         }
     }
 
@@ -131,15 +150,26 @@ impl Scene {
     }
 
     /// Has a node lead, with the promise of another.
-    fn elect(mut self, node: usize, by: usize) -> Self {
+    fn elect(self, node: usize, by: usize) -> Self {
+        self.elect_by(node, &[by])
+    }
+
+    fn elect_by(mut self, node: usize, voters: &[usize]) -> Self {
         self = self.step(Action::Campaign(node));
         let term = self.world.nodes[node].copy.promised();
-        self = self.step(Action::Deliver(by, Message::Prepare { term, from: node }));
-        let mut network = self.world.network.iter();
-        let promise = network
-            .find(|message| matches!(message, Message::Promise { term: of, .. } if *of == term));
-        let promise = promise.expect("a promise").clone();
-        self.step(Action::Deliver(node, promise))
+        for &by in voters {
+            self = self.step(Action::Deliver(by, Message::Prepare { term, from: node }));
+            let is_its = |it: &&Message| matches!(it, Message::Promise { term: of, from, .. } if (*of, *from) == (term, by));
+            let promise = self
+                .world
+                .network
+                .iter()
+                .find(is_its)
+                .expect("a promise")
+                .clone();
+            self = self.step(Action::Deliver(node, promise));
+        }
+        self
     }
 
     /// Has a node follow another to the end of its log, which the other hears of.
@@ -213,8 +243,89 @@ fn every_broken_rule_is_noticed() {
 
 #[test]
 fn nothing_goes_wrong_within_bounds() {
-    let (states, wrong) = search(&BOUNDS, Partition::first());
+    let (states, wrong) = search(&BOUNDS, BOUNDS.first());
     println!("{states} states");
     assert!(states > 10_000, "too little happens: {states} states");
     assert!(wrong.is_none(), "{wrong:#?}");
+}
+
+#[test]
+fn reads_at_followers_are_right_in_long_runs() {
+    for nodes in [3, 5] {
+        let model = Partition {
+            follower_reads: 100,
+            nodes,
+            takeovers: 3,
+            restarts: 2,
+            losses: 1,
+            ..deep(Fault::None)
+        };
+        // Among five nodes, chance rarely gets as far as a leader that the others follow.
+        let scene = Scene {
+            world: model.first(),
+            model,
+        };
+        let scene = (1..nodes).fold(scene.elect_by(0, &[1, 2][..nodes / 2]), |it, node| {
+            it.follow(node, 0)
+        });
+        let answered =
+            (0..1000).map(
+                |seed| match run_from(&scene.model, scene.world.clone(), seed, 300) {
+                    Ok(world) => usize::from(world.reads.answered),
+                    Err(steps) => panic!("seed {seed}:\n{}", lines(&steps)),
+                },
+            );
+        let answered: usize = answered.sum();
+        assert!(answered > 100, "too little happens: {answered}");
+    }
+}
+
+/// In every order of events, a read at one of three replicas goes wrong only if a rule is broken.
+#[test]
+fn broken_rules_of_follower_reads_are_noticed() {
+    type Play = fn(Scene) -> Scene;
+    let settled: Play = |scene| scene.elect(0, 1).follow(1, 0).follow(2, 0);
+    // The first node has not heard that the third one leads.
+    let deposed: Play = |scene| scene.elect(0, 1).follow(1, 0).follow(2, 0).elect(2, 1);
+    for (fault, play) in [
+        (Fault::ReadsBeforeIndex, settled),
+        (Fault::ReadsAfterVote, deposed),
+    ] {
+        let can_fail = |fault| {
+            let mut scene = play(Scene::new(fault));
+            scene.model.follower_reads = 1;
+            scene.can_fail(1, 1)
+        };
+        assert!(can_fail(fault), "{fault:?} is not noticed");
+        assert!(!can_fail(Fault::None));
+    }
+}
+
+/// Among five, a follower and its leader are no majority. Here, the other three have elected the third node.
+#[test]
+fn five_replicas_need_the_lease_and_the_commit_offset() {
+    for (fault, is_deposed) in [
+        (Fault::IndexWithoutLease, true),
+        (Fault::ShowsUncommitted, false),
+    ] {
+        let can_fail = |fault| {
+            let mut scene = Scene::new(fault);
+            (scene.model.nodes, scene.model.follower_reads) = (5, 1);
+            scene.world = scene.model.first();
+            scene = (1..5).fold(scene.elect_by(0, &[1, 2]), |it, node| it.follow(node, 0));
+            if !is_deposed {
+                let read = |step| Action::FollowerRead(step);
+                scene = scene.step(Action::Write(0)).follow(1, 0);
+                scene = scene.step(read(Step::Begin {
+                    follower: 1,
+                    leader: 0,
+                }));
+                scene = scene.step(read(Step::GiveIndex));
+            }
+            scene = scene.elect_by(2, &[3, 4]).follow(3, 2).follow(4, 2);
+            scene.can_fail(0, u8::from(is_deposed))
+        };
+        assert!(can_fail(fault), "{fault:?} is not noticed");
+        assert!(!can_fail(Fault::None));
+    }
 }

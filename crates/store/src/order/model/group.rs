@@ -7,10 +7,16 @@ mod checks;
 
 use std::rc::Rc;
 
-use super::{NODES, Partition, actor, bit};
+use super::{actor, bit};
 use crate::order::group::{self, Ballot, PriorVotes};
-use crate::order::{Choice, Joined, PartitionCopy, Position, Standing, Start, Term, choose};
+use crate::order::{Choice, Joined, PartitionCopy, Position, Sets, Standing, Start, Term, choose};
 use crate::wal::LogOffset;
+
+const NODES: usize = 3;
+
+fn sets() -> Sets {
+    Sets::new((1 << NODES) - 1, None)
+}
 
 /// Some of the two partitions.
 type Partitions = &'static [usize];
@@ -222,7 +228,7 @@ impl World {
                     self.nodes[it].vote(id, self.bug),
                 )
             };
-            (Partition::sets(), voters.map(vote).collect())
+            (sets(), voters.map(vote).collect())
         };
         let Memory {
             begun, dissolved, ..
@@ -233,7 +239,7 @@ impl World {
                 || self.bug == Some(Bug::ElectsApart)
         };
         let common = group::choice(vec![ballot(0), ballot(1)], is_dissolved, choose);
-        let choice = |id| common.unwrap_or_else(|| choose(&Partition::sets(), &ballot(id).1));
+        let choice = |id| common.unwrap_or_else(|| choose(&sets(), &ballot(id).1));
         let has_won = partitions
             .iter()
             .all(|id| matches!(choice(*id), Choice::Best(1, _)));

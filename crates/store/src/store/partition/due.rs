@@ -15,6 +15,14 @@ impl Partition {
         self.due_at
     }
 
+    /// Returns whether a key, or one of its fields, expires between the partition's time and a later one.
+    #[inline]
+    pub fn is_due(&self, database: DatabaseId, key: &[u8], by_ms: u64) -> bool {
+        let entry = || self.find(database, key, self.time());
+        self.due_at < by_ms
+            && entry().is_some_and(|it| it.is_expired(by_ms) || it.has_lapsed(by_ms))
+    }
+
     /// Visits about `count` keys and fields and removes the expired ones. Returns the number visited, which is
     /// `count` if there may be more.
     pub fn collect_due(&mut self, count: usize, now_ms: u64) -> usize {

@@ -10,6 +10,7 @@ mod tapped;
 mod time;
 mod undo;
 mod unlogged;
+mod used;
 mod walked;
 mod weight;
 
@@ -30,6 +31,7 @@ use super::tap::Tap;
 use ordered::Ordered;
 use time::{Time, note_removal};
 use unlogged::Unlogged;
+use used::UsedKeys;
 use walked::{Walks, note_gone};
 
 pub use copying::CopiedKey;
@@ -90,6 +92,7 @@ pub struct Partition {
     pub(super) region: RegionTable,
     /// Whether another replica decides about changes, so that nothing may be removed here by itself.
     follows: bool,
+    used: UsedKeys,
     walks: Walks,
     /// Epoch in which the partition moved to this node, where it started empty; 0 if it did not move.
     joined: Epoch,
@@ -129,6 +132,7 @@ impl Partition {
             ordered: None,
             region: RegionTable::default(),
             follows: false,
+            used: UsedKeys::default(),
             walks: Walks::default(),
             joined: Epoch::default(),
             births: Box::new([0; BIRTH_COUNTERS]),
@@ -346,7 +350,10 @@ impl Partition {
         touch: Option<&AccessClock>,
     ) -> Option<&Entry> {
         if self.follows || self.is_sealed() {
-            return self.find(database, key, now_ms);
+            return match touch.filter(|_| self.follows) {
+                Some(clock) => self.get_followed(database, key, now_ms, clock),
+                None => self.find(database, key, now_ms),
+            };
         }
         let hash = self.hash(key);
         self.lapse_fields(database, key, hash, now_ms);

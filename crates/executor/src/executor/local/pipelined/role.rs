@@ -1,4 +1,4 @@
-//! The steps of a series in which a leader differs from a single node: routing, and the conditions of the replies.
+//! The steps of a series in which a leader and a follower differ from a single node: routing, and the conditions of the replies.
 
 use std::ops::Range;
 
@@ -8,13 +8,15 @@ use super::Keyed;
 use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::blocking;
-use crate::executor::commit::conditions::{await_commit, await_record, seen_by};
+use crate::executor::commit::conditions::{await_commit, await_own_log, await_record, seen_by};
 use crate::executor::routing::as_leader;
+use crate::executor::routing::follower::{self, FollowerReads, Freshness};
 use crate::executor::routing::router::{Levels, may_execute};
 use crate::executor::session::Session;
 use crate::node::Node;
 use crate::node::outstanding::Subject;
 use crate::order::Term;
+use crate::replication::ordered::Ticket;
 use crate::replication::{Replication, Routes};
 use crate::wal::LogOffset;
 
@@ -23,14 +25,23 @@ type Record = Option<(LogOffset, usize)>;
 
 /// The steps around each transaction, in their order. It is a trait so that a single node pays nothing for a leader's.
 pub(super) trait Role {
+    /// Whether a request that fails is left to the leader.
+    const IS_FOLLOWER: bool = false;
+
     /// Routes the first request of a transaction. Returns whether the series executes it.
     #[inline(always)]
     fn route(&mut self, _: &Node, _: &Session, _: &Batch, _: &Keyed<'_>) -> bool {
         true
     }
 
-    /// Returns whether that still holds under the partition's lock.
-    fn may_execute(&self, transaction: &Transaction<'_>, batch: &Batch) -> bool;
+    /// Returns the time that the transaction sees, in Unix milliseconds.
+    #[inline(always)]
+    fn time(&self, batch: &Batch) -> u64 {
+        batch.moment.now_ms
+    }
+
+    /// Returns whether it may still be executed under the partition's lock.
+    fn may_execute(&self, transaction: &Transaction<'_>, batch: &Batch, first: &Keyed<'_>) -> bool;
 
     /// Holds back the reply that was just written, if it depends on other nodes.
     #[inline(always)]
@@ -70,7 +81,7 @@ pub(super) struct Standalone;
 
 impl Role for Standalone {
     #[inline(always)]
-    fn may_execute(&self, transaction: &Transaction<'_>, _: &Batch) -> bool {
+    fn may_execute(&self, transaction: &Transaction<'_>, _: &Batch, _: &Keyed<'_>) -> bool {
         // The node may have joined a cluster since the batch began.
         may_execute(transaction, None, true)
     }
@@ -151,7 +162,7 @@ impl Role for Leader<'_> {
     }
 
     #[inline(always)]
-    fn may_execute(&self, transaction: &Transaction<'_>, batch: &Batch) -> bool {
+    fn may_execute(&self, transaction: &Transaction<'_>, batch: &Batch, _: &Keyed<'_>) -> bool {
         let leaders = &self.replication.ordered.leaders;
         // Writes need the lease too, since they may change nothing (R8). So no reply of a series has to be confirmed.
         let is_leased = |term| leaders.has_lease(self.here.0, term, batch.began_ns);
@@ -217,5 +228,72 @@ impl Role for Leader<'_> {
         if std::mem::take(&mut self.has_written) {
             blocking::await_woken(node, session, self.last_turn);
         }
+    }
+}
+
+/// A node of a cluster, for linearizable reads whose read index the batch has.
+pub(super) struct Follower<'a> {
+    replication: &'a Replication,
+    ticket: Ticket,
+}
+
+impl<'a> Follower<'a> {
+    /// Returns `None` unless a read of the session was answered in this way before.
+    pub fn new(
+        node: &Node,
+        replication: &'a Replication,
+        session: &Session,
+        batch: &Batch,
+    ) -> Option<Self> {
+        let FollowerReads::Asked(ticket) = session.follower_reads else {
+            return None;
+        };
+        let routes = routes_of(batch);
+        let suits = follower::suits(node, routes, session, batch)
+            && !follower::accepts_stale(routes, session);
+        suits.then_some(Follower {
+            replication,
+            ticket,
+        })
+    }
+}
+
+impl Role for Follower<'_> {
+    const IS_FOLLOWER: bool = true;
+
+    #[inline(always)]
+    fn route(&mut self, _: &Node, _: &Session, batch: &Batch, first: &Keyed<'_>) -> bool {
+        follower::is_plain_read(first.command.spec)
+            && follower::has_index(batch, self.ticket, first.partition)
+    }
+
+    #[inline(always)]
+    fn time(&self, batch: &Batch) -> u64 {
+        follower::time_of(Freshness::Linearizable, batch)
+    }
+
+    #[inline(always)]
+    fn may_execute(&self, transaction: &Transaction<'_>, batch: &Batch, first: &Keyed<'_>) -> bool {
+        let read = (Freshness::Linearizable, batch.read_index.as_ref());
+        let keys = first.command.spec.keys.of(first.request);
+        follower::may_read(self.replication, read, transaction, keys)
+    }
+
+    /// Each key is checked for its expiry.
+    #[inline(always)]
+    fn shares_route(&self, _: &Session, _: &Batch, _: &Keyed<'_>) -> bool {
+        false
+    }
+
+    #[inline(always)]
+    fn await_record(
+        &mut self,
+        node: &Node,
+        session: &mut Session,
+        _: &mut Batch,
+        _: Record,
+        synced: bool,
+    ) {
+        await_own_log(node, &mut session.outstanding, synced);
     }
 }

@@ -1,0 +1,66 @@
+//! Followers answer linearizable reads, and each of their rules is needed.
+
+use super::{
+    DEFAULT_TIMEOUT, Flaw, Run, Verdict, World, few_seeds, is_found, is_found_by, simulate, sweep,
+    three_nodes,
+};
+use crate::config::Layout;
+
+/// Runs a scenario in the single layout for even seeds, and in the sharded one for others.
+fn in_a_layout(seed: u64, flaw: Option<Flaw>, scenario: fn(World) -> Verdict) -> Verdict {
+    simulate(seed, flaw, move || match seed % 2 {
+        0 => scenario(three_nodes(DEFAULT_TIMEOUT).in_single_layout()),
+        _ => scenario(three_nodes(DEFAULT_TIMEOUT)),
+    })
+}
+
+#[test]
+fn a_follower_reads_every_acknowledged_write_by_itself() {
+    sweep(
+        |seed, flaw| in_a_layout(seed, flaw, World::run_reads_at_followers),
+        few_seeds(),
+    );
+    is_found(Flaw::ReusesReadIndex, 7, &["stale"]);
+}
+
+#[test]
+fn a_follower_reads_by_itself_again_after_a_reconnection() {
+    sweep(
+        |seed, flaw| in_a_layout(2 * seed, flaw, World::run_reads_after_reconnection),
+        few_seeds(),
+    );
+}
+
+#[test]
+fn no_read_shows_a_write_that_is_undone() {
+    let run: Run = |seed, flaw| in_a_layout(2 * seed, flaw, World::run_stale_read_of_lost_write);
+    sweep(run, few_seeds());
+    is_found_by(run, Flaw::ShowsUncommitted, 0, &["lost"]);
+}
+
+#[test]
+fn keys_expire_by_the_time_of_the_leader() {
+    let run: Run = |seed, flaw| in_a_layout(seed, flaw, World::run_expiry_at_followers);
+    sweep(run, few_seeds());
+    is_found_by(run, Flaw::ReadsByOwnClock, 0, &["mistimed"]);
+}
+
+#[test]
+fn a_follower_forwards_a_read_that_meets_an_intent() {
+    let run: Run = |seed, flaw| {
+        simulate(seed, flaw, || {
+            World::of(3, 4, 1, DEFAULT_TIMEOUT)
+                .in_layout(Layout::Sharded)
+                .run_reads_past_intents()
+        })
+    };
+    sweep(run, few_seeds());
+    is_found_by(run, Flaw::ReadsPastIntents, 0, &["torn"]);
+}
+
+#[test]
+fn a_pipeline_reads_its_own_writes() {
+    let run: Run = |seed, flaw| in_a_layout(seed, flaw, World::run_read_of_own_write);
+    sweep(run, few_seeds());
+    is_found_by(run, Flaw::OvertakesOwnWrite, 0, &["stale"]);
+}
