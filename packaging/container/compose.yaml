@@ -10,6 +10,8 @@ x-node: &node
     # Three quarters of the limit, so that a full node refuses writes and is not killed.
     COTERIE_MAXMEMORY: 1536mb
     COTERIE_API_PORT: "8080"
+    # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
+    COTERIE_CLUSTER_ENABLED: "no"
     COTERIE_REQUIREPASS: ${PASSWORD:?the password of clients}
     COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
     COTERIE_CLUSTER_SECRET: ${CLUSTER_SECRET:?the secret that nodes share}

@@ -51,6 +51,8 @@ spec:
               valueFrom: {secretKeyRef: {name: coterie, key: cluster-secret}}
             - name: FOUND_CLUSTER
               valueFrom: {configMapKeyRef: {name: coterie, key: found-cluster, optional: true}}
+            # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
+            - {name: COTERIE_CLUSTER_ENABLED, value: "no"}
             - {name: COTERIE_HTTP_BIND, value: "*"}
             - {name: COTERIE_HTTP_PORT, value: "9121"}
             # Three quarters of the limit, so that a full node refuses writes and is not killed.

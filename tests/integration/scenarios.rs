@@ -15,6 +15,8 @@ fn scenario(name: &str, nodes: usize) -> Setup {
     let file = format!("{}/scenarios/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     Setup::new(nodes, Link::Loopback)
         .flag("config", &file)
+        // The harness asks for the slots.
+        .flag("cluster-enabled", "yes")
         .flag("partitions", "16")
         .flag("log-segment-size", "4mb")
 }

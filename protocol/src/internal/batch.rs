@@ -31,7 +31,7 @@ pub struct Head {
     pub execute: ExecuteHead,
     /// Whether all requests keep their order, and not only those of a partition.
     pub is_sequential: bool,
-    /// The id of the client if it wants no invalidations of its own changes (`NOLOOP`), or else 0.
+    /// The id of the client if it tracks keys, or else 0. It is told what its scripts read, and which changes are its own.
     pub client: u64,
     /// Operations that the origin has [given up](Operation::given_up), with their partitions.
     pub fences: Vec<(PartitionId, u64)>,

@@ -9,6 +9,7 @@
 //! | 13 | a key has expired | whether it is a repetition `u8`, database `u16`, deadline `u64`, key `bytes` |
 //! | 14 | a client of the receiver has changed keys | 0 `u8`, its id `u64`, then each key `bytes` |
 //! | 15 | watermarks of `expired` events | 0 `u8`, then for each: partition `u16`, whether it is for eventually consistent databases `u8`, deadline `u64` |
+//! | 16 | a script has read keys for a client of the receiver | as for 14 |
 
 use super::Fields;
 use super::execute::{Malformed, put_bytes, take_bytes};
@@ -18,6 +19,8 @@ use crate::{DatabaseId, PartitionId};
 pub const DELIVERY_VERSION: u16 = 7;
 /// The version from which nodes read [`DeliveryFrame::Watermarks`].
 pub const WATERMARK_VERSION: u16 = 8;
+/// The version from which nodes read [`DeliveryFrame::ReadBy`].
+pub const READ_BY_VERSION: u16 = 12;
 
 /// What the receiver of a fence waits for before it acknowledges. It has handled all earlier frames in any case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +70,8 @@ pub enum DeliveryFrame<'a> {
     ChangedBy(u64, Vec<&'a [u8]>),
     /// The `expired` events of all keys that were due before these times have arrived at their subscribers' nodes.
     Watermarks(Vec<PartitionWatermark>),
+    /// A script has read these keys for the receiver's client with this id.
+    ReadBy(u64, Vec<&'a [u8]>),
 }
 
 impl<'a> DeliveryFrame<'a> {
@@ -74,6 +79,11 @@ impl<'a> DeliveryFrame<'a> {
     pub fn encode(&self) -> Vec<u8> {
         let numbered = |kind: u8, fence: Fence, number: u64| {
             [&[kind, fence as u8][..], &number.to_le_bytes()].concat()
+        };
+        let keys_of = |kind: u8, client: u64, keys: &[&[u8]]| {
+            let mut out = [&[kind, 0][..], &client.to_le_bytes()].concat();
+            keys.iter().for_each(|key| put_bytes(&mut out, key));
+            out
         };
         match *self {
             DeliveryFrame::Subscribers {
@@ -88,12 +98,8 @@ impl<'a> DeliveryFrame<'a> {
                 }
                 out
             }
-            DeliveryFrame::ChangedBy(client, ref keys) => {
-                let mut out = vec![14, 0];
-                out.extend_from_slice(&client.to_le_bytes());
-                keys.iter().for_each(|key| put_bytes(&mut out, key));
-                out
-            }
+            DeliveryFrame::ChangedBy(client, ref keys) => keys_of(14, client, keys),
+            DeliveryFrame::ReadBy(client, ref keys) => keys_of(16, client, keys),
             DeliveryFrame::Watermarks(ref watermarks) => {
                 let mut out = vec![15, 0];
                 for &(partition, merges, before) in watermarks {
@@ -152,12 +158,15 @@ impl<'a> DeliveryFrame<'a> {
                 deadline: fields.u64()?,
                 key: take_bytes(fields)?,
             },
-            (14, 0) => {
+            (kind @ (14 | 16), 0) => {
                 let (client, mut keys) = (fields.u64()?, Vec::new());
                 while !fields.0.is_empty() {
                     keys.push(take_bytes(fields)?);
                 }
-                DeliveryFrame::ChangedBy(client, keys)
+                match kind {
+                    14 => DeliveryFrame::ChangedBy(client, keys),
+                    _ => DeliveryFrame::ReadBy(client, keys),
+                }
             }
             (15, 0) => {
                 let mut watermarks = Vec::new();

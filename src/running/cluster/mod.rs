@@ -15,6 +15,7 @@ mod restore;
 mod search;
 mod secrets;
 mod seed;
+mod sharding;
 mod start;
 mod stretch;
 mod upkeep;

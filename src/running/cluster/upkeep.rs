@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    ClusterNode, agreement, introduction, layout, ports, removal, search, secrets, stretch,
+    ClusterNode, agreement, introduction, layout, ports, removal, search, secrets, sharding,
+    stretch,
 };
 use crate::aside::aside;
 use crate::executor::distributed;
@@ -37,6 +38,8 @@ impl Upkeep {
         self.keep("agreement", agreement::follow);
         self.keep("first-agreement", agreement::begin);
         self.keep("first-layout", layout::store_after_upgrade);
+        self.keep("room", sharding::watch_room);
+        self.keep("layout-log", sharding::log_changes);
         self.keep("first-leader-zone", stretch::store_leader_zone);
         self.keep("log-progress", follow_log);
         self.keep("silence", |it| replication::watch_silence(it.replication));

@@ -156,7 +156,8 @@ fn kill_during_work(cluster: &mut Cluster, script: &str, leader: usize) {
 }
 
 fn no_job_is_lost(nodes: usize) {
-    let mut cluster = Cluster::start(Setup::new(nodes, Link::Loopback).flag("layout", "auto"));
+    let layout = if nodes > 3 { "sharded" } else { "auto" };
+    let mut cluster = Cluster::start(Setup::new(nodes, Link::Loopback).flag("layout", layout));
     for (script, key) in PROGRAMS {
         let leader = leader_of(&cluster, key);
         println!("{script}, whose leader is node {leader}");

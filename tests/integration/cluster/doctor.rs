@@ -65,7 +65,11 @@ fn settings_are_compared_and_judged() {
             .flag("zone", "north"),
     );
     diagnosis(&cluster, 3, &["one-zone"]);
-    set(&cluster, 1, "durability always protected-mode no");
+    let durability = ("durability".to_owned(), "always".to_owned());
+    cluster.setup_mut().node_flags.insert(1, vec![durability]);
+    cluster.terminate(1);
+    cluster.restart(1);
+    set(&cluster, 1, "protected-mode no");
     diagnosis(&cluster, 3, &["one-zone", "settings", "no-password"]);
     // `CONFIG SET` would give the password to both nodes.
     let password = ("requirepass".to_owned(), "hidden".to_owned());

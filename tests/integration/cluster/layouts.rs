@@ -3,7 +3,7 @@
 use std::sync::mpsc::{TryRecvError, channel};
 
 use coterie_harness::site::Site;
-use coterie_harness::{Cluster, Dialler, Link, Server, Setup, free_port};
+use coterie_harness::{Cluster, Dialler, Link, Server, Setup, free_port, wait_until};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 use coterie_protocol::internal::{LAYOUT_VERSION, Secret};
@@ -69,6 +69,7 @@ fn the_layout_changes_under_load() {
         let findings = report(cluster, "doctor")["findings"].to_string();
         assert!(findings.contains("spare-nodes"), "{findings}");
 
+        cluster.operate(1, &["cluster", "layout", "sharded"]);
         let told = cluster.operate(1, &["cluster", "layout", "auto"]);
         assert_eq!(told, "sharded (set to auto)\n");
         cluster.wait_until_formed();
@@ -104,10 +105,9 @@ fn auto_stays_single_through_growth_and_replacement() {
 }
 
 #[test]
-fn auto_is_single_again_after_a_running_node_is_replaced() {
+fn auto_stays_single_when_a_running_node_is_replaced() {
     let mut cluster = Cluster::start(setup(3, "auto"));
     under_load(&mut cluster, |cluster| {
-        // The replacement overtakes the spreading that the fourth node has started.
         let new = cluster.add();
         cluster.operate(
             new,
@@ -122,6 +122,95 @@ fn auto_is_single_again_after_a_running_node_is_replaced() {
         cluster.wait_for_layout("single");
     });
     cluster.wait_until_replicas_agree(3);
+}
+
+#[test]
+fn auto_announces_that_it_shards_and_does_so_when_the_data_needs_the_room() {
+    let cluster = Cluster::start(setup(4, "auto").flag("maxmemory", "64mb"));
+    cluster.wait_for_layout("single");
+    cluster.wait_for_log(0, &["further nodes are spares, because the data fits"]);
+    let mut client = cluster.client(3);
+    client.expect_ok("MSET a 1 b 2");
+    let listed = client.call(&["EVAL", "return #redis.call('KEYS', '*')", "0"]);
+    assert_eq!(listed.integer(), Some(2));
+    assert!(
+        !report(&cluster, "doctor")
+            .to_string()
+            .contains("will-shard")
+    );
+
+    let (leader, value, mut keys) = (cluster.only_leader(), "x".repeat(100_000), 0);
+    let mut fill_to = |percent: u64| {
+        let used = || {
+            cluster
+                .cluster_info(leader, "coterie_data_percent")
+                .unwrap()
+        };
+        while used().parse::<u64>().unwrap() < percent {
+            keys += 1;
+            assert!(
+                client
+                    .call(&["SET", &format!("large:{keys}"), &value])
+                    .is_ok()
+            );
+        }
+    };
+    fill_to(64);
+    let findings = report(&cluster, "doctor")["findings"].to_string();
+    assert!(
+        findings.contains("will-shard") && findings.contains("KEYS"),
+        "{findings}"
+    );
+    assert!(cluster.is_single(0));
+    fill_to(84);
+    cluster.wait_for_layout("sharded");
+    cluster.wait_for_log(
+        3,
+        &[
+            "the layout is sharded, because the data of node",
+            "% of its maxmemory",
+        ],
+    );
+    cluster.wait_until_replicas_agree(4);
+    assert_eq!(client.run("DBSIZE").integer(), Some(keys + 2));
+}
+
+#[test]
+fn a_library_that_detects_the_cluster_gets_a_hint_that_works() {
+    let mut cluster = Cluster::start(setup(3, "auto"));
+    let has_hint = |cluster: &Cluster| {
+        report(cluster, "doctor")
+            .to_string()
+            .contains("cluster-mode")
+    };
+    cluster
+        .client(1)
+        .expect_ok("CLIENT SETINFO LIB-NAME redis-py");
+    assert!(!has_hint(&cluster));
+    cluster
+        .client(1)
+        .expect_ok("CLIENT SETINFO LIB-NAME SE.Redis");
+    cluster.wait_for_log(1, &["stackexchange.redis", "config set cluster-enabled no"]);
+    assert!(has_hint(&cluster));
+
+    cluster.client(1).expect_ok("CONFIG SET cluster-enabled no");
+    assert!(!has_hint(&cluster));
+    cluster.kill(2);
+    cluster.restart(2);
+    for node in 0..3 {
+        wait_until("it is standalone", || {
+            cluster.client(node).info("cluster_enabled") == 0
+        });
+    }
+    cluster
+        .client(0)
+        .expect_ok("CONFIG SET cluster-enabled yes");
+    cluster.operate(0, &["cluster", "layout", "sharded"]);
+    let refused = cluster.client(0).run("CONFIG SET cluster-enabled no");
+    assert!(
+        refused.is_error("ERR Nodes can present themselves"),
+        "{refused}"
+    );
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod costs;
 mod directories;
 mod doctor;
 mod fields;
+mod followers;
 mod group;
 mod guarantees;
 mod intersections;

@@ -130,21 +130,19 @@ fn hot_keys_are_found_where_uses_are_counted() {
     let cluster = Cluster::start(
         Setup::new(3, Link::Loopback)
             .sharded()
-            .flag("lfu-log-factor", "0"),
+            .flag("lfu-log-factor", "0")
+            .node_flag(0, "maxmemory-policy", "volatile-lfu")
+            .node_flag(1, "maxmemory-policy", "volatile-lfu"),
     );
-    let count = |node| {
-        let set = "CONFIG SET maxmemory-policy volatile-lfu";
-        assert!(cluster.client(node).run(set).is_ok());
-    };
-    count(0);
-    count(1);
     let refused = cluster.ctl(0, &["keys", "hot"]);
     let message = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1));
     let at = format!("not counted at {}: ", cluster.address(2));
     assert!(message.contains(&at), "{message}");
 
-    count(2);
+    cluster
+        .client(2)
+        .expect_ok("CONFIG SET maxmemory-policy volatile-lfu");
     // More keys than one batch of the walk.
     let fill: Vec<_> = (0..1200).map(|it| format!("key:{it}")).collect();
     let fill: Vec<_> = fill.iter().map(|key| vec!["SET", key, "v"]).collect();
@@ -154,6 +152,11 @@ fn hot_keys_are_found_where_uses_are_counted() {
     }
     client.pipeline(&vec![vec!["GET", "key:7"]; 200]);
     client.pipeline(&vec![vec!["GET", "key:1100"]; 100]);
+    // A follower reports its reads a moment later.
+    for key in ["key:7", "key:1100"] {
+        let line = format!("OBJECT FREQ {key}");
+        coterie_harness::wait_until(&line, || client.run(&line).integer() > Some(100));
+    }
     let hot = report_of(&cluster, "keys hot --top 2");
     assert_eq!(column(&hot["keys"], "key"), ["key:7", "key:1100"]);
     assert_eq!(hot["measured"], 1200);

@@ -7,7 +7,7 @@ use super::finding::Finding;
 use super::finding::Severity::{Failure, Note, Warning};
 use super::text::{escaped, short};
 use super::topology::{Member, Topology};
-use super::{Answers, region, stretch};
+use super::{Answers, layout, region, stretch};
 use crate::topology::Wait;
 
 /// Replication lag behind a source, in milliseconds, from which on it is reported.
@@ -43,8 +43,7 @@ pub fn examine(topology: &Topology, answers: &Answers<Facts>) -> Vec<Finding> {
     findings.extend(zones(topology));
     findings.extend(stretch::round_trip(&heard));
     findings.extend(stretch::leader_zone(topology, &heard));
-    findings.extend(spare_nodes(topology));
-    findings.extend(redirects_to_one(topology, &heard));
+    findings.extend(layout::examine(topology, &heard));
     findings.extend(versions(&heard));
     findings.extend(SHARED_SETTINGS.iter().filter_map(|it| setting(it, &heard)));
     findings
@@ -217,38 +216,6 @@ fn zones(topology: &Topology) -> Option<Finding> {
             ),
             advice,
         ),
-    })
-}
-
-fn spare_nodes(topology: &Topology) -> Option<Finding> {
-    if !topology.is_single || !topology.moves.is_empty() {
-        return None;
-    }
-    let is_spare =
-        |it: &&Member| it.state == "normal" && it.weight > 0 && topology.held_by(&it.id) == 0;
-    let spare = topology.members.iter().filter(is_spare);
-    let ids = Vec::from_iter(spare.map(|it| short(&it.id))).join(", ");
-    (!ids.is_empty()).then(|| {
-        Note.of(
-            "spare-nodes",
-            format!("In the single layout, these nodes hold no data and only forward requests: {ids}."),
-            "They take over when you remove or replace a replica. To use their capacity, run: coterie-ctl cluster layout sharded",
-        )
-    })
-}
-
-/// `auto` follows only the cluster-wide value of `redirect`, not that in a node's files or flags.
-fn redirects_to_one(topology: &Topology, heard: &Heard<'_>) -> Option<Finding> {
-    let is_unheeded = heard.iter().any(|(_, facts)| {
-        facts.setting("redirect") == Some("moved")
-            && facts.cluster.text("cluster_layout_configured") == "auto"
-    });
-    (is_unheeded && topology.is_single && topology.members.len() > 1).then(|| {
-        Note.of(
-            "one-master",
-            "Nodes redirect cluster clients, but the layout is single, so one node gets all requests.".to_owned(),
-            "To spread the load, run: coterie-ctl cluster layout sharded",
-        )
     })
 }
 

@@ -6,6 +6,7 @@ mod cluster;
 mod facts;
 mod finding;
 pub mod info;
+mod layout;
 mod node;
 mod region;
 mod resources;

@@ -3,6 +3,7 @@
 //! It is stored among the cluster-wide settings. A cluster without that entry has always been sharded, and may have members
 //! that know no layouts.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use coterie_protocol::NodeId;
@@ -14,6 +15,19 @@ use crate::config::{Layout, Redirect};
 pub const NAME: &[u8] = b"layout";
 /// Name of the setting that says whether clients are redirected.
 pub const REDIRECT: &[u8] = b"redirect";
+
+/// Name of the entry that has `auto` shard. Its value is the reason, and empty while the data fits.
+pub const OUTGROWN: &[u8] = b"layout-outgrown";
+/// Share of a node's room, in percent, from which `auto` shards.
+pub const OUTGROWN_PERCENT: u64 = 80;
+
+/// Returns the entries of an amendment that says why the data has outgrown the single layout; `None` if it has not.
+pub fn outgrown_entries(reason: Option<&str>) -> Entries {
+    Entries::from([(
+        (Topic::Setting, OUTGROWN.into()),
+        reason.unwrap_or_default().into(),
+    )])
+}
 
 /// Returns the entries of an amendment that sets the layout.
 pub fn entries(layout: Layout) -> Entries {
@@ -66,27 +80,59 @@ impl Topology {
         if self.configured_layout() != Layout::Auto {
             return self.allows_single();
         }
+        // A cluster that is sharded stays so: its data may not fit on one node.
+        let fits = self.is_uniform() && self.outgrown().is_none();
+        self.allows_single() && (fits || !self.has_spares(down))
+    }
+
+    /// Returns whether there are more nodes than replicas, so that sharding would make room.
+    pub fn has_spares(&self, down: &BTreeSet<NodeId>) -> bool {
         let mut nodes = self.candidates();
         nodes.retain(|it| it.weight > 0);
         // A node that joins while another is down is taken for its replacement. But a failure never gathers partitions.
         if self.wants_group() {
             nodes.retain(|it| !down.contains(&it.node));
         }
-        let counts = self.replica_counts();
-        self.allows_single() && counts.iter().all(|replicas| nodes.len() <= *replicas)
+        self.replica_counts().iter().any(|it| nodes.len() > *it)
     }
 
-    /// Returns whether the layout is single, provided that there are few enough nodes.
+    /// Returns why the data has outgrown the single layout, if it has.
+    pub fn outgrown(&self) -> Option<&[u8]> {
+        (self.common.get(Topic::Setting, OUTGROWN)).filter(|it| !it.is_empty())
+    }
+
+    /// Returns why the cluster has its layout, or is changing to it. The text has no colon, for `CLUSTER INFO`.
+    pub fn layout_reason(&self) -> Cow<'_, str> {
+        match (self.configured_layout(), self.outgrown()) {
+            (Layout::Auto, _) if self.redirects() => "clients are redirected".into(),
+            (Layout::Auto, _) if !self.allows_single() => {
+                "all databases are eventually consistent".into()
+            }
+            (Layout::Auto, _) if !self.has_spares(&BTreeSet::new()) => {
+                "there are no more nodes than replicas".into()
+            }
+            (Layout::Auto, Some(reason)) => String::from_utf8_lossy(reason),
+            (Layout::Auto, None) if self.is_uniform() => "the data fits on one node".into(),
+            (Layout::Auto, None) => {
+                "it was sharded before, and has more nodes than replicas".into()
+            }
+            (layout, _) => format!("it is set to {layout}").into(),
+        }
+    }
+
+    fn redirects(&self) -> bool {
+        self.common.get(Topic::Setting, REDIRECT) == Some(Redirect::Moved.as_str().as_bytes())
+    }
+
+    /// Returns whether the layout is single, provided that the data fits.
     fn allows_single(&self) -> bool {
         match self.configured_layout() {
             Layout::Single => true,
             Layout::Sharded => false,
             _ => {
-                let moved = Redirect::Moved.as_str().as_bytes();
-                let redirects = self.common.get(Topic::Setting, REDIRECT) == Some(moved);
                 // Eventually consistent databases have no use for a leader, and their coordinators should be spread.
                 let mut policies = self.policies.values().chain([&self.default_policy]);
-                !redirects && policies.any(|policy| !policy.merges())
+                !self.redirects() && policies.any(|policy| !policy.merges())
             }
         }
     }

@@ -254,6 +254,16 @@ impl Config {
             .collect()
     }
 
+    /// Returns the names of the parameters that differ from other settings, if only by being given explicitly.
+    #[doc(hidden)]
+    pub fn stated_beyond(&self, other: &Config) -> Vec<&'static str> {
+        let mut names = self.changed(other);
+        if self.disables_cluster() && !other.disables_cluster() && !other.cluster_enabled {
+            names.push("cluster-enabled");
+        }
+        names
+    }
+
     /// Returns the proper name of a parameter if `CONFIG SET` changes it for the whole cluster.
     #[must_use]
     #[doc(hidden)]

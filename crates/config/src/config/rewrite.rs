@@ -51,7 +51,7 @@ pub(super) fn rewrite(config: &Config) -> Result<(), RewriteError> {
 /// Returns the new text of a TOML file: values that differ are replaced in place, settings that the file does not have
 /// and that differ from their defaults are added at the end. Comments and layout stay, but mixed line endings don't.
 pub(super) fn rewritten(config: &Config, path: &Path, old: &str) -> Result<String, RewriteError> {
-    let defaults = Config::default();
+    let stated = config.stated_beyond(&Config::default());
     let mut document = toml_file::document(path, old)?;
     let unedited = document.to_string();
     let mut present = Vec::new();
@@ -73,7 +73,7 @@ pub(super) fn rewritten(config: &Config, path: &Path, old: &str) -> Result<Strin
     }
     for parameter in parameter::all() {
         let value = (parameter.get)(config);
-        if !present.contains(&parameter.name) && value != (parameter.get)(&defaults) {
+        if !present.contains(&parameter.name) && stated.contains(&parameter.name) {
             let value = toml_value(&parameter.kind, &value);
             append(&mut document, parameter.name, value)?;
         }

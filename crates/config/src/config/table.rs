@@ -218,34 +218,34 @@ parameters! {
         /// Number of partitions the keys are divided into. Fixed when the data directory is created.
         partitions: u16 = "256", Kind::PowerOfTwo { max: 16_384 }, AtStart;
         /// Maximum number of fields of a hash that OBJECT ENCODING reports as a listpack and HSCAN returns in one call.
-        hash_max_listpack_entries: u64 = "512", integer(0, i64::MAX), Live,
+        hash_max_listpack_entries: u64 = "512", integer(0, i64::MAX), ClusterWide,
             Alias { name: "hash-max-ziplist-entries", spellings: &[] };
         /// Maximum length in bytes of a field or value in a hash that is reported as a listpack.
-        hash_max_listpack_value: u64 = "64", memory(0, LARGEST), Live,
+        hash_max_listpack_value: u64 = "64", memory(0, LARGEST), ClusterWide,
             Alias { name: "hash-max-ziplist-value", spellings: &[] };
         /// Maximum number of members of a set of integers that OBJECT ENCODING reports as an intset.
-        set_max_intset_entries: u64 = "512", integer(0, i64::MAX), Live;
+        set_max_intset_entries: u64 = "512", integer(0, i64::MAX), ClusterWide;
         /// Maximum number of members of a set that OBJECT ENCODING reports as a listpack.
-        set_max_listpack_entries: u64 = "128", integer(0, i64::MAX), Live;
+        set_max_listpack_entries: u64 = "128", integer(0, i64::MAX), ClusterWide;
         /// Maximum length in bytes of a member of a set that is reported as a listpack.
-        set_max_listpack_value: u64 = "64", memory(0, LARGEST), Live;
+        set_max_listpack_value: u64 = "64", memory(0, LARGEST), ClusterWide;
         /// Maximum size of a list that OBJECT ENCODING reports as a listpack: a number of elements, or -1 (4 kB) to -5
         /// (64 kB).
-        list_max_listpack_size: i64 = "-2", integer(i32::MIN as i64, i32::MAX as i64), Live,
+        list_max_listpack_size: i64 = "-2", integer(i32::MIN as i64, i32::MAX as i64), ClusterWide,
             Alias { name: "list-max-ziplist-size", spellings: &[] };
         /// Maximum number of members of a sorted set that OBJECT ENCODING reports as a listpack and ZSCAN returns in
         /// one call.
-        zset_max_listpack_entries: u64 = "128", integer(0, i64::MAX), Live,
+        zset_max_listpack_entries: u64 = "128", integer(0, i64::MAX), ClusterWide,
             Alias { name: "zset-max-ziplist-entries", spellings: &[] };
         /// Maximum length in bytes of a member of a sorted set that is reported as a listpack.
-        zset_max_listpack_value: u64 = "64", memory(0, LARGEST), Live,
+        zset_max_listpack_value: u64 = "64", memory(0, LARGEST), ClusterWide,
             Alias { name: "zset-max-ziplist-value", spellings: &[] };
         /// Bytes of a stream's entries that approximate trimming (~) removes together; 0 for 1 GiB.
-        stream_node_max_bytes: u64 = "4096", memory(0, LARGEST), Live;
+        stream_node_max_bytes: u64 = "4096", memory(0, LARGEST), ClusterWide;
         /// Number of a stream's entries that approximate trimming (~) removes together, as in Redis; 0 for all of them.
-        stream_node_max_entries: u64 = "100", integer(0, i64::MAX), Live;
+        stream_node_max_entries: u64 = "100", integer(0, i64::MAX), ClusterWide;
         /// Length in bytes, header included, up to which a HyperLogLog is kept sparse.
-        hll_sparse_max_bytes: u64 = "3000", memory(0, LARGEST), Live;
+        hll_sparse_max_bytes: u64 = "3000", memory(0, LARGEST), ClusterWide;
         /// Keyspace events to publish, and their channels: that of the key (K) or of the event (E). Classes are generic
         /// (g), strings ($), lists (l), sets (s), hashes (h), sorted sets (z), streams (t), expired (x), evicted (e)
         /// and module (d) keys, all of these (A), new keys (n), overwritten keys (o), changed types (c) and misses (m).
@@ -264,7 +264,7 @@ parameters! {
         import_skip: bool = "no", Kind::Bool, AtStart;
         /// When the WAL is synced to disk: before a write is acknowledged (always), once per second (everysec), or when
         /// the operating system decides (os). In every mode, a crash of the process alone loses no acknowledged write.
-        durability: Durability = "everysec", Kind::Keyword(Durability::WORDS), Live,
+        durability: Durability = "everysec", Kind::Keyword(Durability::WORDS), ClusterWide,
             Alias { name: "appendfsync", spellings: &[("no", "os")] };
         /// Size of one WAL segment file. It is capped at 1/32 of the disk.
         log_segment_size: u64 = "64mb", memory(MEGABYTE, GIGABYTE), AtStart;
@@ -288,7 +288,7 @@ parameters! {
         /// Tell clients that this is a cluster even while it has only this node. Otherwise, a single node reports that
         /// cluster mode is off and refuses CLUSTER, as Redis does. If no is given explicitly, so does a member of a
         /// cluster with the layout single or auto, unless redirect is moved.
-        cluster_enabled: bool = "no", Kind::Bool, AtStart;
+        cluster_enabled: bool = "no", Kind::Bool, ClusterWide;
         /// TCP and UDP port for traffic between nodes; 0 is the client port plus 10000.
         cluster_port: u16 = "0", integer(0, 65_535), AtStart;
         /// Addresses to listen on for other nodes; empty for those of bind.
@@ -338,8 +338,8 @@ parameters! {
         /// CLIENT MAINT_NOTIFICATIONS. A shutdown waits for them at most this long. 0 disables that command.
         maintenance_notice: u32 = "0", integer(0, 3600), Live;
         /// Whether one node leads all partitions (single), or they are spread over all nodes (sharded). With auto, a
-        /// cluster is single until it has more nodes than replicas. Only a cluster's first node uses this value, when
-        /// the second one joins; change it later with coterie-ctl cluster layout.
+        /// cluster is single until its data fills four fifths of a node and it has more nodes than replicas. Only a
+        /// cluster's first node uses this value, when the second one joins; change it later with coterie-ctl cluster layout.
         layout: Layout = "auto", Kind::Keyword(Layout::WORDS), AtStart;
         /// Number of replicas of each key, including the leader, capped at the number of nodes. Only the first start of
         /// a cluster's first node uses this value; change it later with COTERIE.POLICY SET DEFAULT.
@@ -412,16 +412,16 @@ parameters! {
         /// Which keys to evict at maxmemory. The candidates are keys with an expiry (volatile) or all keys. Among them,
         /// the node picks the least recently used (lru), the least frequently used (lfu), random ones, or those that
         /// expire soonest (ttl). With noeviction, writes that need memory fail with OOM.
-        maxmemory_policy: MaxmemoryPolicy = "noeviction", Kind::Keyword(MaxmemoryPolicy::WORDS), Live;
+        maxmemory_policy: MaxmemoryPolicy = "noeviction", Kind::Keyword(MaxmemoryPolicy::WORDS), ClusterWide;
         /// Number of keys sampled for each eviction. Larger values are more accurate and slower.
-        maxmemory_samples: u32 = "5", integer(1, i32::MAX as i64), Live;
+        maxmemory_samples: u32 = "5", integer(1, i32::MAX as i64), ClusterWide;
         /// Size in bytes above which values in memory are compressed with Zstandard, in the background. With 0, none
         /// are, and those that were are expanded as far as they fit.
         compress_values_above: u64 = "0", memory(0, LARGEST), Live;
         /// How slowly a key's LFU counter grows. Larger values need more accesses.
-        lfu_log_factor: u32 = "10", natural(), Live;
+        lfu_log_factor: u32 = "10", natural(), ClusterWide;
         /// Minutes without access after which a key's LFU counter is decremented; 0 disables the decay.
-        lfu_decay_time: u32 = "1", natural(), Live;
+        lfu_decay_time: u32 = "1", natural(), ClusterWide;
         /// Accepted for compatibility: the memory of evicted keys is always freed in the background.
         lazyfree_lazy_eviction: bool = "yes", Kind::Bool, Live;
         /// Accepted for compatibility: the memory of expired keys is always freed in the background.
@@ -486,7 +486,7 @@ parameters! {
         /// Count the time and the bytes of commands for each slot (CLUSTER SLOT-STATS); cpu, net and mem mean yes.
         cluster_slot_stats_enabled: bool = "no", Kind::Keywords(&["no", "yes", "cpu", "net", "mem"]), Live;
         /// Version of Redis that INFO, HELLO and scripts report. Below 7.2, commands reply as in Redis 7.0.
-        redis_version: RedisVersion = "8.2.3", Kind::Version, Live;
+        redis_version: RedisVersion = "8.2.3", Kind::Version, ClusterWide;
         /// Milliseconds that a script may run before other clients get BUSY and SCRIPT KILL can stop it. After twice
         /// that time, it is killed and rolled back.
         lua_time_limit: u64 = "5000", integer(1, 86_400_000), ClusterWide,

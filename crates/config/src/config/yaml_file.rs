@@ -229,10 +229,10 @@ pub(super) fn rewritten(config: &Config, path: &Path, old: &str) -> Result<Strin
         }
     }
     let is_present = |name| items.iter().any(|it| it.entry.parameter.name == name);
-    let mut lines = Vec::new();
+    let (mut lines, stated) = (Vec::new(), config.stated_beyond(&defaults));
     for parameter in parameter::all().filter(|it| !is_present(it.name)) {
         let value = (parameter.get)(config);
-        if value != (parameter.get)(&defaults) {
+        if stated.contains(&parameter.name) {
             lines.push(line(parameter.name, &parameter.kind, &value));
             last_written = parameter.name;
         }

@@ -132,9 +132,10 @@ impl Notice {
     /// Returns its memory in bytes.
     pub fn memory(&self) -> usize {
         let allocated = match self {
-            Notice::Event { key, .. } | Notice::Expired { key, .. } | Notice::Changed { key } => {
-                key.len()
-            }
+            Notice::Event { key, .. }
+            | Notice::Expired { key, .. }
+            | Notice::Changed { key }
+            | Notice::Read { key } => key.len(),
             Notice::Published {
                 channel, message, ..
             } => channel.len() + message.len(),

@@ -76,6 +76,11 @@ pub enum Notice {
         /// The key.
         key: Box<[u8]>,
     },
+    /// A script has read a key for another node's client, which may cache it.
+    Read {
+        /// The key.
+        key: Box<[u8]>,
+    },
     /// A database was cleared, at least in one partition.
     Cleared,
     /// A message was published.

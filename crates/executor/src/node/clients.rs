@@ -15,7 +15,7 @@ use crate::acl::Account;
 use crate::config::OutputBufferLimit;
 use crate::node::ports::PortKind;
 use crate::node::pubsub::{Outbox, TooSlow};
-use crate::node::tracking::Mode;
+use crate::node::tracking::{KeySet, Mode};
 
 /// The part of a connection's state that other connections can see, and the means to end it.
 pub struct Client {
@@ -47,6 +47,8 @@ pub struct Client {
     pub outbox: Outbox,
     /// Mode of client-side caching; `None` if it is off.
     pub tracking: Mutex<Option<Mode>, { place::ENTRY }>,
+    /// The keys that it has read while tracking, since its connection last asked.
+    pub(super) tracked_reads: Mutex<Option<Box<KeySet>>>,
     /// State that its commands change.
     pub details: Mutex<ClientDetails>,
     /// Whether it is disconnected because of `client-output-buffer-limit`.
@@ -276,6 +278,7 @@ impl Client {
             is_native: AtomicBool::new(false),
             outbox: Outbox::default(),
             tracking: Mutex::new(None),
+            tracked_reads: Mutex::new(None),
             details: Mutex::new(ClientDetails {
                 name: Vec::new(),
                 library_name: Vec::new(),

@@ -25,7 +25,7 @@ use crate::topology::{
 };
 use crate::wal::{Log, LogOffset, NoRoom};
 
-pub use layout::{LayoutState, LayoutStatus, poses_as_standalone};
+pub use layout::{LayoutState, LayoutStatus, may_pose_as_standalone, poses_as_standalone};
 pub use serving::Serving;
 pub use slots::Slots;
 

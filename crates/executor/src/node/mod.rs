@@ -4,6 +4,7 @@ pub mod agreed;
 pub mod blocked;
 pub mod checkpoints;
 pub mod clients;
+mod cluster_libraries;
 pub mod cluster_view;
 pub mod configured;
 mod dialect;
@@ -33,6 +34,7 @@ pub mod region;
 pub mod region_link;
 pub mod resources;
 mod settings;
+pub mod sharding;
 mod shutdowns;
 pub mod slowlog;
 pub mod statistics;
@@ -176,6 +178,10 @@ pub struct Node {
     pub peak_ms: AtomicU64,
     /// The latest sample of disk space and memory limit.
     pub resources: Mutex<resources::Resources>,
+    /// Recent requests that a sharded cluster would treat differently.
+    pub sharding: sharding::Sharding,
+    /// The first client library that has connected although it restricts itself in a cluster.
+    cluster_library: std::sync::OnceLock<&'static str>,
     /// Lowest memory use besides the data seen so far, in bytes: what an idle server needs.
     pub idle_bytes: AtomicUsize,
     /// Whether expired keys are removed before a client asks for them (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -284,6 +290,8 @@ impl Node {
             peak_bytes: AtomicUsize::new(0),
             peak_ms: AtomicU64::new(0),
             resources: Mutex::default(),
+            sharding: Default::default(),
+            cluster_library: Default::default(),
             idle_bytes: AtomicUsize::new(usize::MAX),
             active_expire: AtomicBool::new(true),
             checkpoint_scheduled: AtomicBool::new(false),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::internal::delivery::DeliveryFrame;
+use coterie_protocol::internal::delivery::{DeliveryFrame, READ_BY_VERSION};
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
 use coterie_protocol::{DatabaseId, NodeId};
 
@@ -95,6 +95,7 @@ impl Node {
         if !report.is_repeated {
             self.invalidate(report);
             if let Some(replication) = self.others() {
+                self.forward_reads(replication, report);
                 self.forward_changes(replication, report);
             }
         }
@@ -218,6 +219,31 @@ impl Node {
         }
     }
 
+    /// Tells the node of a tracking client which keys its script has read.
+    fn forward_reads(&self, replication: &Replication, report: &Report) {
+        let reader = Writer::from_id(report.client);
+        let keys = report.notices.iter().filter_map(|notice| match notice {
+            Notice::Read { key } => Some(&**key),
+            _ => None,
+        });
+        let reads_them = || {
+            let link = replication
+                .peers
+                .load()
+                .get(reader.node)
+                .and_then(|it| it.link());
+            link.is_some_and(|it| it.protocol_version() >= READ_BY_VERSION)
+        };
+        for keys in Vec::from_iter(keys).chunks(KEYS_PER_FRAME) {
+            let frame = DeliveryFrame::ReadBy(reader.client, keys.to_vec());
+            if !reads_them() || self.send_delivery(1 << reader.node, &frame) == 0 {
+                // The client would never hear of these keys.
+                let is_its = |_: &Interest, peer: &Peer| peer.index == reader.node;
+                return self.remote.send(replication, is_its, &PubSubFrame::Cleared);
+            }
+        }
+    }
+
     /// Forwards changed keys to nodes whose clients track keys.
     fn forward_changes(&self, replication: &Replication, report: &Report) {
         let theirs = self.remote.interest();
@@ -303,7 +329,9 @@ impl Node {
 fn changed_keys(report: &Report) -> impl Iterator<Item = &[u8]> {
     report.notices.iter().filter_map(|notice| match notice {
         Notice::Changed { key } | Notice::Expired { key, .. } => Some(&**key),
-        Notice::Event { .. } | Notice::Cleared | Notice::Published { .. } => None,
+        Notice::Event { .. } | Notice::Read { .. } | Notice::Cleared | Notice::Published { .. } => {
+            None
+        }
     })
 }
 

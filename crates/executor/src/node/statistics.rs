@@ -131,6 +131,8 @@ pub struct Statistics {
     pub forwarded_here: AtomicU64,
     /// Reads that this node has answered for partitions that it does not lead.
     pub follower_reads: AtomicU64,
+    /// Requests that have locked several partitions of a group.
+    pub spanning: AtomicU64,
     /// Bytes read from clients.
     pub input_bytes: AtomicU64,
     /// Bytes sent to clients.
@@ -192,6 +194,7 @@ impl Statistics {
             commands_processed: zero(),
             forwarded_here: zero(),
             follower_reads: zero(),
+            spanning: zero(),
             input_bytes: zero(),
             output_bytes: zero(),
             keyspace_hits: zero(),
@@ -271,6 +274,7 @@ impl Statistics {
             &self.commands_processed,
             &self.forwarded_here,
             &self.follower_reads,
+            &self.spanning,
             &self.input_bytes,
             &self.output_bytes,
             &self.keyspace_hits,
@@ -314,6 +318,8 @@ pub struct Tally {
     pub changes: u64,
     /// See [`Statistics::follower_reads`].
     pub follower_reads: u64,
+    /// See [`Statistics::spanning`].
+    pub spanning: u64,
 }
 
 /// Executions of one command.
@@ -399,6 +405,7 @@ impl Tally {
             (&mut self.misses, &statistics.keyspace_misses),
             (&mut self.changes, &statistics.changes),
             (&mut self.follower_reads, &statistics.follower_reads),
+            (&mut self.spanning, &statistics.spanning),
         ];
         for (count, counter) in pairs {
             if *count > 0 {

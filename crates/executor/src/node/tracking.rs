@@ -54,7 +54,7 @@ pub struct Mode {
 
 impl Client {
     /// Returns whether it tracks keys with `NOLOOP`.
-    pub(crate) fn has_no_loop(&self) -> bool {
+    fn has_no_loop(&self) -> bool {
         self.tracking
             .lock()
             .as_ref()
@@ -425,8 +425,6 @@ pub struct Tracked {
     client: Arc<Client>,
     /// Whether `CLIENT CACHING` applies to the next command.
     caching: bool,
-    /// The keys that it has read since its connection last asked.
-    reads: Mutex<KeySet>,
 }
 
 impl Tracked {
@@ -449,7 +447,6 @@ impl Tracked {
             node,
             client,
             caching: false,
-            reads: Mutex::default(),
         }
     }
 
@@ -492,9 +489,10 @@ impl Tracked {
 
     /// Moves the keys that the client has read since the last call to a set.
     pub fn move_reads(&self, to: &mut KeySet) {
-        let KeySet(reads) = &mut *self.reads.lock();
-        to.0.extend(reads.drain());
-        reads.shrink_to(8);
+        if let Some(reads) = &mut *self.client.tracked_reads.lock() {
+            to.0.extend(reads.0.drain());
+            reads.0.shrink_to(8);
+        }
     }
 
     /// Remembers the keys that the client reads, if its mode asks for that.
@@ -507,21 +505,43 @@ impl Tracked {
             };
             !mode.broadcast && !is_left_out
         });
-        let keys = keys.inspect(|key| self.reads.lock().insert(key));
-        if !is_wanted {
-            return keys.for_each(drop);
+        self.node.track(&self.client, keys, is_wanted);
+    }
+}
+
+impl Node {
+    /// Remembers what a script has read apart from its client's session, if the client caches keys. `CLIENT CACHING` is not
+    /// known here, so the client may be told of more keys than it has chosen.
+    pub(crate) fn track_script_reads<'k>(
+        &self,
+        client: &Client,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) {
+        let is_wanted = client.tracking.lock().as_ref().map(|it| !it.broadcast);
+        if let Some(is_wanted) = is_wanted {
+            self.track(client, keys, is_wanted);
         }
-        let tracking = &self.node.tracking;
+    }
+
+    /// Notes reads for the place of invalidations among the replies, and for the table if that `is_wanted`.
+    fn track<'k>(&self, client: &Client, keys: impl Iterator<Item = &'k [u8]>, is_wanted: bool) {
         let mut added = 0;
         for key in keys {
-            tracking.remember(self.client.id, key);
-            added += 1;
+            client
+                .tracked_reads
+                .lock()
+                .get_or_insert_default()
+                .insert(key);
+            if is_wanted {
+                self.tracking.remember(client.id, key);
+                added += 1;
+            }
         }
-        let config = self.node.config.load();
+        let config = self.config.load();
         let max = config.tracking_table_max_keys;
-        if max > 0 && tracking.keys() as u64 > max {
+        if is_wanted && max > 0 && self.tracking.keys() as u64 > max {
             let limit = config.client_output_buffer_limit.pubsub;
-            tracking.limit(&self.node.clients, (max, added), &limit);
+            self.tracking.limit(&self.clients, (max, added), &limit);
         }
     }
 }
@@ -529,6 +549,7 @@ impl Tracked {
 impl Drop for Tracked {
     fn drop(&mut self) {
         let mode = self.client.tracking.lock().take();
+        *self.client.tracked_reads.lock() = None;
         let mut prefixes = self.node.tracking.prefixes.write();
         for prefix in mode.iter().flat_map(|mode| &mode.prefixes) {
             if let Some(listeners) = prefixes.get_mut(prefix) {

@@ -109,7 +109,7 @@ impl Worker {
         Worker::start_with(name, crate::wakeups::become_worker)
     }
 
-    /// Starts one for the requests of other nodes. It offloads even short scripts, which therefore keep their priority.
+    /// Starts one for the requests of other nodes. Some scripts that it offloads are short, so all keep their priority.
     pub(super) fn start_for_peers(name: String) -> io::Result<Worker> {
         Worker::start_with(name, || {})
     }

@@ -174,7 +174,9 @@ fn a_node_joins_and_leaves() {
     let mut trial = Trial::in_layout("auto", Link::Loopback, "everysec");
     trial.suffer("joined, drained and removed", None, |cluster| {
         let new = cluster.add();
+        cluster.operate(0, &["cluster", "layout", "sharded"]);
         cluster.wait_until_formed();
+        cluster.operate(0, &["cluster", "layout", "auto"]);
         let id = cluster.node_id(new);
         cluster.operate(0, &["node", "drain", &id]);
         cluster.terminate(new);

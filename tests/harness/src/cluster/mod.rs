@@ -79,8 +79,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts a cluster and waits until it [has formed](Self::wait_until_formed).
-    pub fn start(setup: Setup) -> Self {
+    pub fn start(mut setup: Setup) -> Self {
         let nodes = setup.nodes;
+        if setup.is_sharded_with(nodes) {
+            setup = setup.sharded();
+        }
         let mut cluster = Self::empty(setup);
         for _ in 0..nodes {
             cluster.add();
@@ -113,7 +116,28 @@ impl Cluster {
     /// The last lines of the log of a node that exited instead of answering. The node keeps its index.
     pub fn try_add(&mut self) -> Result<usize, String> {
         let index = self.spawn_new();
-        self.wait_until_ready(index).map(|()| index)
+        self.wait_until_ready(index)?;
+        if self.setup.is_sharded_with(self.running().len()) {
+            self.eventually(|| self.shard(index));
+        }
+        Ok(index)
+    }
+
+    /// Has the cluster of a node that has just joined use it. Earlier versions do that by themselves.
+    fn shard(&self, through: usize) -> Result<(), String> {
+        match self
+            .cluster_info(through, "cluster_layout_configured")
+            .as_deref()
+        {
+            Some("auto") => {
+                let reply = self
+                    .client(through)
+                    .run("COTERIE.LAYOUT SET sharded")
+                    .to_string();
+                reply.contains("OK").then_some(()).ok_or(reply)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// As [`add`](Self::add), without waiting for an answer.

@@ -107,12 +107,10 @@ impl Cluster {
         };
         let is_balanced = holders.iter().all(|it| it.len() == replicas)
             && (0..self.len()).all(|node| has_share(node, 1) && has_share(node, replicas));
-        // With `auto`, a further node may pass for a replacement at first.
-        let configured = self.cluster_info(through, "cluster_layout_configured");
-        let is_final = replicas == self.len() || configured.as_deref() == Some("single");
-        (is_balanced || is_final && self.is_single(through))
-            .then_some(())
-            .ok_or_else(|| format!("the replicas are {holders:?}"))
+        (is_balanced
+            || replicas == self.setup.replicas().min(self.len()) && self.is_single(through))
+        .then_some(())
+        .ok_or_else(|| format!("the replicas are {holders:?}"))
     }
 
     /// Waits until the replicas of all partitions merge some database, or none.

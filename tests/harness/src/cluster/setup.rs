@@ -58,7 +58,9 @@ impl Setup {
         let partitions = std::env::var("COTERIE_TEST_PARTITIONS");
         let partitions = partitions.unwrap_or_else(|_| PARTITIONS.to_owned());
         let mut flags = vec![("partitions".to_owned(), partitions)];
-        if let Ok(layout) = std::env::var("COTERIE_TEST_LAYOUT") {
+        if let Ok(layout) = std::env::var("COTERIE_TEST_LAYOUT")
+            && layout != "auto"
+        {
             flags.push(("layout".to_owned(), layout));
         }
         if crate::cold::is_requested() {
@@ -82,6 +84,12 @@ impl Setup {
             Link::Network => Detection::Moderate,
         };
         setup.detection(detection).flag("write-timeout-ms", "10000")
+    }
+
+    /// Returns whether a cluster of this size is sharded although the test names no layout. The data of tests is too small
+    /// for `auto` to use further nodes.
+    pub(super) fn is_sharded_with(&self, nodes: usize) -> bool {
+        nodes > self.replicas() && self.flags.iter().all(|(name, _)| name != "layout")
     }
 
     /// Makes every node a leader. By default, a cluster with no more nodes than replicas has only one.

@@ -30,6 +30,14 @@ impl Cluster {
         )
     }
 
+    /// Returns the names of a node's threads.
+    pub fn threads(&self, index: usize) -> Vec<String> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid(index).as_raw_pid()));
+        let name = |it: fs::DirEntry| fs::read_to_string(it.path().join("comm")).ok();
+        let names = threads.expect("it runs").flatten().filter_map(name);
+        names.map(|it| it.trim_end().to_owned()).collect()
+    }
+
     /// Has each sync of a node's log take this much longer.
     pub fn delay_syncs(&self, index: usize, delay: Duration) -> SlowDisk {
         let threads = fs::read_dir(format!("/proc/{}/task", self.pid(index).as_raw_pid()));

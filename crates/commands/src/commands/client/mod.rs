@@ -115,6 +115,10 @@ fn setinfo(call: &mut Control<'_, '_>) -> CommandResult {
     // The attribute is one of the two words above.
     let what = String::from_utf8_lossy(attribute);
     *field = printable(&what, value)?.to_vec();
+    drop(details);
+    if attribute.eq_ignore_ascii_case(b"lib-name") {
+        call.node.note_library(value);
+    }
     call.reply.ok();
     Ok(())
 }

@@ -70,6 +70,20 @@ pub fn text(view: &ClusterView, node: Option<&Node>) -> String {
         }
         let copied = node.others().map_or(0, |it| it.copied_partitions());
         field("coterie_partitions_copied", &copied);
+        let (fullness, (commands, spanning)) = (node.fullness(), node.recent_requests());
+        field("coterie_layout_reason", &topology.layout_reason());
+        field("coterie_data_percent", &fullness.percent);
+        field("coterie_data_limit", &fullness.limit);
+        field("coterie_recent_commands", &commands);
+        field("coterie_recent_spanning_requests", &spanning);
+        field(
+            "coterie_recent_unshardable_commands",
+            &node.sharding.refusable(),
+        );
+        field(
+            "coterie_restricted_library",
+            &node.restricted_library().unwrap_or_default(),
+        );
     }
 
     field("coterie_partitions_unreadable", &slots.unreadable);

@@ -1,6 +1,6 @@
 //! Cluster-wide settings as entries of the cluster's agreement. A value is the text that `CONFIG GET` shows.
 
-use coterie_protocol::internal::REGIONS_VERSION;
+use coterie_protocol::internal::{READ_INDEX_VERSION, REGIONS_VERSION};
 
 use super::changed;
 use crate::acl::{DEFAULT_USER, User};
@@ -10,11 +10,15 @@ use crate::config::Config;
 use crate::executor::{CommandError, Control, Deferred};
 use crate::node::Node;
 use crate::node::agreed::Own;
+use crate::node::cluster_view::may_pose_as_standalone;
 use crate::redis_replication::inbound;
 use crate::topology::{Common, Entries, Topic, conflicts, layout, leader_zone, region};
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
 const PASSWORD: &str = "requirepass";
+
+/// The setting whose default means more when it is given explicitly.
+const CLUSTER_ENABLED: &str = "cluster-enabled";
 
 /// Returns the proper name of a setting if it has an entry of its own.
 fn entry_name(name: &[u8]) -> Option<&'static str> {
@@ -48,7 +52,16 @@ fn check_versions(node: &Node, settings: &Entries) -> Result<(), CommandError> {
             )));
         }
     }
-    Ok(())
+    // An older node would keep the mode that it has started with.
+    let has_older = node
+        .others()
+        .is_some_and(|it| it.has_peer_before(READ_INDEX_VERSION));
+    match has_older && settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into())) {
+        true => Err(CommandError::err(
+            "A node can't change cluster-enabled while it runs. Upgrade all nodes first",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Executes a `CONFIG SET` that names cluster-wide settings. Its other settings change once those are agreed.
@@ -57,6 +70,12 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
     let mut names = pairs.iter().map(|(name, _)| *name);
     let settings = entries(&wanted, names.clone());
     check_versions(call.node, &settings)?;
+    let names_it = settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into()));
+    if names_it && wanted.disables_cluster() && !may_pose_as_standalone(call.node, &wanted) {
+        return Err(CommandError::err(
+            "Nodes can present themselves as standalone servers only with the layout single or auto, and 'redirect proxy'",
+        ));
+    }
     let has_password = names.any(|name| Config::cluster_wide(name) == Some(PASSWORD));
     let own = pairs.iter().filter(|(name, _)| entry_name(name).is_none());
     let own: Vec<_> = own
@@ -92,6 +111,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
     let applied_elsewhere = [
         inbound::plan::NAME.as_bytes(),
         layout::NAME,
+        layout::OUTGROWN,
         conflicts::NAME,
         region::NAME.as_bytes(),
     ];
@@ -105,8 +125,6 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
 /// Returns the entries of the cluster-wide settings that were changed since the node's start.
 pub fn changed_since(node: &Node, own: &Own) -> Entries {
     let now = node.config.load();
-    entries(
-        &now,
-        now.changed(&own.config).into_iter().map(str::as_bytes),
-    )
+    let names = now.stated_beyond(&own.config);
+    entries(&now, names.into_iter().map(str::as_bytes))
 }

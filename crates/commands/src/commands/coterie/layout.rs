@@ -76,6 +76,9 @@ pub fn set(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 fn draft(node: &Node, replication: &Replication, wanted: Layout) -> Drafted<()> {
     check_members(replication)?;
     let mut entries = layout::entries(wanted);
+    if replication.routes().topology.outgrown().is_some() {
+        entries.extend(layout::outgrown_entries(None));
+    }
     let redirect = node.config.load().redirect;
     if wanted == Layout::Auto && redirect == Redirect::Moved {
         // The planner sees only cluster-wide settings, and this one may come from a file or a flag.

@@ -162,7 +162,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "function|kill",
         arity: 2,
-        handler: Handler::Control(kill),
+        handler: Handler::Deferred(kill),
         flags: Flags::NOSCRIPT.union(Flags::ALLOW_BUSY),
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
         docs: Docs {

@@ -55,6 +55,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
                     .map_or(0, |it| it.ordered.leaders.led().count() as u64),
             ),
         ),
+        count("follower_reads", &statistics.follower_reads),
         Field::new("repaired_keys", Value::count(repaired)),
         count("resync_partial", &resyncs.partial),
         count("resync_full", &resyncs.full),

@@ -170,7 +170,7 @@ impl Host for UnitHost<'_, '_> {
     }
 
     fn failed(&mut self, line: &[u8], is_new: bool) {
-        if self.given_up.is_some() {
+        if self.given_up.is_some() || IS_MOVING.get() {
             return;
         }
         self.has_failed = true;

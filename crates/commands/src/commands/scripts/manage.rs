@@ -62,15 +62,20 @@ pub fn show(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// `SCRIPT KILL`, `FUNCTION KILL`
-pub fn kill(call: &mut Control<'_, '_>) -> CommandResult {
-    if !call.node.scripts.kill() {
-        return Err(CommandError::line(
-            "NOTBUSY No scripts in execution right now.",
-        ));
-    }
-    call.reply.ok();
-    Ok(())
+/// `SCRIPT KILL`, `FUNCTION KILL`: stops scripts on every node of a cluster, since a client's script may run on any.
+pub fn kill(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
+    let (is_killed, resp) = (call.node.scripts.kill(), call.session.origin.resp);
+    let others = forward::on_other_nodes(call.node, call.session, &call.request.into());
+    Ok(Box::pin(async move {
+        let mut out = Vec::new();
+        let is_killed = is_killed || others.await.iter().any(|it| it.starts_with(b"+"));
+        let mut reply = ReplyWriter::new(&mut out, resp);
+        match is_killed {
+            true => reply.ok(),
+            false => reply.error("NOTBUSY No scripts in execution right now."),
+        }
+        out
+    }))
 }
 
 /// `SCRIPT DEBUG`

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
@@ -179,8 +179,10 @@ pub fn run_in(
     let watched = node.scripts.watch(limit);
     let excused = unit.remote.as_ref().map(|it| it.excused.clone());
     IS_MOVING.set(false);
+    let moves_at = unit.moves_at;
     let may_go_on: MayGoOn = std::rc::Rc::new(move || {
-        if IS_MOVING.get() {
+        if IS_MOVING.get() || moves_at.is_some_and(|at| Instant::now() >= at) {
+            IS_MOVING.set(true);
             Err(RESTARTED)
         } else {
             watched.may_go_on_without(excused.as_ref().map_or(Duration::ZERO, |it| it.get()))
@@ -194,6 +196,7 @@ pub fn run_in(
     let mut reply = ReplyWriter::with_limit(out, resp, room);
     let ended = run(&mut interpreter, may_go_on, &mut host, &mut reply);
     let (given_up, has_failed) = (host.given_up.take(), host.has_failed);
+    let given_up = given_up.or_else(|| IS_MOVING.get().then(|| unit.move_aside()));
     put_back(interpreter);
     // `SELECT` in a script applies only to the rest of the script.
     unit.session().origin.database = database;

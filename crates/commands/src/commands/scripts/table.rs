@@ -240,7 +240,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "script|kill",
         arity: 2,
-        handler: Handler::Control(manage::kill),
+        handler: Handler::Deferred(manage::kill),
         flags: Flags::NOSCRIPT.union(Flags::ALLOW_BUSY),
         categories: Categories::SCRIPTING,
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],

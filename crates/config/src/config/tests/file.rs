@@ -148,6 +148,13 @@ hz = 0x0b
 appendfsync = 'always'";
 
 #[test]
+fn rewrite_keeps_a_default_that_means_more_when_it_is_given() {
+    let config = from_file("cluster-enabled = false").unwrap();
+    let written = rewrite::rewritten(&config, Path::new("coterie.toml"), "").unwrap();
+    assert!(from_file(&written).unwrap().disables_cluster(), "{written}");
+}
+
+#[test]
 fn rewrite_keeps_comments_and_order() {
     let path = Path::new("coterie.toml");
     let config = from_file(HAND_WRITTEN).unwrap();

@@ -83,6 +83,13 @@ impl Transaction<'_> {
         }
     }
 
+    /// Records a read for another node's client, in the order of the key's changes.
+    pub fn note_read(&mut self, key: &[u8]) {
+        if !matches!(self.notices.last(), Some(Notice::Read { key: last }) if **last == *key) {
+            self.notices.push(Notice::Read { key: key.into() });
+        }
+    }
+
     /// Records that databases are cleared, even if they are empty.
     pub fn note_cleared(&mut self) {
         if self.wanted.wants_changes() && self.notices.last() != Some(&Notice::Cleared) {

@@ -288,7 +288,10 @@ impl Transaction<'_> {
             self.notices.retain(|notice| match notice {
                 Notice::Expired { .. } => true,
                 Notice::Event { class, .. } => *class == EventClasses::MISS,
-                Notice::Changed { .. } | Notice::Cleared | Notice::Published { .. } => false,
+                Notice::Changed { .. }
+                | Notice::Read { .. }
+                | Notice::Cleared
+                | Notice::Published { .. } => false,
             });
         }
     }

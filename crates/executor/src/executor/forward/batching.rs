@@ -183,7 +183,7 @@ fn open(session: &mut Session, routes: &Routes, peer: Arc<Peer>) -> Result<usize
     let mut head = Head::default();
     head.execute = head_of(&session.origin, routes.epoch);
     head.is_sequential = is_sequential(routes, session.origin.database);
-    if session.origin.client.has_no_loop() {
+    if session.origin.client.tracking.lock().is_some() {
         head.client = session.origin.client.id;
     }
     head.queue = session.origin.client.id as u8;

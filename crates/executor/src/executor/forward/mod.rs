@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::admission::permissions;
 use super::routing::subject_of;
 use super::session::{Origin, Session};
-use super::spec::CommandSpec;
+use super::spec::{CommandSpec, Handler};
 use crate::node::Node;
 use crate::node::outstanding::Forward;
 use crate::replication::{Operation, Peer, wire};
@@ -58,6 +58,10 @@ pub(super) fn begin(
         None if writes => replication.and_then(|it| it.begin_operation(partition, database)),
         given => given.clone(),
     };
+    if matches!(spec.handler, Handler::Script(_)) && node.tracking.clients() > 0 {
+        // Only a batch names its client, so that the leader can tell what the script has read.
+        node.track_script_reads(&session.origin.client, spec.keys.of(request));
+    }
     scripts::remember(node, request);
     let sent = scripts::spelled_out(node, request).unwrap_or_else(|| request.into());
     node.announce(request_bytes(sent.request()));
@@ -158,24 +162,24 @@ pub fn ask_others(
 /// Time limit for other nodes whose replies do not matter.
 const TOLD_WITHIN: Duration = Duration::from_secs(1);
 
-/// Has all connected nodes execute a request as well, unless one of them has sent it. Waits for them, but not for long.
+/// Has all connected nodes execute a request as well, unless one of them has sent it. Returns the replies that come
+/// in time.
 pub fn on_other_nodes(
     node: &Arc<Node>,
     session: &Session,
     request: &OwnedRequest,
-) -> impl Future<Output = ()> + Send + use<> {
+) -> impl Future<Output = Vec<Bytes>> + Send + use<> {
     let answers = match session.origin.forwarded {
         true => Vec::new(),
         false => ask_others(node, session, request.request()),
     };
     let limit = TOLD_WITHIN + tolerance(node);
     async move {
-        let all = async {
-            for answer in answers {
-                // A node that does not reply is considered disconnected.
-                let _ = answer.await;
-            }
-        };
-        let _ = tokio::time::timeout(limit, all).await;
+        let in_time = answers
+            .into_iter()
+            .map(|it| tokio::time::timeout(limit, it));
+        let replies = futures_util::future::join_all(in_time).await;
+        // A node that does not reply is considered disconnected.
+        replies.into_iter().flatten().flatten().collect()
     }
 }

@@ -18,7 +18,7 @@ use super::offload::narrowing::{self, Named};
 use super::routing::follower;
 use super::routing::router::{Levels, NO_KEY, may_execute, may_lock_any, not_led};
 use super::session::{Origin, Session, track_read};
-use super::spec::{CommandSpec, Flags, Handler, Locks, ScriptHandler};
+use super::spec::{CommandSpec, Flags, Handler, Locks, Parts, ScriptHandler};
 use super::statistics::show_script;
 use super::{Call, CommandError, CommandResult, Deferred, distributed, reply};
 use crate::engine::{Moment, Scope, Transaction};
@@ -88,7 +88,8 @@ fn run_script(
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<Option<Deferred>, CommandError> {
-    if opening.session.outstanding.loads.request.misses == 0 {
+    let is_shown = std::mem::replace(&mut opening.session.request.is_shown, true);
+    if !is_shown {
         show_script(opening.node, opening.session, spec, request);
     }
     let start = out.len();
@@ -307,6 +308,12 @@ fn run_locked(
     }
     if levels.is_some_and(|it| it.term.is_some()) && transaction.has_intents() {
         distributed::check_locks(&mut transaction, spec, request)?;
+    }
+    if transaction.has_sections() {
+        batch.tally.spanning += 1;
+        if spec.locks.covers_everything(request) && spec.parts == Parts::Refused {
+            node.sharding.note_refusable(spec.name);
+        }
     }
     if reads_under_locks {
         transaction.read_under_locks();

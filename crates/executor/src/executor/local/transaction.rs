@@ -3,6 +3,7 @@
 mod commands;
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use coterie_protocol::{DatabaseId, PartitionId, Request};
 
@@ -26,11 +27,17 @@ use crate::executor::statistics::Pending;
 use crate::executor::table::Command;
 use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
+use crate::store::Store;
 use crate::wal::MAX_PAYLOAD;
 
 /// Size of a unit's changes in bytes beyond which further writes are refused. A log record can't be larger, and one
 /// more command may add the largest possible value.
 pub(crate) const CHANGED_BYTES_MAX: usize = 1 << 30;
+
+/// Size of its writes' arguments from which a forwarded unit is not tried in place.
+const IN_PLACE_BYTES_MAX: usize = 64 * 1024;
+/// Time after which it starts over on another thread, since other requests wait behind it.
+const IN_PLACE_FOR: Duration = Duration::from_millis(5);
 
 /// Refusal of a command on a database that is kept in another way than the one the unit began with.
 pub(crate) const OTHER_DATABASE: CommandError = CommandError::line(
@@ -78,6 +85,12 @@ pub struct Reach<'k> {
 }
 
 impl<'k> Reach<'k> {
+    /// Returns whether a unit may be long, or may have to wait for a lock that a script holds.
+    fn may_hold_up(&self, store: &Store) -> bool {
+        let is_locked = |key: &&[u8]| store.lock_briefly(store.partition_of(key)).is_none();
+        self.everything || self.bytes > IN_PLACE_BYTES_MAX || self.keys.iter().any(is_locked)
+    }
+
     /// Adds what a command needs. `is_clustered` means that this node does not hold all data.
     pub fn add(&mut self, spec: &CommandSpec, request: Request<'k>, is_clustered: bool) {
         // A script may access more than its declared keys, which is only known when it runs. In a cluster, it may
@@ -121,10 +134,17 @@ pub struct Unit<'u> {
     once: Option<Once>,
     /// Lets a long command restart the unit on another thread, as long as all that it did can be undone.
     haste: Haste,
+    /// When it has to [start over](Unit::move_aside), if it runs in place.
+    pub moves_at: Option<Instant>,
     /// The undeclared key that a script could not lock.
     pub(super) missed_key: Option<Vec<u8>>,
     /// Executes the data commands instead, if this is a script in a distributed transaction.
     pub remote: Option<Remote>,
+}
+
+/// Returns whether a unit holds up the other requests of its node, and so must start over on another thread once it is long.
+fn is_in_place(session: &Session, haste: &Haste) -> bool {
+    session.origin.forwarded && matches!(haste, Haste::Shared)
 }
 
 impl<'u> Unit<'u> {
@@ -144,6 +164,9 @@ impl<'u> Unit<'u> {
             here,
             unsent_bytes,
         } = opening;
+        if is_in_place(session, &session.haste) && reach.may_hold_up(node.engine.store()) {
+            return Err(CommandError::TakesLong);
+        }
         let log = node.engine.log();
         log.room(reach.bytes)
             .map_err(|error| CommandError::NoRoom(error, reach.bytes))?;
@@ -159,7 +182,7 @@ impl<'u> Unit<'u> {
         let named = || Named {
             keys: (!reach.everything).then(|| reach.keys.clone()),
             writes: true,
-            // Forwarded units are aside however short they are.
+            // Units that are forwarded by themselves are aside however short they are.
             narrows: !reach.is_open && !session.origin.forwarded,
         };
         let way = (&mut *batch, &session.haste);
@@ -178,9 +201,10 @@ impl<'u> Unit<'u> {
             once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),
             began: batch.ticks,
             commands: 0,
+            moves_at: is_in_place(session, &session.haste).then(|| Instant::now() + IN_PLACE_FOR),
             replies: Budget::new(batch.reply_limit),
             haste: match session.haste {
-                Haste::Shared if !session.origin.forwarded => Haste::Shared,
+                Haste::Shared => Haste::Shared,
                 _ => Haste::None,
             },
             database: session.origin.database,
@@ -304,6 +328,13 @@ impl<'u> Unit<'u> {
         &self.haste
     }
 
+    /// Returns the error that has it start over on another thread. Its commands so far are not counted again.
+    pub fn move_aside(&mut self) -> CommandError {
+        let counted = &mut self.session.outstanding.loads.request.counted;
+        *counted = self.commands.max(*counted);
+        CommandError::TakesLong
+    }
+
     /// Returns the server.
     pub fn node(&self) -> &'u Arc<Node> {
         self.node
@@ -361,6 +392,7 @@ impl<'u> Unit<'u> {
         } else {
             node.is_synced(&batch.config, self.database)
         };
+        batch.tally.spanning += u64::from(transaction.has_sections());
         let outstanding = &mut session.outstanding;
         if !transaction.has_changes() {
             let seen = transaction.last_change();

@@ -95,6 +95,8 @@ pub struct RequestState {
     pub refusals: u16,
     /// Whether it accepts stale data, but this replica may have uncommitted changes.
     pub needs_latest: bool,
+    /// Whether it is a script that monitors have seen.
+    pub is_shown: bool,
     /// Whether it has waited for a long command.
     pub has_given_way: bool,
     /// Number of times that it has waited for a large record of another client.
@@ -233,6 +235,7 @@ impl Session {
     pub fn end_command(&mut self) -> bool {
         self.request.refusals = 0;
         self.request.needs_latest = false;
+        self.request.is_shown = false;
         self.request.has_given_way = false;
         self.request.log_waits = 0;
         self.outstanding.loads.request = Default::default();

@@ -140,7 +140,10 @@ impl Node {
         let is_heard = |notice: &Notice| match notice {
             Notice::Published { shard, channel, .. } => self.has_receivers(*shard, channel),
             Notice::Event { .. } => true,
-            Notice::Changed { .. } | Notice::Expired { .. } | Notice::Cleared => false,
+            Notice::Changed { .. }
+            | Notice::Read { .. }
+            | Notice::Expired { .. }
+            | Notice::Cleared => false,
         };
         let has_other_senders = self
             .others()

@@ -399,6 +399,11 @@ impl Node {
                 self.tracking
                     .invalidate(&self.clients, client, keys.into_iter(), &limit);
             }
+            Ok(DeliveryFrame::ReadBy(client, keys)) => {
+                if let Some(client) = self.clients.get(client) {
+                    self.track_script_reads(&client, keys.into_iter());
+                }
+            }
             _ => self.take_message(from, body),
         }
     }

@@ -4,35 +4,29 @@
 //! other, and one that has to wait holds up no others.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_protocol::internal::batch::Call;
-use coterie_protocol::{PartitionId, Request};
 use smallvec::SmallVec;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::replies::Reply;
-use super::request::{Executed, Forwarded, LATE_AFTER, is_too_old, may_take_long, stays_locked};
+use super::request::{Executed, Forwarded, is_too_old, may_take_long, stays_locked};
 use crate::acl::Account;
-use crate::aside::try_aside;
 use crate::executor::admission::permissions;
 use crate::executor::attempt::{Outcome, attempt_prepared};
 use crate::executor::batch::Batch;
 use crate::executor::cold::ahead;
+use crate::executor::commit;
 use crate::executor::delay::Delay;
-use crate::executor::offload::{Haste, needs};
+use crate::executor::offload::Haste;
 use crate::executor::prefetch::{Prepared, prepare};
 use crate::executor::reply::{REPLY_LOST, Status, error_line};
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Handler};
 use crate::executor::statistics::Pending;
-use crate::executor::{commit, table};
 use crate::node::Node;
-use crate::node::long_commands::Needs;
 use crate::order::Term;
 use crate::replication::ordered::Partitions;
 use crate::replication::{InBatch, Operation};
@@ -45,15 +39,11 @@ use crate::wakeups::without_wakeups;
 /// with a new time limit.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 const ANSWERED_AFTER: Duration = Duration::from_millis(50);
-/// Time after which no further script begins on another thread. So the one that runs at [`LATE_AFTER`] is the last.
-const SLICE: Duration = Duration::from_millis(2);
 
 /// Why the execution of a batch has stopped.
 pub(super) enum Stop {
     /// It is to be answered.
     Done,
-    /// The next request belongs on another thread.
-    Switch,
     /// The next request has to wait.
     Later(Delay),
     Deferred(Pending),
@@ -127,48 +117,35 @@ impl ForwardedBatch {
         self.is_done() || self.next() > 0 && self.began.elapsed() >= ANSWERED_AFTER
     }
 
-    /// Executes data commands on this thread.
+    /// Executes requests on this thread. A script or transaction that turns out to be long is rolled back, and has to wait.
     pub fn run_here(&mut self, node: &Arc<Node>) -> Stop {
         self.session.haste = Haste::offloading();
-        let mut unlocked = None;
-        let check = |_, partition, is_unit| {
-            if is_unit {
-                return Some(Stop::Switch);
-            }
-            let is_locked =
-                unlocked.replace(partition) != Some(partition) && stays_locked(node, partition);
-            is_locked.then_some(Stop::Later(Delay::Aside(None)))
-        };
-        let (stop, owes_wakeup) = without_wakeups(|| self.run(node, check));
+        let (stop, owes_wakeup) = without_wakeups(|| self.run(node));
         if owes_wakeup {
             drop(Wakeup::take_on(node));
         }
         stop
     }
 
-    /// Executes requests until one has to wait. `check` may stop before each: it gets the index, the partition, and whether
-    /// the request [may take long](may_take_long).
-    fn run(
-        &mut self,
-        node: &Arc<Node>,
-        mut check: impl FnMut(usize, PartitionId, bool) -> Option<Stop>,
-    ) -> Stop {
-        let call = self.call.clone();
+    fn run(&mut self, node: &Arc<Node>) -> Stop {
+        let (call, mut unlocked) = (self.call.clone(), None);
         let work = |batch: &mut Batch| {
             while !self.is_due() {
                 for prepared in self.prefetch(node) {
-                    if self.is_done() {
+                    let (index, spec) = (self.next(), prepared.command.map(|it| it.spec));
+                    if self.is_done() || spec.is_some_and(may_take_long) && self.is_due() {
                         break;
                     }
-                    let (index, spec) = (self.next(), prepared.command.map(|it| it.spec));
                     let partition = call.items[index].partition;
                     if self.interrupted.may_contain(call.head.order_of(partition)) {
                         self.ends.push(self.out.len());
                         continue;
                     }
                     self.begin_request(node, spec);
-                    if let Some(stop) = check(index, partition, spec.is_some_and(may_take_long)) {
-                        return stop;
+                    if unlocked.replace(partition) != Some(partition)
+                        && stays_locked(node, partition)
+                    {
+                        return Stop::Later(Delay::Aside(None));
                     }
                     let request = (call.request(index), prepared);
                     match attempt_prepared(node, &mut self.session, request, &mut self.out, batch) {
@@ -248,24 +225,11 @@ impl ForwardedBatch {
     }
 
     /// Goes on from a stop to the end, however long that takes. `None` if a request has panicked, or nobody waits any more.
-    /// Drops `on_time` once it waits for the disk tier.
-    pub async fn finish(
-        mut self: Box<Self>,
-        node: Arc<Node>,
-        mut stop: Stop,
-        mut on_time: Option<oneshot::Sender<()>>,
-    ) -> Option<Box<Self>> {
+    pub async fn finish(mut self: Box<Self>, node: Arc<Node>, mut stop: Stop) -> Option<Box<Self>> {
         loop {
             match stop {
                 Stop::Done => return Some(self),
-                Stop::Switch => {
-                    (self, stop) = self.run_units(&node).await?;
-                    if !matches!(stop, Stop::Switch) {
-                        continue;
-                    }
-                }
                 Stop::Later(mut delay) => {
-                    on_time.take_if(|_| delay.is_for_tier(&node));
                     self.read_ahead(&node, &mut delay);
                     self.commit(&node).await;
                     delay.over(&node).await;
@@ -292,44 +256,6 @@ impl ForwardedBatch {
                 break;
             }
         }
-    }
-
-    /// Executes consecutive scripts and transactions on another thread. One that takes long counts as a long command.
-    async fn run_units(mut self: Box<Self>, node: &Arc<Node>) -> Option<(Box<Self>, Stop)> {
-        let _permit = node.long_commands.unit_thread().await;
-        if !self.to.0.is_open() {
-            return None;
-        }
-        let (call, origin) = (self.call.clone(), self.session.origin.clone());
-        let needs_of = move |node: &Node, request: Request<'_>| match table::find(request) {
-            Ok(command) => needs(node, &Session::of(origin.clone()), command.spec, request),
-            Err(_) => Needs::Some(Vec::new()),
-        };
-        if node.long_commands.is_any()
-            && let Some(end) = node
-                .long_commands
-                .holding(&needs_of(node, call.request(self.next())))
-        {
-            return Some((self, Stop::Later(Delay::Behind(end))));
-        }
-        let (first, began) = (self.next(), Instant::now());
-        let current = Arc::new(AtomicUsize::new(first));
-        let shared = (node.clone(), current.clone());
-        let mut task = try_aside(move || {
-            let (node, current) = shared;
-            self.session.haste = Haste::Aside(Bytes::new());
-            let stop = self.run(&node, |index, _, is_unit| {
-                current.store(index, Relaxed);
-                (!is_unit || index > first && began.elapsed() >= SLICE).then_some(Stop::Switch)
-            });
-            (self, stop)
-        });
-        if let Ok(done) = timeout(LATE_AFTER, &mut task).await {
-            return done.ok();
-        }
-        let needs = needs_of(node, call.request(current.load(Relaxed)));
-        let _running = node.long_commands.begin_locked(needs);
-        task.await.ok()
     }
 
     /// Executes the next request like one that came by itself.

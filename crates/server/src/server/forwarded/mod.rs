@@ -200,13 +200,12 @@ impl Dispatcher<'_> {
         let mut session = session_of(node, client, &call.head.execute);
         session.payload = std::mem::take(&mut self.payload);
         let mut batch = Box::new(ForwardedBatch::new(node, (call, bytes), session, to));
-        let done = match batch.run_here(node) {
-            Stop::Done => Some(batch),
-            stop => Box::pin(self.finish_batch(batch, stop, from)).await,
-        };
-        if let Some(mut batch) = done {
-            self.payload = std::mem::take(&mut batch.session.payload);
-            self.replies.lock().add(node, batch.into_reply());
+        match batch.run_here(node) {
+            Stop::Done => {
+                self.payload = std::mem::take(&mut batch.session.payload);
+                self.replies.lock().add(node, batch.into_reply());
+            }
+            stop => Box::pin(self.finish_late(batch, stop, from)).await,
         }
         if self.batched >= TURN_REQUESTS {
             self.batched = 0;
@@ -214,21 +213,11 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Executes the rest of a batch. Returns it to be answered, unless it is late and gets a task of its own.
-    async fn finish_batch(
-        &mut self,
-        batch: Box<ForwardedBatch>,
-        stop: Stop,
-        from: Arc<Inbound>,
-    ) -> Option<Box<ForwardedBatch>> {
-        let (node, may_be_short) = (self.node.clone(), matches!(stop, Stop::Switch));
-        let (on_time, late) = oneshot::channel();
-        let mut finishing = Box::pin(batch.finish(node.clone(), stop, Some(on_time)));
-        if may_be_short && let Some(done) = unless_late(late, &mut finishing).await {
-            return done;
-        }
+    /// Has a task of its own execute the rest of a batch, and answer it.
+    async fn finish_late(&mut self, batch: Box<ForwardedBatch>, stop: Stop, from: Arc<Inbound>) {
+        let node = self.node.clone();
         let answer = async move {
-            if let Some(batch) = finishing.await {
+            if let Some(batch) = batch.finish(node.clone(), stop).await {
                 let reply = batch.into_reply();
                 node.announce(reply.out.len());
                 reply.complete(&node).await;
@@ -237,7 +226,6 @@ impl Dispatcher<'_> {
         self.late.spawn(from, answer).await;
         // Once it is known as a long command, the next requests don't have to try its lock.
         tokio::task::yield_now().await;
-        None
     }
 
     /// Answers a request about a place in the queues. Returns the client's request instead if there is one to execute, with

@@ -3,6 +3,8 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
+use std::time::Instant;
+
 use coterie_protocol::{ReplyWriter, Request};
 
 use super::{CHANGED_BYTES_MAX, OTHER_DATABASE, Opening, Unit};
@@ -20,7 +22,14 @@ use crate::executor::table::Command;
 use crate::executor::{CommandError, CommandResult, Deferred, distributed, reply_limit};
 use crate::node::Node;
 use crate::node::statistics::Tally;
+use crate::node::tracking::Writer;
 use crate::wal::NoRoom;
+
+/// Limits of the commands without keys in a unit that may start over. Together, they keep its messages from being published early.
+const REPEATABLE_BYTES_MAX: usize = 4096;
+const REPEATABLE_COMMANDS_MAX: u32 = 1024;
+/// Number of commands after which a unit that runs in place looks at the clock.
+const CLOCK_EVERY: u32 = 8;
 
 impl Unit<'_> {
     /// Executes the next command, appending its reply or its error to `out`. The commands after it may add
@@ -66,6 +75,11 @@ impl Unit<'_> {
         out: &mut Vec<u8>,
     ) -> Result<(), CommandError> {
         debug_assert!(self.covers(command.spec, request));
+        if self.commands % CLOCK_EVERY == CLOCK_EVERY - 1
+            && self.moves_at.is_some_and(|at| Instant::now() >= at)
+        {
+            return Err(self.move_aside());
+        }
         let start = out.len();
         if let Handler::Script(script) = command.spec.handler {
             return self.run_script(command, script, request, out);
@@ -82,6 +96,7 @@ impl Unit<'_> {
             None => self.replies.room(),
         };
         self.commands = self.commands.saturating_add(1);
+        self.track(command.spec, request, to_end.is_some());
         let (is_repeated, result) = (
             self.is_repeated(),
             self.handle(command.spec, request, limit, out),
@@ -123,7 +138,11 @@ impl Unit<'_> {
                 *counted = (self.commands - 1).max(*counted);
                 return Err(error);
             }
-            Err(error @ (CommandError::TakesLong | CommandError::Stopped(_))) => return Err(error),
+            Err(CommandError::TakesLong) => {
+                self.commands -= 1;
+                return Err(self.move_aside());
+            }
+            Err(error @ CommandError::Stopped(_)) => return Err(error),
             Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
                 let bytes = self.bytes_wanted(bytes + later_bytes);
                 return Err(CommandError::NoRoom(NoRoom::Preparing, bytes));
@@ -188,7 +207,9 @@ impl Unit<'_> {
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<Option<Deferred>, CommandError> {
-        track_read(self.session.tracking.as_deref(), spec, request);
+        if self.transaction.has_sections() && spec.locks.covers_everything(request) {
+            self.node.sharding.note_refusable(spec.name);
+        }
         if let Some(remote) = &mut self.remote
             && let Some(reply) = remote.call(&self.session.origin, spec, request)?
         {
@@ -205,7 +226,14 @@ impl Unit<'_> {
             };
             return self.handle_data(&data, limit, out).map(|()| None);
         }
-        self.haste = Haste::None;
+        if self.moves_at.is_none() {
+            self.haste = Haste::None;
+        } else if !spec.flags.contains(Flags::FAST)
+            || request.bytes_max() > REPEATABLE_BYTES_MAX
+            || self.commands > REPEATABLE_COMMANDS_MAX
+        {
+            return Err(CommandError::TakesLong);
+        }
         let opening = Opening {
             node: self.node,
             session: self.session,
@@ -216,6 +244,22 @@ impl Unit<'_> {
         let transaction = self.remote.is_none().then_some(&mut self.transaction);
         call_control(opening, (spec, request), transaction, (out, limit))
             .map(|(deferred, _)| deferred)
+    }
+
+    /// Registers the keys of a read for invalidation, if its client caches them. A cluster executes units apart from the
+    /// client's session, possibly on another node.
+    #[inline]
+    fn track(&mut self, spec: &CommandSpec, request: Request<'_>, is_in_script: bool) {
+        let (client, keys) = (&self.session.origin.client, spec.keys.of(request));
+        if self.session.tracking.is_some() {
+            track_read(self.session.tracking.as_deref(), spec, request);
+        } else if !is_in_script || !spec.flags.contains(Flags::READONLY) {
+            // The session has registered the commands that it has queued.
+        } else if Writer::from_id(client.id).node != 0 {
+            keys.for_each(|key| self.transaction.note_read(key));
+        } else if self.node.tracking.clients() > 0 {
+            self.node.track_script_reads(client, keys);
+        }
     }
 
     fn handle_data(&mut self, data: &Data<'_>, limit: usize, out: &mut Vec<u8>) -> CommandResult {

@@ -1,0 +1,102 @@
+//! How near a node's data is to the size from which `layout auto` shards, and what that would mean for its clients.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::Node;
+use super::memory::total_system_bytes;
+use crate::lock::Mutex;
+
+/// Requests at the leader of a group. They cover the present period and the one before.
+#[derive(Default)]
+pub struct Sharding(Mutex<[Period; 2]>);
+
+#[derive(Default)]
+struct Period {
+    /// The node's counts of all commands, and of the requests that span partitions, when it began.
+    began_at: (u64, u64),
+    /// Commands that may have used any key.
+    refusable: BTreeSet<&'static str>,
+}
+
+/// The share of its room that a node's data takes.
+#[derive(Clone, Copy)]
+pub struct Fullness {
+    pub percent: u64,
+    /// The limit that it is nearest to.
+    pub limit: &'static str,
+}
+
+impl Sharding {
+    /// Notes a command that a sharded cluster may refuse.
+    #[cold]
+    pub(crate) fn note_refusable(&self, command: &'static str) {
+        self.0.lock()[1].refusable.insert(command);
+    }
+
+    /// Returns the recent ones, in upper case and separated by spaces.
+    pub fn refusable(&self) -> String {
+        let [earlier, present] = &*self.0.lock();
+        let names = Vec::from_iter(earlier.refusable.union(&present.refusable).copied());
+        names.join(" ").to_uppercase()
+    }
+}
+
+impl Node {
+    fn request_counts(&self) -> (u64, u64) {
+        let (all, spanning) = (
+            &self.statistics.commands_processed,
+            &self.statistics.spanning,
+        );
+        (all.load(Relaxed), spanning.load(Relaxed))
+    }
+
+    /// Begins a period, and forgets the one before the last.
+    pub fn begin_sharding_period(&self) {
+        let [earlier, present] = &mut *self.sharding.0.lock();
+        *earlier = std::mem::take(present);
+        present.began_at = self.request_counts();
+    }
+
+    /// Returns the recent number of commands, and of the requests among them that span partitions.
+    pub fn recent_requests(&self) -> (u64, u64) {
+        let (now, before) = (self.request_counts(), self.sharding.0.lock()[0].began_at);
+        // The statistics may have been reset since.
+        match now.0 >= before.0 && now.1 >= before.1 {
+            true => (now.0 - before.0, now.1 - before.1),
+            false => now,
+        }
+    }
+
+    /// Measures the data against the memory, or with the disk tier against the disk.
+    pub fn fullness(&self) -> Fullness {
+        let (config, tier) = (self.config.load(), self.engine.tiering().statistics());
+        let data = self.engine.store().allocated_bytes() as u64;
+        let (used, all, limit) = if !tier.is_on || config.maxmemory == 0 {
+            match config.maxmemory {
+                0 => match self.resources.lock().memory_limit {
+                    0 => (data, total_system_bytes(), "its machine's memory"),
+                    limit => (data, limit, "its container's memory"),
+                },
+                limit => {
+                    let overhead = self.overhead_bytes.load(Relaxed);
+                    (data, limit.saturating_sub(overhead), "its maxmemory")
+                }
+            }
+        } else if tier.is_crowded {
+            (data, data, "its maxmemory")
+        } else {
+            let (files, free) = (tier.files.file_bytes, self.resources.lock().disk_free);
+            match config.disk_tier_max_size {
+                _ if tier.is_full => (files, files, "its disk tier"),
+                limit @ 1.. if limit < files + free => (files, limit, "its disk-tier-max-size"),
+                _ => (files, files + free, "its disk"),
+            }
+        };
+        let percent = u128::from(used) * 100 / u128::from(all.max(1));
+        Fullness {
+            percent: percent.min(100) as u64,
+            limit,
+        }
+    }
+}

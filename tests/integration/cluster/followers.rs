@@ -1,0 +1,211 @@
+//! A client of a follower is served like one of the leader.
+
+use std::time::Duration;
+
+use coterie_harness::{Cluster, Connection, Link, Protocol, Reply, Setup, wait_until};
+
+fn setup(nodes: usize) -> Setup {
+    let setup = Setup::new(nodes, Link::Loopback).flag("layout", "single");
+    setup.flag("replicas", &nodes.to_string())
+}
+
+/// Returns the leader and the other nodes.
+fn roles(cluster: &Cluster) -> (usize, Vec<usize>) {
+    let leader = cluster.only_leader();
+    (
+        leader,
+        Vec::from_iter((0..cluster.len()).filter(|it| *it != leader)),
+    )
+}
+
+/// Returns the reply to a read that the client's node has answered itself. A busy follower may forward some.
+fn read_locally(client: &mut Connection, line: &str) -> Reply {
+    let mut reply = Reply::Null;
+    wait_until(line, || {
+        let before = client.info("follower_reads");
+        reply = client.run(line);
+        client.info("follower_reads") > before
+    });
+    reply
+}
+
+fn lines(all: impl Iterator<Item = String>) -> Vec<Vec<String>> {
+    all.map(|it| it.split(' ').map(str::to_owned).collect())
+        .collect()
+}
+
+#[test]
+fn every_replica_reads_the_latest_write() {
+    for nodes in [3, 5] {
+        let cluster = Cluster::start(setup(nodes));
+        let (leader, followers) = roles(&cluster);
+        let mut writer = cluster.client(leader);
+        for mut reader in followers.iter().map(|it| cluster.client(*it)) {
+            for round in 0..100 {
+                writer.expect_ok(&format!("MSET a {round} b {round}"));
+                let values = reader.run("MGET a b").items();
+                assert_eq!(
+                    Vec::from_iter(values.iter().map(Reply::text)),
+                    [round.to_string(), round.to_string()]
+                );
+            }
+            assert_eq!(read_locally(&mut reader, "GET a").text(), "99");
+        }
+    }
+}
+
+#[test]
+fn one_of_five_replicas_answers_a_cluster_client_after_readonly() {
+    let cluster = Cluster::start(setup(5).flag("redirect", "moved"));
+    let (leader, followers) = roles(&cluster);
+    cluster.client(leader).expect_ok("SET key value");
+    let mut client = cluster.client(followers[0]);
+    assert!(client.run("GET key").is_error("MOVED"));
+    client.expect_ok("READONLY");
+    wait_until("it answers", || {
+        client.run("GET key").bytes() == Some(b"value")
+    });
+}
+
+#[test]
+fn a_pipeline_through_a_follower_reads_its_own_writes() {
+    let cluster = Cluster::start(setup(3));
+    let mut client = cluster.client(roles(&cluster).1[0]);
+    let round = ["GET n", "GET n", "INCR n", "GET n", "PING", "GET n"];
+    client.expect_ok("SET n 0");
+    for count in 0..100 {
+        let replies = client.pipeline(&lines(round.into_iter().map(str::to_owned)));
+        let read = [0, 1, 3, 5].map(|it| replies[it].text());
+        assert_eq!(
+            read,
+            [count, count, count + 1, count + 1].map(|it| it.to_string())
+        );
+    }
+}
+
+#[test]
+fn a_follower_without_its_leader_answers_no_read() {
+    let cluster = Cluster::start(setup(3));
+    let (leader, followers) = roles(&cluster);
+    let mut client = cluster.client(followers[0]);
+    client.expect_ok("SET key value");
+    read_locally(&mut client, "GET key");
+    [leader, followers[1]]
+        .into_iter()
+        .for_each(|it| cluster.stop(it));
+    client.send(b"GET key\r\n").unwrap();
+    let reply = client.read_within(Duration::from_secs(1));
+    assert!(matches!(reply, None | Some(Reply::Error(_))), "{reply:?}");
+    let mut stale = cluster.client(followers[0]);
+    stale.expect_ok("READONLY");
+    assert_eq!(stale.run("GET key").text(), "value");
+}
+
+#[test]
+fn the_leader_learns_which_keys_are_read_at_followers() {
+    let cluster = Cluster::start(
+        setup(3)
+            .flag("maxmemory-policy", "allkeys-lfu")
+            .flag("lfu-log-factor", "0"),
+    );
+    let (leader, followers) = roles(&cluster);
+    let (mut leader, mut follower) = (cluster.client(leader), cluster.client(followers[0]));
+    leader.expect_ok("MSET hot 1 cold 1");
+    for _ in 0..20 {
+        read_locally(&mut follower, "GET hot");
+    }
+    let mut uses = |key| leader.run(&format!("OBJECT FREQ {key}")).integer().unwrap();
+    wait_until("the uses are reported", || uses("hot") >= uses("cold") + 20);
+}
+
+#[test]
+fn a_script_is_killed_through_the_node_that_it_was_sent_to() {
+    let cluster = Cluster::start(setup(3));
+    let follower = roles(&cluster).1[0];
+    let (mut client, mut other) = (cluster.client(follower), cluster.client(follower));
+    assert!(other.run("SCRIPT KILL").is_error("NOTBUSY"));
+    client
+        .send(b"EVAL \"redis.call('SET', KEYS[1], 1) while true do end\" 1 key\r\n")
+        .unwrap();
+    wait_until("the script is killed", || other.run("SCRIPT KILL").is_ok());
+    let reply = client.read();
+    assert!(reply.to_string().contains("killed"), "{reply}");
+    assert_eq!(other.run("GET key"), Reply::Null);
+}
+
+#[test]
+fn a_long_forwarded_script_takes_effect_once() {
+    let cluster = Cluster::start(setup(3));
+    let mut client = cluster.client(roles(&cluster).1[0]);
+    let script =
+        "for i = 1, 100000 do redis.call('INCR', KEYS[1]) end return redis.call('GET', KEYS[1])";
+    let call = vec!["EVAL", script, "1", "n"];
+    let replies = client.pipeline(&[call.clone(), vec!["INCR", "n"], call]);
+    assert_eq!([replies[0].text(), replies[2].text()], ["100000", "200001"]);
+}
+
+#[test]
+fn the_keys_that_a_script_reads_are_tracked_on_every_node() {
+    let cluster = Cluster::start(setup(3));
+    for node in 0..3 {
+        let mut client = Connection::open_at(cluster.address(node), Protocol::Resp3).unwrap();
+        client.expect_ok("CLIENT TRACKING on");
+        let key = format!("undeclared:{node}");
+        let script = "return redis.call('GET', ARGV[1])";
+        assert_eq!(
+            client.call(&["EVAL", script, "1", "declared", &key]),
+            Reply::Null
+        );
+        cluster
+            .client((node + 1) % 3)
+            .expect_ok(&format!("SET {key} 1"));
+        let told = client.read().to_string();
+        assert!(told.contains("invalidate") && told.contains(&key), "{told}");
+    }
+}
+
+#[test]
+fn settings_that_govern_data_take_effect_through_a_follower() {
+    let cluster = Cluster::start(setup(3));
+    let (leader, followers) = roles(&cluster);
+    let mut client = cluster.client(followers[0]);
+    client.expect_ok("CONFIG SET hash-max-listpack-entries 1 maxmemory-policy allkeys-lfu");
+    client.run("HSET hash a 1 b 2");
+    assert_eq!(client.run("OBJECT ENCODING hash").text(), "hashtable");
+    assert!(client.run("OBJECT FREQ hash").integer().is_some());
+    let policy = cluster.client(leader).run("CONFIG GET maxmemory-policy");
+    assert!(policy.to_string().contains("allkeys-lfu"), "{policy}");
+}
+
+#[test]
+fn a_follower_with_many_threads_applies_a_batch_in_parallel() {
+    let mut cluster = Cluster::start(setup(3).flag("threads", "4"));
+    let (leader, followers) = roles(&cluster);
+    let mut client = cluster.client(leader);
+    let resyncs = client.info("resync_full");
+    // It then gets large batches.
+    cluster.stop(followers[0]);
+    for round in 0..10 {
+        let write = |n: usize| match n % 5 {
+            0 => format!("MSET left:{n} {round} right:{n} {round}"),
+            1 => format!("RPUSH list:{} {n}", n % 7),
+            2 => format!("ZADD set:{} {n} {round}:{n}", n % 7),
+            3 => format!("ZREMRANGEBYRANK set:{} 0 -20", n % 7),
+            _ => format!("SET key:{n} {round} EX 1000"),
+        };
+        let replies = client.pipeline(&lines((0..1000).map(write)));
+        assert!(!replies.iter().any(|it| it.is_error("")));
+    }
+    cluster.cont(followers[0]);
+    cluster.wait_until_replicas_agree(3);
+    assert!(
+        cluster
+            .threads(followers[0])
+            .contains(&"apply-0".to_owned())
+    );
+    // Its log has what it has applied.
+    cluster.kill(followers[0]);
+    cluster.restart(followers[0]);
+    cluster.wait_until_replicas_agree(3);
+    assert_eq!(client.info("resync_full"), resyncs);
+}
