@@ -9,6 +9,8 @@
 
 #[doc(hidden)]
 pub mod changes;
+#[cfg(test)]
+mod fuzzing;
 #[doc(hidden)]
 pub mod redis_replication;
 #[doc(hidden)]

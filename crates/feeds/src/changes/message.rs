@@ -146,3 +146,21 @@ pub(super) fn decode_answer(bytes: &Bytes) -> Answer {
         ..answer?
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn fuzz_requests_and_answers(bytes in crate::fuzzing::bytes()) {
+            if let Ok(request) = Request::decode(&bytes) {
+                prop_assert!(Request::decode(&request.encode()).is_ok());
+            }
+            let complete = decode_answer(&bytes.into()).ok().and_then(|it| it.complete);
+            let _ = complete.map(|it| it.earliest(Instant::now()));
+        }
+    }
+}

@@ -159,6 +159,8 @@ impl FromStr for Token {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     fn cursor(row: impl Fn(u64) -> Row) -> Cursor {
@@ -194,6 +196,19 @@ mod tests {
             for damaged in [changed.as_str(), &text[..at]] {
                 assert_eq!(damaged.parse::<Token>(), Err(ChangesError::DamagedCursor));
             }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn fuzz_tokens(edits in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4)) {
+            let token = cursor(|id| [id / 100, 1, 2, 3, 1, 5, id / 50]).token(9);
+            let mut bytes = postcard::to_stdvec(&(FORMAT, token)).unwrap();
+            for (at, byte) in edits {
+                *at.get_mut(&mut bytes) = byte;
+            }
+            bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+            let _ = Token::decode(&BASE64_URL_SAFE_NO_PAD.encode(bytes)).map(|it| it.expand(256));
         }
     }
 }

@@ -114,6 +114,8 @@ impl Frame {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -147,6 +149,15 @@ mod tests {
             b"\0\0\0\0\0",
         ] {
             assert_eq!(Frame::decode(&mut bad.into()), Err(LinkError::Malformed));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn fuzz_frames(flag in 0..3u8, body in crate::fuzzing::bytes()) {
+            let frame = [&(body.len() as u32).to_le_bytes()[..], &[flag], &body].concat();
+            prop_assert_ne!(Frame::decode(&mut frame[..].into()), Ok(None));
+            let _ = (postcard::from_bytes::<Hello>(&body), postcard::from_bytes::<Ack>(&body));
         }
     }
 }

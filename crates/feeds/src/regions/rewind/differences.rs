@@ -146,6 +146,8 @@ impl Differences {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::store::effect::Effect;
 
@@ -186,6 +188,15 @@ mod tests {
         assert!(Differences::decode(&bytes[..bytes.len() - 1], layout).is_err());
         for count in [1, 256] {
             assert!(Differences::decode(&bytes, Partitions::new(count).unwrap()).is_err());
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn fuzz_differences(rest in crate::fuzzing::bytes()) {
+            let mut bytes = Differences::new(std::iter::empty()).encode(&Cursor::new(1, 1));
+            bytes.extend(rest);
+            let _ = Differences::decode(&bytes, Partitions::new(1).unwrap());
         }
     }
 }
