@@ -323,7 +323,7 @@ fn transactions_reveal_injected_bugs() {
 
 #[test]
 fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, 21, &["forgotten"]);
+    is_found(Flaw::UnsyncedPromise, 52, &["forgotten"]);
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn planted_worse_copy_leads() {
 
 #[test]
 fn planted_start_without_changes() {
-    is_found(Flaw::StartWithoutChanges, 6, &["lost", "unequal"]);
+    is_found(Flaw::StartWithoutChanges, 5, &["lost", "unequal"]);
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn planted_counts_copy_apart() {
 
 #[test]
 fn planted_ignores_higher_term() {
-    is_found(Flaw::IgnoresHigherTerm, 6, &["lost", "miscounted"]);
+    is_found(Flaw::IgnoresHigherTerm, 30, &["lost", "miscounted"]);
 }
 
 #[test]
@@ -373,7 +373,7 @@ fn planted_forgets_operation() {
 
 #[test]
 fn planted_hides_lost_tail() {
-    is_found(Flaw::HidesLostTail, 99, &["lost"]);
+    is_found(Flaw::HidesLostTail, 30, &["lost"]);
 }
 
 #[test]
@@ -408,7 +408,7 @@ fn planted_follower_expires() {
 #[test]
 fn planted_no_relay() {
     let single_fault: Run = |seed, flaw| run(seed * SINGLE_FAULT_EVERY, flaw);
-    is_found_by(single_fault, Flaw::NoRelay, 2, &["disturbed"]);
+    is_found_by(single_fault, Flaw::NoRelay, 3, &["disturbed"]);
 }
 
 #[test]

@@ -64,5 +64,5 @@ fn planted_delivers_uncommitted() {
 
 #[test]
 fn planted_hides_expiry() {
-    is_found_by(isolated_watchers, Flaw::HidesExpiry, 0, &["unequal"]);
+    is_found_by(isolated_watchers, Flaw::HidesExpiry, 1, &["unequal"]);
 }
