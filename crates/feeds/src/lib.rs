@@ -9,8 +9,6 @@
 
 #[doc(hidden)]
 pub mod changes;
-#[cfg(test)]
-mod fuzzing;
 #[doc(hidden)]
 pub mod redis_replication;
 #[doc(hidden)]

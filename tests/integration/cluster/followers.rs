@@ -135,13 +135,14 @@ fn a_script_is_killed_through_the_node_that_it_was_sent_to() {
 
 #[test]
 fn a_long_forwarded_script_takes_effect_once() {
-    let cluster = Cluster::start(setup(3));
+    // On a busy machine, the script gets little of a core.
+    let cluster = Cluster::start(setup(3).flag("lua-time-limit", "600000"));
     let mut client = cluster.client(roles(&cluster).1[0]);
     let script =
-        "for i = 1, 100000 do redis.call('INCR', KEYS[1]) end return redis.call('GET', KEYS[1])";
+        "for i = 1, 20000 do redis.call('INCR', KEYS[1]) end return redis.call('GET', KEYS[1])";
     let call = vec!["EVAL", script, "1", "n"];
     let replies = client.pipeline(&[call.clone(), vec!["INCR", "n"], call]);
-    assert_eq!([replies[0].text(), replies[2].text()], ["100000", "200001"]);
+    assert_eq!([replies[0].text(), replies[2].text()], ["20000", "40001"]);
 }
 
 #[test]

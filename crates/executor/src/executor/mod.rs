@@ -47,6 +47,7 @@ pub use entry::{Pipeline, begin, execute, execute_one};
 // What handlers of commands work with.
 pub use blocking::{Patience, Wait};
 pub use call::{Call, Control, Deferred};
+pub use commit::walked::Walked;
 pub use error::{CommandError, CommandResult};
 pub use offload::Haste;
 pub use spec::{

@@ -155,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_requests_and_answers(bytes in crate::fuzzing::bytes()) {
+        fn fuzz_requests_and_answers(bytes in crate::changes::fuzzing::bytes()) {
             if let Ok(request) = Request::decode(&bytes) {
                 prop_assert!(Request::decode(&request.encode()).is_ok());
             }

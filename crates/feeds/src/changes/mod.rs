@@ -7,6 +7,8 @@ mod cursor;
 mod error;
 mod fetcher;
 mod filter;
+#[cfg(test)]
+pub(crate) mod fuzzing;
 mod item;
 mod merged;
 mod message;

@@ -14,8 +14,8 @@ use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespVersion, frame};
 
 use super::value::kind_name;
+use crate::executor::Walked;
 use crate::executor::call::at_once;
-use crate::executor::commit::walked::Walked;
 use crate::executor::forward::scatter;
 use crate::executor::forward::whole_partitions::WholePartitions;
 use crate::executor::reply::error;

@@ -6,7 +6,7 @@ pub(crate) mod conditions;
 mod forwarded;
 pub mod leader;
 mod read_repair;
-pub mod walked;
+pub(super) mod walked;
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
 use crate::executor::session::Session;
-use crate::executor::spec::{CommandSpec, Flags, Handler, Locks};
+use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, KeySpec, Locks};
 use crate::node::Node;
 use crate::order::Term;
 use crate::replication::ordered::{Asked, Leader, ReadIndex, Ticket};
@@ -82,12 +82,15 @@ pub(crate) fn is_plain_read(spec: &CommandSpec) -> bool {
         | Flags::ADMIN;
     spec.flags & (others | Flags::READONLY) == Flags::READONLY
         && matches!((spec.handler, spec.locks), (Handler::Data(_), Locks::Keys))
-        && (spec.flags.contains(Flags::FAST) || !inspects_entry(spec))
+        && !inspects_entry(spec)
 }
 
-/// Returns whether a command shows how the leader stores a key, or how it was used.
+/// Returns whether a command shows how the leader stores a key, or how it was used, as `OBJECT` and `MEMORY USAGE` do. Others
+/// that return nothing of a value, such as `EXISTS` and `LLEN`, are fast.
+#[inline]
 fn inspects_entry(spec: &CommandSpec) -> bool {
-    spec.name.starts_with("object|") || spec.name.starts_with("memory|")
+    let hides_value = |it: &KeySpec| it.flags & (KeyFlags::RO | KeyFlags::ACCESS) == KeyFlags::RO;
+    !spec.flags.contains(Flags::FAST) && matches!(spec.key_specs, [only] if hides_value(only))
 }
 
 /// Returns whether nothing about a client or this node needs its linearizable reads to be executed by the leader.

@@ -154,7 +154,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_frames(flag in 0..3u8, body in crate::fuzzing::bytes()) {
+        fn fuzz_frames(flag in 0..3u8, body in crate::changes::fuzzing::bytes()) {
             let frame = [&(body.len() as u32).to_le_bytes()[..], &[flag], &body].concat();
             prop_assert_ne!(Frame::decode(&mut frame[..].into()), Ok(None));
             let _ = (postcard::from_bytes::<Hello>(&body), postcard::from_bytes::<Ack>(&body));

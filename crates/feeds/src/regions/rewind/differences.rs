@@ -193,7 +193,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_differences(rest in crate::fuzzing::bytes()) {
+        fn fuzz_differences(rest in crate::changes::fuzzing::bytes()) {
             let mut bytes = Differences::new(std::iter::empty()).encode(&Cursor::new(1, 1));
             bytes.extend(rest);
             let _ = Differences::decode(&bytes, Partitions::new(1).unwrap());
