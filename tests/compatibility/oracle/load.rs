@@ -224,10 +224,10 @@ fn in_a_cluster_each_command_counts_once_and_is_logged_where_its_client_is() {
     for c in &mut nodes {
         run_all(c, "CLIENT SETNAME own");
     }
-    // A read is executed again, and counts again, if its leader changes meanwhile. Each replica answers one of `a`.
+    // A read is executed again, and counts again, if its leader changes meanwhile.
     cluster.eventually(|| {
         let noted = noted_of_reads(&mut nodes);
-        let is_exact = noted == [3, 1, 1, 3 * 20, 3 * (20 + 100_011), 3 + 3];
+        let is_exact = noted == [3, 1, 1, 3 * 20, 3 * (20 + 100_011), 4];
         is_exact.then_some(()).ok_or(format!("{noted:?}"))
     });
     let shard = |c: &mut Connection| c.run("CLUSTER MYSHARDID").text();

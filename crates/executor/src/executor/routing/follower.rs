@@ -96,17 +96,21 @@ fn inspects_entry(spec: &CommandSpec) -> bool {
 /// Returns whether nothing about a client or this node needs its linearizable reads to be executed by the leader.
 #[inline]
 pub(crate) fn suits(node: &Node, routes: &Routes, session: &Session, batch: &Batch) -> bool {
-    let origin = &session.origin;
-    !(origin.forwarded || origin.internal || origin.is_link)
-        // Only the leader tells when a key expires, and sends `keymiss` events.
-        && session.tracking.is_none()
-        && !batch.config.notify_keyspace_events.contains(EventClasses::MISS)
-        && session.request.operation.is_none()
-        && !follows_open_request(session)
-        && level(routes, session) != Quorum::All
+    let (origin, config) = (&session.origin, &batch.config);
+    let needs_leader = origin.forwarded
+        || origin.internal
+        || origin.is_link
+        // Only the leader tells when a key expires, sends `keymiss` events, and reports a slot's statistics.
+        || session.tracking.is_some()
+        || config.notify_keyspace_events.contains(EventClasses::MISS)
+        || config.cluster_slot_stats_enabled
+        || session.request.operation.is_some()
+        || follows_open_request(session)
+        || level(routes, session) == Quorum::All
         // A cluster client asks a replica only after `READONLY`.
-        && (batch.config.redirect != Redirect::Moved || session.request.needs_latest)
-        && !node.long_commands.is_any()
+        || config.redirect == Redirect::Moved && !session.request.needs_latest
+        || node.long_commands.is_any();
+    !needs_leader
 }
 
 /// Returns whether an earlier request of a client may not have taken effect yet (F5).
