@@ -23,7 +23,7 @@ use crate::topology::Quorum;
 /// Number of arguments from which a read would hold up the leader's changes at a follower.
 const ARGUMENTS_MAX: usize = 4096;
 
-/// What a read at a follower has to see.
+/// The consistency of a read at a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Freshness {
     /// Any state that is committed, as after `READONLY`.

@@ -52,7 +52,7 @@ pub struct Levels {
     pub read: Option<Quorum>,
     /// Term in which this node leads the partition, if the partition is an ordered one.
     pub term: Option<Term>,
-    /// What it has to see, if it reads an ordered partition that this node does not lead.
+    /// Its consistency, if it reads an ordered partition that this node does not lead.
     pub follower: Option<Freshness>,
 }
 

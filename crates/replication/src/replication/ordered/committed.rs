@@ -63,8 +63,7 @@ impl Replication {
             return leaders.was_committed(partition, end)
                 || !copy.leads() && leaders.was_settled(partition, term, end);
         }
-        let peers = self.peers.load();
-        let Some(leader) = peers.iter().find(|it| it.actor() == term.leader()) else {
+        let Some(leader) = self.peer_of(term.leader()) else {
             return false;
         };
         let routes = &self.in_force.load().routes;

@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ticket(pub(super) u64);
 
-/// What has become of a ticket.
+/// The state of the request for a ticket.
 pub enum Asked {
     Answered(Arc<ReadIndex>),
     /// See [`Replication::await_read_index`].
