@@ -60,7 +60,7 @@ pub const PREAMBLE: [u8; 8] = *b"COTERIE\0";
 /// The oldest version of the internal protocol that this build speaks.
 pub const OLDEST_VERSION: u16 = 1;
 /// The newest version of the internal protocol that this build speaks.
-pub const NEWEST_VERSION: u16 = 12;
+pub const NEWEST_VERSION: u16 = 13;
 /// The version from which nodes read effects on whole blocks and ranges of elements.
 pub const BULK_VERSION: u16 = 2;
 /// The version from which nodes read pub/sub frames in an [`envelope`], and pass them on.
@@ -95,6 +95,10 @@ pub const HELD_BYTES_VERSION: u16 = 11;
 pub const WHOLE_REPLAY_VERSION: u16 = 12;
 /// The version from which a leader gives its followers a read index, and hears which keys they have read.
 pub const READ_INDEX_VERSION: u16 = 12;
+/// The version from which a follower takes the bytes of a large change before its leader logs it.
+pub const PRECOPY_VERSION: u16 = 13;
+/// The version from which the participant of a distributed transaction can prepare with its first step.
+pub const EARLY_PREPARE_VERSION: u16 = 13;
 /// The version from which nodes execute a [`batch`] of forwarded requests.
 pub const PIPELINE_VERSION: u16 = 7;
 

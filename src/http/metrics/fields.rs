@@ -94,6 +94,7 @@ const ROWS: &[Row] = &[
     ("merging_partitions", Gauge, "coterie_partitions_merging", "Partitions with an eventually consistent database."),
     ("follower_reads", Counter, "coterie_follower_reads_total", "Reads that this node has answered as a follower."),
     ("repaired_keys", Counter, "coterie_repaired_keys_total", "Keys repaired from another replica."),
+    ("precopied_changes", Counter, "coterie_precopied_changes_total", "Large changes that this follower had received before its leader logged them."),
     ("resync_partial", Counter, "coterie_resync_partial_total", "Partition replicas that this node has resynchronized from its WAL."),
     ("resync_full", Counter, "coterie_resync_full_total", "Partition replicas to which this node has sent all keys."),
     ("resync_bytes", Counter, "coterie_resync_bytes_total", "Bytes sent to resynchronize partition replicas, before compression."),

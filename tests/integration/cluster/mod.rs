@@ -10,6 +10,7 @@ mod followers;
 mod group;
 mod guarantees;
 mod intersections;
+mod large_changes;
 mod layouts;
 mod members;
 mod messages;

@@ -295,11 +295,11 @@ impl Log {
     /// The same for a payload in two parts, which spares a copy of a large one.
     pub fn append_parts(&self, header: RecordHeader, payload: [&[u8]; 2]) -> LogOffset {
         let shared = &*self.shared;
+        let draft = Draft::of_parts(shared.seed, Class::Caller, header, payload);
         let large = payload
             .iter()
             .any(|part| part.len() >= LARGE_BYTES)
             .then(|| self.large_appends.clone());
-        let draft = Draft::of_parts(shared.seed, Class::Caller, header, payload);
         let mut tail = shared.tail.lock();
         let end = tail.append(draft, &shared.marks);
         // Under the lock, so that no wakeup is left to this append that comes after it.

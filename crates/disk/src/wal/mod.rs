@@ -30,6 +30,7 @@ mod offset;
 mod open;
 mod options;
 mod pace;
+mod prefault;
 mod preparer;
 pub mod priority;
 mod reached;

@@ -23,6 +23,8 @@ const KEPT_BUFFER_BYTES: usize = 4 << 20;
 /// Length of the first and of the longest stretch of the map that is prefaulted ahead of appending.
 const WARM_LEAST: u32 = 64 << 10;
 const WARM_MOST: u32 = 1 << 20;
+/// Bytes after a sync from which that pays. Frequent syncs would mostly write prefaulted zeros.
+const WARM_AFTER: u32 = 16 << 10;
 
 /// Prefaulting of the map: how far ahead of the tail its pages are ready for stores.
 ///
@@ -122,7 +124,7 @@ pub(crate) struct Tail {
     /// The next segment, if prepared.
     pub(crate) spare: Option<Arc<Segment>>,
     mapped: bool,
-    /// Number of the last segment in which appending was mapped before it became buffered; 0 if none.
+    /// Number of the last segment whose map was prefaulted, or appended to before appending became buffered; 0 if none.
     last_mapped: u32,
     reached: Arc<Reached>,
     pub(crate) pending: VecDeque<Chunk>,
@@ -332,10 +334,25 @@ impl Tail {
         })
     }
 
+    /// Returns where a payload of `bytes` would be copied to now; `None` if it would be buffered.
+    pub(crate) fn next_to_prefault(&mut self, bytes: usize) -> Option<(Arc<Segment>, Range<u32>)> {
+        let size = u32::try_from(HEADER_BYTES + bytes).ok()?;
+        let (segment, start) = match size.checked_add(SEAL_BYTES)? <= self.capacity - self.position
+        {
+            true => (self.file.as_ref(), self.position),
+            false => (self.spare.as_ref(), SEGMENT_HEADER_BYTES),
+        };
+        let segment = segment.filter(|_| self.mapped)?.clone();
+        self.last_mapped = self.last_mapped.max(segment.number);
+        let end = start.saturating_add(size).min(segment.capacity);
+        Some((segment, start..end))
+    }
+
     /// Starts prefaulting anew after a sync, since the next store to any page faults again.
     pub(crate) fn cool(&mut self) {
         self.warm = Warm {
             released: self.warm.released,
+            trigger: self.position.saturating_add(WARM_AFTER),
             ..Warm::default()
         };
     }
@@ -402,7 +419,7 @@ impl Tail {
             return;
         }
         self.mapped = false;
-        self.last_mapped = self.segment;
+        self.last_mapped = self.last_mapped.max(self.segment);
         #[cfg(feature = "testing")]
         if is_planted(Flaw::StoredWithoutSegment) {
             return;

@@ -25,6 +25,7 @@ mod modes_tests;
 mod ordered;
 mod parallel;
 mod past;
+mod precopy;
 pub mod preloading;
 mod prior_votes;
 mod reclaimer;
@@ -54,8 +55,8 @@ mod watch;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use crate::config::{Config, log_durability};
 use crate::lock::{Mutex, place};
@@ -79,6 +80,7 @@ pub use group::Takeover;
 pub use modes::Modes;
 pub use ordered::StartBody;
 pub use past::NotJoined;
+pub use precopy::{Precopied, Precopier};
 pub use records::{
     CHANGED_OVER, COORDINATED, EFFECTS, FOLLOWED, FORGET, JOINED, LAYOUT, RECEIVED, SECTIONS,
     START, effects_of,
@@ -187,6 +189,7 @@ pub struct Engine {
     long_commands: Arc<long_commands::LongCommands>,
     backlogs: backlog::Backlogs,
     appliers: parallel::Appliers,
+    precopier: OnceLock<Weak<dyn Precopier>>,
     /// See [`Engine::before_group_start`].
     prior_votes: Mutex<PriorVotes, { place::ENTRY }>,
     /// See [`Engine::set_everywhere`].

@@ -168,6 +168,7 @@ pub(super) fn open(
         long_commands: Arc::default(),
         backlogs: Default::default(),
         appliers: super::parallel::Appliers::new(options.threads),
+        precopier: Default::default(),
         prior_votes: Default::default(),
         everywhere: Default::default(),
         sibling_databases: Default::default(),

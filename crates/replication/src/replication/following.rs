@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
+use super::ordered::precopy::Sent;
 use crate::wal::LogOffset;
 
 /// How far a peer has followed changes that have one order, in this node's log.
@@ -16,6 +17,7 @@ pub struct Following {
     under_way: AtomicUsize,
     /// The number of its latest request for the read index. Numbers begin with 1.
     pub(super) read_request: AtomicU64,
+    pub(super) precopies: Sent,
     changed: Notify,
 }
 

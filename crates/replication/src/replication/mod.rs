@@ -214,7 +214,9 @@ impl Replication {
         replication.take_part(&topology, is_back);
         replication.lead(&replication.routes());
         join_partitions(&replication.engine, &topology, own);
-        Arc::new(replication)
+        let replication = Arc::new(replication);
+        (replication.engine).set_precopier(Arc::downgrade(&replication) as _);
+        replication
     }
 
     /// Has what this node gives out from now on be later than in its lives before: `life_ms` is a time that is later than all
@@ -513,6 +515,9 @@ impl Replication {
                 [repair::FETCH, body @ ..] => self.answer_fetch(from, call, body),
                 [hot_keys::HOT_KEYS, body @ ..] => self.take_sample(from, call, body),
                 [used_keys::USED_KEYS, ..] => self.take_uses(from, call, message.body.slice(1..)),
+                [ordered::precopy::SLICE, ..] => {
+                    self.take_slice(from, call, message.body.slice(1..))
+                }
                 body => self.received_order(from, call, body),
             },
             (Service::Order, None) => self.lease_message(from.node(), Some(from), &message.body),

@@ -237,6 +237,7 @@ pub struct Intents {
     pub all: BTreeMap<u64, Intent>,
     /// In their order of arrival.
     pub waiters: BTreeMap<u64, Vec<Waiter>>,
+    fencing_token: Option<u64>,
 }
 
 impl Intents {
@@ -248,6 +249,11 @@ impl Intents {
             None => return false,
         }
         true
+    }
+
+    /// Returns whether any is active or prepared.
+    pub fn has_locks(&self) -> bool {
+        (self.all.values()).any(|it| !matches!(it.phase, Phase::Committed { .. }))
     }
 
     /// Removes an intent, and wakes the requests that wait for it.
@@ -263,9 +269,23 @@ impl Intents {
         }
     }
 
+    /// Returns a number that stays the same for as long as this replica leads, and [fences](Self::fence) nothing (X11).
+    pub fn fencing_token(&mut self) -> u64 {
+        *(self.fencing_token).get_or_insert_with(|| crate::seams::random_range(0..u64::MAX))
+    }
+
+    /// Keeps a transaction from committing here unless it has, even if a copy of its first message is still under way.
+    pub fn fence(&mut self, id: u64) {
+        self.abort_if_active(id);
+        if !self.all.contains_key(&id) {
+            self.fencing_token = None;
+        }
+    }
+
     /// Aborts all transactions that are not prepared or committed, and wakes all requests.
     #[inline]
     pub fn abort_active(&mut self) {
+        self.fencing_token = None;
         if !self.all.is_empty() {
             crate::seams::plant!(ForgetsPrepared, self.all.clear());
             self.all.retain(|_, intent| !intent.is_active());

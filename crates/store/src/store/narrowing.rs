@@ -8,8 +8,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coterie_protocol::PartitionId;
 use coterie_protocol::slot::SLOTS;
+use coterie_protocol::{PartitionId, Version};
 
 use super::halves::{Half, Halves};
 use super::{Partition, PartitionGuard, Store, measure};
@@ -41,14 +41,14 @@ impl Store {
     /// Narrows a lock to these keys, in all databases, until it is released.
     ///
     /// Other nodes and Redis replicas need a partition's changes in the order of their versions. For other nodes, only one part
-    /// may change: this one if it `writes`, or else the rest. For Redis replicas, nothing is narrowed.
+    /// may log changes: this one if it `writes`, or else the rest. For Redis replicas, nothing is narrowed.
     pub fn narrow<'a>(&'a self, guard: &mut PartitionGuard<'a>, keys: &[&[u8]], writes: bool) {
         debug_assert!(guard.halves.part == Part::Whole);
         if keys.is_empty() || !guard.is_led() || guard.is_tapped() || !guard.merged().is_empty() {
             return;
         }
         // Only one of the parts would know the key locks, or the seal.
-        if guard.has_intents() || guard.is_sealed() {
+        if guard.has_key_locks() || guard.is_sealed() {
             return;
         }
         let id = guard.id();
@@ -99,6 +99,35 @@ impl PartitionGuard<'_> {
     /// Returns whether all keys of the partition are behind this lock.
     pub fn is_whole(&self) -> bool {
         self.halves.part == Part::Whole
+    }
+
+    /// Lets the rest log changes, if the lock is narrowed for a write. The holder's changes must then come after those, by
+    /// [`PartitionGuard::go_last`].
+    ///
+    /// Does nothing if one of the holder's keys expires: by the time of the rest's changes, a replica may have removed it.
+    pub fn let_rest_go_first(&mut self) {
+        if let Some(lock) = self.rest
+            && self.is_ordered()
+            && !self.is_read_only()
+            && self.due_at() == u64::MAX
+        {
+            let mut rest = lock.lock_nth(rank(self.id()));
+            self.swap_writer(rest.get_mut(Half::Ordered));
+        }
+    }
+
+    /// Ends the changes of the rest, and renumbers the holder's, which begin at a version, to follow them. Returns where they
+    /// begin now.
+    pub fn go_last(&mut self, first: Version) -> Version {
+        let Some(lock) = self.rest.filter(|_| self.is_read_only()) else {
+            return first;
+        };
+        let mut rest = lock.lock_nth(rank(self.id()));
+        let rest = rest.get_mut(Half::Ordered);
+        self.swap_writer(rest);
+        let renumbered = first.max(rest.version().successor());
+        self.renumber(first, renumbered);
+        renumbered
     }
 
     /// Makes the partition whole again.

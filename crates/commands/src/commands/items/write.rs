@@ -88,13 +88,9 @@ pub fn put(call: &mut Call<'_, '_>) -> CommandResult {
     let plan = execute(call, Action::Put(value), 4)?;
     call.reply.array(4);
     call.reply.bulk(&etag);
-    if call.transaction.is_tentative() {
-        // A distributed transaction gets its versions when it commits.
-        call.reply.null();
-    } else {
-        let version = version_of(call.transaction.find(call.database, call.request.arg(1)));
-        call.reply
-            .bulk(itoa::Buffer::new().format(version).as_bytes());
+    match (call.transaction).final_version(call.database, call.request.arg(1)) {
+        Some(version) => (call.reply).bulk(itoa::Buffer::new().format(version.0).as_bytes()),
+        None => call.reply.null(),
     }
     write_expiry(call.reply, plan.expire_at);
     call.reply.integer((!plan.existed).into());

@@ -22,6 +22,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
     let resyncs = replication.map_or(&none, |it| &it.ordered.resyncs);
     let kilobytes = |name, bytes: u64| Field::new(name, Value::Decimal(bytes as f64 / 1024.0, 2));
     let rates = &statistics.rates;
+    let precopied = replication.map_or(0, |it| it.ordered.precopies.used());
     let expiry_ms = statistics.expire_cycle_microseconds.load(Relaxed) / 1000;
     let mut fields = vec![
         count("total_connections_received", &statistics.connections),
@@ -57,6 +58,7 @@ pub(super) fn stats(node: &Node, data: &dyn View) -> Vec<Field> {
         ),
         count("follower_reads", &statistics.follower_reads),
         Field::new("repaired_keys", Value::count(repaired)),
+        Field::new("precopied_changes", Value::count(precopied)),
         count("resync_partial", &resyncs.partial),
         count("resync_full", &resyncs.full),
         count("resync_bytes", &resyncs.bytes),

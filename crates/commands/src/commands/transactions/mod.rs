@@ -67,6 +67,7 @@ fn watch(
         keys: Some(request.iter().skip(1).collect()),
         writes: false,
         narrows: true,
+        lets_others_write: false,
     };
     let (way, scope) = ((&mut *batch, &session.haste), Scope::Keys(&mut keys));
     let payload = &mut session.payload;

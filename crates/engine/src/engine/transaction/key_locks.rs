@@ -13,10 +13,10 @@ pub enum Locked {
 }
 
 impl Transaction<'_> {
-    /// Returns whether a distributed transaction has anything in the locked partitions.
+    /// Returns whether a distributed transaction has locked keys of the locked partitions.
     #[inline(always)]
-    pub fn has_intents(&self) -> bool {
-        self.guards.iter().any(|guard| guard.has_intents())
+    pub fn has_key_locks(&self) -> bool {
+        self.guards.iter().any(|guard| guard.has_key_locks())
     }
 
     /// Returns the intents of its first partition; `None` unless that has a leader.

@@ -5,6 +5,7 @@ mod extend;
 mod group;
 mod key_locks;
 mod loading;
+mod long_write;
 mod lookup;
 mod merge;
 mod narrowing;
@@ -51,6 +52,8 @@ pub struct Transaction<'a> {
     guards: SmallVec<[PartitionGuard<'a>; 1]>,
     /// Whether some of them may lack keys, which another transaction has.
     is_narrow: bool,
+    /// For a long write in a cluster, the version at which its changes begin in each locked partition.
+    first_versions: Option<Box<[Version]>>,
     /// Whether its partition may hold copies of other partitions' keys, until a rollback.
     is_tentative: bool,
     moment: Moment,
@@ -150,6 +153,7 @@ impl<'a> Transaction<'a> {
             guards,
             is_narrow,
             moment,
+            first_versions: None,
             is_tentative: false,
             version: Version::ZERO,
             next: Version::ZERO,

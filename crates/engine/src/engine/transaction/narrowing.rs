@@ -2,7 +2,7 @@
 //!
 //! The long one takes place when it begins, but its record comes after theirs, which have later versions. They share no
 //! key, and no checkpoint can read the partition in between, so the order of these records does not matter to a recovery.
-//! It does to other replicas, so in a cluster only one side writes.
+//! It does to other replicas, so in a cluster only one side writes at a time (`long_write.rs`).
 
 use coterie_protocol::PartitionId;
 

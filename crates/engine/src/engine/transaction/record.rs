@@ -123,7 +123,7 @@ impl Transaction<'_> {
             }
             match self.actor {
                 Some(actor) => encode_actor(actor, self.payload),
-                None => timing.encode(self.payload),
+                None => self.stated_timing(timing).encode(self.payload),
             }
             self.record_database = database;
         } else if database != self.last_database {
@@ -214,7 +214,11 @@ impl Transaction<'_> {
     }
 
     fn append(&mut self) -> LogOffset {
-        let partition = match &self.guards[..] {
+        let guards = match self.first_versions {
+            None => 0..self.guards.len(),
+            Some(_) => self.end_long_write(),
+        };
+        let partition = match &self.guards[guards.clone()] {
             [only] => only.id(),
             _ => MANY,
         };
@@ -232,12 +236,12 @@ impl Transaction<'_> {
                 .waited_keys
                 .changed(self.record_database, effects);
         }
-        if self.has_sections() {
+        if partition == MANY && self.has_sections() {
             let end = self.append_sections();
             self.give_payload_back();
             return end;
         }
-        for index in 0..self.guards.len() {
+        for index in guards.clone() {
             if self.guards[index].has_unlogged() {
                 self.log_expiries(index, self.version);
             }
@@ -247,7 +251,7 @@ impl Transaction<'_> {
             header,
             [self.payload, large.as_ref().map_or(&[], |value| value)],
         );
-        for guard in &mut self.guards {
+        for guard in &mut self.guards[guards] {
             guard.reach_time(self.moment.now_ms);
             if guard.is_ordered() {
                 let kept = (partition != MANY && large.is_none()).then_some(&self.payload[..]);

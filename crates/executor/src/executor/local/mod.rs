@@ -269,6 +269,7 @@ fn run_locked(
             || spec.flags.contains(Flags::MAY_REPLICATE)
             || once.is_some(),
         narrows: true,
+        lets_others_write: once.is_none(),
     };
     let reads_under_locks = session.reads_under_locks();
     let (way, payload) = ((&mut *batch, &session.haste), &mut session.payload);
@@ -306,7 +307,7 @@ fn run_locked(
             synced: is_logged_phase(spec) || node.is_synced(&batch.config, database),
         });
     }
-    if levels.is_some_and(|it| it.term.is_some()) && transaction.has_intents() {
+    if levels.is_some_and(|it| it.term.is_some()) && transaction.has_key_locks() {
         distributed::check_locks(&mut transaction, spec, request)?;
     }
     if transaction.has_sections() {

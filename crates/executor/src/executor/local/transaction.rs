@@ -184,13 +184,15 @@ impl<'u> Unit<'u> {
             writes: true,
             // Units that are forwarded by themselves are aside however short they are.
             narrows: !reach.is_open && !session.origin.forwarded,
+            // A later command may read the version of an earlier one.
+            lets_others_write: false,
         };
         let way = (&mut *batch, &session.haste);
         let mut transaction = narrowing::begin(node, way, (scope, named), moment, payload)?;
         if !may_execute(&transaction, here, true) {
             return Err(not_led(&session.origin));
         }
-        if transaction.has_intents() {
+        if transaction.has_key_locks() {
             transaction.check_keys(&mut reach.keys.iter().copied())?;
         }
         if session.reads_under_locks() {

@@ -19,6 +19,8 @@ pub struct Named<'k> {
     pub writes: bool,
     /// Whether it leaves all other keys to others if it is aside.
     pub narrows: bool,
+    /// Whether others may then also write those first: see [`Transaction::begin_long_write`].
+    pub lets_others_write: bool,
 }
 
 /// The long commands that a request meets.
@@ -123,6 +125,9 @@ pub fn begin<'n, 'k>(
     if let Haste::Aside(_) = haste {
         if let Some(keys) = named.keys.filter(|_| named.narrows) {
             transaction.narrow(&keys, named.writes);
+            if named.writes {
+                transaction.begin_long_write(named.lets_others_write);
+            }
         }
         if !node.long_commands.locked() && named.narrows {
             // It is here only for its place at the lock, but may be long, too.

@@ -219,7 +219,7 @@ fn is_current(replication: &Replication, index: &ReadIndex, transaction: &Transa
         && transaction.partitions().all(|partition| {
             let both = index.permit(partition.id()).zip(partition.copy());
             both.is_some_and(|(it, copy)| it.is_current(copy) && it.is_committed(copy, is_complete))
-                && !partition.has_intents()
+                && !partition.has_key_locks()
                 && partition.has_room_for_uses()
         })
 }

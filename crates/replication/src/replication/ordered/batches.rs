@@ -12,7 +12,7 @@ use crate::engine::{CHANGED_OVER, EFFECTS, MANY, SECTIONS, START};
 use crate::engine::{Modes, StartBody};
 use crate::order::Term;
 use crate::replication::outflow::{BATCH_BYTES, Ended};
-use crate::replication::peers::NodeSet;
+use crate::replication::peers::Peer;
 use crate::replication::{Replication, Routes};
 use crate::store::effect::Timing;
 use crate::wal::{Durability, LogOffset, Record, TailReader};
@@ -27,6 +27,8 @@ pub(super) struct Unsent {
     pub body: Vec<u8>,
     pub end: LogOffset,
     pub about: About,
+    /// The id of the payload that completes it, which the peer has.
+    pub precopy: Option<u64>,
 }
 
 /// The log, as one peer follows it.
@@ -34,8 +36,7 @@ pub(super) struct Batches {
     pub replication: Arc<Replication>,
     /// This node's actor.
     pub actor: Actor,
-    /// The peer's bit.
-    pub peer: NodeSet,
+    pub peer: Arc<Peer>,
     pub reader: TailReader,
     /// Partitions whose changes a partial resynchronization brings instead, for as long as these terms last.
     pub replayed: BTreeMap<PartitionId, Term>,
@@ -44,11 +45,11 @@ pub(super) struct Batches {
 }
 
 impl Batches {
-    /// Reads the next batch, at most up to a limit; `None` if nothing in that part concerns the peer.
+    /// Reads the next batch, at most up to a limit, and the batch of a precopied change that ends it. Empty ones are left out.
     pub async fn next(
         mut self: Box<Self>,
         limit: LogOffset,
-    ) -> Result<(Box<Self>, Option<Unsent>), Ended> {
+    ) -> Result<(Box<Self>, [Option<Unsent>; 2]), Ended> {
         let from = self.reader.position();
         let far = match self.replication.engine.has_many_workers() {
             true => BUSY_BYTES,
@@ -60,7 +61,7 @@ impl Batches {
         if is_near { read() } else { aside(read).await }
     }
 
-    fn read(&mut self, limit: LogOffset) -> Result<Option<Unsent>, Ended> {
+    fn read(&mut self, limit: LogOffset) -> Result<[Option<Unsent>; 2], Ended> {
         // Loaded after the limit: see `merging::send`.
         let routes = self.replication.routes();
         let mut body = Vec::with_capacity(4096);
@@ -70,9 +71,9 @@ impl Batches {
             let lasts =
                 |term: &Term| self.replication.engine.store().promised(partition).0 == *term;
             let is_replayed = kind == EFFECTS && self.replayed.get(&partition).is_some_and(lasts);
-            routes.route(partition).all_holders() & self.peer != 0 && !is_replayed
+            routes.route(partition).all_holders() & self.peer.bit() != 0 && !is_replayed
         };
-        let mut is_too_new = false;
+        let (mut is_too_new, mut precopied) = (false, None);
         let end = self.reader.read_up_to(limit, |record| {
             if !self.reads_times && states_time(record) {
                 is_too_new = true;
@@ -90,6 +91,10 @@ impl Batches {
                 return true;
             }
             self.replication.announce(record.payload.len());
+            if let Some(id) = self.peer.ordered.precopies.take(record) {
+                precopied = Some((record.offset, front_of(&routes, self.actor, record, id)));
+                return false;
+            }
             let (end, version, partition) = (record.end(), record.version, record.partition);
             let item = match record.kind {
                 START => {
@@ -124,7 +129,31 @@ impl Batches {
         if is_too_new {
             return Err(Ended::TooNew);
         }
-        Ok((body.len() > head).then_some(Unsent { body, end, about }))
+        let (before, precopied) = precopied.unzip();
+        let batch = (body.len() > head).then_some(Unsent {
+            body,
+            end: before.unwrap_or(end),
+            about,
+            precopy: None,
+        });
+        Ok([batch, precopied])
+    }
+}
+
+/// Returns the batch of a change whose payload the peer has under an id.
+fn front_of(routes: &Routes, actor: Actor, record: &Record<'_>, id: u64) -> Unsent {
+    let mut body = Vec::new();
+    wire::begin_batch(routes.epoch, actor, &mut body);
+    wire::put_change_front(record, &mut body);
+    let about = About {
+        synced: routes.wants_sync(Durability::Os, record.database, record.payload),
+        ..About::default()
+    };
+    Unsent {
+        body,
+        end: record.end(),
+        about,
+        precopy: Some(id),
     }
 }
 

@@ -9,6 +9,7 @@ mod resync;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,7 +26,6 @@ use crate::replication::barrier::Local;
 use crate::replication::compression::expand;
 use crate::replication::intake::{Intake, Message, Source, Taken};
 use crate::replication::wire::Malformed;
-use crate::store::effect::Effect;
 use crate::store::{Half, PREFETCH_KEYS};
 use crate::transport::{Inbound, Service};
 use crate::wal::{Durability, LogOffset};
@@ -95,7 +95,8 @@ impl Intake for Follower {
 
     async fn take_in(&mut self, Message { from, body, .. }: &Message) -> Result<(), Malformed> {
         let body = &expand(body).await?;
-        let slices = match self.parts.add(body)? {
+        let replication = &self.source.replication;
+        let batch = match self.parts.add(body)? {
             Added::Whole => return self.take_batch(from, body).await,
             Added::Part => {
                 // Acknowledgements are counted, so they keep their order.
@@ -103,15 +104,15 @@ impl Intake for Follower {
                 from.push(Service::Changes, &[]);
                 return Ok(());
             }
-            Added::Last(slices) => slices,
+            Added::Last(slices) => parts::join(replication.engine.log(), slices).await.into(),
+            Added::Reference(id, front) => match replication.ordered.precopies.take(id, &front) {
+                Some(batch) => batch,
+                None => {
+                    self.source.disconnect();
+                    return Ok(());
+                }
+            },
         };
-        // The room is prepared while they are joined.
-        let log = self.source.replication.engine.log();
-        log.make_room(Effect::encoded_bytes_max(
-            0,
-            slices.iter().map(Bytes::len).sum(),
-        ));
-        let batch = aside(|| parts::join(slices)).await;
         Box::pin(self.take_batch(from, &batch)).await?;
         aside(|| drop(batch)).await;
         Ok(())
@@ -157,7 +158,9 @@ impl Follower {
             for partition in engine.store().ids() {
                 self.await_backlog(partition).await;
             }
-            engine.miss_changes_of(actor);
+            // It takes every lock, and a long command may need this thread before it releases its own.
+            let engine = engine.clone();
+            aside(move || engine.miss_changes_of(actor)).await;
         }
         let own_sync = replication.durability() == Durability::Always;
         let (mut news, mut local) = (Vec::new(), Local::default());
@@ -179,9 +182,10 @@ impl Follower {
         let (applied, logged) = self.apply_offloaded(body).await;
         *mark = (*mark).max(logged);
         let (mut ahead, mut pauses) = (Batch::new(body)?.skip(applied), 0);
-        let mut window = Window::default();
+        let (mut window, mut changes) = (Window::default(), applied as u64);
         for (index, item) in batch.skip(applied).enumerate() {
             let item = item?;
+            changes += u64::from(matches!(item, Item::Change { .. }));
             if self.must_pause() && pause::adds_data(item) {
                 self.pause().await;
             }
@@ -225,6 +229,7 @@ impl Follower {
             };
             *mark = (*mark).max(logged);
         }
+        (replication.ordered.followed_changes).fetch_add(changes, Relaxed);
         self.is_caught_up |= about.caught_up;
         self.add_group_news(&mut news);
         let acknowledgement = (Service::Changes, wire::acknowledgement(end, &news));

@@ -349,11 +349,11 @@ impl Replication {
             };
             let is_unheard = unheard_for > UNHEARD_NS + round_trip + grace + tolerance;
             // To wait for the lock of a long command would keep this node silent, and cost it the other partitions.
-            let is_free = || {
+            let is_free = |partition| {
                 !self.engine.long_commands().holds(partition)
                     && self.engine.store().lock_briefly(partition).is_some()
             };
-            if is_unheard && is_free() {
+            if is_unheard && self.group_of(partition).into_iter().all(is_free) {
                 self.give_up(partition, term);
             }
         }

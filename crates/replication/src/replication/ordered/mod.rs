@@ -20,6 +20,7 @@
 //! | `moves` | partitions that get other replicas, and other leaders |
 //! | `batches` | reads what concerns a peer from the own log |
 //! | `parts` | cuts large batches, and joins them |
+//! | `precopy` | copies a large change to followers before it is logged |
 //! | `send` | sends the own log to a peer, and fills copies that differ |
 //! | `resync` | brings copies that differ in sync from the log |
 //! | `flow_control` | bounds the lag of the slower follower |
@@ -45,6 +46,7 @@ mod memory;
 mod modes;
 mod moves;
 mod parts;
+pub(super) mod precopy;
 mod prepare;
 pub(super) mod read_index;
 mod resync;
@@ -102,6 +104,9 @@ pub struct Ordered {
     /// Number of requests for a read index, to all leaders.
     read_requests: AtomicU64,
     completeness: committed::Completeness,
+    pub precopies: precopy::Precopies,
+    /// Number of changes that leaders have sent to this node.
+    pub followed_changes: AtomicU64,
 }
 
 impl Ordered {
@@ -117,6 +122,8 @@ impl Ordered {
             replays: Arc::default(),
             read_requests: AtomicU64::new(0),
             completeness: committed::Completeness::default(),
+            precopies: precopy::Precopies::default(),
+            followed_changes: AtomicU64::new(0),
         }
     }
 }

@@ -1,15 +1,21 @@
 //! Cuts a large batch into parts and joins them, so that pings and requests on the same link don't wait for all of it.
 //!
 //! A part is [`MARK`], a byte that is 1 for the last one, and a slice of the batch. Each but the last is acknowledged with
-//! an empty body; the last one as the batch.
+//! an empty body; the last one as the batch. With a 2 in place of that byte, the id of a [precopy](super::precopy) follows,
+//! and then the front of a batch that ends with that payload.
 
 use bytes::Bytes;
 
+use super::precopy::FRONT_BYTES;
+use crate::aside::aside;
 use crate::replication::wire::Malformed;
-use crate::wal::MAX_PAYLOAD;
+use crate::store::effect::Effect;
+use crate::wal::{Log, MAX_PAYLOAD};
 
 /// Size of a part's slice. Only batches of several times that are cut.
-const SLICE_BYTES: usize = 256 << 10;
+pub(super) const SLICE_BYTES: usize = 256 << 10;
+/// Bytes under way up to which the next part of a large batch is sent.
+pub(super) const PARTS_BYTES: usize = 2 << 20;
 /// Size from which a batch is cut.
 pub(super) const CUT_FROM_BYTES: usize = 1 << 20;
 /// No batch is larger: it ends with the first record that fills it.
@@ -23,6 +29,12 @@ pub(super) fn cut(batch: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let count = slices.len();
     let part = move |(index, slice)| [&MARK[..], &[u8::from(index + 1 == count)], slice].concat();
     slices.enumerate().map(part)
+}
+
+/// Returns the message for a batch whose payload the follower has already.
+pub(super) fn reference(id: u64, front: &[u8]) -> Vec<u8> {
+    debug_assert_eq!(front.len(), FRONT_BYTES);
+    [&MARK[..], &[2], &id.to_le_bytes(), front].concat()
 }
 
 /// The parts of a batch that have come so far.
@@ -41,6 +53,8 @@ pub(super) enum Added {
     Part,
     /// The last part. These are the slices of its batch.
     Last(Vec<Bytes>),
+    /// The id of a precopy, and the front of its batch.
+    Reference(u64, [u8; FRONT_BYTES]),
 }
 
 impl Parts {
@@ -54,6 +68,11 @@ impl Parts {
             None if self.is_empty() => return Ok(Added::Whole),
             Some([1, slice @ ..]) => (true, slice),
             Some([0, slice @ ..]) if slice.len() == SLICE_BYTES => (false, slice),
+            Some([2, rest @ ..]) if self.is_empty() => {
+                let (id, front) = rest.split_first_chunk().ok_or(Malformed)?;
+                let front = front.try_into().map_err(|_| Malformed)?;
+                return Ok(Added::Reference(u64::from_le_bytes(*id), front));
+            }
             _ => return Err(Malformed),
         };
         self.bytes += slice.len();
@@ -68,13 +87,19 @@ impl Parts {
     }
 }
 
-/// Joins slices, and frees each as soon as it is copied.
-pub(super) fn join(slices: Vec<Bytes>) -> Bytes {
-    let mut batch = Vec::with_capacity(slices.iter().map(Bytes::len).sum());
-    for slice in slices {
-        batch.extend_from_slice(&slice);
-    }
-    batch.into()
+/// Joins slices on another thread, while the log prepares room for them.
+pub(super) async fn join(log: &Log, slices: Vec<Bytes>) -> Vec<u8> {
+    let bytes = slices.iter().map(Bytes::len).sum();
+    log.make_room(Effect::encoded_bytes_max(0, bytes));
+    aside(move || {
+        let mut batch = Vec::with_capacity(bytes);
+        // Each is freed as soon as it is copied.
+        for slice in slices {
+            batch.extend_from_slice(&slice);
+        }
+        batch
+    })
+    .await
 }
 
 #[cfg(test)]
@@ -91,13 +116,18 @@ mod tests {
                 panic!("no last part");
             };
             assert!(added.iter().all(|it| matches!(it, Ok(Added::Part))));
-            assert_eq!(join(slices), batch);
+            assert_eq!(slices.concat(), batch);
         }
         let other = Bytes::from(vec![0; 28]);
         assert!(matches!(parts.add(&other), Ok(Added::Whole)));
         let first = cut(&vec![0; CUT_FROM_BYTES]).next().unwrap();
         assert!(matches!(parts.add(&first.into()), Ok(Added::Part)));
         assert!(parts.add(&other).is_err());
+        let reference = Bytes::from(reference(9, &[1; FRONT_BYTES]));
+        assert!(parts.add(&reference).is_err());
+        let added = Parts::default().add(&reference);
+        assert_eq!(added.ok(), Some(Added::Reference(9, [1; FRONT_BYTES])));
+        assert!(Parts::default().add(&reference.slice(..60)).is_err());
         assert!(parts.add(&MARK.to_vec().into()).is_err());
     }
 }

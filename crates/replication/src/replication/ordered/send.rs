@@ -15,9 +15,9 @@ use coterie_protocol::internal::{PARTS_VERSION, TIME_VERSION};
 use coterie_protocol::{Actor, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
-use super::batches::{Batches, Unsent};
+use super::batches::Batches;
 use super::flow_control::FlowControl;
-use super::parts;
+use super::parts::{self, PARTS_BYTES};
 use super::resync::Resync;
 use super::wire::{self, About, Item, News};
 use crate::aside::aside;
@@ -35,8 +35,6 @@ use filling::Filling;
 
 /// Number of batches under way: as many may wait there from an earlier connection.
 const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
-/// Bytes under way up to which the next part of a large batch is sent.
-const PARTS_BYTES: usize = 2 << 20;
 /// Size of a batch from which collecting more saves little.
 const SMALL_BYTES: usize = 32 * 1024;
 
@@ -125,7 +123,7 @@ async fn open(
     let batches = Batches {
         replication: replication.clone(),
         actor,
-        peer: peer.bit(),
+        peer: peer.clone(),
         reader,
         replayed: BTreeMap::new(),
         reads_times,
@@ -288,11 +286,18 @@ impl Sending<'_> {
         limit: LogOffset,
     ) -> Result<Box<Batches>, Ended> {
         let limit = (self.piece.as_ref()).map_or(limit, |piece| limit.min(piece.at));
-        let (batches, batch) = batches.next(limit).await?;
-        if let Some(Unsent { body, end, about }) = batch {
-            self.paused_until = (body.len() < SMALL_BYTES).then(|| Instant::now() + PAUSE);
-            self.send(body, end, about, self.sent_before.is_some())
-                .await?;
+        let (batches, unsent) = batches.next(limit).await?;
+        for mut batch in unsent.into_iter().flatten() {
+            let is_small = batch.body.len() < SMALL_BYTES;
+            self.paused_until = is_small.then(|| Instant::now() + PAUSE);
+            if let Some(id) = batch.precopy {
+                self.complete_head(&mut batch.body, batch.end, batch.about);
+                let reference = parts::reference(id, &batch.body);
+                self.send_frame(&reference, false).await?;
+            } else {
+                let catches_up = self.sent_before.is_some();
+                (self.send(batch.body, batch.end, batch.about, catches_up)).await?;
+            }
         }
         Ok(batches)
     }
@@ -335,17 +340,21 @@ impl Sending<'_> {
         self.send(body, end, about, false).await
     }
 
+    fn complete_head(&mut self, body: &mut [u8], end: LogOffset, mut about: About) {
+        about.gap = std::mem::take(&mut self.gap);
+        about.everywhere = self.replication.engine.everywhere();
+        wire::end_batch(end, about, body);
+    }
+
     /// Sends a batch. Only one that helps the peer catch up is compressed, since commits wait for the others.
     async fn send(
         &mut self,
         mut body: Vec<u8>,
         end: LogOffset,
-        mut about: About,
+        about: About,
         catches_up: bool,
     ) -> Result<(), Ended> {
-        about.gap = std::mem::take(&mut self.gap);
-        about.everywhere = self.replication.engine.everywhere();
-        wire::end_batch(end, about, &mut body);
+        self.complete_head(&mut body, end, about);
         if body.len() < parts::CUT_FROM_BYTES || self.link.status().version < PARTS_VERSION {
             return self.send_frame(&body, catches_up).await;
         }

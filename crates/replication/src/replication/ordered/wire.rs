@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use super::health::Health;
 use crate::order::{Grant, Position, Standing, Term};
 use crate::replication::wire::{Malformed, Reader, put_bytes};
-use crate::wal::LogOffset;
+use crate::wal::{LogOffset, Record};
 
 /// A partition, and the term that its leader has given up; 0 if it has given up none.
 pub type Vacancy = (PartitionId, u64);
@@ -320,6 +320,20 @@ impl Item<'_> {
             }
         }
     }
+}
+
+/// Appends a change without its effects, which the receiver has.
+pub(super) fn put_change_front(record: &Record<'_>, out: &mut Vec<u8>) {
+    let change = Item::Change {
+        end: record.end(),
+        version: record.version,
+        partition: record.partition,
+        database: record.database,
+        effects: &[],
+    };
+    change.put(out);
+    out.truncate(out.len() - size_of::<u32>());
+    out.extend_from_slice(&(record.payload.len() as u32).to_le_bytes());
 }
 
 /// A batch, read from its start.

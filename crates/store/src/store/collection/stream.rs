@@ -297,6 +297,20 @@ impl Entry {
         }
     }
 
+    /// Replaces its version and its [watched version](Self::watched_version).
+    pub(in crate::store) fn renumber(&mut self, new: impl Fn(Version) -> Version) {
+        let (watched, version) = (self.watched_version(), self.version());
+        if new(version) == version {
+            return;
+        }
+        self.set_version(new(version));
+        if watched != version
+            && let Some(stream) = self.collection_mut()
+        {
+            stream.set_only_polled((new(watched), new(version)));
+        }
+    }
+
     /// Sets an attribute of a stream that is about to get a new version.
     pub(in crate::store) fn set_stream_attribute(
         &mut self,

@@ -297,6 +297,12 @@ impl Partition {
             .is_some_and(|it| !it.operations.intents.all.is_empty())
     }
 
+    /// Returns whether a distributed transaction has locked keys here. A decision that waits to be forgotten has not.
+    #[inline(always)]
+    pub fn has_key_locks(&self) -> bool {
+        self.has_intents() && (self.ordered.iter()).any(|it| it.operations.intents.has_locks())
+    }
+
     /// Returns what distributed transactions have here; `None` if the partition is not ordered.
     pub fn intents_mut(&mut self) -> Option<&mut Intents> {
         Some(&mut self.ordered.as_mut()?.operations.intents)

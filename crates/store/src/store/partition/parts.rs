@@ -1,5 +1,7 @@
 //! Moves some keys into a partition of their own, and back.
 
+use coterie_protocol::Version;
+
 use super::Partition;
 use super::ordered::Ordered;
 
@@ -33,6 +35,33 @@ impl Partition {
             }
         }
         part
+    }
+
+    /// Swaps with the other part which of the two may log changes.
+    pub(in crate::store) fn swap_writer(&mut self, other: &mut Partition) {
+        let (writer, reader) = match self.is_read_only() {
+            true => (other, self),
+            false => (self, other),
+        };
+        reader.ordered = writer.ordered.take();
+        writer.ordered = reader.ordered.as_ref().map(Ordered::read_only);
+    }
+
+    /// Renumbers its changes from one version on, so that the first of them gets a later one.
+    pub(in crate::store) fn renumber(&mut self, from: Version, to: Version) {
+        let later = |version: Version| match version >= from {
+            true => Version(version.0 + (to.0 - from.0)),
+            false => version,
+        };
+        for database in self.databases() {
+            if let Some(keyspace) = self.take_keyspace(database) {
+                let mut entries = Vec::from_iter(keyspace.into_entries());
+                entries.iter_mut().for_each(|it| it.renumber(later));
+                self.put_entries(database, entries);
+            }
+        }
+        (self.unlogged.all.iter_mut()).for_each(|it| it.version = later(it.version));
+        self.clock.observe(later(self.version()));
     }
 
     /// Takes back a part, with all that has happened in it. Its keys must not have been created here since.

@@ -43,7 +43,8 @@ impl Time {
 }
 
 impl Partition {
-    /// Returns the time that it has reached, in Unix milliseconds. No later change has an earlier one, unless it sets that back.
+    /// Returns the time that it has reached, in Unix milliseconds. A later change has an earlier one only if it sets that back, or
+    /// is a long one that others have overtaken.
     #[inline]
     pub fn time(&self) -> u64 {
         self.time.reached_ms

@@ -15,7 +15,7 @@ pub struct Expired {
     key: Box<[u8]>,
     field: Option<Vec<u8>>,
     /// Version of the key's last change before.
-    version: Version,
+    pub(super) version: Version,
 }
 
 impl Expired {

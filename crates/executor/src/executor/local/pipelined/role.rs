@@ -168,7 +168,7 @@ impl Role for Leader<'_> {
         let is_leased = |term| leaders.has_lease(self.here.0, term, batch.began_ns);
         may_execute(transaction, Some(&self.here), true)
             && self.here.1.term.is_some_and(is_leased)
-            && !transaction.has_intents()
+            && !transaction.has_key_locks()
     }
 
     #[inline(always)]

@@ -84,7 +84,7 @@ impl Unit<'_> {
         if let Handler::Script(script) = command.spec.handler {
             return self.run_script(command, script, request, out);
         }
-        if self.transaction.has_intents() {
+        if self.transaction.has_key_locks() {
             distributed::check_locks(&mut self.transaction, command.spec, request)?;
         }
         self.transaction
