@@ -76,6 +76,18 @@ fn a_suspected_coordinator_cannot_commit_its_attempt() {
 }
 
 #[test]
+fn a_step_that_comes_after_the_question_of_a_participant_does_not_commit() {
+    for (flaw, expected) in [(None, "1 1"), (Some(Flaw::IgnoresFencingToken), "1 0")] {
+        let verdict = simulate(0, flaw, move || {
+            // With this failure timeout, the step waits for its link instead of going around it.
+            let seen = Schedule::new(2000)?.delay_the_step_of_the_home()?;
+            (seen == expected).then(Vec::new).ok_or(seen)
+        });
+        assert_eq!(verdict.err(), None, "{flaw:?}");
+    }
+}
+
+#[test]
 fn participants_learn_the_outcome_from_the_home() {
     reveals(
         Flaw::ForgetsDecisionEarly,

@@ -124,6 +124,26 @@ impl Schedule {
         self.ask(HOME, READ)
     }
 
+    /// The participant prepares with its step, and asks the home before that has its own.
+    pub fn delay_the_step_of_the_home(mut self) -> Seen {
+        self.ask(COORDINATOR, "MSET {b} 0 {d} 0")?;
+        self.pass(100)?;
+        self.0.network.path(COORDINATOR, HOME).cut_until = self.0.now + 500;
+        let written = self.send(COORDINATOR, WRITE);
+        self.pass(30)?;
+        // The participant takes the coordinator for gone.
+        let coordinator = self.0.machines[COORDINATOR].process.as_ref();
+        (coordinator
+            .expect("it runs")
+            .node
+            .distributed
+            .running
+            .lock())
+        .clear();
+        self.wait(&written)?;
+        self.ask(HOME, READ)
+    }
+
     pub fn kill_the_coordinator(mut self, point: Breakpoint, layout: Layout) -> Seen {
         let _paused = self.pause(point, WRITE)?;
         self.0.consensus.set_layout(layout);

@@ -84,6 +84,8 @@ pub enum Flaw {
     ExpiresWhilePrepared,
     /// X8: a read of several partitions takes whatever each has at its moment.
     ReadsOnce,
+    /// X11: a transaction commits although its home may have told a participant that it has aborted.
+    IgnoresFencingToken,
     /// R16: a pipelined write is executed although the one before it was not.
     IgnoresPredecessor,
     /// G1: a follower logs each section of a transaction as a record of its own.

@@ -3,13 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::lock::Mutex;
 
 /// Number of distributed transactions with scripts that a node coordinates at once. Each needs a thread.
 const SCRIPTS_MAX: usize = 64;
+
+/// How long after a conflict in a partition its locks are not expected to be free.
+const CONTENDED_FOR: Duration = Duration::from_millis(250);
 
 /// A leader's term, and a version of its partition.
 pub(crate) type Progress = (u64, u64);
@@ -22,6 +28,10 @@ pub struct Distributed {
     pub has_intents: Box<[AtomicBool]>,
     /// For each partition, how far it had come at the last snapshot read.
     pub progress: Mutex<Vec<Progress>>,
+    /// For each partition, the result of this node's latest steps there.
+    observed: Mutex<Vec<Observed>>,
+    /// The requests that will tell homes to forget decisions, by database.
+    pub(crate) to_forget: Mutex<BTreeMap<DatabaseId, Vec<OwnedRequest>>>,
     /// The queues of blocked clients, by a hash of what they wait for.
     pub queues: Mutex<BTreeMap<u128, Weak<Semaphore>>>,
     /// Attempts that have succeeded, and that were aborted.
@@ -29,6 +39,12 @@ pub struct Distributed {
     pub aborts: AtomicU64,
     /// The next transaction pauses in this phase for as long as the owner lives.
     pub breakpoint: Mutex<Option<(Breakpoint, Weak<dyn Send + Sync>)>>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Observed {
+    fencing_token: Option<u64>,
+    conflict_at: Option<Instant>,
 }
 
 /// A point at which a test can pause a coordinator.
@@ -46,6 +62,8 @@ impl Distributed {
             scripts: Semaphore::new(SCRIPTS_MAX),
             has_intents: (0..partitions).map(|_| AtomicBool::new(false)).collect(),
             progress: Mutex::new(vec![(0, 0); partitions.into()]),
+            observed: Mutex::new(vec![Observed::default(); partitions.into()]),
+            to_forget: Mutex::default(),
             queues: Mutex::default(),
             commits: AtomicU64::new(0),
             aborts: AtomicU64::new(0),
@@ -56,6 +74,28 @@ impl Distributed {
     /// Returns whether requests may have to wait for key locks on this node.
     pub fn may_hold_locks(&self) -> bool {
         self.has_intents.iter().any(|it| it.load(Ordering::Relaxed))
+    }
+
+    /// Returns the fencing token that a partition's leader has told last (X11).
+    pub(crate) fn fencing_token(&self, partition: PartitionId) -> Option<u64> {
+        self.observed.lock()[partition.index()].fencing_token
+    }
+
+    pub(crate) fn note_fencing_token(&self, partition: PartitionId, token: Option<u64>) {
+        self.observed.lock()[partition.index()].fencing_token = token;
+    }
+
+    /// Returns whether a step has lately met a lock in one of these partitions.
+    pub(crate) fn is_contended(&self, partitions: &[PartitionId]) -> bool {
+        let observed = self.observed.lock();
+        let conflicts = (partitions.iter()).filter_map(|it| observed[it.index()].conflict_at);
+        conflicts
+            .max()
+            .is_some_and(|at| at.elapsed() < CONTENDED_FOR)
+    }
+
+    pub(crate) fn note_conflict(&self, partition: PartitionId) {
+        self.observed.lock()[partition.index()].conflict_at = Some(Instant::now());
     }
 
     /// Returns the queue of the clients that wait for the same keys. It has one permit.
@@ -81,7 +121,7 @@ impl Distributed {
             "a distributed transaction has reached the breakpoint"
         );
         while owner.strong_count() > 0 {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 }

@@ -29,7 +29,9 @@ const ALWAYS: IsRead = |_| true;
 fn visit_message(message: &[u8], visit: Visit<'_>) {
     match postcard::from_bytes(message) {
         Ok(Message::Read(invocation)) => visit_invocation(&invocation, visit),
-        Ok(Message::Step(step)) => step.actions.iter().for_each(|it| visit_action(it, visit)),
+        Ok(Message::Step(step) | Message::OnlyStep { step, .. }) => {
+            step.actions.iter().for_each(|it| visit_action(it, visit))
+        }
         _ => {}
     }
 }

@@ -7,7 +7,7 @@ use futures_util::future::select_all;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::coordinator::Courier;
+use super::courier::Courier;
 use super::message::{AWAIT, Blocked, MALFORMED, encode};
 use super::transaction::Transaction;
 use crate::executor::blocking::{Absence, UNBLOCKED, ended, nothing, until};

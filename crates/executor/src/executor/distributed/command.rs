@@ -82,12 +82,7 @@ impl Attempt {
         }
         let mut outputs = Vec::with_capacity(statements.len());
         while let Some(first) = statements.first() {
-            let count = statements
-                .iter()
-                .take_while(|it| {
-                    it.spec.parts != Parts::Refused || !self.spans(it) && !is_lcs(it.spec)
-                })
-                .count();
+            let count = (statements.iter().take_while(|it| self.is_scattered(it))).count();
             match count {
                 0 if is_lcs(first.spec) => outputs.push(self.compare(first).await?),
                 0 if first.spec.categories.contains(Categories::STREAM) => {
@@ -109,6 +104,11 @@ impl Attempt {
             .run_all(std::slice::from_ref(statement))
             .await?
             .swap_remove(0))
+    }
+
+    /// Returns whether each partition can execute its part of a command without the others.
+    pub fn is_scattered(&self, statement: &Statement) -> bool {
+        statement.spec.parts != Parts::Refused || !self.spans(statement) && !is_lcs(statement.spec)
     }
 
     fn spans(&self, statement: &Statement) -> bool {

@@ -1,28 +1,25 @@
 //! One attempt at a distributed transaction, on the client's node: its steps, and two-phase commit.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
+use coterie_protocol::internal::EARLY_PREPARE_VERSION;
+use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::time::Instant;
 
+use super::courier::Courier;
 use super::message::{
-    ABORTED, Action, GROW, Handle, LOG, Message, NO_TOKEN, Output, STAGE, Step, Stepped, TOO_MUCH,
-    decode,
+    ABORTED, Action, GROW, Handle, LOG, Message, NO_TOKEN, OK, Output, STAGE, Step, Stepped,
+    TOO_MUCH,
 };
+use crate::executor::CommandError;
 use crate::executor::forward::linearizable::execute_again;
 use crate::executor::forward::time_limit::time_limit;
 use crate::executor::local::transaction::CHANGED_BYTES_MAX;
-use crate::executor::reply::{Replies, Reply, Status, WRITE_UNKNOWN, error, error_line};
-use crate::executor::session::{Origin, Session};
-use crate::executor::{CommandError, Pipeline, execute};
-use crate::node::Node;
+use crate::executor::reply::{Reply, Status, WRITE_UNKNOWN, error, error_line};
 use crate::node::distributed::Breakpoint;
 use crate::replication::Operation;
 use crate::store::Half;
 use crate::store::intents::Owner;
-
-const OK: &[u8] = b"+OK\r\n";
 
 /// Why an attempt has ended without any effect.
 pub(super) enum Abort {
@@ -57,71 +54,19 @@ impl From<CommandError> for Abort {
     }
 }
 
-/// Sends messages to the leaders of partitions.
-#[derive(Clone)]
-pub(super) struct Courier {
-    pub node: Arc<Node>,
-    pub origin: Origin,
-}
-
-impl Courier {
-    pub fn new(node: &Arc<Node>, origin: &Origin) -> Self {
-        Courier {
-            node: node.clone(),
-            origin: Origin {
-                tries: 0,
-                deadline: None,
-                ..origin.internal()
-            },
-        }
-    }
-
-    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
-        self.node.engine.store().partition_of(key)
-    }
-
-    /// Sends messages for different partitions all at once.
-    pub async fn send(&self, requests: Vec<OwnedRequest>) -> Replies {
-        self.send_for(requests, false).await
-    }
-
-    /// The same, but with the client's write quorum if they carry its `changes`. A majority is enough for all others.
-    async fn send_for(&self, requests: Vec<OwnedRequest>, changes: bool) -> Replies {
-        let mut session = Session::of(self.origin.clone());
-        if !changes {
-            session.origin.consistency.write = Some(Quorum::Majority);
-        }
-        Box::pin(execute(&self.node, &mut session, Pipeline::new(requests))).await
-    }
-
-    /// Returns whether an attempt has committed; `None` if its home does not answer. It can't commit later (X5).
-    pub async fn resolve(&self, id: u64, home: &[u8]) -> Option<bool> {
-        decode(
-            &self
-                .send(vec![Message::Resolve(id).to(LOG, home)])
-                .await
-                .into_bytes(),
-        )
-    }
-
-    /// Ends the intents of an attempt. Returns whether that is committed in all these partitions.
-    pub async fn finish(&self, id: u64, commits: bool, anchors: &[Vec<u8>]) -> bool {
-        let requests = anchors
-            .iter()
-            .map(|key| Message::Finish { id, commits }.to(LOG, key))
-            .collect();
-        self.send_for(requests, commits)
-            .await
-            .iter()
-            .all(|reply| reply.bytes == OK)
-    }
-}
-
 struct Participant {
     /// The key by which messages reach it.
     anchor: Vec<u8>,
     token: u64,
     has_changes: bool,
+}
+
+/// The home of an attempt whose other participants prepare with its only step (X11).
+#[derive(Clone, Copy)]
+struct EarlyPrepare {
+    home: PartitionId,
+    /// The home's token from before the attempt.
+    fencing_token: u64,
 }
 
 /// An attempt. If it is dropped before its end, the participants resolve it by themselves.
@@ -133,6 +78,7 @@ pub(super) struct Attempt {
     participants: BTreeMap<PartitionId, Participant>,
     staged_bytes: usize,
     may_be_prepared: bool,
+    early: Option<EarlyPrepare>,
 }
 
 impl Drop for Attempt {
@@ -166,7 +112,42 @@ impl Attempt {
             participants: BTreeMap::new(),
             staged_bytes: 0,
             may_be_prepared: false,
+            early: None,
         }
+    }
+
+    /// Has its only step also prepare, if that is likely to succeed. It uses these keys, and may have to be `recorded` with one.
+    pub fn prepare_early<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        recorded: Option<&[u8]>,
+    ) {
+        let (courier, node) = (&self.courier, &self.courier.node);
+        let partitions = Vec::from_iter(keys.map(|key| courier.partition_of(key)));
+        let is_known =
+            (node.replication()).is_some_and(|it| !it.has_peer_before(EARLY_PREPARE_VERSION));
+        // It would have no such point.
+        let pauses = matches!(
+            *node.distributed.breakpoint.lock(),
+            Some((Breakpoint::Executed, _))
+        );
+        let recorded = recorded.map(|key| courier.partition_of(key));
+        if let Some(home) = recorded.or(partitions.iter().min().copied())
+            && is_known
+            && !pauses
+            && !node.distributed.is_contended(&partitions)
+            && let Some(fencing_token) = node.distributed.fencing_token(home)
+        {
+            self.early = Some(EarlyPrepare {
+                home,
+                fencing_token,
+            });
+        }
+    }
+
+    /// Returns whether it prepares with its step.
+    pub fn is_early(&self) -> bool {
+        self.early.is_some()
     }
 
     /// Performs each action in the partition of its key, with one message for each partition. Returns their outputs.
@@ -192,47 +173,81 @@ impl Attempt {
                 .or_default()
                 .extend([(index, action)]);
         }
-        let (owner, may_wait) = (self.owner, is_first && shares.len() == 1);
-        let requests = shares
-            .iter_mut()
-            .map(|(partition, (_, actions))| {
-                let (to, actions) = (&self.participants[partition], std::mem::take(actions));
-                Message::Step(Step {
-                    owner,
-                    token: to.token,
-                    may_wait,
-                    is_dry_run,
-                    actions,
-                })
-                .to(STAGE, &to.anchor)
-            })
-            .collect();
-        let replies = self.courier.send(requests).await;
+        debug_assert!(is_first || self.early.is_none());
+        (self.early).take_if(|it| shares.len() == 1 || !shares.contains_key(&it.home));
+        self.may_be_prepared |= self.early.is_some();
+        let may_wait = is_first && shares.len() == 1;
+        let mut shares = Vec::from_iter(shares);
+        // In a pipeline, the prepares would wait for the reply to a read before them.
+        shares.sort_by_key(|(partition, _)| self.early.is_some_and(|it| it.home == *partition));
+        let requests = shares.iter_mut().map(|(partition, (_, actions))| {
+            let step = Step {
+                owner: self.owner,
+                token: self.participants[partition].token,
+                may_wait,
+                is_dry_run,
+                actions: std::mem::take(actions),
+            };
+            self.request_for(*partition, step)
+        });
+        let requests = requests.collect();
+        let replies = self.courier.send_for(requests, self.is_early()).await;
         for ((partition, (indices, _)), reply) in shares.into_iter().zip(replies.iter()) {
-            match decode(reply.bytes).ok_or_else(|| Abort::of(reply.bytes))? {
-                Stepped::Paused => return Err(Abort::Paused),
-                Stepped::Conflict(key) => return Err(Abort::Conflict(key)),
-                Stepped::Done {
-                    token,
-                    has_changes,
-                    added_bytes,
-                    outputs: own,
-                } => {
-                    self.staged_bytes = self.staged_bytes.saturating_add(added_bytes);
-                    if self.staged_bytes > CHANGED_BYTES_MAX {
-                        return Err(TOO_MUCH.into());
-                    }
-                    self.participants
-                        .entry(partition)
-                        .and_modify(|it| (it.token, it.has_changes) = (token, has_changes));
-                    indices
-                        .into_iter()
-                        .zip(own)
-                        .for_each(|(index, output)| outputs[index] = output);
-                }
-            }
+            let own = self.take_reply(partition, reply.bytes)?;
+            (indices.into_iter().zip(own)).for_each(|(index, output)| outputs[index] = output);
         }
         Ok(outputs)
+    }
+
+    fn request_for(&self, partition: PartitionId, step: Step) -> OwnedRequest {
+        let anchor = |partition| &self.participants[&partition].anchor;
+        match self.early {
+            None => Message::Step(step).to(STAGE, anchor(partition)),
+            Some(early) if early.home == partition => {
+                Message::OnlyStep { step, home: None }.to(STAGE, anchor(partition))
+            }
+            Some(early) => {
+                let home = Some(anchor(early.home).clone());
+                Message::OnlyStep { step, home }.to(self.log_command(), anchor(partition))
+            }
+        }
+    }
+
+    /// Takes a participant's reply to a step. Returns the outputs of its actions.
+    fn take_reply(&mut self, partition: PartitionId, reply: &[u8]) -> Result<Vec<Output>, Abort> {
+        let (stepped, fencing_token) = Stepped::decode(reply).ok_or_else(|| Abort::of(reply))?;
+        let shared = &self.courier.node.distributed;
+        shared.note_fencing_token(partition, fencing_token);
+        let (token, has_changes, added_bytes, outputs) = match stepped {
+            Stepped::Paused => return Err(Abort::Paused),
+            Stepped::Conflict(key) => {
+                shared.note_conflict(partition);
+                return Err(Abort::Conflict(key));
+            }
+            Stepped::Done {
+                token,
+                has_changes,
+                added_bytes,
+                outputs,
+            } => (token, has_changes, added_bytes, outputs),
+        };
+        self.staged_bytes = self.staged_bytes.saturating_add(added_bytes);
+        if self.staged_bytes > CHANGED_BYTES_MAX {
+            return Err(TOO_MUCH.into());
+        }
+        (self.participants.entry(partition))
+            .and_modify(|it| (it.token, it.has_changes) = (token, has_changes));
+        match self.early {
+            // A prepare without a request id may be executed again after the commit.
+            Some(_) if !self.records_requests(&self.participants[&partition]) => Err(Abort::Lost),
+            Some(early)
+                if early.home == partition && Some(early.fencing_token) != fencing_token =>
+            {
+                crate::seams::plant!(IgnoresFencingToken, return Ok(outputs));
+                Err(Abort::Lost)
+            }
+            _ => Ok(outputs),
+        }
     }
 
     /// Locks a key.
@@ -253,7 +268,7 @@ impl Attempt {
             .participants
             .iter()
             .find(|(_, it)| it.has_changes)
-            .map(|(id, _)| *id);
+            .map(|(id, _)| self.early.map_or(*id, |early| early.home));
         if let Some((_, key)) = recorded
             && !self
                 .participants
@@ -289,6 +304,7 @@ impl Attempt {
         node.distributed.pass(Breakpoint::Decided).await;
         let commits = match recorded {
             None if decided.bytes == OK => Some(true),
+            Some(_) if prepared.is_empty() && decided.bytes == reply => Some(true),
             // The reply may be an error, or that of an earlier execution.
             _ => self.courier.resolve(self.owner.id, &home.anchor).await,
         };
@@ -325,16 +341,21 @@ impl Attempt {
             .filter(|(id, _)| Some(**id) != home)
         {
             let handle = self.handle(other);
-            requests.push(match home.filter(|_| other.has_changes) {
-                Some(home) => {
-                    prepared.push(other.anchor.clone());
-                    let home = self.participants[&home].anchor.clone();
-                    Message::Prepare { handle, home }.to(self.log_command(), &other.anchor)
-                }
-                None => Message::Release(handle).to(STAGE, &other.anchor),
-            });
+            let Some(home) = home.filter(|_| other.has_changes) else {
+                requests.push(Message::Release(handle).to(STAGE, &other.anchor));
+                continue;
+            };
+            prepared.push(other.anchor.clone());
+            if !self.is_early() {
+                let home = self.participants[&home].anchor.clone();
+                let prepare = Message::Prepare { handle, home };
+                requests.push(prepare.to(self.log_command(), &other.anchor));
+            }
         }
         self.may_be_prepared = !prepared.is_empty();
+        if requests.is_empty() {
+            return Ok(prepared);
+        }
         let votes = self.courier.send_for(requests, self.may_be_prepared).await;
         let refusal = votes.iter().find(|vote| vote.bytes != OK);
         refusal.map_or(Ok(prepared), |vote| Err(Abort::of(vote.bytes)))
@@ -384,25 +405,21 @@ impl Attempt {
 
     /// Tells the outcome. The home forgets it once all participants have it (X6), which the client does not wait for.
     async fn finish(&self, commits: bool, prepared: &[Vec<u8>], home: &[u8]) {
-        let (courier, id, home) = (self.courier.clone(), self.owner.id, [home.to_vec()]);
-        if courier.finish(id, commits, prepared).await && commits {
-            tokio::spawn(async move { courier.finish(id, true, &home).await });
+        if self.courier.finish(self.owner.id, commits, prepared).await && commits {
+            self.courier.forget(self.owner.id, home);
         }
     }
 
     /// Releases the locks after an [`Abort`], without waiting for participants that may be unavailable.
     pub fn abort(self) {
-        let requests =
-            self.participants
-                .values()
-                .map(|it| match self.may_be_prepared && it.has_changes {
-                    true => Message::Finish {
-                        id: self.owner.id,
-                        commits: false,
-                    }
-                    .to(LOG, &it.anchor),
-                    false => Message::Release(self.handle(it)).to(STAGE, &it.anchor),
-                });
+        let (id, commits) = (self.owner.id, false);
+        let requests = self.participants.values().map(|it| {
+            let is_unanswered = it.token == NO_TOKEN;
+            match self.may_be_prepared && (it.has_changes || is_unanswered) {
+                true => Message::Finish { id, commits }.to(LOG, &it.anchor),
+                false => Message::Release(self.handle(it)).to(STAGE, &it.anchor),
+            }
+        });
         let (courier, requests) = (self.courier.clone(), requests.collect());
         tokio::spawn(async move { courier.send(requests).await });
     }

@@ -22,6 +22,7 @@ pub const GROW: &str = "coterie.grow";
 /// The command that blocks until a key may have data: key, kind, and the client's request for that key.
 pub const AWAIT: &str = "coterie.await";
 
+pub(super) const OK: &[u8] = b"+OK\r\n";
 /// Reply of a participant that has no active intent with the quoted token. The attempt can never commit.
 pub(super) const ABORTED: &str = "ABORTED The transaction has lost its locks";
 pub(super) const MALFORMED: CommandError =
@@ -44,7 +45,7 @@ pub(crate) struct Handle {
 pub(crate) enum Message {
     /// Reads without taking locks. The reply is a [`Snapshot`].
     Read(Invocation),
-    /// The reply is a [`Stepped`].
+    /// The reply is a [`Stepped`] and, from protocol version 13, the partition's fencing token.
     Step(Step),
     /// Ends an active intent. `OK` if it has held its locks until now.
     Release(Handle),
@@ -62,6 +63,8 @@ pub(crate) enum Message {
     Finish { id: u64, commits: bool },
     /// Asks a coordinator whether it still works on an attempt. The reply is a `bool`.
     IsRunning(u64),
+    /// A step that waits for no lock (X11). If it names a `home` and has changes, it also prepares them.
+    OnlyStep { step: Step, home: Option<Vec<u8>> },
 }
 
 /// Locks keys, and works on them tentatively.
@@ -199,6 +202,15 @@ pub(super) fn body(reply: &[u8]) -> &[u8] {
 /// Decodes a participant's reply; `None` if it is an error.
 pub(super) fn decode<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
     postcard::from_bytes(body(reply.strip_prefix(b"$")?)).ok()
+}
+
+impl Stepped {
+    /// Decodes the reply to a step, and the fencing token if that follows; `None` if it is an error.
+    pub fn decode(reply: &[u8]) -> Option<(Stepped, Option<u64>)> {
+        let fields = body(reply.strip_prefix(b"$")?).strip_suffix(b"\r\n")?;
+        let (stepped, rest) = postcard::take_from_bytes(fields).ok()?;
+        Some((stepped, postcard::from_bytes(rest).ok()))
+    }
 }
 
 impl Blocked {

@@ -1,11 +1,12 @@
 //! Distributed transactions: requests that are atomic across partitions with different leaders, by two-phase commit.
 //!
-//! `docs/internals/transactions.md` has the rules X1 to X9. The client's node runs a [`transaction`] as its [`coordinator`],
+//! `docs/internals/transactions.md` has the rules X1 to X11. The client's node runs a [`transaction`] as its [`coordinator`],
 //! and the leader of each partition is a [`participant`].
 
 mod blocking;
 mod command;
 mod coordinator;
+mod courier;
 pub mod message;
 pub mod participant;
 mod recovery;
@@ -32,7 +33,7 @@ use crate::replication::Operation;
 pub(crate) use blocking::awaited;
 pub use blocking::handle_await;
 use command::Statement;
-use coordinator::Courier;
+use courier::Courier;
 pub use recovery::resolve_abandoned;
 pub(crate) use script::Remote;
 pub use transaction::SEEN;

@@ -25,9 +25,13 @@ pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
         }
         _ if call.request.len() != 3 => Err(MALFORMED),
         Message::Read(invocation) => read(call, &invocation),
-        Message::Step(message) => step(call, message),
+        Message::Step(message) => {
+            let stepped = step(call, message, Waits::IfSafe)?;
+            answer_step(call, stepped)
+        }
+        Message::OnlyStep { step, home } => only_step(call, step, home),
         Message::Release(handle) => release(call, handle),
-        Message::Prepare { handle, home } => prepare(call, handle, home),
+        Message::Prepare { handle, home } => prepare(call, handle, home).map(|()| call.reply.ok()),
         Message::Decide {
             handle,
             participants,
@@ -113,16 +117,48 @@ fn read(call: &mut Call<'_, '_>, invocation: &Invocation) -> CommandResult {
     answer(call, &snapshot)
 }
 
+/// Whether a step waits for keys that are locked.
+#[derive(Clone, Copy, PartialEq)]
+enum Waits {
+    /// Unless that could close a cycle.
+    IfSafe,
+    /// Its transaction may be prepared elsewhere, where others wait for it.
+    Never,
+}
+
+fn answer_step(call: &mut Call<'_, '_>, stepped: Stepped) -> CommandResult {
+    let fencing_token = intents(call)?.fencing_token();
+    answer(call, &(stepped, fencing_token))
+}
+
+fn only_step(call: &mut Call<'_, '_>, message: Step, home: Option<Vec<u8>>) -> CommandResult {
+    let id = message.owner.id;
+    let stepped = step(call, message, Waits::Never)?;
+    if let Stepped::Done {
+        token,
+        has_changes: true,
+        ..
+    } = stepped
+        && let Some(home) = home
+        && let Err(error) = prepare(call, Handle { id, token }, home)
+    {
+        // The message may be delayed and handled again.
+        intents(call)?.abort_if_active(id);
+        return Err(error);
+    }
+    answer_step(call, stepped)
+}
+
 /// Changes the intent only at its end, since the message may be delayed and handled again.
-fn step(call: &mut Call<'_, '_>, step: Step) -> CommandResult {
+fn step(call: &mut Call<'_, '_>, step: Step, waits: Waits) -> Result<Stepped, CommandError> {
     let (id, keys) = (step.owner.id, keys_of(call.transaction, &step.actions)?);
     let earlier = match step.token {
         NO_TOKEN if intents(call)?.all.contains_key(&id) => return Err(LOST),
         NO_TOKEN => Changes::new(),
         token => check_out(active(call, Handle { id, token })?, &keys),
     };
-    if let Some(key) = await_locks(call, &step, &keys)? {
-        return answer(call, &Stepped::Conflict(key));
+    if let Some(key) = await_locks(call, (&step, waits), &keys)? {
+        return Ok(Stepped::Conflict(key));
     }
     let entries = keys
         .named
@@ -131,7 +167,7 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> CommandResult {
     let first_expiry = entries.filter_map(|(_, entry)| entry.expire_at()).min();
     let done = Tentative::execute(call, earlier, step.actions)?;
     if is_paused(call, &done.changes) {
-        return answer(call, &Stepped::Paused);
+        return Ok(Stepped::Paused);
     }
 
     let (database, anchor) = (call.database, call.request.arg(2));
@@ -161,16 +197,12 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> CommandResult {
         added_bytes = append(intent, done.changes);
         intent.events.extend(done.events);
     }
-    let has_changes = !intent.changes.is_empty();
-    answer(
-        call,
-        &Stepped::Done {
-            token: next,
-            has_changes,
-            added_bytes,
-            outputs: done.outputs,
-        },
-    )
+    Ok(Stepped::Done {
+        token: next,
+        has_changes: !intent.changes.is_empty(),
+        added_bytes,
+        outputs: done.outputs,
+    })
 }
 
 /// Adds the changes of a step to an intent. Returns by how many bytes that has grown.
@@ -204,7 +236,7 @@ fn check_out(intent: &mut Intent, keys: &KeySet) -> Changes {
 /// Delays a step whose keys are locked. Returns such a key instead if waiting could close a cycle (X1).
 fn await_locks(
     call: &mut Call<'_, '_>,
-    step: &Step,
+    (step, waits): (&Step, Waits),
     keys: &KeySet,
 ) -> Result<Option<Vec<u8>>, CommandError> {
     let shared = |other: &Intent| match keys.is_all {
@@ -217,7 +249,8 @@ fn await_locks(
             .cloned(),
     };
     let prevails = |other: &&Intent| {
-        !step.may_wait && other.is_active() && other.owner.birth < step.owner.birth
+        let is_older = other.is_active() && other.owner.birth < step.owner.birth;
+        waits == Waits::Never || !step.may_wait && is_older
     };
     let conflict = intents(call)?
         .all
@@ -285,7 +318,6 @@ fn prepare(call: &mut Call<'_, '_>, handle: Handle, home: Vec<u8>) -> CommandRes
     intent.phase = Phase::Prepared { home };
     call.transaction.postpone_expiries(&mut intent);
     log(call, &intent, &intent.encode());
-    call.reply.ok();
     Ok(())
 }
 
@@ -324,7 +356,7 @@ fn resolve(call: &mut Call<'_, '_>, id: u64) -> CommandResult {
             AbortsWithoutFence,
             return intents.all.get(&id).is_some_and(|it| !it.is_active())
         );
-        intents.abort_if_active(id);
+        intents.fence(id);
         intents.all.contains_key(&id)
     });
     answer(call, &has_committed)

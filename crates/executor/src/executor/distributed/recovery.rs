@@ -10,7 +10,7 @@ use std::time::Duration;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Quorum};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::coordinator::Courier;
+use super::courier::Courier;
 use super::message::{Message, STAGE, decode, encode};
 use crate::executor::delay::Delay;
 use crate::executor::forward;

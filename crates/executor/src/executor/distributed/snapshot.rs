@@ -1,7 +1,8 @@
 //! Reads keys of several partitions atomically and without locks, usually in one round of messages (X8).
 
 use super::command::Statement;
-use super::coordinator::{Abort, Courier};
+use super::coordinator::Abort;
+use super::courier::Courier;
 use super::message::{Invocation, Message, STAGE, Snapshot, decode};
 use crate::executor::forward::scatter::Split;
 use crate::executor::reply_limit;

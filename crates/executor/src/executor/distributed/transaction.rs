@@ -10,7 +10,8 @@ use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter};
 use tokio::time::Instant;
 
 use super::command::Statement;
-use super::coordinator::{Abort, Attempt, Courier};
+use super::coordinator::{Abort, Attempt};
+use super::courier::Courier;
 use super::message::{MALFORMED, Output, body};
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
@@ -109,6 +110,15 @@ impl Program {
         }
         Ok(program)
     }
+
+    /// Returns whether one round of steps executes all of it. Reads would only enlarge the replies that prepares record.
+    fn is_one_round_of_writes(&self, attempt: &Attempt) -> bool {
+        let is_write = |it: &Statement| {
+            matches!(it.spec.handler, Handler::Data(_)) && it.spec.flags.is_write()
+        };
+        self.watches.is_empty()
+            && (self.statements.iter()).all(|it| is_write(it) && attempt.is_scattered(it))
+    }
 }
 
 impl Transaction {
@@ -137,19 +147,27 @@ impl Transaction {
             false => None,
         };
         let birth = (node.now_ms(), crate::seams::random_range(0..u64::MAX));
-        let (mut contended, mut failures) = (None, 0);
+        let (mut contended, mut failures, mut is_first) = (None, 0, true);
         loop {
             let mut attempt = Attempt::begin(Courier::new(node, &self.origin), birth);
+            if std::mem::take(&mut is_first) && program.is_one_round_of_writes(&attempt) {
+                let keys = program.statements.iter().flat_map(Statement::keys);
+                let recorded = self.operation.as_ref().map(|_| self.request.first_key());
+                attempt.prepare_early(keys, recorded);
+            }
             let began = Instant::now();
             let abort = match self.attempt(&mut attempt, &program, contended.take()).await {
                 Ok(output) => return Ok(output),
                 Err(abort) => abort,
             };
+            let was_early = attempt.is_early();
             attempt.abort();
             node.distributed.aborts.fetch_add(1, Relaxed);
             match abort {
                 Abort::Conflict(key) => contended = Some(key),
                 Abort::Paused => tokio::time::sleep(PAUSED_RETRY).await,
+                // The ordinary way needs no fencing token, nor a participant of this version.
+                Abort::Failed(_) | Abort::Lost if was_early => {}
                 Abort::Failed(error) => return Err(error),
                 Abort::Lost if failures == FAILURES_MAX => return Err(UNSTABLE),
                 Abort::Unavailable
