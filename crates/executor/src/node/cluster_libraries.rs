@@ -3,12 +3,8 @@
 use super::Node;
 use super::cluster_view::{is_cluster, may_pose_as_standalone};
 
-/// Parts of what they send in `CLIENT SETINFO LIB-NAME`, and their usual names.
-const LIBRARIES: [(&str, &str); 3] = [
-    ("se.redis", "StackExchange.Redis"),
-    ("rueidis", "rueidis"),
-    ("langchain", "LangChain"),
-];
+/// Parts of what they send in `CLIENT SETINFO LIB-NAME`, and their usual names. LangChain calls itself redis-py.
+const LIBRARIES: [(&str, &str); 2] = [("se.redis", "StackExchange.Redis"), ("rueidis", "rueidis")];
 
 impl Node {
     /// Notes the library of a client, and gives the hint the first time that it is one of these.
