@@ -210,3 +210,71 @@ fn a_follower_with_many_threads_applies_a_batch_in_parallel() {
     cluster.wait_until_replicas_agree(3);
     assert_eq!(client.info("resync_full"), resyncs);
 }
+
+#[test]
+fn transactions_are_shown_and_counted_at_the_node_of_their_client() {
+    let cluster = Cluster::start(setup(3));
+    let (leader, followers) = roles(&cluster);
+    for (node, first) in [
+        (leader, "PING"),
+        (followers[0], "PING"),
+        (followers[1], "WATCH n"),
+    ] {
+        let [mut client, mut monitor] = [node; 2].map(|it| cluster.client(it));
+        client.run("DEL n");
+        monitor.expect_ok("MONITOR");
+        let changes = client.info("rdb_changes_since_last_save");
+        // The second transaction has to see the first, although neither has its reply yet.
+        let pipeline = [
+            first,
+            "MULTI",
+            "INCR n",
+            "LPUSH n x",
+            "EXEC",
+            "MULTI",
+            "INCR n",
+            "EXEC",
+        ];
+        let replies = client.pipeline(&lines(pipeline.map(String::from).into_iter()));
+        assert!(
+            replies[4].items()[1].is_error("WRONGTYPE"),
+            "{}",
+            replies[4]
+        );
+        assert_eq!(replies[7].items()[0].integer(), Some(2));
+        for name in ["INCR", "LPUSH", "EXEC"] {
+            while !monitor.read().text().contains(&format!("] \"{name}\"")) {}
+        }
+        let statistics = client.run("INFO commandstats errorstats").text();
+        for count in ["incr:calls=2,", "exec:calls=2,", "WRONGTYPE:count=1"] {
+            assert!(statistics.contains(count), "{count}: {statistics}");
+        }
+        wait_until("the changes are counted", || {
+            client.info("rdb_changes_since_last_save") > changes
+        });
+    }
+}
+
+#[test]
+fn a_pause_of_writes_lets_reading_transactions_and_scripts_pass() {
+    let cluster = Cluster::start(setup(3));
+    let (leader, followers) = roles(&cluster);
+    let [mut admin, mut writer] = [leader, followers[0]].map(|it| cluster.client(it));
+    admin.expect_ok("SET k 1");
+    admin.expect_ok("CLIENT PAUSE 600000 WRITE");
+    for mut client in [leader, followers[0]].map(|it| cluster.client(it)) {
+        for first in ["PING", "WATCH k"] {
+            let pipeline = [first, "MULTI", "GET k", "EXEC"].map(String::from);
+            let replies = client.pipeline(&lines(pipeline.into_iter()));
+            assert_eq!(replies[3].items()[0].text(), "1");
+        }
+        let script = "#!lua flags=no-writes\nreturn redis.call('GET', KEYS[1])";
+        assert_eq!(client.call(&["EVAL", script, "1", "k"]).text(), "1");
+    }
+    writer.expect_ok("MULTI");
+    writer.run("INCR k");
+    writer.send(b"EXEC\r\n").unwrap();
+    assert_eq!(writer.read_within(Duration::from_millis(200)), None);
+    admin.expect_ok("CLIENT UNPAUSE");
+    assert_eq!(writer.read().items()[0].integer(), Some(2));
+}

@@ -85,13 +85,30 @@ pub fn attempt_prepared(
         return enqueue(node, session, command, request, out, batch);
     }
     session.writes_elsewhere |= batch.routes.is_some() && multi::flags(session, spec).may_write();
+    if multi::is_exec(spec)
+        && let Some(unit) = multi::as_unit(node, session, batch)
+    {
+        return execute_as_unit(node, session, call, unit.request(), out, batch);
+    }
     if !session.outstanding.batches.is_empty()
         && batching::add_next_read(node, session, (spec, request), batch, out.len())
     {
         statistics::finish_forwarded(node, session, command, request, batch);
         return Outcome::Replied;
     }
-    match route(node, session, spec, request, batch) {
+    execute(node, session, call, out, batch)
+}
+
+/// Routes and executes a request that was admitted.
+#[inline(always)]
+fn execute(
+    node: &Arc<Node>,
+    session: &mut Session,
+    call @ (command, request): (&'static Command, Request<'_>),
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    match route(node, session, command.spec, request, batch) {
         Ok(Routed::Here(here)) => execute_here(node, session, call, here.as_ref(), out, batch),
         Ok(Routed::Elsewhere(way, order)) => {
             execute_elsewhere(node, session, call, (way, order), out, batch)
@@ -99,6 +116,34 @@ pub fn attempt_prepared(
         Ok(Routed::Later(delay)) => Outcome::Later(delay),
         Err(error) => reject(node, session, Some(command), &error, out),
     }
+}
+
+/// Executes an `EXEC` as the request that has all its commands, so that it shares messages and commits with other requests.
+#[inline(never)]
+fn execute_as_unit(
+    node: &Arc<Node>,
+    session: &mut Session,
+    (exec, request): (&'static Command, Request<'_>),
+    unit: Request<'_>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    let command = table::find(unit).expect("a cluster has this command");
+    let (queue, began) = (session.queue.take(), batch.ticks);
+    let forwarded = session.outstanding.forwarded();
+    let outcome = execute(node, session, (command, unit), out, batch);
+    if let Outcome::Later(_) = outcome {
+        session.queue = queue;
+        return outcome;
+    }
+    if session.outstanding.forwarded() > forwarded {
+        for queued in queue.iter().flat_map(|it| &it.commands) {
+            statistics::finish_forwarded(node, session, queued.command, queued.request(), batch);
+        }
+    }
+    batch.ticks = began;
+    statistics::finish_forwarded(node, session, exec, request, batch);
+    outcome
 }
 
 /// Executes a request on this node.

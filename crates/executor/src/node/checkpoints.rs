@@ -31,13 +31,19 @@ pub async fn make_checkpoint_in_turn(node: &Arc<Node>) -> Result<(), CheckpointE
     }
 }
 
+/// Returns the number of changes since the start, both of this node's commands and from leaders.
+pub fn changes(node: &Node) -> u64 {
+    let followed = (node.replication()).map_or(0, |it| it.ordered.followed_changes.load(Relaxed));
+    node.statistics.changes.load(Relaxed) + followed
+}
+
 /// Starts a checkpoint on a thread of its own. It continues if the receiver of its result is dropped.
 pub fn start_checkpoint(
     node: &Arc<Node>,
 ) -> Result<oneshot::Receiver<Result<(), CheckpointError>>, CheckpointError> {
     let claim = node.engine.checkpoints().claim()?;
     node.checkpoint_scheduled.store(false, Relaxed);
-    let changes = node.statistics.changes.load(Relaxed);
+    let changes = changes(node);
     let (done, result) = oneshot::channel();
     let for_thread = node.clone();
     std::thread::Builder::new()

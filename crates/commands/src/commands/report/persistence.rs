@@ -46,7 +46,7 @@ fn checkpoints(node: &Node, data: &dyn View, status: &CheckpointStatus) -> Vec<F
     };
     let statistics = &node.statistics;
     let saved = statistics.changes_saved.load(Relaxed);
-    let unsaved = statistics.changes.load(Relaxed).saturating_sub(saved);
+    let unsaved = crate::node::checkpoints::changes(node).saturating_sub(saved);
     vec![
         Field::new("loading", Value::flag(false)),
         Field::new("async_loading", Value::flag(false)),

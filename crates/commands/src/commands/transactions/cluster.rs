@@ -19,20 +19,17 @@ use crate::executor::distributed::{self, SEEN};
 use crate::executor::forward::scripts;
 use crate::executor::local::run;
 use crate::executor::local::transaction::Opening;
-use crate::executor::reply::{error_line, write_error};
+use crate::executor::reply::write_error;
 use crate::executor::reply_limit::Budget;
 use crate::executor::routing::router::{
     CROSS_SLOT, NO_KEY, SPREAD, is_about_data, is_about_keys, may_lock_any,
 };
-use crate::executor::session::multi::{Queue, Queued, Seen, WATCHED, Watched, watched_state};
+use crate::executor::session::multi::{Queue, Queued, Seen, UNIT, WATCHED, Watched, watched_state};
 use crate::executor::session::{Session, track_read};
 use crate::executor::spec::{CommandSpec, Handler};
-use crate::executor::statistics::{Pending, finish};
+use crate::executor::statistics::{Pending, count_errors_within, finish, finish_forwarded};
 use crate::executor::{Call, CommandError, CommandResult, Deferred, execute_one, table};
 use crate::node::Node;
-
-/// Command that executes a transaction for another node. Its arguments are a [`unit::Unit`] and then all keys.
-pub const UNIT: &str = "coterie.unit";
 
 /// First word of the request that the origin inserts where a forwarded transaction changes its database.
 const SELECT: &[u8] = b"SELECT";
@@ -53,6 +50,12 @@ fn is_about_agreed(spec: &CommandSpec) -> bool {
 
 fn is_one_keyspace(node: &Node, database: DatabaseId) -> bool {
     (node.replication()).is_some_and(|it| it.routes().is_one_keyspace(database))
+}
+
+/// Returns whether another node executes all commands on the keys of a database.
+fn is_led_elsewhere(node: &Node, database: DatabaseId) -> bool {
+    is_one_keyspace(node, database)
+        && (node.replication()).is_some_and(|it| !it.ordered.leaders.is_ready(PartitionId(0)))
 }
 
 /// Returns whether a transaction can use any keys of a database, and of others for which this holds.
@@ -204,6 +207,9 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
                 let has_selected = target.push(node, database, spec, words)?;
                 parts.extend(has_selected.then_some(Part::Selected));
                 parts.push(Part::There);
+                if is_led_elsewhere(node, database) {
+                    finish_forwarded(node, session, queued.command, request, batch);
+                }
             } else if has_change
                 && (is_about_agreed(spec) || matches!(spec.handler, Handler::Script(_)))
             {
@@ -247,11 +253,7 @@ pub fn exec(opening: Opening<'_>, queue: &Queue) -> Result<Deferred, CommandErro
                 return reply;
             }
             if is_forwarded {
-                frame::elements(&reply)
-                    .into_iter()
-                    .flatten()
-                    .filter_map(error_line)
-                    .for_each(|line| node.statistics.count_error_bytes(line));
+                count_errors_within(&node, &reply);
             }
         }
         for message in messages {

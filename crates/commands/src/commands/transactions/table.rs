@@ -164,7 +164,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         )
     },
     CommandSpec {
-        name: cluster::UNIT,
+        name: crate::executor::session::multi::UNIT,
         arity: -2,
         handler: Handler::Unit(cluster::unit),
         flags: Flags::WRITE

@@ -9,14 +9,16 @@ pub mod resources;
 pub(crate) mod seal;
 mod state;
 
-use coterie_protocol::Request;
+use coterie_protocol::internal::unit::Unit;
+use coterie_protocol::{OwnedRequest, Request};
 
 use super::CommandError;
 use super::batch::Batch;
 use super::delay::Delay;
 use super::session::{Session, multi};
-use super::spec::Flags;
-use super::table::Command;
+use super::spec::{CommandSpec, Flags};
+use super::table::{self, Command};
+use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 use crate::wal::NoRoom;
 use resources::{check_resources, surely_fits};
@@ -77,9 +79,12 @@ pub fn admit(
         return Ok(None);
     }
     // Waiting with key locks would hold up reads, so participants check for a pause of writes themselves.
-    let writes = flags.may_write() && !flags.contains(Flags::TWO_PHASE);
+    let writes = || {
+        flags.may_write() && !flags.contains(Flags::TWO_PHASE) && !only_reads(node, spec, request)
+    };
     // As in Redis, a pause does not hold up the acknowledgements of replicas: a stop waits for them.
-    if let Some(until_ms) = node.pause.holds(writes, batch.moment.now_ms)
+    if node.pause.holds(true, batch.moment.now_ms).is_some()
+        && let Some(until_ms) = node.pause.holds(writes(), batch.moment.now_ms)
         && (flags.may_write() || !session.handshake.as_ref().is_some_and(|it| it.is_replica()))
         // A transaction that this node has admitted holds locks on others.
         && (session.origin.forwarded || !flags.contains(Flags::TWO_PHASE))
@@ -98,4 +103,23 @@ pub fn admit(
         Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => Ok(Some(Delay::Room(bytes))),
         checked => checked.map(|()| None),
     }
+}
+
+/// Returns whether a script has declared that it only reads, or a unit consists of reads. Their flags say that they may write.
+#[cold]
+fn only_reads(node: &Node, spec: &CommandSpec, request: Request<'_>) -> bool {
+    if let Some(declares) = spec.declares {
+        return declares(node, request.arg(1))
+            .is_some_and(|it| it.contains(FunctionFlags::NO_WRITES));
+    }
+    let is_read = |words: &Vec<&[u8]>| {
+        let request = OwnedRequest::new(words);
+        let (request, spec) = (
+            request.request(),
+            table::find(request.request()).map(|it| it.spec),
+        );
+        request.name() == multi::WATCHED || spec.is_ok_and(|it| !it.flags.may_write())
+    };
+    multi::is_unit(spec)
+        && Unit::decode(request.arg(1)).is_ok_and(|it| it.requests.iter().all(is_read))
 }

@@ -2,17 +2,36 @@
 
 use std::sync::Arc;
 
+use coterie_protocol::{Request, frame};
 use tokio::time::Instant;
 
 use crate::executor::forward::batch_replies::BatchReplies;
 use crate::executor::forward::{eventual, linearizable};
 use crate::executor::reply::error_line;
+use crate::executor::reply_limit;
 use crate::executor::session::Origin;
-use crate::executor::statistics::count_forwarded_error;
+use crate::executor::session::multi::is_unit_request;
+use crate::executor::statistics::count_forwarded_errors;
 use crate::executor::statistics::load::{is_large_reply, note_relayed};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
 use crate::store::Half;
+
+/// Returns whether a reply may be an array with errors in it.
+fn may_have_errors(reply: &[u8]) -> bool {
+    reply.starts_with(b"*") && memchr::memmem::find(reply, b"\n-").is_some()
+}
+
+/// Counts the errors in a reply. One within a transaction may say that the client has passed its output limit.
+fn note_errors(node: &Node, origin: &Origin, request: Request<'_>, reply: &[u8]) {
+    count_forwarded_errors(node, origin, request, reply);
+    if !origin.internal
+        && is_unit_request(request)
+        && frame::elements(reply).is_some_and(|all| all.contains(&reply_limit::TOO_LARGE))
+    {
+        reply_limit::enforce(node, &origin.client);
+    }
+}
 
 /// Calls `insert` with each reply that the client wants, and its position in the output.
 pub(super) async fn collect(
@@ -28,9 +47,9 @@ pub(super) async fn collect(
     for sequence in 0..count {
         let batched = batches.iter_mut().find_map(|batch| {
             let request = batch.peek().filter(|it| it.sequence == sequence)?;
-            Some((request.at, request.withheld, batch))
+            Some((request.at, request.withheld, request.writes, batch))
         });
-        if let Some((at, withheld, batch)) = batched {
+        if let Some((at, withheld, writes, batch)) = batched {
             let reply = batch.take(node, origin, deadline).await;
             if is_large_reply(&config, reply.len()) {
                 note_relayed(
@@ -40,8 +59,8 @@ pub(super) async fn collect(
                     reply.len(),
                 );
             }
-            if let Some(line) = error_line(&reply) {
-                count_forwarded_error(node, origin, batch.last_request().request(), line);
+            if error_line(&reply).is_some() || writes && may_have_errors(&reply) {
+                note_errors(node, origin, batch.last_request().request(), &reply);
             }
             if !withheld {
                 insert(at, reply);
@@ -61,8 +80,8 @@ pub(super) async fn collect(
                 forward.request.request(),
                 reply.len(),
             );
-            if let Some(line) = error_line(&reply) {
-                count_forwarded_error(node, origin, forward.request.request(), line);
+            if error_line(&reply).is_some() || may_have_errors(&reply) {
+                note_errors(node, origin, forward.request.request(), &reply);
             }
             if !forward.withheld {
                 insert(forward.at, reply);

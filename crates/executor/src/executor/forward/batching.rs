@@ -26,7 +26,7 @@ use crate::replication::{Operation, Peer, Replication, Routes};
 use crate::store::Half;
 
 /// Size in bytes from which a batch is full, and a request is sent by itself.
-const BYTES_MAX: usize = 512 * 1024;
+pub(crate) const BYTES_MAX: usize = 512 * 1024;
 
 /// Returns whether a pipeline takes effect in its order across all keys, as on one Redis.
 pub(crate) fn is_sequential(routes: &Routes, database: DatabaseId) -> bool {

@@ -105,7 +105,7 @@ pub(crate) async fn resend(
     request: &OwnedRequest,
     deadline: Instant,
 ) -> Reply {
-    let mut session = Session::of(origin.clone());
+    let mut session = Session::for_retry(origin, request.request());
     session.origin.tries = origin.tries.saturating_add(1);
     session.origin.deadline = Some(deadline);
     Box::pin(execute_one(node, &mut session, request)).await

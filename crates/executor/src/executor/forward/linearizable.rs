@@ -177,7 +177,7 @@ pub(crate) async fn execute_again(
             Delay::Leader.over(node).await;
             continue;
         }
-        let mut session = Session::of(origin.clone());
+        let mut session = Session::for_retry(origin, request.request());
         session.origin.deadline = Some(deadline);
         session.origin.proxied = true;
         session.origin.tries = 1;

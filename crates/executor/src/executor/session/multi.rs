@@ -2,14 +2,18 @@
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
 
-use super::Session;
+use super::{Origin, ReplyMode, Session};
+use crate::config::Redirect;
+use crate::executor::admission::permissions::is_allowed;
 use crate::executor::batch::Batch;
+use crate::executor::forward::batching;
 use crate::executor::routing::router::check_queued;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
-use crate::executor::table::Command;
+use crate::executor::table::{self, Command};
 use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
 
@@ -162,6 +166,64 @@ pub fn refused(
         queue.failed = true;
     }
     None
+}
+
+/// Command that executes a transaction in a cluster. Its arguments are a [`Unit`] and then all keys.
+pub const UNIT: &str = "coterie.unit";
+
+/// Returns whether a command is the [`UNIT`].
+pub(crate) fn is_unit(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flags::INTERNAL) && matches!(spec.handler, Handler::Unit(_))
+}
+
+/// Returns whether a request is a [`UNIT`].
+pub(crate) fn is_unit_request(request: Request<'_>) -> bool {
+    table::find(request).is_ok_and(|it| is_unit(it.spec))
+}
+
+impl Session {
+    /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] that was made of its `EXEC`.
+    pub(crate) fn for_retry(origin: &Origin, request: Request<'_>) -> Session {
+        let mut session = Session::of(origin.clone());
+        session.origin.internal |= is_unit_request(request);
+        session
+    }
+}
+
+/// Returns the [`UNIT`] whose reply is that of the session's `EXEC`. That takes one leader for all keys, and only commands on
+/// keys that leave nothing to do for the client's node.
+pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<OwnedRequest> {
+    let ((routes, _), queue) = (batch.routes.as_ref()?, session.queue.as_ref()?);
+    let is_on_keys = |it: &Queued| {
+        matches!(it.spec().handler, Handler::Data(_))
+            && it.spec().keys.of(it.request()).len() > 0
+            && !it.spec().locks.covers_everything(it.request())
+            && is_allowed(session, it.command, it.request())
+    };
+    let is_plain = routes.is_one_keyspace(session.origin.database)
+        && !node.engine.store().is_merging()
+        && batch.config.redirect != Redirect::Moved
+        && (session.watched.is_empty() && session.tracking.is_none())
+        && session.reply_mode == ReplyMode::On
+        && !queue.failed
+        // In a batch, the leader would log the replies of reads. A large request is not batched anyway.
+        && (queue.flags().is_write() && queue.bytes < batching::BYTES_MAX)
+        && queue.commands.iter().all(is_on_keys);
+    is_plain.then(|| {
+        let requests = queue
+            .commands
+            .iter()
+            .map(|it| it.request().iter().collect());
+        let unit = Unit {
+            watched: Vec::new(),
+            requests: requests.collect(),
+        };
+        let (unit, commands) = (unit.encode(), queue.commands.iter());
+        let keys = commands.flat_map(|it| it.spec().keys.of(it.request()));
+        OwnedRequest::new(&Vec::from_iter(
+            [UNIT.as_bytes(), &unit].into_iter().chain(keys),
+        ))
+    })
 }
 
 /// Begins a request within a unit that stands for a watched key of another database: number, key and fingerprint follow.

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
-use coterie_protocol::{OwnedRequest, Request};
+use coterie_protocol::{OwnedRequest, Request, frame};
 
 use super::batch::Batch;
 use super::reply::error_line;
+use super::session::multi::is_unit_request;
 use super::session::{Origin, Session};
 use super::spec::{CommandSpec, Flags};
 use super::table::{self, Command};
@@ -45,7 +46,7 @@ pub fn finish(
 }
 
 /// Records a command that was just sent to another node, which counts its load.
-pub(crate) fn finish_forwarded(
+pub fn finish_forwarded(
     node: &Node,
     session: &Session,
     command: &Command,
@@ -59,18 +60,23 @@ pub(crate) fn finish_forwarded(
     show_to_monitors(node, session, address, command.spec, request);
 }
 
-/// Counts the error with which another node has answered a forwarded request.
-#[cold]
-pub(crate) fn count_forwarded_error(
+/// Counts the error with which another node has answered a forwarded request, or those within a transaction.
+pub(crate) fn count_forwarded_errors(
     node: &Node,
     origin: &Origin,
     request: Request<'_>,
-    line: &[u8],
+    reply: &[u8],
 ) {
     // Parts and retries count as the client's request, once that has its reply.
     if origin.internal || origin.tries > 0 {
         return;
     }
+    let Some(line) = error_line(reply) else {
+        if is_unit_request(request) {
+            count_errors_within(node, reply);
+        }
+        return;
+    };
     node.statistics.count_error_bytes(line);
     if let Ok(command) = table::find(request) {
         node.statistics
@@ -78,6 +84,12 @@ pub(crate) fn count_forwarded_error(
             .failed
             .fetch_add(1, Relaxed);
     }
+}
+
+/// Counts the errors among the replies to a transaction's commands.
+pub fn count_errors_within(node: &Node, reply: &[u8]) {
+    let replies = frame::elements(reply).into_iter().flatten();
+    (replies.filter_map(error_line)).for_each(|line| node.statistics.count_error_bytes(line));
 }
 
 /// Records a command that a script has called. Its load counts as that of the script.
