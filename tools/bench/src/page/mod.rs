@@ -38,6 +38,11 @@ const THREE_NODES: Rows = &[
     ("cluster-sentinel-get-p30", "`GET`, pipeline of 30"),
     ("cluster-sentinel-set-p30", "`SET`, pipeline of 30"),
 ];
+const PROGRAMS: Rows = &[
+    ("cluster-sentinel-add-job-p1", "A script that adds a job"),
+    ("cluster-sentinel-push-multi-p1", "`MULTI` that adds a job"),
+    ("cluster-sentinel-limiter-p1", "A rate limiter's script"),
+];
 const FAILOVERS: Rows = &[
     (STOP, "shut down"),
     (KILL, "killed"),
@@ -81,7 +86,7 @@ pub struct Run {
 
 /// Returns the names of the page's cases.
 pub fn cases(without: &[Section]) -> Vec<String> {
-    let rows = [ONE_NODE, THREE_NODES, FAILOVERS, API].concat();
+    let rows = [ONE_NODE, THREE_NODES, PROGRAMS, FAILOVERS, API].concat();
     let mut names = vec![ALWAYS, MEMORY, bullmq::NAME];
     names.extend(rows.iter().map(|(case, _)| *case));
     if !without.contains(&Section::DiskTier) {

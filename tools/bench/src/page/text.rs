@@ -1,7 +1,7 @@
 //! The words of the benchmarks page and of the README's figures.
 
 use super::{
-    ALWAYS, API, FAILOVERS, KILL, ONE_NODE, PAGE, Rows, Run, STOP, Section, THREE_NODES,
+    ALWAYS, API, FAILOVERS, KILL, ONE_NODE, PAGE, PROGRAMS, Rows, Run, STOP, Section, THREE_NODES,
     figures::Row,
 };
 use crate::{
@@ -118,7 +118,8 @@ Coterie writes its write-ahead log, and Redis and Valkey their append-only files
 }
 
 fn three_nodes(run: &Run) -> Result<String> {
-    let mut rows = rows(THREE_NODES, |case, title| run.three_nodes(case, title))?;
+    let row = |case: &str, title: &str| run.three_nodes(case, title);
+    let mut rows = [rows(THREE_NODES, row)?, rows(PROGRAMS, row)?].concat();
     rows.push(run.bullmq()?);
     let mut header = run.compared_header("Request");
     header.extend(["Speed through a follower", "Ops/s"].map(String::from));
@@ -128,8 +129,9 @@ fn three_nodes(run: &Run) -> Result<String> {
 ## Three nodes
 
 Three servers with the default layout share the core and hold up to 100,000 keys. Coterie acknowledges a write once two
-nodes have it, while Redis and Valkey have two asynchronous replicas. Clients connect to the leader, or to a follower that
-forwards their requests. BullMQ adds and completes empty jobs, 50 at a time.
+nodes have it, while Redis and Valkey have two asynchronous replicas. Clients connect to the leader, or to a follower, which
+answers reads and forwards writes. The script and the `MULTI` add a job as BullMQ and Sidekiq do. BullMQ itself adds and
+completes empty jobs, 50 at a time.
 
 {table}"
     ))
