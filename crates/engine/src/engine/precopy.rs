@@ -17,7 +17,7 @@ pub trait Precopier: Send + Sync {
 }
 
 impl Engine {
-    /// Sets who copies large changes. Only the first call counts.
+    /// Sets the precopier for large changes. Only the first call counts.
     pub fn set_precopier(&self, precopier: Weak<dyn Precopier>) {
         self.precopier.get_or_init(|| precopier);
     }

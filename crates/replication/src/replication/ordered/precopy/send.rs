@@ -58,7 +58,7 @@ struct Recipient {
     unanswered: usize,
 }
 
-/// Who has answered, and whether it has taken the slice.
+/// A follower, and whether it has taken a slice.
 type Answer = (NodeId, bool);
 
 /// A payload on its way. It uses no timer of the `cluster` thread, which may be waiting for the long command's lock.
