@@ -20,9 +20,12 @@ const CONTENDED_FOR: Duration = Duration::from_millis(250);
 /// A leader's term, and a version of its partition.
 pub(crate) type Progress = (u64, u64);
 
+/// The request that tells a home to forget a decision, and the attempt that ends with it.
+type Forget = (OwnedRequest, Arc<Running>);
+
 pub struct Distributed {
     /// The attempts that this node coordinates.
-    pub running: Mutex<BTreeSet<u64>>,
+    running: Arc<Mutex<BTreeSet<u64>>>,
     pub scripts: Semaphore,
     /// For each partition, whether this node may have intents there as its leader.
     pub has_intents: Box<[AtomicBool]>,
@@ -31,7 +34,7 @@ pub struct Distributed {
     /// For each partition, the result of this node's latest steps there.
     observed: Mutex<Vec<Observed>>,
     /// The requests that will tell homes to forget decisions, by database.
-    pub(crate) to_forget: Mutex<BTreeMap<DatabaseId, Vec<OwnedRequest>>>,
+    pub(crate) to_forget: Mutex<BTreeMap<DatabaseId, Vec<Forget>>>,
     /// The queues of blocked clients, by a hash of what they wait for.
     pub queues: Mutex<BTreeMap<u128, Weak<Semaphore>>>,
     /// Attempts that have succeeded, and that were aborted.
@@ -39,6 +42,18 @@ pub struct Distributed {
     pub aborts: AtomicU64,
     /// The next transaction pauses in this phase for as long as the owner lives.
     pub breakpoint: Mutex<Option<(Breakpoint, Weak<dyn Send + Sync>)>>,
+}
+
+/// While this lives, the node says that it still works on an attempt.
+pub(crate) struct Running {
+    pub id: u64,
+    all: Arc<Mutex<BTreeSet<u64>>>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.all.lock().remove(&self.id);
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -58,7 +73,7 @@ pub enum Breakpoint {
 impl Distributed {
     pub fn new(partitions: u16) -> Self {
         Distributed {
-            running: Mutex::default(),
+            running: Arc::default(),
             scripts: Semaphore::new(SCRIPTS_MAX),
             has_intents: (0..partitions).map(|_| AtomicBool::new(false)).collect(),
             progress: Mutex::new(vec![(0, 0); partitions.into()]),
@@ -69,6 +84,16 @@ impl Distributed {
             aborts: AtomicU64::new(0),
             breakpoint: Mutex::default(),
         }
+    }
+
+    pub(crate) fn run(&self, id: u64) -> Arc<Running> {
+        let all = self.running.clone();
+        all.lock().insert(id);
+        Arc::new(Running { id, all })
+    }
+
+    pub(crate) fn is_running(&self, id: u64) -> bool {
+        self.running.lock().contains(&id)
     }
 
     /// Returns whether requests may have to wait for key locks on this node.

@@ -1,6 +1,7 @@
 //! One attempt at a distributed transaction, on the client's node: its steps, and two-phase commit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use coterie_protocol::internal::EARLY_PREPARE_VERSION;
 use coterie_protocol::{OwnedRequest, PartitionId};
@@ -16,7 +17,7 @@ use crate::executor::forward::linearizable::execute_again;
 use crate::executor::forward::time_limit::time_limit;
 use crate::executor::local::transaction::CHANGED_BYTES_MAX;
 use crate::executor::reply::{Reply, Status, WRITE_UNKNOWN, error, error_line};
-use crate::node::distributed::Breakpoint;
+use crate::node::distributed::{Breakpoint, Running};
 use crate::replication::Operation;
 use crate::store::Half;
 use crate::store::intents::Owner;
@@ -75,21 +76,11 @@ pub(super) struct Attempt {
     /// Whether it is refused while memory is over its limit; `None` before its first write.
     pub needs_memory: Option<bool>,
     owner: Owner,
+    running: Arc<Running>,
     participants: BTreeMap<PartitionId, Participant>,
     staged_bytes: usize,
     may_be_prepared: bool,
     early: Option<EarlyPrepare>,
-}
-
-impl Drop for Attempt {
-    fn drop(&mut self) {
-        self.courier
-            .node
-            .distributed
-            .running
-            .lock()
-            .remove(&self.owner.id);
-    }
 }
 
 impl Attempt {
@@ -100,8 +91,8 @@ impl Attempt {
             .replication()
             .and_then(|it| it.actor())
             .unwrap_or_default();
-        courier.node.distributed.running.lock().insert(id);
         Attempt {
+            running: courier.node.distributed.run(id),
             courier,
             needs_memory: None,
             owner: Owner {
@@ -406,7 +397,7 @@ impl Attempt {
     /// Tells the outcome. The home forgets it once all participants have it (X6), which the client does not wait for.
     async fn finish(&self, commits: bool, prepared: &[Vec<u8>], home: &[u8]) {
         if self.courier.finish(self.owner.id, commits, prepared).await && commits {
-            self.courier.forget(self.owner.id, home);
+            self.courier.forget(self.running.clone(), home);
         }
     }
 

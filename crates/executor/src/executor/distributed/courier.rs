@@ -10,6 +10,7 @@ use crate::executor::reply::Replies;
 use crate::executor::session::{Origin, Session};
 use crate::executor::{Pipeline, execute};
 use crate::node::Node;
+use crate::node::distributed::Running;
 
 /// How long decisions are collected before their homes are told to forget them.
 const FORGET_AFTER: Duration = Duration::from_millis(20);
@@ -74,17 +75,20 @@ impl Courier {
     }
 
     /// Has a home forget a decision soon (X6). No client waits for that, so the decisions of a while share messages and syncs.
-    pub fn forget(&self, id: u64, home: &[u8]) {
-        let (database, commits) = (self.origin.database, true);
+    pub fn forget(&self, attempt: Arc<Running>, home: &[u8]) {
+        let (id, database, commits) = (attempt.id, self.origin.database, true);
         let mut all = self.node.distributed.to_forget.lock();
         let requests = all.entry(database).or_default();
-        requests.push(Message::Finish { id, commits }.to(LOG, home));
+        requests.push((Message::Finish { id, commits }.to(LOG, home), attempt));
         if requests.len() == 1 {
             let courier = self.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(FORGET_AFTER).await;
-                let requests = courier.node.distributed.to_forget.lock().remove(&database);
-                courier.send(requests.unwrap_or_default()).await;
+                let due = courier.node.distributed.to_forget.lock().remove(&database);
+                let (requests, attempts): (_, Vec<_>) = due.into_iter().flatten().unzip();
+                courier.send(requests).await;
+                // Only now may recovery take over. It would ask about decisions that are gone, and so replace fencing tokens.
+                drop(attempts);
             });
         }
     }

@@ -20,7 +20,7 @@ pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
     call.haste.allow_bytes(call.request.arg(1).len())?;
     match postcard::from_bytes(call.request.arg(1)).map_err(|_| MALFORMED)? {
         Message::IsRunning(id) => {
-            let is_running = call.node.distributed.running.lock().contains(&id);
+            let is_running = call.node.distributed.is_running(id);
             answer(call, &is_running)
         }
         _ if call.request.len() != 3 => Err(MALFORMED),

@@ -99,7 +99,7 @@ async fn resolve(node: Arc<Node>, suspect: Suspect) {
         },
     );
     courier.origin.consistency.write = Some(Quorum::Majority);
-    if is_running(&courier, suspect.owner).await == Some(true) {
+    if is_running(&courier, suspect.owner).await == Some(true) || has_ended(&node, &suspect) {
         return;
     }
     let (id, own) = (suspect.owner.id, [suspect.anchor]);
@@ -130,6 +130,13 @@ async fn resolve(node: Arc<Node>, suspect: Suspect) {
     }
 }
 
+/// Returns whether an intent has ended since the search. Resolving it would replace its home's fencing token in vain (X11).
+fn has_ended(node: &Node, suspect: &Suspect) -> bool {
+    (node.engine.store().try_lock(suspect.partition)).is_some_and(|mut guard| {
+        (guard.intents_mut()).is_some_and(|it| !it.all.contains_key(&suspect.owner.id))
+    })
+}
+
 /// Changes what is not logged of a partition's intents. That needs no quorum.
 async fn change(node: &Node, partition: PartitionId, change: impl Fn(&mut Intents)) {
     let store = node.engine.store();
@@ -146,7 +153,7 @@ async fn change(node: &Node, partition: PartitionId, change: impl Fn(&mut Intent
 async fn is_running(courier: &Courier, owner: Owner) -> Option<bool> {
     let (node, replication) = (&courier.node, courier.node.replication()?);
     if replication.actor() == Some(owner.coordinator) {
-        return Some(node.distributed.running.lock().contains(&owner.id));
+        return Some(node.distributed.is_running(owner.id));
     }
     let (peer, session) = (
         replication.peer_of(owner.coordinator)?,
