@@ -8,6 +8,10 @@ RUN cargo build --release --locked --package coterie --package coterie-ctl \
     && strip --strip-debug target/release/coterie target/release/coterie-ctl
 
 FROM debian:bookworm-slim
+# Backups verify a bucket's certificate. Health checks and the Helm chart's scripts use curl.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends ca-certificates curl \
+    && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/target/release/coterie /source/target/release/coterie-ctl /usr/local/bin/
 COPY packaging/container/start-member /usr/local/bin/
 RUN install -d -o 999 -g 999 /data

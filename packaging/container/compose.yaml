@@ -1,37 +1,51 @@
-# Three nodes on the ports 7001 to 7003 of this machine, with HTTP and gRPC on 8080 to 8082. Set PASSWORD and
-# CLUSTER_SECRET, and for the first start FOUND_CLUSTER=yes.
+# Three nodes on this machine: Redis clients on the ports 7001 to 7003, HTTP and gRPC on 8080 to 8082, and the cluster page
+# on 9121 to 9123. Set PASSWORD and CLUSTER_SECRET.
 name: coterie
+
+x-environment: &environment
+  COTERIE_CLUSTER_SIZE: "3"
+  COTERIE_JOIN: one:6379 two:6379 three:6379
+  COTERIE_CLUSTER_SECRET: ${CLUSTER_SECRET:?the secret that nodes share}
+  COTERIE_REQUIREPASS: ${PASSWORD:?the password of clients}
+  COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
+  # Three quarters of the limit, so that a full node refuses writes and is not killed.
+  COTERIE_MAXMEMORY: 1536mb
+  # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
+  COTERIE_CLUSTER_ENABLED: "no"
+  # Containers share their host, and pause for longer than the default allows.
+  COTERIE_FAILURE_TIMEOUT_MS: "1000"
+  COTERIE_API_PORT: "8080"
+  COTERIE_HTTP_BIND: "*"
+  COTERIE_HTTP_PORT: "9121"
 
 x-node: &node
   image: coterie:0.1.10
   restart: unless-stopped
   mem_limit: 2g
-  environment:
-    # Three quarters of the limit, so that a full node refuses writes and is not killed.
-    COTERIE_MAXMEMORY: 1536mb
-    COTERIE_API_PORT: "8080"
-    # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
-    COTERIE_CLUSTER_ENABLED: "no"
-    COTERIE_REQUIREPASS: ${PASSWORD:?the password of clients}
-    COTERIE_CTL_PASSWORD: ${PASSWORD:?the password of clients}
-    COTERIE_CLUSTER_SECRET: ${CLUSTER_SECRET:?the secret that nodes share}
-    FOUND_CLUSTER: ${FOUND_CLUSTER:-no}
+  stop_grace_period: 1m
+  healthcheck:
+    test: [CMD, curl, --silent, --show-error, --fail-with-body, --max-time, "2", --noproxy, "*", "http://127.0.0.1:9121/health/ready"]
+    interval: 5s
+    timeout: 3s
+    # A node does not answer while it waits for the others or loads its data.
+    start_period: 10m
 
+# A node that returns with an empty volume replaces the member with its hostname.
 services:
   one:
     <<: *node
-    command: [start-member, "one:6379", "one:6379", "two:6379", "three:6379"]
-    ports: ["127.0.0.1:7001:6379", "127.0.0.1:8080:8080"]
+    environment: {<<: *environment, COTERIE_CLUSTER_ANNOUNCE_HOSTNAME: one}
+    ports: ["127.0.0.1:7001:6379", "127.0.0.1:8080:8080", "127.0.0.1:9121:9121"]
     volumes: ["one:/data"]
   two:
     <<: *node
-    command: [start-member, "two:6379", "one:6379", "two:6379", "three:6379"]
-    ports: ["127.0.0.1:7002:6379", "127.0.0.1:8081:8080"]
+    environment: {<<: *environment, COTERIE_CLUSTER_ANNOUNCE_HOSTNAME: two}
+    ports: ["127.0.0.1:7002:6379", "127.0.0.1:8081:8080", "127.0.0.1:9122:9121"]
     volumes: ["two:/data"]
   three:
     <<: *node
-    command: [start-member, "three:6379", "one:6379", "two:6379", "three:6379"]
-    ports: ["127.0.0.1:7003:6379", "127.0.0.1:8082:8080"]
+    environment: {<<: *environment, COTERIE_CLUSTER_ANNOUNCE_HOSTNAME: three}
+    ports: ["127.0.0.1:7003:6379", "127.0.0.1:8082:8080", "127.0.0.1:9123:9121"]
     volumes: ["three:/data"]
 
 volumes:

@@ -1,5 +1,4 @@
-# Three nodes. Clients connect to the service `coterie`. Needs a secret `coterie` with `password` and `cluster-secret`, and
-# until the three are ready for the first time a config map `coterie` with `found-cluster: "yes"`.
+# Three nodes without Helm. Clients connect to the service `coterie`. Needs a secret `coterie` with `password` and `cluster-secret`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -16,7 +15,7 @@ spec:
     metadata:
       labels: {app: coterie}
     spec:
-      # Service links would set COTERIE_PORT, which Coterie reads as a setting.
+      # Service links would set variables such as COTERIE_PORT, about which Coterie warns.
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -32,15 +31,13 @@ spec:
       containers:
         - name: coterie
           image: coterie:0.1.10
-          command:
-            - start-member
-            - $(POD_NAME).coterie-nodes:6379
-            - coterie-0.coterie-nodes:6379
-            - coterie-1.coterie-nodes:6379
-            - coterie-2.coterie-nodes:6379
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: COTERIE_CLUSTER_SIZE, value: "3"}
+            - {name: COTERIE_JOIN, value: "coterie-nodes:6379"}
+            # A node that returns with an empty volume replaces the member of this name.
+            - {name: COTERIE_CLUSTER_ANNOUNCE_HOSTNAME, value: $(POD_NAME).coterie-nodes}
             - name: COTERIE_CLUSTER_ANNOUNCE_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: COTERIE_REQUIREPASS
@@ -49,21 +46,21 @@ spec:
               valueFrom: {secretKeyRef: {name: coterie, key: password}}
             - name: COTERIE_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: coterie, key: cluster-secret}}
-            - name: FOUND_CLUSTER
-              valueFrom: {configMapKeyRef: {name: coterie, key: found-cluster, optional: true}}
             # Every library then takes the nodes for one Redis. Leave this out if you have cluster clients.
             - {name: COTERIE_CLUSTER_ENABLED, value: "no"}
+            # Pods share their host, and pause for longer than the default allows.
+            - {name: COTERIE_FAILURE_TIMEOUT_MS, value: "1000"}
             - {name: COTERIE_HTTP_BIND, value: "*"}
             - {name: COTERIE_HTTP_PORT, value: "9121"}
             # Three quarters of the limit, so that a full node refuses writes and is not killed.
             - {name: COTERIE_MAXMEMORY, value: 1536mb}
           resources:
-            requests: {memory: 2Gi}
+            requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
           ports:
             - {name: clients, containerPort: 6379}
             - {name: http, containerPort: 9121}
-          # Recovery time grows with the size of the dataset.
+          # A node does not answer while it waits for the others or loads its data.
           startupProbe:
             httpGet: {path: /health/live, port: http}
             periodSeconds: 2

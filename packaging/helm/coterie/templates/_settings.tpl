@@ -1,0 +1,58 @@
+{{/* The server's flags. Unlike a misspelt variable, a misspelt flag stops the server, and with it a rolling update. */}}
+
+{{/* Three quarters of the container's memory, so that a full node refuses writes and is not killed. */}}
+{{- define "coterie.maxmemory" -}}
+{{- $memory := ((.Values.resources).limits).memory | default ((.Values.resources).requests).memory -}}
+{{- $memory = required "Set resources.limits.memory or config.maxmemory." $memory -}}
+{{- $text := kindIs "string" $memory | ternary (toString $memory) (toString (int64 $memory)) -}}
+{{- $number := regexFind "^[0-9]+(\\.[0-9]+)?" $text -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $unit := get $units (trimPrefix $number $text) -}}
+{{- if not (and $number $unit) -}}
+{{- fail (printf "maxmemory can't be derived from the memory %s. Use a unit such as Mi or Gi." $text) -}}
+{{- end -}}
+{{- mulf $number $unit 0.75 | int64 -}}
+{{- end -}}
+
+{{- define "coterie.flags" -}}
+{{- $flags := dict "bind" "* -::*" "http-bind" "* -::*" "http-port" 9121 "dir" "/data" -}}
+{{- $_ := set $flags "join" (printf "%s:6379" (include "coterie.domain" .)) -}}
+{{- /* From files, these can be rotated while the nodes run. */ -}}
+{{- $_ = set $flags "cluster-secret-file" "/run/auth/cluster-secret" -}}
+{{- $_ = set $flags "cluster-second-secret-file" "/run/auth/cluster-second-secret" -}}
+{{- if .Values.api.enabled -}}
+{{- $_ = set $flags "api-port" 8080 -}}
+{{- end -}}
+{{- if .Values.tls.existingSecret -}}
+{{- range $name, $value := dict "port" 0 "tls-port" 6379 "tls-cluster" true "tls-auth-clients" .Values.tls.requireClientCertificates
+    "tls-cert-file" "/run/tls/tls.crt" "tls-key-file" "/run/tls/tls.key" "tls-ca-cert-file" "/run/tls/ca.crt" -}}
+{{- $_ = set $flags $name $value -}}
+{{- end -}}
+{{- end -}}
+
+{{- $reserved := concat (keys $flags) (list "port" "tls-port" "tls-http" "api-port" "requirepass" "aclfile" "cluster-secret"
+    "cluster-size" "cluster-announce-ip" "cluster-announce-hostname") -}}
+{{- if .Values.serviceMonitor.enabled -}}
+{{- $reserved = append $reserved "user" -}}
+{{- end -}}
+{{- range $name, $value := .Values.config -}}
+{{- if has $name $reserved -}}
+{{- fail (printf "config.%s can't be set, because the chart manages it." $name) -}}
+{{- else if not (kindIs "invalid" $value) -}}
+{{- $_ = set $flags $name $value -}}
+{{- end -}}
+{{- end -}}
+{{- if not (hasKey $flags "maxmemory") -}}
+{{- $_ = set $flags "maxmemory" (include "coterie.maxmemory" .) -}}
+{{- end -}}
+
+{{- range $name, $value := $flags }}
+{{- if kindIs "bool" $value -}}
+{{- $value = ternary "yes" "no" $value -}}
+{{- else if not (kindIs "string" $value) -}}
+{{- /* Helm reads numbers as floats, and would print a million as 1e+06. */ -}}
+{{- $value = int64 $value -}}
+{{- end }}
+- {{ printf "--%s=%v" $name $value | quote }}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,17 @@
+{{- /* The passwords and the cluster secret, which are generated once. */ -}}
+{{- if not .Values.auth.existingSecret }}
+{{- $name := include "coterie.name" . }}
+{{- $kept := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  {{- include "coterie.metadata" . | nindent 2 }}
+  annotations:
+    # Like the volumes, it is still there for a new installation.
+    helm.sh/resource-policy: keep
+data:
+  {{- range list "password" "cluster-secret" "metrics-password" }}
+  {{ . }}: {{ get $kept . | default (randAlphaNum 43 | b64enc) | quote }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,129 @@
+# The chart's values and their defaults. docs/guides/kubernetes.md shows how to use them.
+
+# Number of nodes. Three tolerate one failure. Change it with Helm, not with kubectl scale, which drains nothing.
+replicaCount: 3
+
+image:
+  repository: coterie
+  # Empty for the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Replaces the prefix of all names, which is RELEASE-coterie, or RELEASE if that contains "coterie".
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+auth:
+  # A Secret with the keys password and cluster-secret, and metrics-password for the ServiceMonitor. If this is empty, the
+  # chart generates one and keeps it. That needs access to the cluster, so name one if you use helm template or Argo CD.
+  existingSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. With it, clients, the API port and the nodes use only TLS.
+  existingSecret: ""
+  requireClientCertificates: true
+
+# Settings of the server, as in docs/reference/settings.md. maxmemory defaults to three quarters of the memory limit.
+config:
+  # Every library then takes the nodes for one Redis. Set this to null if you have cluster clients.
+  cluster-enabled: false
+  # Pods share their host, and pause for longer than the server's default allows.
+  failure-timeout-ms: 1000
+
+# There is no CPU limit, because throttling pauses a node until the others take it for failed.
+resources:
+  requests: {cpu: 500m, memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# Kubernetes refuses to change these after the installation.
+persistence:
+  size: 10Gi
+  # Empty for the default class.
+  storageClass: ""
+
+api:
+  # Serves data over HTTP and gRPC on port 8080 of the Services.
+  enabled: false
+
+# The Service for any ready node.
+service:
+  type: ClusterIP
+  annotations: {}
+
+leaderService:
+  # Adds the Service NAME-leader, and a sidecar that may patch this release's pods in order to label the leader.
+  enabled: true
+
+zones:
+  # Leaves a pod pending rather than spreading the pods unevenly over zones.
+  required: false
+  # Reads the zone from the Kubernetes node, which takes a ClusterRole. Otherwise it comes from the pod's label
+  # topology.kubernetes.io/zone, which only recent versions of Kubernetes set.
+  readFromNode: false
+
+podDisruptionBudget:
+  enabled: true
+
+scaleDown:
+  # Before replicaCount is lowered, a hook drains and removes the nodes that leave, and deletes their volume claims.
+  enabled: true
+
+serviceMonitor:
+  # Needs the Prometheus Operator.
+  enabled: false
+  interval: 30s
+  labels: {}
+
+backup:
+  enabled: false
+  schedule: "0 * * * *"
+  # Either s3://BUCKET/PREFIX, or the name of a PersistentVolumeClaim.
+  url: ""
+  existingClaim: ""
+  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID.
+  existingSecret: ""
+  # The period to which you can restore; older backups are deleted. Empty to keep all.
+  keep: 7d
+  # How often a full backup follows the incremental ones.
+  fullEvery: 1d
+  # Further options of coterie-ctl backup.
+  extraArgs: []
+  # A run is stopped after this time, so that one that hangs does not block all later ones.
+  timeoutSeconds: 21600
+  # For access to a bucket through a workload identity.
+  serviceAccountName: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 1Gi}
+
+# Time for which a terminating pod still serves, while the Services stop sending it new connections.
+shutdownDelaySeconds: 5
+terminationGracePeriodSeconds: 60
+
+# For the nodes' pods.
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+affinity: {}
+extraEnv: []
+
+# For all pods.
+nodeSelector: {}
+tolerations: []
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+# For the sidecar, the init container and the hooks.
+helperResources:
+  requests: {cpu: 10m, memory: 32Mi}
+  limits: {memory: 128Mi}
