@@ -98,6 +98,15 @@ groups:
           summary: "Checkpoints fail on {{ $labels.instance }}."
           description: "The write-ahead log grows until one succeeds. The node's log messages say why."
 
+      # This suits daily backups. Without "> 0", it also fires for a cluster that was never backed up.
+      - alert: CoterieBackupTooOld
+        expr: time() - max by (job) (coterie_backup_last_success_timestamp_seconds > 0) > 26 * 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last good backup is {{ $value | humanizeDuration }} old."
+          description: "Check that coterie-ctl backup still runs, and read its output."
+
       - alert: CoterieMemoryNearLimit
         expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9
           and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}

@@ -1,9 +1,9 @@
-//! Metrics of the log and of checkpoints.
+//! Metrics of the log, of checkpoints and of backups.
 
 use std::time::Duration;
 
 use super::exposition::Exposition;
-use crate::node::Node;
+use crate::node::{Node, last_backup};
 
 /// Writes these metrics.
 #[rustfmt::skip]
@@ -25,4 +25,7 @@ pub fn write(node: &Node, out: &mut Exposition) {
     out.gauge("coterie_checkpoint_failures", "Failed checkpoints since the last good one.", status.failures);
     out.gauge("coterie_checkpoint_last_size_bytes", "Size of the last checkpoint.", status.last_bytes.unwrap_or(0));
     out.gauge("coterie_checkpoint_last_duration_seconds", "Duration of the last checkpoint.", seconds(status.last_duration));
+
+    let backed_up = last_backup::time_ms(node) as f64 / 1000.0;
+    out.gauge("coterie_backup_last_success_timestamp_seconds", "Time up to which the last good backup has all data, or 0 without one.", backed_up);
 }

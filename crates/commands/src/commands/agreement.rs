@@ -15,6 +15,7 @@ use crate::executor::{CommandError, Control};
 use crate::node::Node;
 use crate::node::agreed::Agreed;
 use crate::node::clients::Client;
+use crate::node::last_backup;
 use crate::redis_replication::inbound;
 use crate::regions::control;
 use crate::topology::{Common, Entries};
@@ -128,6 +129,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
     entries.extend(functions::agreed::entries(libraries));
     entries.extend(inbound::plan::unagreed(node, common));
     entries.extend(control::storage::unagreed(node, common));
+    entries.extend(last_backup::unagreed(node, common));
     entries
 }
 

@@ -16,6 +16,7 @@ pub mod feed;
 pub mod following;
 pub(crate) mod forward_batch;
 pub mod key_count;
+pub mod last_backup;
 pub mod latency;
 pub mod leads;
 pub mod load;
@@ -116,6 +117,8 @@ pub struct Node {
     pub acl: Acl,
     /// The users, libraries and settings of the cluster, as far as they are in force here.
     pub agreed: agreed::Agreed,
+    /// Time of the last backup of a standalone server, Unix milliseconds. See [`last_backup::time_ms`].
+    last_backup_ms: AtomicU64,
     /// `REPLICAOF`.
     pub following: following::Following,
     /// The link that carries changes between regions.
@@ -256,6 +259,7 @@ impl Node {
                 config.requirepass.expose().as_bytes(),
             ),
             agreed: agreed::Agreed::default(),
+            last_backup_ms: AtomicU64::new(0),
             following: following::Following::default(),
             region_link: region_link::RegionLink::new(clock.clone()),
             region: region::Regional::new(config.region_max_lag_ms.into()),

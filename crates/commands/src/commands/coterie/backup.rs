@@ -2,6 +2,7 @@
 
 mod base;
 mod digest;
+mod done;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use crate::wal::LogOffset;
 
 pub use base::{base, snapshot};
 pub use digest::digest;
+pub use done::done;
 
 const NOT_LED: &str = "TRYAGAIN This node does not lead the partition";
 
@@ -45,6 +47,9 @@ const HELP: &[&str] = &[
     "    expired at a time in the near future.",
     "    Reply: a map of `time`, `keys` (their number) and, if the user may read all keys,",
     "    `digest`.",
+    "DONE <time>",
+    "    Record that a backup has all data up to a time in Unix milliseconds, for monitoring.",
+    "    Reply: a map with the recorded `time`, which is never in the future.",
     "FINGERPRINT <offset>",
     "    Return a hash that stays the same while the WAL has the same records before an offset.",
     "    Reply: a map with the `fingerprint`.",

@@ -234,6 +234,14 @@ const BACKUP: &[CommandSpec] = &[
         "Returns a checksum of a partition that this node leads.",
         &[PARTITION],
     ),
+    command(
+        "coterie.backup|done",
+        3,
+        Handler::Deferred(super::backup::done),
+        BACKS_UP,
+        "Records the time of the last good backup.",
+        &[Argument::new("time", "integer")],
+    ),
     CommandSpec {
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS),
         keys: Keys::SECOND,
