@@ -2,6 +2,7 @@
 //!
 //! `tests/run compatibility` installs them and runs it.
 
+mod backup;
 mod bench;
 mod browser;
 mod clients;

@@ -288,6 +288,7 @@ fn a_backup_needs_the_rights_of_an_administrator() {
         "READ",
         "CUT",
         "DIGEST 0",
+        "DONE 1",
     ] {
         assert!(
             client

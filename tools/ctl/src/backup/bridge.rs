@@ -11,7 +11,8 @@ use coterie_engine::engine::backup::Change;
 use super::chain::{Chain, Contents, Resources, Until, each_partition};
 use super::error::BackupError;
 use super::files::{self, CHUNK_BYTES, Spool, Stored};
-use super::generation::{Generation, Manifest, Part, bridge_of};
+use super::generation::{Generation, Manifest, Part, bridge_name};
+use super::location::Location;
 use super::log::{Bookmark, Cursor};
 use super::nodes::Node;
 use super::splice::{Bounds, Excerpt, Place, Start, splice};
@@ -29,7 +30,7 @@ type Plan = BTreeMap<u16, Wanted>;
 
 /// Adds the bridges that the logs of these nodes allow to a generation whose digests are known.
 pub fn add_bridges(
-    backup: &Path,
+    backup: &Location,
     resources: &Resources,
     nodes: &mut [Node],
     before: Generation,
@@ -47,7 +48,8 @@ pub fn add_bridges(
         return Ok(());
     }
     let chain = Chain::of(backup, before, resources)?;
-    let scratch = tempfile::tempdir_in(&new.path).map_err(BackupError::at(&new.path))?;
+    let folder = &new.files.path;
+    let scratch = tempfile::tempdir_in(folder).map_err(BackupError::at(folder))?;
     let mut fetched = Vec::new();
     each_partition("logs fetched", nodes.len(), |index, _| {
         plans[index].retain(|id, _| ids.binary_search(id).is_ok());
@@ -160,13 +162,13 @@ fn add_bridge(
     let Some(items) = splice(&excerpts_of(logs)?, (old.position, part.position)) else {
         return Ok(());
     };
-    let path = bridge_of(&new.path, id);
+    let path = new.files.path.join(bridge_name(id));
     let checked = copy_items(logs, items, &path).and_then(|file| {
         let until = Until {
             at_ms: part.until_ms,
             until_ms: u64::MAX,
             cut: None,
-            bridge: file.as_ref().map(|it| (it, path.clone())),
+            bridge: file.as_ref().map(|it| (it, Location::local(path.clone()))),
         };
         let rebuilt = before.replay(&before.last, id, &until, progress)?;
         if Contents::of(&rebuilt, part.until_ms)?.digest.text() == part.digest {

@@ -1,9 +1,7 @@
 //! A generation with the earlier ones that it needs: partitions are rebuilt from them, one at a time.
 
-use std::fs::Permissions;
-use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::{env, io};
 
 use clap::Args;
 use coterie_engine::engine::backup::{
@@ -14,8 +12,9 @@ use coterie_protocol::DatabaseId;
 use coterie_store::store::{Checksum, Entry};
 
 use super::error::{BackupError, MALFORMED};
-use super::files::Stored;
-use super::generation::{Generation, file_of};
+use super::files::{Stored, temporary_directory};
+use super::generation::{Generation, file_name};
+use super::location::Location;
 use crate::cluster::progress::Progress;
 
 /// Options for rebuilding partitions.
@@ -24,9 +23,16 @@ pub struct Resources {
     /// Memory for the partition that is being replayed, in MiB; values that don't fit go to temporary files
     #[arg(long, value_name = "MIB", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     memory: u32,
-    /// Directory for those files; by default that of the backup, or the system's if that is read-only
+    /// Directory for those files and for a bucket's; by default that of the backup if it is writable, or else $TMPDIR
     #[arg(long, value_name = "DIR")]
     temp_dir: Option<PathBuf>,
+}
+
+impl Resources {
+    /// Returns the directory for temporary files that can't be in the backup's own.
+    pub fn temp_dir(&self) -> PathBuf {
+        self.temp_dir.clone().unwrap_or_else(env::temp_dir)
+    }
 }
 
 /// Where the replay of a partition's history ends.
@@ -37,11 +43,11 @@ pub struct Until<'a> {
     pub until_ms: u64,
     pub cut: Option<&'a ConsistentCut>,
     /// The bridge that follows the history.
-    pub bridge: Option<(&'a Stored, PathBuf)>,
+    pub bridge: Option<(&'a Stored, Location)>,
 }
 
 pub struct Chain {
-    backup: PathBuf,
+    backup: Location,
     resources: Resources,
     /// The oldest first.
     earlier: Vec<Generation>,
@@ -78,7 +84,7 @@ impl Contents {
 impl Chain {
     /// Opens the generations that one needs, and checks that they are those which it went on from.
     pub fn of(
-        backup: &Path,
+        backup: &Location,
         last: Generation,
         resources: &Resources,
     ) -> Result<Chain, BackupError> {
@@ -88,7 +94,7 @@ impl Chain {
             let next = earlier.last().unwrap_or(&last);
             if next.manifest.previous.as_ref() != Some(&generation.checksum) {
                 return Err(BackupError::damaged(
-                    &generation.path,
+                    &Generation::folder(backup, number).path,
                     "belongs to another backup",
                 ));
             }
@@ -96,7 +102,7 @@ impl Chain {
         }
         earlier.reverse();
         Ok(Chain {
-            backup: backup.to_owned(),
+            backup: backup.clone(),
             resources: resources.clone(),
             earlier,
             last,
@@ -150,16 +156,18 @@ impl Chain {
             .all()
             .filter(|it| (part.base..=last.number()).contains(&it.number()));
         let history: Vec<_> = needed.filter_map(|it| it.items(partition)).collect();
-        let files = history.iter().chain(&until.bridge);
-        let sizes = files.clone().map(|(file, _)| file.uncompressed_bytes());
+        let files = history.iter().chain(&until.bridge).cloned();
+        let (files, locations): (Vec<&Stored>, Vec<Location>) = files.unzip();
+        let sizes = files.iter().map(|it| it.uncompressed_bytes());
         let bytes = sizes.fold(0, u64::saturating_add);
         self.with_room(part.databases, until.at_ms, bytes, |mut rebuilt| {
             rebuilt.set_base_time(part.from_ms);
             if let Some(cut) = until.cut {
                 rebuilt.end_at(cut, partition);
             }
-            for (index, (file, path)) in files.clone().enumerate() {
-                file.read_items(path, &mut |items| {
+            for (index, opened) in Location::open_all(&locations).enumerate() {
+                let path = &locations[index].path;
+                files[index].read_items(path, opened?, &mut |items| {
                     progress.add_bytes(items.len());
                     let taken = match index < history.len() {
                         true => rebuilt.take_in(items, until.until_ms),
@@ -169,7 +177,7 @@ impl Chain {
                 })?;
             }
             if let Some(cut) = until.cut {
-                let path = file_of(&last.path, partition);
+                let path = last.files.path.join(file_name(partition));
                 rebuilt
                     .conclude(cut)
                     .map_err(|error| not_replayed(&path, error))?;
@@ -206,15 +214,11 @@ impl Chain {
     }
 
     fn on_disk(&self, databases: u32, at_ms: u64, memory: u64) -> Result<Rebuilt, BackupError> {
-        let mut builder = tempfile::Builder::new();
-        builder.prefix("coterie-temporary-");
-        builder.permissions(Permissions::from_mode(0o700));
+        let elsewhere = || temporary_directory(&self.resources.temp_dir());
         // The system's directory comes last, since it is often in memory.
-        let directory = match &self.resources.temp_dir {
-            Some(parent) => builder.tempdir_in(parent),
-            None => builder
-                .tempdir_in(&self.backup)
-                .or_else(|_| builder.tempdir()),
+        let directory = match self.resources.temp_dir.is_none() && self.backup.bucket.is_none() {
+            true => temporary_directory(&self.backup.path).or_else(|_| elsewhere()),
+            false => elsewhere(),
         };
         let rebuilt =
             directory.and_then(|it| Rebuilt::on_disk(databases, at_ms, Box::new(it), memory));
@@ -255,7 +259,7 @@ impl Chain {
                 if until_ms.is_none()
                     && contents.digest.text() != self.last.manifest.parts[partition].digest
                 {
-                    let path = file_of(&self.last.path, partition);
+                    let path = self.last.files.path.join(file_name(partition));
                     return Err(BackupError::damaged(
                         &path,
                         "does not match the digest recorded when it was made",

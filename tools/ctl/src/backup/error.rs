@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 
+use super::bucket::BucketError;
 use crate::client::ClientError;
 
 /// The problem of a file with the right checksum that can't be decoded.
@@ -14,6 +15,10 @@ pub const MALFORMED: &str = "is malformed, or from a newer server than this cote
 pub enum BackupError {
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error("{0}:// is not supported: a backup is in a directory, or at s3://bucket/prefix")]
+    Scheme(String),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
     #[error(
@@ -28,6 +33,8 @@ pub enum BackupError {
     },
     #[error("{} is in use by another backup", .0.display())]
     InUse(PathBuf),
+    #[error("another run has added a generation to {} in the meantime", .0.display())]
+    Overtaken(PathBuf),
     #[error("{} has no finished backup", .0.display())]
     Empty(PathBuf),
     #[error("the backup has no generation {0}")]
@@ -89,6 +96,10 @@ pub enum BackupError {
     #[error("{0}\nNothing was added to the backup.{advice}", advice = advice_on(.0))]
     BackupGivenUp(Box<BackupError>),
     #[error(
+        "{0}\nThe bucket has not confirmed the new generation; --list shows whether it was added."
+    )]
+    Unconfirmed(Box<BackupError>),
+    #[error(
         "{0}\nThe restore is not finished, as the key {UNFINISHED_RESTORE} indicates. Run the same command again, \
          or undo it with FLUSHALL and FUNCTION FLUSH."
     )]
@@ -111,6 +122,10 @@ impl BackupError {
             path: path.to_owned(),
             source,
         }
+    }
+
+    pub fn missing(path: &Path) -> BackupError {
+        BackupError::damaged(path, "is missing")
     }
 
     pub fn damaged(path: &Path, problem: &'static str) -> BackupError {

@@ -1,12 +1,14 @@
 //! Files of a backup, which are written and read with their checksums.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use coterie_engine::engine::backup::whole_items;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use tempfile::TempDir;
 
 use super::error::{BackupError, MALFORMED};
 
@@ -27,10 +29,10 @@ impl Stored {
         self.uncompressed.unwrap_or(self.bytes)
     }
 
-    /// Checks that a file is this one.
-    pub fn check(&self, path: &Path) -> Result<(), BackupError> {
+    /// Checks that an open file is this one, and rewinds it.
+    pub fn check(&self, path: &Path, file: &mut File) -> Result<(), BackupError> {
         let (mut bytes, mut hash) = (0, Sha256::new());
-        read_chunks(path, &mut open(path)?, &mut |chunk| {
+        read_chunks(path, file, &mut |chunk| {
             bytes += chunk.len() as u64;
             hash.update(chunk);
             Ok(chunk.len())
@@ -39,25 +41,26 @@ impl Stored {
             return Err(BackupError::damaged(path, "has the wrong size"));
         }
         match hexadecimal(&hash.finalize()) == self.sha256 {
-            true => Ok(()),
+            true => file.rewind().map_err(BackupError::at(path)),
             false => Err(BackupError::damaged(path, "has the wrong checksum")),
         }
     }
 
     /// Checks and reads a small, uncompressed file.
-    pub fn read(&self, path: &Path) -> Result<Vec<u8>, BackupError> {
-        self.check(path)?;
-        read(path)
+    pub fn read(&self, path: &Path, mut file: File) -> Result<Vec<u8>, BackupError> {
+        self.check(path, &mut file)?;
+        read(path, file)
     }
 
     /// Checks the file of a history, and then hands it to `take`, some whole items at a time.
     pub fn read_items(
         &self,
         path: &Path,
+        mut file: File,
         take: &mut dyn FnMut(&[u8]) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
-        self.check(path)?;
-        let mut contents: Box<dyn Read> = Box::new(open(path)?);
+        self.check(path, &mut file)?;
+        let mut contents: Box<dyn Read> = Box::new(file);
         if self.uncompressed.is_some() {
             contents = Box::new(zstd::Decoder::new(contents).map_err(BackupError::at(path))?);
         }
@@ -93,19 +96,31 @@ pub fn read_chunks(
 
 /// Opens a file that a backup must have.
 pub fn open(path: &Path) -> Result<File, BackupError> {
-    File::open(path).map_err(|error| unreadable(path, error))
-}
-
-/// Reads a file that a backup must have.
-pub fn read(path: &Path) -> Result<Vec<u8>, BackupError> {
-    fs::read(path).map_err(|error| unreadable(path, error))
-}
-
-fn unreadable(path: &Path, error: io::Error) -> BackupError {
-    match error.kind() {
-        ErrorKind::NotFound => BackupError::damaged(path, "is missing"),
+    File::open(path).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => BackupError::missing(path),
         _ => BackupError::at(path)(error),
-    }
+    })
+}
+
+/// Reads the rest of an open file.
+pub fn read(path: &Path, mut file: File) -> Result<Vec<u8>, BackupError> {
+    let mut bytes = Vec::new();
+    let read = file.read_to_end(&mut bytes);
+    read.map(|_| bytes).map_err(BackupError::at(path))
+}
+
+/// Returns the paths of all that a directory has.
+pub fn in_directory(path: &Path) -> Result<Vec<PathBuf>, BackupError> {
+    let paths = fs::read_dir(path).and_then(|it| it.map(|entry| Ok(entry?.path())).collect());
+    paths.map_err(BackupError::at(path))
+}
+
+/// Creates a directory that only its owner can read.
+pub fn temporary_directory(parent: &Path) -> io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("coterie-temporary-");
+    builder.permissions(Permissions::from_mode(0o700));
+    builder.tempdir_in(parent)
 }
 
 pub fn checksum(bytes: &[u8]) -> String {

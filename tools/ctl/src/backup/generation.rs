@@ -1,14 +1,12 @@
 //! A generation: what one run has added to a backup, in a folder that is named by its number.
 //!
 //! The folder has a file for each partition with a base or with changes (see `coterie_engine::engine::backup`), one of the same format
-//! for each bridge, `functions`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. It gets its name
-//! when all of it is on the disk. Fields of the manifest that are optional or have a default may be missing, or be ignored.
+//! for each bridge, `functions`, `users`, and `MANIFEST`: a line of JSON, and a line with the SHA-256 of that. In a bucket,
+//! all but the manifest are in a subfolder. Fields of the manifest that are optional or have a default may be missing.
 //!
 //! Since format 2, the files of partitions and bridges are compressed with Zstandard.
 
-use std::fs;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
 
 use coterie_engine::engine::backup::{Position, TransactionRecord};
 use serde::{Deserialize, Serialize};
@@ -16,6 +14,7 @@ use serde_json::Value;
 
 use super::error::BackupError;
 use super::files::{self, Stored};
+use super::location::Location;
 use super::log::Bookmarks;
 use super::policies::Policy;
 
@@ -23,7 +22,7 @@ use super::policies::Policy;
 pub const FORMAT: u64 = 2;
 pub const FUNCTIONS: &str = "functions";
 pub const USERS: &str = "users";
-const MANIFEST: &str = "MANIFEST";
+pub const MANIFEST: &str = "MANIFEST";
 
 #[derive(Serialize, Deserialize)]
 pub struct Manifest {
@@ -52,6 +51,8 @@ pub struct Manifest {
     /// Whether that is incomplete, since a leader changed.
     #[serde(default)]
     pub may_split_transactions: bool,
+    /// The subfolder with the files, if the generation was written to a bucket.
+    pub upload: Option<String>,
 }
 
 impl Manifest {
@@ -59,6 +60,17 @@ impl Manifest {
     pub fn gaps(&self) -> impl Iterator<Item = u16> {
         let parts = self.parts.iter().zip(0..=u16::MAX);
         parts.filter_map(|(part, id)| (part.origin().generation == self.generation).then_some(id))
+    }
+
+    fn is_sound(&self, number: u32) -> bool {
+        let is_based = |part: &Part| {
+            part.base <= number && part.bridged.is_none_or(|it| it.generation < part.base)
+        };
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || it == '-';
+        self.generation == number
+            && self.parts.len().is_power_of_two()
+            && self.parts.iter().all(is_based)
+            && self.upload.iter().all(|it| it.chars().all(is_plain))
     }
 }
 
@@ -108,77 +120,71 @@ impl Part {
 }
 
 pub struct Generation {
-    pub path: PathBuf,
+    /// The folder with all but the manifest.
+    pub files: Location,
     pub manifest: Manifest,
     /// Checksum of the manifest; empty until that is written.
     pub checksum: String,
 }
 
 impl Generation {
-    /// Returns the numbers of the finished generations of a backup, in order.
-    pub fn numbers(backup: &Path) -> Result<Vec<u32>, BackupError> {
-        let mut numbers = Vec::new();
-        for entry in fs::read_dir(backup).map_err(BackupError::at(backup))? {
-            let path = entry.map_err(BackupError::at(backup))?.path();
-            let number = path
-                .file_name()
-                .and_then(|name| name.to_str()?.parse().ok());
-            numbers.extend(number.filter(|number| Generation::path_of(backup, *number) == path));
-        }
+    /// Returns the numbers of the folders of a backup, in order.
+    pub fn folders(backup: &Location) -> Result<Vec<u32>, BackupError> {
+        let number = |name: &String| name.parse().ok().filter(|it| name_of(*it) == *name);
+        let mut numbers: Vec<u32> = backup.names()?.iter().filter_map(number).collect();
         numbers.sort_unstable();
         Ok(numbers)
     }
 
-    pub fn path_of(backup: &Path, number: u32) -> PathBuf {
-        backup.join(format!("{number:06}"))
+    /// Returns the numbers of the finished generations, in order. In a bucket, a folder exists before it is finished.
+    pub fn numbers(backup: &Location) -> Result<Vec<u32>, BackupError> {
+        let numbers = Generation::folders(backup)?;
+        let manifest = |number: &u32| Generation::folder(backup, *number).join(MANIFEST).path;
+        match &backup.bucket {
+            Some(bucket) => bucket.existing(numbers, manifest),
+            None => Ok(numbers),
+        }
+    }
+
+    pub fn folder(backup: &Location, number: u32) -> Location {
+        backup.join(name_of(number))
     }
 
     /// Reads and checks the manifest of a generation.
-    pub fn open(backup: &Path, number: u32) -> Result<Generation, BackupError> {
-        let path = Generation::path_of(backup, number);
-        let file = path.join(MANIFEST);
-        let text = String::from_utf8(files::read(&file)?).unwrap_or_default();
+    pub fn open(backup: &Location, number: u32) -> Result<Generation, BackupError> {
+        let folder = Generation::folder(backup, number);
+        let file = folder.join(MANIFEST);
+        let text = String::from_utf8(file.read()?).unwrap_or_default();
         let (json, checksum) = text.trim_end().rsplit_once('\n').unwrap_or_default();
         if files::checksum(json.as_bytes()) != checksum {
-            return Err(BackupError::damaged(&file, "has the wrong checksum"));
+            return Err(BackupError::damaged(&file.path, "has the wrong checksum"));
         }
         let value: Value = serde_json::from_str(json).unwrap_or_default();
         if let Some(format) = value["format"].as_u64().filter(|it| *it > FORMAT) {
+            let path = folder.path;
             return Err(BackupError::Newer { path, format });
         }
-        let is_sound = |it: &Manifest| {
-            let is_based = |part: &Part| {
-                part.base <= number && part.bridged.is_none_or(|it| it.generation < part.base)
-            };
-            it.generation == number
-                && it.parts.len().is_power_of_two()
-                && it.parts.iter().all(is_based)
+        let manifest = serde_json::from_value::<Manifest>(value).ok();
+        let Some(manifest) = manifest.filter(|it| it.is_sound(number)) else {
+            let problem = "does not belong to this generation";
+            return Err(BackupError::damaged(&file.path, problem));
         };
-        match serde_json::from_value(value).ok().filter(is_sound) {
-            Some(manifest) => Ok(Generation {
-                path,
-                manifest,
-                checksum: checksum.to_owned(),
-            }),
-            None => Err(BackupError::damaged(
-                &file,
-                "does not belong to this generation",
-            )),
-        }
+        Ok(Generation {
+            files: match &manifest.upload {
+                Some(upload) => folder.join(upload),
+                None => folder,
+            },
+            manifest,
+            checksum: checksum.to_owned(),
+        })
     }
 
-    /// Writes the manifest, and gives the folder its name.
-    pub fn finish(&mut self, backup: &Path) -> Result<(), BackupError> {
-        let file = self.path.join(MANIFEST);
+    /// Notes the checksum of the manifest. Returns the text of its file.
+    pub fn seal(&mut self) -> Result<String, BackupError> {
         let json = serde_json::to_string(&self.manifest);
-        let json = json.map_err(|error| BackupError::at(&file)(error.into()))?;
+        let json = json.map_err(|error| BackupError::at(&self.files.path)(error.into()))?;
         self.checksum = files::checksum(json.as_bytes());
-        files::write(file, format!("{json}\n{}\n", self.checksum).as_bytes())?;
-        files::sync(&self.path)?;
-        let path = Generation::path_of(backup, self.number());
-        fs::rename(&self.path, &path).map_err(BackupError::at(&path))?;
-        self.path = path;
-        files::sync(backup)
+        Ok(format!("{json}\n{}\n", self.checksum))
     }
 
     pub fn number(&self) -> u32 {
@@ -206,39 +212,46 @@ impl Generation {
     }
 
     /// Returns the file that it adds to the history of a partition.
-    pub fn items(&self, partition: usize) -> Option<(&Stored, PathBuf)> {
+    pub fn items(&self, partition: usize) -> Option<(&Stored, Location)> {
         let file = self.manifest.parts.get(partition)?.file.as_ref()?;
-        Some((file, file_of(&self.path, partition)))
+        Some((file, self.files.join(file_name(partition))))
     }
 
     /// Returns the file of the bridge to its base of a partition.
-    pub fn bridge(&self, partition: usize) -> Option<(&Stored, PathBuf)> {
+    pub fn bridge(&self, partition: usize) -> Option<(&Stored, Location)> {
         let file = self.manifest.parts.get(partition)?.bridge.as_ref()?;
-        Some((file, bridge_of(&self.path, partition)))
+        Some((file, self.files.join(bridge_name(partition))))
     }
 
     pub fn part(&self, partition: usize) -> Result<&Part, BackupError> {
         let part = self.manifest.parts.get(partition);
-        part.ok_or_else(|| BackupError::damaged(&self.path, "lacks a partition"))
+        part.ok_or_else(|| BackupError::damaged(&self.files.path, "lacks a partition"))
     }
 
     pub fn users(&self) -> Result<Vec<u8>, BackupError> {
-        let file = self.manifest.users.as_ref();
-        file.map_or(Ok(Vec::new()), |it| it.read(&self.path.join(USERS)))
+        self.read(self.manifest.users.as_ref(), USERS)
     }
 
     pub fn functions(&self) -> Result<Vec<u8>, BackupError> {
-        let file = self.manifest.functions.as_ref();
-        file.map_or(Ok(Vec::new()), |it| it.read(&self.path.join(FUNCTIONS)))
+        self.read(self.manifest.functions.as_ref(), FUNCTIONS)
+    }
+
+    fn read(&self, stored: Option<&Stored>, name: &str) -> Result<Vec<u8>, BackupError> {
+        let file = self.files.join(name);
+        stored.map_or(Ok(Vec::new()), |it| it.read(&file.path, file.open()?))
     }
 }
 
-/// Returns the file of a partition's bridge in the folder of a generation.
-pub fn bridge_of(folder: &Path, partition: usize) -> PathBuf {
-    folder.join(format!("bridge-{partition:05}"))
+fn name_of(number: u32) -> String {
+    format!("{number:06}")
 }
 
-/// Returns the file of a partition in the folder of a generation.
-pub fn file_of(folder: &Path, partition: usize) -> PathBuf {
-    folder.join(format!("partition-{partition:05}"))
+/// Returns the name of the file with a partition's bridge.
+pub fn bridge_name(partition: usize) -> String {
+    format!("bridge-{partition:05}")
+}
+
+/// Returns the name of the file of a partition.
+pub fn file_name(partition: usize) -> String {
+    format!("partition-{partition:05}")
 }

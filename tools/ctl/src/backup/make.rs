@@ -1,12 +1,10 @@
-//! Adds a generation to a backup, from a cluster that goes on changing.
+//! Drafts a generation of a backup, from a cluster that goes on changing.
 //!
 //! A round asks each leader for its partitions: first the log since the generation before, then bases for those that it does
 //! not complete, and at last the log up to a cut. Only a round that cuts all partitions counts, since cuts from
 //! different rounds could split a transaction. If a leader fails or changes, the next round goes on with the other histories.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File, TryLockError};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use coterie_engine::engine::backup::TransactionRecord;
@@ -15,59 +13,19 @@ use super::bridge::add_bridges;
 use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
 use super::generation::{FORMAT, FUNCTIONS, Generation, Manifest, Part, USERS};
+use super::location::Location;
 use super::log::{Bookmark, Bookmarks, Cursor};
 use super::nodes::{Cluster, Node, PAUSE, ask_topology, bytes_of};
 use super::policies::{self, Policy};
 use super::source::{Source, Unfinished};
 use super::{files, times, users};
-use crate::client::{Client, ClientError, Target};
+use crate::client::{Client, ClientError};
 use crate::cluster::progress::Progress;
 
-/// Name of the folder of a generation that is not finished.
-const UNFINISHED: &str = "coterie-unfinished";
-
-/// Makes a generation. If it `is_full`, it needs no earlier one.
+/// Drafts the next generation in a local folder. If it `is_full`, it needs no earlier one.
 pub fn make(
-    target: &Target,
-    backup: &Path,
-    resources: &Resources,
-    is_full: bool,
-) -> Result<Generation, BackupError> {
-    let cluster = Cluster::find(target)?;
-    create_private(backup)?;
-    let _lock = lock(backup)?;
-    let folder = backup.join(UNFINISHED);
-    if folder.exists() {
-        fs::remove_dir_all(&folder).map_err(BackupError::at(&folder))?;
-    }
-    create_private(&folder)?;
-    add_generation(cluster, backup, &folder, resources, is_full).map_err(|error| {
-        // This gives a full disk its space back. If it fails, the next run removes the folder.
-        let _ = fs::remove_dir_all(&folder);
-        BackupError::BackupGivenUp(error.into())
-    })
-}
-
-/// A backup has all data, and the hashes of passwords.
-fn create_private(path: &Path) -> Result<(), BackupError> {
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
-    created.map_err(BackupError::at(path))
-}
-
-fn lock(backup: &Path) -> Result<File, BackupError> {
-    let path = backup.join("LOCK");
-    let file = File::options().create(true).append(true).open(&path);
-    let file = file.map_err(BackupError::at(&path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(BackupError::InUse(backup.to_owned())),
-        Err(TryLockError::Error(error)) => Err(BackupError::at(&path)(error)),
-    }
-}
-
-fn add_generation(
     cluster: Cluster,
-    backup: &Path,
+    backup: &Location,
     folder: &Path,
     resources: &Resources,
     is_full: bool,
@@ -93,13 +51,12 @@ fn add_generation(
     if new.needs() == generation {
         new.manifest.previous = None;
     }
-    new.finish(backup)?;
     Ok(new)
 }
 
 /// Adds bridges, and says if a gap remains. That is no reason to give up a whole copy of the present.
 fn close_gaps(
-    backup: &Path,
+    backup: &Location,
     resources: &Resources,
     nodes: &mut [Node],
     before: Generation,
@@ -281,9 +238,10 @@ impl<'a> Run<'a> {
             bookmarks: self.bookmarks,
             beyond: self.beyond,
             may_split_transactions: false,
+            upload: None,
         };
         Ok(Generation {
-            path: self.folder.to_owned(),
+            files: Location::local(self.folder.to_owned()),
             manifest,
             checksum: String::new(),
         })

@@ -1,12 +1,14 @@
 //! `coterie-ctl backup` and `coterie-ctl restore`: copies of a running cluster, and clusters made from them.
 
 mod bridge;
+mod bucket;
 mod chain;
 pub mod destination;
 mod error;
 mod files;
 mod generation;
 pub mod leaders;
+mod location;
 mod log;
 mod make;
 pub mod nodes;
@@ -15,32 +17,41 @@ mod pending;
 mod policies;
 mod report;
 mod restore;
+mod retention;
 mod source;
 mod splice;
 mod times;
 mod users;
+mod writer;
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::json;
 
 use crate::Error;
+use crate::client::{Client, ClientError, Target};
 use crate::output::{Question, exit_code, write_json};
 use chain::{Chain, Resources};
 pub use error::BackupError;
 use generation::Generation;
+use location::Location;
+use nodes::Cluster;
 use report::Summary;
 use restore::{Restored, Scope};
+use retention::Retention;
+use writer::Writer;
 
 /// Options of `coterie-ctl backup`.
 #[derive(Args)]
 pub struct Backup {
-    /// Directory of the backup; each run adds a generation to it
-    #[arg(value_name = "DIR")]
-    directory: PathBuf,
+    /// Directory or s3://bucket/prefix of the backup; each run adds a generation to it
+    ///
+    /// A bucket is configured by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+    #[arg(value_name = "DIR|URL")]
+    location: PathBuf,
     /// Take a full backup, so that earlier generations can be deleted
     #[arg(long, group = "mode")]
     full: bool,
@@ -51,6 +62,8 @@ pub struct Backup {
     #[arg(long, group = "mode")]
     verify: bool,
     #[command(flatten)]
+    retention: Retention,
+    #[command(flatten)]
     resources: Resources,
     #[command(flatten)]
     question: Question,
@@ -59,9 +72,9 @@ pub struct Backup {
 /// Options of `coterie-ctl restore`.
 #[derive(Args)]
 pub struct Restore {
-    /// Directory of the backup
-    #[arg(value_name = "DIR")]
-    directory: PathBuf,
+    /// Directory or s3://bucket/prefix of the backup
+    #[arg(value_name = "DIR|URL")]
+    location: PathBuf,
     /// Restore the data as it was at this time: 2026-03-01T14:30:00Z, or Unix milliseconds
     #[arg(long, value_name = "TIME", value_parser = times::parse)]
     until: Option<u64>,
@@ -81,22 +94,22 @@ pub struct Restore {
 }
 
 pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let (directory, Question { target, json }) = (&arguments.directory, &arguments.question);
+    let (resources, Question { target, json }) = (&arguments.resources, &arguments.question);
+    let backup = Location::parse(&arguments.location, resources.temp_dir())?;
     if arguments.list || arguments.verify {
-        return report::list(
-            directory,
-            &arguments.resources,
-            arguments.verify,
-            *json,
-            output,
-        );
+        return report::list(&backup, resources, arguments.verify, *json, output);
     }
-    let summary = Summary::of(&make::make(
-        target,
-        directory,
-        &arguments.resources,
-        arguments.full,
-    )?);
+    let cluster = Cluster::find(target)?;
+    let writer = Writer::open(&backup)?;
+    let added = add_generations(cluster, &writer, arguments);
+    // This follows a failure too, so that a shorter --keep makes room in a full bucket.
+    let expired = arguments.retention.expire(&writer);
+    match &expired {
+        Ok(None) => {}
+        Ok(Some(kept)) => eprintln!("The generations before {kept} have expired, and are deleted."),
+        Err(error) => eprintln!("Expired generations can't be deleted: {error}"),
+    }
+    let summary = Summary::of(&added?);
     let unheard = summary.unheard;
     match json {
         true => write_json(output, &summary.as_json())?,
@@ -108,15 +121,44 @@ pub fn backup(arguments: &Backup, output: &mut dyn Write) -> Result<ExitCode, Er
              only it has."
         );
     }
-    Ok(exit_code(unheard == 0))
+    Ok(exit_code(unheard == 0 && expired.is_ok()))
+}
+
+/// Adds a generation, and a full one after it if that is due. Returns the last.
+fn add_generations(
+    cluster: Cluster,
+    writer: &Writer<'_>,
+    arguments: &Backup,
+) -> Result<Generation, BackupError> {
+    let (target, resources) = (&arguments.question.target, &arguments.resources);
+    let add = |cluster, is_full| {
+        let make = |draft: &_| make::make(cluster, writer.backup, draft, resources, is_full);
+        writer.add(make).inspect(|new| record(target, new))
+    };
+    // A full one in its place would leave the time since the last run out of reach of `restore --until`.
+    let new = add(cluster, arguments.full)?;
+    if !arguments.retention.is_full_due(&new) {
+        return Ok(new);
+    }
+    let number = new.number();
+    eprintln!("Generation {number} was added. A full backup is due, and follows it.");
+    add(Cluster::find(target)?, true)
+}
+
+/// Tells the cluster of a new generation, for its metric. The backup is good even if that fails.
+fn record(target: &Target, new: &Generation) {
+    let words = ["COTERIE.BACKUP", "DONE", &new.times().end().to_string()];
+    match Client::connect(target).and_then(|mut it| it.call(&words)) {
+        Ok(_) => {}
+        // The server is of an earlier version.
+        Err(ClientError::Refused(error)) if error.starts_with("ERR unknown subcommand") => {}
+        Err(error) => eprintln!("The cluster's metrics do not show this backup: {error}"),
+    }
 }
 
 pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let chain = Chain::of(
-        &arguments.directory,
-        choose(arguments)?,
-        &arguments.resources,
-    )?;
+    let backup = Location::parse(&arguments.location, arguments.resources.temp_dir())?;
+    let chain = Chain::of(&backup, choose(&backup, arguments)?, &arguments.resources)?;
     let scope = Scope {
         until_ms: arguments.until,
         users: arguments.users,
@@ -163,12 +205,11 @@ pub fn restore(arguments: &Restore, output: &mut dyn Write) -> Result<ExitCode, 
     ))
 }
 
-fn choose(arguments: &Restore) -> Result<Generation, BackupError> {
-    let backup = &arguments.directory;
+fn choose(backup: &Location, arguments: &Restore) -> Result<Generation, BackupError> {
     let numbers = Generation::numbers(backup)?;
     let last = *numbers
         .last()
-        .ok_or_else(|| BackupError::Empty(backup.clone()))?;
+        .ok_or_else(|| BackupError::Empty(backup.path.clone()))?;
     match (arguments.until, arguments.generation.unwrap_or(last)) {
         (Some(until_ms), _) => best_with(backup, &numbers, until_ms),
         (None, number) if numbers.contains(&number) => Generation::open(backup, number),
@@ -178,7 +219,7 @@ fn choose(arguments: &Restore) -> Result<Generation, BackupError> {
 
 /// Returns the first generation that has a time and has heard all replicas: it needs the fewest files. Without such a one,
 /// the last that has the time has the most writes.
-fn best_with(backup: &Path, numbers: &[u32], time_ms: u64) -> Result<Generation, BackupError> {
+fn best_with(backup: &Location, numbers: &[u32], time_ms: u64) -> Result<Generation, BackupError> {
     let (mut ranges, mut damage, mut lacking) = (Vec::new(), None, None);
     for number in numbers {
         match Generation::open(backup, *number) {

@@ -1,14 +1,15 @@
 //! Lists and verifies the generations of a backup.
 
 use std::io::{self, Write};
-use std::path::Path;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
 use super::chain::{Chain, Resources, each_partition};
 use super::error::BackupError;
+use super::files::Stored;
 use super::generation::Generation;
+use super::location::Location;
 use super::times;
 use crate::Error;
 use crate::cluster::table::Table;
@@ -93,7 +94,7 @@ pub fn write_table(summaries: &[Summary], output: &mut dyn Write) -> io::Result<
 
 /// Lists the generations that can be restored as far as their manifests tell, or as all their files tell if it `verifies`.
 pub fn list(
-    backup: &Path,
+    backup: &Location,
     resources: &Resources,
     verifies: bool,
     json: bool,
@@ -102,7 +103,7 @@ pub fn list(
     let numbers = Generation::numbers(backup)?;
     let last = *numbers
         .last()
-        .ok_or_else(|| BackupError::Empty(backup.to_owned()))?;
+        .ok_or_else(|| BackupError::Empty(backup.path.clone()))?;
     let (mut sound, mut problems) = (Vec::new(), Vec::new());
     let mut run = None;
     for number in numbers {
@@ -178,25 +179,31 @@ impl Unbroken {
 
 /// Reads the files of a generation. Only one of them `is_replayed`, since a replay reads the earlier ones again.
 fn verify(
-    backup: &Path,
+    backup: &Location,
     resources: &Resources,
     generation: Generation,
     is_replayed: bool,
 ) -> Result<(), BackupError> {
     generation.users()?;
     let count = generation.manifest.parts.len();
-    for (file, path) in (0..count).filter_map(|it| generation.bridge(it)) {
-        file.check(&path)?;
-    }
+    check_files((0..count).filter_map(|it| generation.bridge(it)))?;
     if is_replayed {
         return Chain::of(backup, generation, resources)?
             .check(None)
             .map(drop);
     }
     generation.functions()?;
-    each_partition("partitions read", count, |partition, _| {
-        generation
-            .items(partition)
-            .map_or(Ok(()), |(file, path)| file.check(&path))
+    check_files((0..count).filter_map(|it| generation.items(it)))
+}
+
+fn check_files<'a>(files: impl Iterator<Item = (&'a Stored, Location)>) -> Result<(), BackupError> {
+    let (files, locations): (Vec<_>, Vec<_>) = files.unzip();
+    if files.is_empty() {
+        return Ok(());
+    }
+    let mut opened = Location::open_all(&locations);
+    each_partition("partitions read", files.len(), |index, _| {
+        let mut file = opened.next().expect("each location is opened")?;
+        files[index].check(&locations[index].path, &mut file)
     })
 }

@@ -145,7 +145,7 @@ impl Restore<'_> {
     fn load_libraries(&mut self) -> Result<(), BackupError> {
         let last = &self.chain.last;
         let codes = functions::decode(&last.functions()?)
-            .map_err(|_| BackupError::damaged(&last.path.join(FUNCTIONS), MALFORMED))?;
+            .map_err(|_| BackupError::damaged(&last.files.path.join(FUNCTIONS), MALFORMED))?;
         let mut codes = codes.iter();
         codes.try_for_each(|code| self.destination.load_library(code))
     }

@@ -8,7 +8,7 @@ use coterie_engine::engine::backup::{Change, SNAPSHOT_FAILED, TransactionRecord}
 
 use super::error::BackupError;
 use super::files::Spool;
-use super::generation::{Origin, Part, file_of};
+use super::generation::{Origin, Part, file_name};
 use super::log::Cursor;
 use super::nodes::{Fields, Node, State, ask, fetch, is_unavailable};
 use super::pending::Pending;
@@ -126,7 +126,7 @@ impl<'a> Source<'a> {
             if let Some(part) = before[usize::from(id)].as_ref().filter(is_kept)
                 && !self.drafts.contains_key(&id)
             {
-                let spool = Spool::compressed(file_of(self.folder, id.into()))?;
+                let spool = Spool::compressed(self.folder.join(file_name(id.into())))?;
                 let draft = Draft {
                     spool,
                     base: part.base,
@@ -154,7 +154,7 @@ impl<'a> Source<'a> {
             self.base = None;
             return Ok(0);
         };
-        let begin = || Spool::compressed(file_of(self.folder, id.into()));
+        let begin = || Spool::compressed(self.folder.join(file_name(id.into())));
         let begun = self.base.take().filter(|it| it.1.partition == id);
         let (mut spool, pending) = match (begun, part.is_first) {
             (Some(begun), false) => begun,

@@ -1,4 +1,4 @@
-//! Points in time, as people read and write them.
+//! Points in time and durations, as people read and write them.
 
 use std::ops::RangeInclusive;
 
@@ -15,6 +15,23 @@ pub fn parse(text: &str) -> Result<u64, &'static str> {
     };
     let time_ms = text.parse().ok().or_else(written);
     time_ms.ok_or("write it like 2026-03-01T14:30:00Z or 2026-03-01T15:30:00.250+01:00, or as Unix milliseconds")
+}
+
+/// Reads a duration like `7d`, as milliseconds.
+pub fn parse_duration(text: &str) -> Result<u64, &'static str> {
+    let units = [
+        ('s', 1),
+        ('m', 60),
+        ('h', 3600),
+        ('d', 86_400),
+        ('w', 604_800),
+    ];
+    let read = |(unit, seconds): (char, u64)| {
+        let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
+        count.checked_mul(seconds * 1000).filter(|it| *it > 0)
+    };
+    let duration_ms = units.into_iter().find_map(read);
+    duration_ms.ok_or("write a number above 0 and one of the units s, m, h, d and w, like 7d")
 }
 
 /// Returns Unix milliseconds as a time in UTC.
@@ -64,6 +81,15 @@ mod tests {
         );
         for wrong in ["2026-03-01T14:30:00", "1969-12-31T23:59:59Z", "-1", ""] {
             assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_duration_needs_its_unit() {
+        assert_eq!(parse_duration("90s"), Ok(90_000));
+        assert_eq!(parse_duration("2w"), parse_duration("336h"));
+        for wrong in ["7", "d", "0d", "-1d", "1.5h", "1M", "99999999999999w"] {
+            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
     }
 
