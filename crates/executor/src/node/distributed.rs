@@ -25,7 +25,7 @@ type Forget = (OwnedRequest, Arc<Running>);
 
 pub struct Distributed {
     /// The attempts that this node coordinates.
-    running: Arc<Mutex<BTreeSet<u64>>>,
+    pub running: Arc<Mutex<BTreeSet<u64>>>,
     pub scripts: Semaphore,
     /// For each partition, whether this node may have intents there as its leader.
     pub has_intents: Box<[AtomicBool]>,
