@@ -140,7 +140,11 @@ async fn connect(node: &Arc<Node>, turn: usize, cursor: &Cursor) -> Result<Conne
         .as_ref()
         .filter(|it| !it.peer.is_empty())
         .ok_or(LinkError::NotPrimary)?;
-    let address = &link.peer[turn % link.peer.len()];
+    // Every other turn is that of the operator's address. It outlasts those that nodes have told, which may all be silent.
+    let address = match turn.is_multiple_of(2) {
+        true => &link.peer[0],
+        false => &link.peer[(1 + turn / 2) % link.peer.len()],
+    };
     let mut connection =
         Connection::open_as(node.config.load_full(), address, link.credentials()).await?;
     let hello = Hello {
